@@ -116,14 +116,17 @@ def test_in_the_long_run_segments_are_used_again_and_no_file_is_made(bench: Benc
     assert len(bench.blanks()) <= 2
 
 
-def test_a_full_disk_that_cannot_overwrite_a_segment_gets_its_space_back(bench: Bench) -> None:
+@pytest.mark.parametrize("refused", [set(), {"rename"}], ids=["overwrite", "rename"])
+def test_a_full_disk_that_cannot_use_a_segment_again_gets_its_space_back(
+    bench: Bench, refused: set[str]
+) -> None:
     wal, _ = bench.open()
     append(wal, 1, 40)
     wal.release(40, 1, b"")
     wal.sync()
 
     def refuse(step: str, _path: Path) -> None:
-        if step in {"allocate", "write_zeros"}:
+        if step in {"allocate", "write_zeros", *refused}:
             raise OSError(errno.ENOSPC, "no space left")
 
     bench.disk.fault = refuse
