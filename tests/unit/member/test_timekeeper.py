@@ -51,6 +51,7 @@ def test_times_outlive_leaders_and_restarts() -> None:
     lab, made = MemberLab(), list[tuple[int, int]]()
     for _ in range(3):
         write_for(lab, 4, made)
+        lab.elapse(NOTE_S)
         leader = lab.leader()
         leader.cut_power()
         lab.leader()
@@ -59,6 +60,22 @@ def test_times_outlive_leaders_and_restarts() -> None:
     lab.elapse(NOTE_S)
     for machine in lab.machines:
         check(machine, made)
+
+
+def test_what_a_leader_wrote_just_before_its_end_is_noted_by_the_next_one() -> None:
+    lab = MemberLab()
+    write_for(lab, 2, [])
+    leader = lab.leader()
+    lab.put(leader, b"k", b"last")
+    written_ms, revision = now_ms(leader), revision_of(leader)
+    assert leader.node.timekeeper.made([revision]) == [None]
+    leader.cut_power()
+    successor = lab.leader()
+    elected_ms = now_ms(successor)
+    lab.elapse(NOTE_S)
+    (note,) = successor.node.timekeeper.made([revision])
+    assert note is not None
+    assert written_ms <= note.unix_ms <= elected_ms + 100
 
 
 def test_a_member_that_was_sent_the_whole_state_knows_the_times_before() -> None:
