@@ -27,32 +27,36 @@ STAMP = "made-of"
 C_FOLDER = f"c-{sysconfig.get_config_var('SOABI')}-mypy-{metadata.version('mypy')}"
 """The C and its objects, which serve one Python and one mypy."""
 MODULES = {
-    "apply": "command operations reply requests state_machine txn",
+    "apply": "alarms command meta operations reply requests room state_machine txn",
     "apply/fast": "operations planning replies short",
     "backend": "lmdb_backend lmdb_txn",
     "base": "histogram",
     "lease": "expiry_queue lessor",
     "member": "agenda announcements applying fast forwarding guarded keyspace lease_keeper member"
-    " node proposals proposed_room proposing publishing reads",
-    "mvcc": "key_value layout long_values range read_view store write_txn",
+    " node proposals proposed_room proposing publishing reads roster",
+    "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "plain_put plan recent_reads",
-    "raft": "following journal leading peer_connection peer_link peer_message peer_session"
-    " peer_transport pre_vote raft read_index state transfer",
+    "raft": "consensus following journal leading peer_connection peer_link peer_message"
+    " peer_session peer_transport pre_vote raft read_index state transfer",
     "rpc": "access guarded_stream header kv kv_checks lease list_reply member_leases pipeline quota"
     " stream_gate watch",
     "rpc/fast": "gathered kv requests",
     "server": "listener runtime",
     "wal": "directory disk jobs record recovery segment segment_reader write_ahead_log",
     "watch": "encoding hub range_index stream watcher",
-    "wire/grpc": "calls dispatch framing replies",
+    "wire/grpc": "calls dispatch framing replies tallies",
     "wire/grpc/fast": "dispatch replies",
-    "wire/http2": "connection header_encoder fast frames sender stream stream_ids",
+    "wire/http2": "connection fast frames header_blocks header_decoder header_encoder request_head"
+    " sender stream stream_ids",
     "wire": "protobuf",
 }
 """Where nineteen twentieths of the time in our own bytecode go, by profile."""
 
 OPTIMIZATION = "1"
 """Of the C compiler. More takes twice as long, and what it gains is lost in the noise."""
+
+DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
+"""Without these, each call from one function to another takes a detour through a table."""
 
 ABOVE = ("bench", "check", "cli", "client", "console", "ctl", "local", "testing")
 """What none of them imports."""
@@ -117,7 +121,7 @@ def translate(directory: str) -> list[setuptools.Extension]:
         SystemExit: mypyc does not accept them; it has said why.
     """
     modules = [f"kvstore/{where}/{name}.py" for where in MODULES for name in MODULES[where].split()]
-    return mypycify(
+    extensions = mypycify(
         [f"--config-file={ROOT / 'pyproject.toml'}", f"--cache-dir={directory}/mypy", *modules],
         opt_level=OPTIMIZATION,
         debug_level="0",
@@ -125,6 +129,9 @@ def translate(directory: str) -> list[setuptools.Extension]:
         group_name="kvstore",
         target_dir=directory,
     )
+    for extension in extensions:
+        extension.extra_compile_args = [*extension.extra_compile_args, *DIRECT_CALLS]
+    return extensions
 
 
 def build() -> None:

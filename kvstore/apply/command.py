@@ -15,9 +15,8 @@ the request's protobuf message. The origin has already put in all values that me
 differently, such as a lease id.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
-from itertools import accumulate, pairwise
 from struct import Struct, error, pack, unpack_from
 from typing import Final, NamedTuple
 
@@ -33,6 +32,8 @@ ENTRY_FORMAT: Final = b"\x01"
 _BATCH: Final = Struct("<QQQII")
 _OPERATION: Final = Struct("<BI")
 _AS_USER: Final = Struct("<QHB")
+_unpack_batch: Final[Callable[[bytes, int], tuple[int, int, int, int, int]]] = _BATCH.unpack_from
+_unpack_operation: Final[Callable[[bytes, int], tuple[int, int]]] = _OPERATION.unpack_from
 _SEVERAL: Final = 128
 _USER_BYTES_MAX: Final = (1 << 16) - 1
 
@@ -164,12 +165,10 @@ def batch_id_of(encoded: bytes) -> BatchId:
 def count_operations(entry: bytes) -> int:
     """Return how many operations an entry of `encode_entry` holds; looks at its batches' heads."""
     position, found = len(ENTRY_FORMAT), 0
-    count: int
-    body_bytes: int
     while position < len(entry):
-        _, _, _, count, body_bytes = _BATCH.unpack_from(entry, position)
+        _, _, _, count, body_bytes = _unpack_batch(entry, position)
         found += count
-        position += _BATCH.size + body_bytes
+        position += BATCH_OVERHEAD_BYTES + body_bytes
     return found
 
 
@@ -218,8 +217,8 @@ def decode_entry(data: bytes) -> Iterator[Batch]:
     position, end = 1, len(data)
     try:
         while position < end:
-            origin, incarnation, sequence, count, body_bytes = _BATCH.unpack_from(data, position)
-            position += _BATCH.size
+            origin, incarnation, sequence, count, body_bytes = _unpack_batch(data, position)
+            position += BATCH_OVERHEAD_BYTES
             batch_end = position + body_bytes
             operations: list[tuple[int, list[bytes]]] = []
             while position < batch_end:
@@ -235,10 +234,14 @@ def decode_entry(data: bytes) -> Iterator[Batch]:
 
 def _decode_operations(data: bytes, position: int) -> tuple[int, list[bytes], int]:
     """Return (kind, payloads, position after them)."""
-    kind, number = _OPERATION.unpack_from(data, position)
-    position += _OPERATION.size
+    kind, number = _unpack_operation(data, position)
+    position += OPERATION_OVERHEAD_BYTES
     if kind < _SEVERAL:
         return kind, [data[position : position + number]], position + number
-    lengths = unpack_from(f"<{number}I", data, position)
-    ends = list(accumulate(lengths, initial=position + 4 * number))
-    return kind - _SEVERAL, [data[start:end] for start, end in pairwise(ends)], ends[-1]
+    lengths: tuple[int, ...] = unpack_from(f"<{number}I", data, position)
+    position += 4 * number
+    payloads = [b""] * number
+    for index, length in enumerate(lengths):
+        payloads[index] = data[position : position + length]
+        position += length
+    return kind - _SEVERAL, payloads, position

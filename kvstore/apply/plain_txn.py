@@ -76,7 +76,7 @@ def _otherwise(raw: bytes, start: int) -> int:
         or raw[start + 1] + start + 2 != len(raw)
         or raw[start + 2] != _REQUEST_RANGE
         or raw[start + 3] + start + 4 != len(raw)
-        or plain_range_keys((raw[start + 4 :],)) is None
+        or plain_range_keys([raw[start + 4 :]]) is None
     ):
         raise _OtherShape
     return start + 6

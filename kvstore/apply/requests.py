@@ -57,7 +57,7 @@ def are_plain_puts(requests: Iterable[bytes]) -> bool:
     return True
 
 
-def plain_range_keys(requests: Iterable[bytes]) -> list[bytes] | None:
+def plain_range_keys(requests: list[bytes]) -> list[bytes] | None:
     """Return the key of each range request if none has another field, or None: then use upb."""
     keys = []
     try:

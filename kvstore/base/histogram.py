@@ -17,7 +17,20 @@ PAUSE_BOUNDS_MS: Final = tuple(float(2**power) for power in range(13))
 REMOVAL_BOUNDS_MS: Final = tuple(100.0 * 2**power for power in range(14))
 ROUND_TRIP_BOUNDS_S: Final = CALL_BOUNDS_S[:16]
 """0.1 ms to 3 s."""
-RPC_BOUNDS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+# As a tuple of fixed length, mypyc 2.5 would raise NameError wherever it is used.
+RPC_BOUNDS_S: Final[Sequence[float]] = (
+    0.005,
+    0.01,
+    0.025,
+    0.05,
+    0.1,
+    0.25,
+    0.5,
+    1.0,
+    2.5,
+    5.0,
+    10.0,
+)
 """Prometheus' own, which go-grpc-prometheus uses."""
 
 

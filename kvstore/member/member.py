@@ -72,6 +72,8 @@ class Member(ConsensusHost):
     ) -> None:
         self.config = config
         self.clock = clock
+        self._monotonic = clock.monotonic
+        self._request_timeout_s = config.request_timeout_s
         self.incarnation = incarnation
         self.links = links
         self.scheduler: Scheduler = GuardedScheduler(scheduler, self)
@@ -226,7 +228,7 @@ class Member(ConsensusHost):
                 raise TooManyRequests  # noqa: TRY301 - all refusals are answered below
             if self._is_log_full:
                 raise SpaceExceeded  # noqa: TRY301
-            deadline = self.clock.monotonic() + self.config.request_timeout_s
+            deadline = self._monotonic() + self._request_timeout_s
             self._proposals.add(
                 kind,
                 payloads,
@@ -245,7 +247,7 @@ class Member(ConsensusHost):
         if self._failure is not None:
             read(Stopped())
             return
-        self._reads.join(read, deadline=self.clock.monotonic() + self.config.request_timeout_s)
+        self._reads.join(read, deadline=self._monotonic() + self._request_timeout_s)
 
     def read_anyway(self, look: Callable[[], None]) -> None:
         """Call `look` once this member has applied all writes that were answered before now.
@@ -308,7 +310,7 @@ class Member(ConsensusHost):
         """Return for how long no leader has been known here; 0 while one is."""
         if self._no_leader_since is None:
             return 0.0
-        return self.clock.monotonic() - self._no_leader_since
+        return self._monotonic() - self._no_leader_since
 
     def schedule_turn(self) -> None:
         """Make sure that a turn runs in the next iteration of the loop."""
@@ -325,7 +327,7 @@ class Member(ConsensusHost):
         self._apply_rest()
         if not self._applying.is_under_way or self._applying.is_disk_full:
             # While a long delete is being applied, requests that wait for it do not expire.
-            now = self.clock.monotonic()
+            now = self._monotonic()
             self._proposals.expire(now)
             self._reads.expire(now)
 
@@ -513,7 +515,7 @@ class Member(ConsensusHost):
 
     def peer_connected(self, member: MemberId) -> None:
         """A link to `member` is up."""
-        self.roster.linked_since[member] = self.clock.monotonic()
+        self.roster.linked_since[member] = self._monotonic()
         self.consensus.peer_connected(member)
         self.schedule_turn()
 
@@ -558,7 +560,7 @@ class Member(ConsensusHost):
         logger.info("leader changed", extra={"leader": leader and f"{leader:x}", "term": term})
         if leader is None:
             if self._no_leader_since is None:
-                self._no_leader_since = self.clock.monotonic()
+                self._no_leader_since = self._monotonic()
         else:
             self._no_leader_since = None
             self.leader_changes += 1

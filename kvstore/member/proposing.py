@@ -72,7 +72,7 @@ class Proposing:
 
         `machine` is the state machine that will apply it.
         """
-        if not self._consensus.is_leader:
+        if self._relay and not self._consensus.is_leader:
             self._refuse(self._relay.take_all())
         if not (self._proposals.has_waiting or self._relay):
             return

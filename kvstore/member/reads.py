@@ -4,10 +4,9 @@ A read that arrives while a round is under way waits for the next one: the confi
 may be older than a write that was acknowledged before the read began (Raft thesis §6.4).
 """
 
-from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from kvstore.base.errors import ApplyTooSlow, ReadTimedOut, RpcError
 from kvstore.base.ids import LogIndex
@@ -25,18 +24,21 @@ If it raises an unforeseen exception, it is called once more, with the error for
 _SENT_TOGETHER: Final = 64
 """After so many answers their clients go on, while this member answers the others."""
 
-_new: Final = tuple.__new__
-"""Makes a named tuple in half the time that calling its class takes."""
+
+class _Waiting:
+    __slots__ = ("deadline", "read")
+
+    def __init__(self, read: Read, deadline: float) -> None:
+        self.read = read
+        self.deadline = deadline
 
 
-class _Waiting(NamedTuple):
-    read: Read
-    deadline: float
+class _Confirmed:
+    __slots__ = ("at", "reads")
 
-
-class _Confirmed(NamedTuple):
-    at: LogIndex
-    reads: list[_Waiting]
+    def __init__(self, at: LogIndex, reads: list[_Waiting]) -> None:
+        self.at = at
+        self.reads = reads
 
 
 class Reads:
@@ -63,7 +65,7 @@ class Reads:
         self.newest: Read | None = None
         """The read that joined last, as long as others may still share it."""
         self._round: list[_Waiting] | None = None
-        self._confirmed: deque[_Confirmed] = deque()
+        self._confirmed: list[_Confirmed] = []
         self.failed = 0
         """Reads that no round confirmed in time."""
 
@@ -79,7 +81,7 @@ class Reads:
 
     def join(self, read: Read, *, deadline: float) -> None:
         """Let `read` take part in the next round, with all that come in this loop iteration."""
-        self._joining.append(_new(_Waiting, (read, deadline)))
+        self._joining.append(_Waiting(read, deadline))
         self.newest = read
         if self._round is None and not self._is_due:
             self._is_due = True
@@ -108,12 +110,12 @@ class Reads:
             return
         applied = self._applied_index()
         while self._confirmed and self._confirmed[0].at <= applied:
-            for number, waiting in enumerate(self._confirmed.popleft().reads, 1):
+            for before, waiting in enumerate(self._confirmed.pop(0).reads):
                 try:
                     waiting.read(None)
                 except Exception as cause:  # any error ends this read only
                     fail_request(waiting.read, cause)
-                if number % _SENT_TOGETHER == 0:
+                if (before + 1) % _SENT_TOGETHER == 0:
                     self._send_answers()
 
     def expire(self, now: float) -> None:
@@ -127,20 +129,18 @@ class Reads:
             expired, self._round = self._round, None
             _expire(expired, now, ReadTimedOut)
             self.failed += len(expired)
-        self._confirmed = deque(
-            [
-                _Confirmed(index, alive)
-                for index, reads in self._confirmed
-                if (alive := _expire(reads, now, ApplyTooSlow))
-            ]
-        )
+        self._confirmed = [
+            _Confirmed(confirmed.at, alive)
+            for confirmed in self._confirmed
+            if (alive := _expire(confirmed.reads, now, ApplyTooSlow))
+        ]
 
     def fail_all(self, error: RpcError) -> None:
         """Answer everything with `error`, because this member stops."""
         waiting = [*self._joining, *(self._round or [])]
         for confirmed in self._confirmed:
             waiting += confirmed.reads
-        self._joining, self._round, self._confirmed = [], None, deque()
+        self._joining, self._round, self._confirmed = [], None, []
         self.newest = None
         for read in waiting:
             _tell(read.read, error)
@@ -153,11 +153,11 @@ class Reads:
         if self._round is not joined:
             return
         self._round = None
-        if isinstance(answer, RpcError):
+        if isinstance(answer, int):
+            self._confirmed.append(_Confirmed(answer, joined))
+        else:
             for waiting in joined:
                 _tell(waiting.read, answer)
-        else:
-            self._confirmed.append(_new(_Confirmed, (answer, joined)))
 
 
 def _tell(read: Read, error: RpcError) -> None:

@@ -1,6 +1,6 @@
 """Counts the operations on a keyspace, for its metrics."""
 
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 
 
 @dataclass(slots=True)
@@ -26,9 +26,11 @@ class Counts:
 
     def add(self, more: "Counts") -> None:
         """Add the counts of one turn."""
-        for name in _NAMES:
-            if found := getattr(more, name):
-                setattr(self, name, getattr(self, name) + found)
-
-
-_NAMES = tuple(field.name for field in fields(Counts))
+        self.puts += more.puts
+        self.put_bytes += more.put_bytes
+        self.deletes += more.deletes
+        self.ranges += more.ranges
+        self.txns += more.txns
+        self.leases_granted += more.leases_granted
+        self.leases_revoked += more.leases_revoked
+        self.leases_expired += more.leases_expired

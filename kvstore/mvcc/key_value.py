@@ -4,11 +4,16 @@ Fields stand in ascending order and zeros are left out, exactly as etcd stores t
 covers these bytes. Source: kv.proto KeyValue.
 """
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from kvstore.wire.protobuf import decode_varint, encode_varint, to_int64
 
-_KEY, _CREATE, _MOD, _VERSION, _VALUE, _LEASE = 0x0A, 0x10, 0x18, 0x20, 0x2A, 0x30
+_KEY: Final = 0x0A
+_CREATE: Final = 0x10
+_MOD: Final = 0x18
+_VERSION: Final = 0x20
+_VALUE: Final = 0x2A
+_LEASE: Final = 0x30
 
 
 class KeyValue(NamedTuple):

@@ -21,7 +21,7 @@ the keys in their order.
 """
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from kvstore.backend.backend import SLICE, Reader, WriteTxn
@@ -36,6 +36,7 @@ ABRIDGED: Final = 3
 HEAD: Final = struct.Struct(">BQIQQq")
 HEAD_BYTES: Final = HEAD.size
 """Where a head's KeyValue bytes start."""
+unpack_head: Final[Callable[[bytes], tuple[int, int, int, int, int, int]]] = HEAD.unpack_from
 
 HISTORY: Final = struct.Struct(">BQI")
 HISTORY_BYTES: Final = HISTORY.size

@@ -9,7 +9,7 @@ Keyspaces of format 1 have whole heads only. They are read and written as they a
 of an earlier version can go on with them; what members send each other, and backups, has that form.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from itertools import filterfalse
 from operator import itemgetter
 from typing import Final
@@ -63,8 +63,8 @@ def abridged(head: bytes, bytes_max: int) -> bytes:
 def live_head(fields: bytes, key_value: bytes, bytes_max: int) -> bytes:
     """Return the head of a live key as it is stored; `fields` are all after its kind."""
     if HEAD_BYTES + len(key_value) <= bytes_max:
-        return b"".join((_LIVE, fields, key_value))
-    return b"".join((_ABRIDGED, fields, without_value(key_value)))
+        return b"%b%b%b" % (_LIVE, fields, key_value)
+    return b"%b%b%b" % (_ABRIDGED, fields, without_value(key_value))
 
 
 def whole(txn: Reader, head: bytes) -> bytes:
@@ -86,7 +86,7 @@ def key_value_at(txn: Reader, place: bytes) -> bytes:
         CorruptKeyspace: its record is missing.
     """
     main = place[:_MAIN_BYTES]
-    record = txn.get(REVISIONS, b"".join((main, _SUB_HIGH, place[_MAIN_BYTES:])))
+    record = txn.get(REVISIONS, b"%b%b%b" % (main, _SUB_HIGH, place[_MAIN_BYTES:]))
     if record is None:
         raise CorruptKeyspace(
             f"the version of revision {int.from_bytes(main)} is missing, though a key refers to it"
@@ -109,9 +109,9 @@ def whole_head(txn: Reader, key: bytes) -> bytes | None:
     return None if head is None else whole(txn, head)
 
 
-def live_key_values(txn: Reader, keys: Sequence[bytes]) -> list[bytes | None]:
+def live_key_values(txn: Reader, keys: list[bytes]) -> list[bytes | None]:
     """Return the KeyValue of each of `keys`, or None if it is not live."""
-    if max(map(len, keys)) >= CHUNK_BYTES:
+    if len(keys) == 1 or max(map(len, keys)) >= CHUNK_BYTES:
         return [key_value_of(txn, get_head(txn, key)) for key in keys]
     return [key_value_of(txn, head) for head in txn.get_many(KEYS, keys)]
 

@@ -1,6 +1,6 @@
 """Reads the keyspace as it was at one commit."""
 
-from collections.abc import Generator, Sequence
+from collections.abc import Generator
 from typing import Final
 
 from kvstore.backend.backend import ReadTxn
@@ -52,9 +52,9 @@ class ReadView:
 
     def key_value(self, key: bytes) -> bytes | None:
         """Return the encoded KeyValue of the live `key`, or None."""
-        return self.key_values((key,))[0]
+        return self.key_values([key])[0]
 
-    def key_values(self, keys: Sequence[bytes]) -> list[bytes | None]:
+    def key_values(self, keys: list[bytes]) -> list[bytes | None]:
         """Return `key_value` of each of `keys`."""
         if self._recent is None or self._recent.revision != self.revision:
             return live_key_values(self._txn, keys)

@@ -11,7 +11,7 @@ NEVER_COMPACTED: Final = -1
 
 _CODEC: Final = struct.Struct(">QQ")
 
-encode_revision = _CODEC.pack
+encode_revision: Final = _CODEC.pack
 """Return (main, sub) as 16 bytes that sort like the revisions."""
 
 

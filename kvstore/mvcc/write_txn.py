@@ -1,8 +1,6 @@
 """Writes the keyspace: many requests in one backend transaction, each a revision of its own."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
-from itertools import repeat
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from kvstore.backend.backend import SLICE, Reader, WriteTxn
@@ -13,8 +11,8 @@ from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import meta
 from kvstore.mvcc.counts import Counts
 from kvstore.mvcc.event import Changes, Event, Previous
-from kvstore.mvcc.fast import plain_put, plan
-from kvstore.mvcc.fast.plain_put import PlainPut
+from kvstore.mvcc.fast import plan
+from kvstore.mvcc.fast.plain_put import PlainPut, Spliced
 from kvstore.mvcc.fast.plan import Plan
 from kvstore.mvcc.history import find_key_value, point_read
 from kvstore.mvcc.key_value import encode_key_value, encode_tombstone, key_of
@@ -26,6 +24,7 @@ from kvstore.mvcc.layout import (
     LIVE,
     TOMBSTONE,
     put_head,
+    unpack_head,
 )
 from kvstore.mvcc.long_values import abridged, scan_whole_heads, whole_head
 from kvstore.mvcc.range import RangeQuery, RangeResult, RangeSlices, range_slices, run_range
@@ -33,10 +32,7 @@ from kvstore.mvcc.revision import encode_revision
 from kvstore.wire.protobuf import encode_varint
 
 _pack_head: Final = HEAD.pack
-_unpack_head: Final = HEAD.unpack_from
 _pack_history: Final = HISTORY.pack
-_LEASE: Final = 5
-"""The position of the lease among the fields of a head."""
 _new: Final = tuple.__new__
 """Makes a named tuple in less than half the time that calling its class takes."""
 
@@ -106,7 +102,7 @@ class KeyspaceWriter:
         create = main
         version = 1
         if head is not None:
-            kind, old_main, old_sub, old_create, old_version, old_lease = _unpack_head(head)
+            kind, old_main, old_sub, old_create, old_version, old_lease = unpack_head(head)
             if kind == LIVE:
                 create = old_create
                 version = old_version + 1
@@ -137,34 +133,22 @@ class KeyspaceWriter:
         counts.put_bytes += len(key) + len(value)
         return previous
 
-    def put_each(self, puts: Sequence[PlainPut]) -> list[tuple[int, bytes]]:
+    def put_each(self, puts: list[PlainPut]) -> list[tuple[int, bytes]]:
         """Set each key, without a lease, in a request of its own.
 
         Return (lease, key) for each key that was attached to a lease.
         """
-        fields = dict.fromkeys([field for field, _ in puts])
-        keys = list(map(plain_put.key_of, fields))
-        found = self._txn.get_many(KEYS, keys)
-        heads = dict(zip(keys, found, strict=True))
-        revisions = range(self._main, self._main + len(puts))
-        records, new_heads = plain_put.splice(
-            puts, revisions, dict(zip(fields, found, strict=True)), self._head_bytes_max
-        )
         assert self._sub == 0, "a request was not ended"
-        self._main = revisions.stop
+        spliced = Spliced(self._txn, puts, self._main)
+        self._main += len(puts)
         self._main_varint = encode_varint(self._main)
-        places = map(encode_revision, revisions, repeat(0))
-        self._txn.append_many(REVISIONS, list(zip(places, records, strict=True)))
-        self._txn.put_many(KEYS, list(zip(keys, new_heads, strict=True)))
-        self.changed_keys += keys
-        self._changes.append(partial(plain_put.changes, puts, revisions.start, records, heads))
+        self._txn.append_many(REVISIONS, spliced.records)
+        self._txn.put_many(KEYS, spliced.heads(self._head_bytes_max))
+        self.changed_keys += spliced.keys
+        self._changes.append(spliced.changes)
         self.counts.puts += len(puts)
-        self.counts.put_bytes += plain_put.size(puts)
-        return [
-            (lease, key)
-            for key, head in heads.items()
-            if head is not None and (lease := _unpack_head(head)[_LEASE])
-        ]
+        self.counts.put_bytes += spliced.put_bytes
+        return spliced.leased()
 
     def carry_out(self, plans: list[Plan], has_lease: Callable[[LeaseId], bool]) -> plan.Done:
         """Carry out plans; the effect is that of one request after the other.
@@ -254,7 +238,7 @@ class KeyspaceWriter:
     def _delete(self, head: bytes) -> Previous:
         txn = self._txn
         main, sub = self._main, self._sub
-        _kind, old_main, old_sub, create, version, lease = _unpack_head(head)
+        _kind, old_main, old_sub, create, version, lease = unpack_head(head)
         before: bytes | None = head[HEAD_BYTES:]
         assert before is not None
         key = key_of(before)

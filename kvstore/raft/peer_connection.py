@@ -102,7 +102,7 @@ class Connection(asyncio.Protocol):
         self.is_outgoing = dialled is not None
         self._owner = owner
         self._inbox = inbox
-        self._clock = clock
+        self._monotonic = clock.monotonic
         self.is_over = False
         """Whether anything that still arrives is dropped."""
         self.ended = asyncio.Event()
@@ -148,7 +148,7 @@ class Connection(asyncio.Protocol):
             return
         session = self.session
         try:
-            for event in session.receive_data(data, self._clock.monotonic()):
+            for event in session.receive_data(data, self._monotonic()):
                 if isinstance(event, Message):
                     assert session.peer is not None
                     self._inbox.peer_message(session.peer, event.channel, event.payload)

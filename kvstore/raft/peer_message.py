@@ -6,6 +6,7 @@ higher one, and does not act on messages of a lower one (Raft figure 2, rules fo
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from struct import Struct, error
 from typing import Final, NamedTuple
 
@@ -138,6 +139,10 @@ PeerMessage = (
 _APPEND_KIND: Final = 1
 _APPEND: Final = Struct("<BQQQQQI")
 _ENTRY: Final = Struct("<QQBI")
+_unpack_append: Final[Callable[[bytes], tuple[int, Term, LogIndex, int, LogIndex, Term, int]]] = (
+    _APPEND.unpack_from
+)
+_unpack_entry: Final[Callable[[bytes, int], tuple[LogIndex, Term, int, int]]] = _ENTRY.unpack_from
 _FIXED: dict[type[PeerMessage], tuple[int, str]] = {
     Contact: (2, "Q"),
     Ack: (3, "QQ"),
@@ -154,11 +159,11 @@ _FIXED: dict[type[PeerMessage], tuple[int, str]] = {
     ReadReply: (14, "QQQ"),
 }
 """For each message, its kind and the format of its fields."""
-_PACK: dict[type[PeerMessage], tuple[Callable[..., bytes], int]] = {
-    message_type: (Struct(f"<B{fields}").pack, kind)
+_PACK: Final[dict[type[PeerMessage], Callable[..., bytes]]] = {
+    message_type: partial(Struct(f"<B{fields}").pack, kind)
     for message_type, (kind, fields) in _FIXED.items()
 }
-_UNPACK: dict[int, tuple[type[PeerMessage], Callable[[bytes], tuple[object, ...]]]] = {
+_UNPACK: Final[dict[int, tuple[type[PeerMessage], Callable[[bytes], tuple[object, ...]]]]] = {
     kind: (message_type, Struct(f"<x{fields}").unpack)
     for message_type, (kind, fields) in _FIXED.items()
 }
@@ -171,8 +176,7 @@ def encode(message: PeerMessage) -> bytes:
     """Return the bytes of `message`."""
     if isinstance(message, Append):
         return _encode_append(message)
-    pack, kind = _PACK[type(message)]
-    return pack(kind, *message)
+    return _PACK[type(message)](*message)
 
 
 def _encode_append(append: Append) -> bytes:
@@ -211,15 +215,12 @@ def decode(data: bytes) -> PeerMessage:
 
 
 def _decode_append(data: bytes) -> Append:
-    entry_index: int
-    entry_term: int
-    length: int
-    _, term, commit, sequence, previous_index, previous_term, count = _APPEND.unpack_from(data)
+    _, term, commit, sequence, previous_index, previous_term, count = _unpack_append(data)
     offset = _APPEND.size
     entries: list[Entry] = []
-    index, least_term = previous_index, previous_term
+    index, least_term = int(previous_index), previous_term
     for _ in range(count):
-        entry_index, entry_term, kind, length = _ENTRY.unpack_from(data, offset)
+        entry_index, entry_term, kind, length = _unpack_entry(data, offset)
         offset += _ENTRY.size
         index += 1
         if entry_index != index or not least_term <= entry_term <= term:
@@ -229,7 +230,7 @@ def _decode_append(data: bytes) -> Append:
         least_term = entry_term
         end = offset + length
         entry = Entry(entry_index, entry_term, _ENTRY_KINDS[kind], data[offset:end])
-        if kind == EntryKind.MEMBERSHIP:
+        if entry.kind is EntryKind.MEMBERSHIP:
             decode_membership(entry.data)  # refused here: once in the log, it is in force
         entries.append(entry)
         offset = end

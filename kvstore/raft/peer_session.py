@@ -19,7 +19,7 @@ from enum import IntEnum
 from struct import Struct, error
 from typing import Final, NamedTuple
 
-from google_crc32c import extend, value
+import google_crc32c
 
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import ClusterId, MemberId
@@ -112,6 +112,10 @@ class PeerSilent(ProtocolError):
 
 
 FRAME: Final = Struct("<IIBB")
+_FRAME_BYTES: Final = FRAME.size
+_pack_frame: Final = FRAME.pack
+_unpack_frame: Final[Callable[[bytes, int], tuple[int, int, int, int]]] = FRAME.unpack_from
+_extend_crc: Final = google_crc32c.extend
 _MORE: Final = 1
 _HELLO: Final = Struct("<B8sHQQQQQ")
 _MAGIC: Final = b"kvs-peer"
@@ -131,11 +135,11 @@ _PING_INTERVAL_S: Final = 1.0
 _SILENCE_S: Final = 5.0
 _WRITE_BYTES: Final = 512 * KIB
 _HEADS: Final = {
-    (int(channel), flags): (channel, value(bytes((channel, flags))))
+    channel << 8 | flags: (channel, google_crc32c.value(bytes((channel, flags))))
     for channel in Channel
     for flags in (0, _MORE)
 }
-"""For each channel and flags: the channel, and the CRC of the two, which the payload continues."""
+"""By channel and flags: the channel, and the CRC of the two, which the payload continues."""
 
 
 @dataclass(slots=True)
@@ -197,6 +201,9 @@ class PeerSession:
         """Whether the other side does."""
         self._peer_knows_both_ways = False
         self._received = bytearray()
+        """The beginning of a frame."""
+        self._missing = 0
+        """How many bytes must follow it before it is worth another look."""
         self._partial: dict[Channel, list[bytes]] = {}
         self._heard_at = now
         self._pinged_at = now
@@ -212,49 +219,52 @@ class PeerSession:
             ProtocolError: close the connection, after writing `data_to_send`.
         """
         self._heard_at = now
-        received: bytes | bytearray = data
-        if self._received:
+        if self._missing:
             # `data` continues a frame. Most frames arrive whole, and are not copied here.
-            self._received += data
-            received = self._received
+            if len(data) < self._missing:
+                self._received += data
+                self._missing -= len(data)
+                return []
+            data = b"".join((self._received, data))
+            self._received.clear()
+            self._missing = 0
         events: list[Event] = []
-        offset = 0
-        length: int
-        while len(received) - offset >= FRAME.size:
-            length, crc, channel_id, flags = FRAME.unpack_from(received, offset)
+        offset, size = 0, len(data)
+        while offset < size:
+            start = offset + _FRAME_BYTES
+            if size < start:
+                self._keep(data[offset:], missing=start - size)
+                break
+            length, crc, channel_id, flags = _unpack_frame(data, offset)
             if length > self._frame_bytes_max:
                 raise ProtocolError(f"frame of {length} bytes, {self._frame_bytes_max} allowed")
-            start = offset + FRAME.size
             end = start + length
-            if len(received) < end:
+            if size < end:
+                self._keep(data[offset:], missing=end - size)
                 break
-            head = _HEADS.get((channel_id, flags))
+            head = _HEADS.get(channel_id << 8 | flags)
             if head is None:
                 raise ProtocolError(f"frame on channel {channel_id} with flags {flags}")
             channel, seed = head
-            payload = bytes(received[start:end])
-            if extend(seed, payload) != crc:
+            payload = data[start:end]
+            if _extend_crc(seed, payload) != crc:
                 raise ProtocolError("frame with a wrong checksum")
             offset = end
             event = self._take_frame(channel, payload, flags)
             if event is not None:
                 events.append(event)
-        if received is self._received:
-            del self._received[:offset]
-        else:
-            self._received += data[offset:]
         return events
 
     def send(self, channel: Channel, payload: bytes) -> bool:
         """Queue a message; False: there is no room, and it is dropped."""
         queue, size = self._queues[channel], len(payload)
-        if queue.frames and queue.bytes_queued + size > queue.bytes_max:
+        if queue.bytes_queued and queue.bytes_queued + size > queue.bytes_max:
             return False
-        cuts = range(self._frame_bytes_max, size, self._frame_bytes_max)
-        for end in cuts:
-            start = end - self._frame_bytes_max
+        start = 0
+        while (end := start + self._frame_bytes_max) < size:
             self._put(queue, _frame(channel, _MORE, payload[start:end]))
-        self._put(queue, _frame(channel, 0, payload[cuts[-1] :] if cuts else payload))
+            start = end
+        self._put(queue, _frame(channel, 0, payload[start:] if start else payload))
         return True
 
     def go_both_ways(self) -> bool:
@@ -281,16 +291,20 @@ class PeerSession:
         Control and the small channels go first. Of a snapshot one frame goes, so that a heartbeat
         never waits for more than that.
         """
+        if not self._frames_queued and not self.control:
+            return b""
         frames, self.control = self.control, []
         if self._frames_queued and self.peer is not None:
             room = _WRITE_BYTES
             for channel, queue in self._queues.items():
-                while queue.frames and room > 0:
+                while queue.bytes_queued and room > 0:
                     frame = queue.frames.popleft()
                     frames.append(frame)
                     queue.bytes_queued -= len(frame)
                     self._frames_queued -= 1
                     room = 0 if channel is Channel.SNAPSHOT else room - len(frame)
+                if not self._frames_queued:
+                    break
         return b"".join(frames)
 
     def next_deadline(self) -> float:
@@ -314,6 +328,10 @@ class PeerSession:
             self._send_control(_PING)
 
     # --- frames ---------------------------------------------------------------------------------
+
+    def _keep(self, beginning: bytes, *, missing: int) -> None:
+        self._received += beginning
+        self._missing = missing
 
     def _put(self, queue: _Queue, frame: bytes) -> None:
         queue.frames.append(frame)
@@ -441,11 +459,11 @@ def frame_payload(head: bytes, payload: bytes) -> tuple[int, bytes]:
         ProtocolError: its checksum is wrong.
     """
     _, crc, channel, flags = FRAME.unpack(head)
-    if extend(value(bytes((channel, flags))), payload) != crc:
+    if google_crc32c.value(bytes((channel, flags)) + payload) != crc:
         raise ProtocolError("frame with a wrong checksum")
     return channel, payload
 
 
 def _frame(channel: Channel, flags: int, payload: bytes) -> bytes:
-    _, seed = _HEADS[channel, flags]
-    return FRAME.pack(len(payload), extend(seed, payload), channel, flags) + payload
+    _, seed = _HEADS[int(channel) << 8 | flags]
+    return _pack_frame(len(payload), _extend_crc(seed, payload), channel, flags) + payload

@@ -84,7 +84,7 @@ class PeerTransport:
         """How long members took to answer pings."""
         self.broken_links: Counter[MemberId] = Counter()
         """How often a member fell silent or broke the protocol."""
-        self._unwritten: set[Connection] = set()
+        self._unwritten: list[Connection] = []
         """Connections with something queued since the last flush."""
 
     async def run(
@@ -146,7 +146,8 @@ class PeerTransport:
         outgoing = link.outgoing if link is not None else None
         if outgoing is None:
             return False
-        self._unwritten.add(outgoing)
+        if outgoing not in self._unwritten:
+            self._unwritten.append(outgoing)
         if channel not in _FLUSHED:
             asyncio.get_running_loop().call_soon(self.flush)
         return outgoing.session.send(channel, payload)
@@ -164,7 +165,7 @@ class PeerTransport:
     def flush(self) -> None:
         """Write the queued messages now."""
         if self._unwritten:
-            unwritten, self._unwritten = self._unwritten, set()
+            unwritten, self._unwritten = self._unwritten, []
             for connection in unwritten:
                 connection.flush()
 

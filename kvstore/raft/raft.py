@@ -27,6 +27,7 @@ from kvstore.raft.following import Following
 from kvstore.raft.journal import Applied, Journal
 from kvstore.raft.leading import Leading
 from kvstore.raft.membership import encode_membership, problem_with_change
+from kvstore.raft.peer_message import ReadPing, ReadPong, ReadReply, ReadRequest
 from kvstore.raft.pre_vote import PreVotes
 from kvstore.raft.pysyncobj_library import Library
 from kvstore.raft.read_index import ReadIndex
@@ -40,8 +41,8 @@ _EXPECTS_ANSWER: Final = (
     wire.Contact,
     wire.VoteRequest,
     wire.TimeoutNow,
-    wire.ReadPing,
-    wire.ReadRequest,
+    ReadPing,
+    ReadRequest,
 )
 """The messages whose sender is told if its term is over."""
 
@@ -68,7 +69,7 @@ class Raft(State):
         """
         journal.agree_with(applied)
         super().__init__(member_id, journal, host, entropy, timing, applied)
-        self._clock = clock
+        self._monotonic = clock.monotonic
         self._pre_votes = PreVotes(self)
         self._transfer = Transfer(self)
         self._leading = Leading(self, self._transfer, limits or Limits())
@@ -130,14 +131,18 @@ class Raft(State):
         """
         self._enter()
         decoded, term = wire.decode(message), self.term
+        if (
+            isinstance(decoded, (ReadPing, ReadPong, ReadRequest, ReadReply))
+            and decoded.term == term
+        ):
+            self._reads.receive(sender, decoded)  # which changes neither the log nor the leader
+            return self._leading.is_announcement_due or self._reads.has_waiting
         try:
             if decoded.term == term or self._enter_term(sender, decoded):
                 self._take(sender, decoded)
         except StorageFull:
             self._keep_term()
             return True
-        if isinstance(decoded, wire.ReadMessage) and self.term == term:
-            return self._leading.is_announcement_due or self._reads.has_waiting
         self.follow_membership()
         self._report()
         return not isinstance(decoded, wire.Ack) or self._is_turn_due()
@@ -170,7 +175,7 @@ class Raft(State):
                 self._following.on_append(sender, message)
             case wire.Ack():
                 self._leading.on_ack(sender, message)
-            case wire.ReadPing() | wire.ReadPong() | wire.ReadRequest() | wire.ReadReply():
+            case ReadPing() | ReadPong() | ReadRequest() | ReadReply():
                 self._reads.receive(sender, message)
             case wire.Contact():
                 self._following.on_contact(sender)
@@ -472,7 +477,7 @@ class Raft(State):
     # --- a step ---------------------------------------------------------------------------------
 
     def _enter(self) -> None:
-        self.now = self._clock.monotonic()
+        self.now = self._monotonic()
 
     def _report(self) -> None:
         leader, term = self.leader, self.term

@@ -10,7 +10,7 @@ is most of what a round costs. If an answer is late all voters are asked, and th
 with another member.
 """
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from kvstore.base.errors import ReadLeaderChanged, ReadTimedOut, RpcError
 from kvstore.base.ids import LogIndex, MemberId
@@ -28,9 +28,12 @@ _new: Final = tuple.__new__
 """Makes a named tuple in half the time that calling its class takes."""
 
 
-class _Read(NamedTuple):
-    deadline: float
-    callback: ReadIndexCallback
+class _Read:
+    __slots__ = ("callback", "deadline")
+
+    def __init__(self, deadline: float, callback: ReadIndexCallback) -> None:
+        self.deadline = deadline
+        self.callback = callback
 
 
 class ReadIndex:
@@ -64,7 +67,7 @@ class ReadIndex:
     def join(self, callback: ReadIndexCallback) -> None:
         """Take part in the next round, which begins now if none is open."""
         state = self._state
-        self._waiting.append(_new(_Read, (state.now + self._timeout_s, callback)))
+        self._waiting.append(_Read(state.now + self._timeout_s, callback))
         if not self._open:
             if state.is_leader:
                 self._open_round()
@@ -91,7 +94,7 @@ class ReadIndex:
         if not self._open:
             self._open_round()
         elif self._state.now >= self._repeat_at:
-            self._ask_for_pongs(self._state.other_voters)
+            self._ask_for_pongs(list(self._state.other_voters))
 
     def on_pong(self, sender: MemberId, pong: ReadPong) -> None:
         """Count the confirmation of a voter."""
@@ -146,7 +149,7 @@ class ReadIndex:
 
     def on_ping(self, sender: MemberId, ping: ReadPing) -> None:
         """Confirm that this member is in the leader's term."""
-        self._state.send(sender, _new(ReadPong, ping))
+        self._state.send(sender, _new(ReadPong, (ping.term, ping.round)))
 
     # --- either
 
@@ -182,7 +185,7 @@ class ReadIndex:
             if self._open:
                 self._ask_for_pongs(self._enough())
 
-    def _ask_for_pongs(self, members: tuple[MemberId, ...]) -> None:
+    def _ask_for_pongs(self, members: list[MemberId]) -> None:
         state = self._state
         self._repeat_at = state.now + self._repeat_s
         ping = _new(ReadPing, (state.term, self._round))
@@ -196,15 +199,14 @@ class ReadIndex:
         self._asked_at = self._state.now
         self._confirmed = set()
 
-    def _enough(self) -> tuple[MemberId, ...]:
+    def _enough(self) -> list[MemberId]:
         """Return just enough linked voters for a majority with this leader, or else all voters."""
         state = self._state
         linked = [member for member in state.other_voters if member in state.linked]
         wanted = (len(state.other_voters) + 1) // 2
         if len(linked) < wanted:
-            return state.other_voters
-        first = self._first % len(linked) if linked else 0
-        return (*linked[first:], *linked[:first])[:wanted]
+            return list(state.other_voters)
+        return [linked[(self._first + number) % len(linked)] for number in range(wanted)]
 
     def _confirm(self, member: MemberId) -> None:
         if self._index is None:

@@ -5,7 +5,7 @@ turn; no task or future stands behind a call. The answers of one turn leave in o
 connection.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
@@ -81,7 +81,7 @@ class UnaryCalls(Protocol):
         """Return one of them, to answer it alone."""
         ...
 
-    def reply_each(self, first: int, messages: Sequence[bytes]) -> None:
+    def reply_each(self, first: int, messages: list[bytes]) -> None:
         """End the calls from `first` on with OK, each with its message."""
         ...
 

@@ -92,7 +92,8 @@ def decode_varint(data: bytes, position: int) -> tuple[int, int]:
             byte = data[position]
             value |= (byte & 0x7F) << shift
             if byte < 0x80:  # noqa: PLR2004 - the continuation bit
-                return value & _UINT64_MASK, position + 1
+                # Only a tenth byte can have bits too many; the mask is a slow, long integer.
+                return value & _UINT64_MASK if shift == _SHIFT_MAX else value, position + 1
             shift += 7
     except IndexError:
         raise MalformedProtobuf("truncated varint") from None

@@ -116,9 +116,9 @@ class FastOperations:
         return PlanReplies(done.results, are_txns=kind == OperationKind.TXN)
 
 
-def split_puts(plain: Sequence[bytes]) -> list[PlainPut]:
+def split_puts(plain: list[bytes]) -> list[PlainPut]:
     """Return the keys and values of plain puts, in a tenth of the time of `decode_put`."""
     ends = [
         raw[1] + 2 if raw[1] < LENGTH_MORE else (raw[1] & 0x7F | raw[2] << 7) + 3 for raw in plain
     ]
-    return [(raw[:end], raw[end + 1 :]) for raw, end in zip(plain, ends, strict=True)]
+    return [(raw[: ends[index]], raw[ends[index] + 1 :]) for index, raw in enumerate(plain)]

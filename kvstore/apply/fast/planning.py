@@ -17,16 +17,29 @@ from kvstore.wire.protobuf import LENGTH_MORE, MalformedProtobuf, decode_varint
 
 _KEY: Final = 0x0A
 """The tag of the key, the first field of every request within a step."""
-_COMPARE, _SUCCESS, _FAILURE = 0x0A, 0x12, 0x1A
-"""Fields of TxnRequest."""
-_RESULT, _TARGET, _COMPARED = 0x08, 0x10, 0x1A
-"""Fields of Compare."""
+
+# Fields of TxnRequest
+_COMPARE: Final = 0x0A
+_SUCCESS: Final = 0x12
+_FAILURE: Final = 0x1A
+
+# Fields of Compare
+_RESULT: Final = 0x08
+_TARGET: Final = 0x10
+_COMPARED: Final = 0x1A
 _OPERANDS: Final = b"\x20\x28\x30\x3a\x40"
 """The tag of the operand, by target."""
-_READ, _PUT, _DELETE = 0x0A, 0x12, 0x1A
-"""Fields of RequestOp."""
-_VALUE, _LEASE, _PREVIOUS = 0x12, 0x18, 0x20
-"""Fields of PutRequest."""
+
+# Fields of RequestOp
+_READ: Final = 0x0A
+_PUT: Final = 0x12
+_DELETE: Final = 0x1A
+
+# Fields of PutRequest
+_VALUE: Final = 0x12
+_LEASE: Final = 0x18
+_PREVIOUS: Final = 0x20
+
 _SERIALIZABLE: Final = b"\x38\x01"
 """The last field of RangeRequest that a plan knows."""
 _DELETE_PREVIOUS: Final = b"\x18\x01"

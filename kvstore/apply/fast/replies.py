@@ -61,7 +61,8 @@ def _txn_body(result: Result) -> bytes:
     """Return TxnResponse without its header."""
     parts = [_SUCCEEDED] if result.succeeded else []
     revision = result.revision - (1 if result.writes else 0)
-    for step, found in zip(result.steps, result.found, strict=True):
+    for index, step in enumerate(result.steps):
+        found = result.found[index]
         if step.action == READ:
             body = b"" if found is None else range_kvs((found,)) + _COUNT_ONE
         elif step.action == PUT:

@@ -5,22 +5,17 @@ pieces of the requests, without encoding a KeyValue for each, and a key that is 
 is read and stored once. `KeyspaceWriter.put` is the model, at four times the cost.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import chain, repeat
+from collections.abc import Iterator
+from itertools import repeat
 from struct import Struct
 from typing import Final
 
 from kvstore.backend.backend import Reader
+from kvstore.backend.schema import KEYS
 from kvstore.mvcc.event import Changes, Event
-from kvstore.mvcc.layout import HEAD, HISTORY_BYTES, LIVE, TOMBSTONE
+from kvstore.mvcc.layout import HISTORY_BYTES, LIVE, TOMBSTONE, unpack_head
 from kvstore.mvcc.long_values import key_value_of, live_head
-from kvstore.wire.protobuf import (
-    LENGTH_MORE,
-    LOW_HALVES,
-    SMALL_VARINTS,
-    encode_varint,
-    encode_varints,
-)
+from kvstore.wire.protobuf import LENGTH_MORE, encode_varint, encode_varints
 
 PlainPut = tuple[bytes, bytes]
 """A key as the first field of a KeyValue, and a value after its length.
@@ -35,89 +30,102 @@ pack_rest: Final = Struct(">QQq").pack
 pack_place: Final = _PLACE.pack
 """Return (main, sub) of a version as its head and the next record name them."""
 NO_PLACE: Final = bytes(_PLACE.size)
-_SMALL: Final = len(SMALL_VARINTS)
-_unpack_head: Final = HEAD.unpack_from
+_SUB_REST: Final = bytes(4)
+"""Makes a key of REVISIONS of a place whose `sub` is 0."""
 _new: Final = tuple.__new__
 
-_Newest = tuple[bytes, bytes, int, int]
-"""A key's newest version: its place, its create revision as field and as number, its version."""
+
+class _Key:
+    """A key that is put, and its newest version so far."""
+
+    __slots__ = ("create", "head", "key", "lease", "place", "record", "size", "start", "version")
+
+    def __init__(self, field: bytes, key: bytes, head: bytes | None) -> None:
+        self.key = key
+        self.size = len(key)
+        self.head = head
+        """As it was before the puts, like `lease`."""
+        self.create = self.version = self.lease = 0
+        self.place = NO_PLACE if head is None else head[1:HISTORY_BYTES]
+        self.record = b""
+        self.start = b""
+        """Its KeyValues up to their mod revision."""
+        if head is not None and head[0] != TOMBSTONE:
+            _, _, _, create, self.version, self.lease = unpack_head(head)
+            self.begin(field, create)
+
+    def begin(self, field: bytes, create: int) -> None:
+        """Note the revision that created it."""
+        self.create = create
+        self.start = b"%b\x10%b\x18" % (field, encode_varint(create))
 
 
-def key_of(field: bytes) -> bytes:
-    """Return the key that is the first field of a KeyValue."""
-    return field[2:] if field[1] < LENGTH_MORE else field[3:]
+class Spliced:
+    """What plain puts change in the keyspace; the caller stores it."""
 
+    __slots__ = ("_by_field", "_first", "_puts", "keys", "put_bytes", "records")
 
-def splice(
-    puts: Sequence[PlainPut],
-    revisions: range,
-    heads: Mapping[bytes, bytes | None],
-    head_bytes_max: int,
-) -> tuple[list[bytes], list[bytes]]:
-    """Return the records of `puts`, made at `revisions`, and the new head of each key.
+    def __init__(self, txn: Reader, puts: list[PlainPut], first: int) -> None:
+        """Make `puts` on what `txn` has, from the revision `first` on."""
+        self._puts = puts
+        self._first = first
+        fields = list({field: None for field, _ in puts})
+        self.keys = [field[2:] if field[1] < LENGTH_MORE else field[3:] for field in fields]
+        """Each key that is put, once."""
+        heads = txn.get_many(KEYS, self.keys)
+        self._by_field = {
+            field: _Key(field, self.keys[index], heads[index]) for index, field in enumerate(fields)
+        }
+        self.put_bytes = 0
+        """Of all keys and values."""
+        self.records: list[tuple[bytes, bytes]] = []
+        """The new records of REVISIONS, with their places."""
+        self._splice()
 
-    `heads`: the old heads, by the key's field; the new ones are returned in this order. Those
-    longer than `head_bytes_max` are abridged.
-    """
-    newest = {field: _newest(head) for field, head in heads.items()}
-    parts = []
-    places = map(pack_place, revisions, repeat(0))
-    for main, mod, place, (field, value) in zip(
-        revisions, encode_varints(revisions), places, puts, strict=True
-    ):
-        before, created, create, version = newest[field]
-        if not version:
-            created, create = b"\x10" + mod + b"\x18", main
-        version += 1
-        newest[field] = place, created, create, version
-        if version < _SMALL:
-            number = SMALL_VARINTS[version]
-        elif version < _SMALL * _SMALL:  # as `encode_varint` does, without the call
-            number = LOW_HALVES[version & _SMALL - 1] + SMALL_VARINTS[version >> 14]
-        else:
-            number = encode_varint(version)
-        parts.append((_LIVE, before, field, created, mod, b"\x20", number, b"\x2a", value))
-    records = list(map(b"".join, parts))
-    last = dict(zip([field for field, _ in puts], records, strict=True))
-    return records, [
-        live_head(
-            place + pack_rest(create, version, 0), last[field][HISTORY_BYTES:], head_bytes_max
-        )
-        for field, (place, _, create, version) in newest.items()
-    ]
+    def heads(self, bytes_max: int) -> list[tuple[bytes, bytes]]:
+        """Return each key with its new head; one that is longer than `bytes_max` is abridged."""
+        heads = []
+        for one in self._by_field.values():
+            fields = one.place + pack_rest(one.create, one.version, 0)
+            heads.append((one.key, live_head(fields, one.record[HISTORY_BYTES:], bytes_max)))
+        return heads
 
+    def leased(self) -> list[tuple[int, bytes]]:
+        """Return (lease, key) for each key that was attached to a lease."""
+        return [(one.lease, one.key) for one in self._by_field.values() if one.lease]
 
-def changes(
-    puts: Sequence[PlainPut],
-    first: int,
-    records: Sequence[bytes],
-    heads: Mapping[bytes, bytes | None],
-    txn: Reader,
-) -> Iterator[Changes]:
-    """Yield the changes of `puts` for watchers; the first put has the revision `first`.
+    def changes(self, txn: Reader) -> Iterator[Changes]:
+        """Yield the changes for watchers; `txn` has the long values that were replaced.
 
-    `heads`: the old heads, by key. `txn` has their long values. Nothing is done until somebody
-    iterates.
-    """
-    newest = {key: key_value_of(txn, head) for key, head in heads.items()}
-    for revision, ((field, _), record) in enumerate(zip(puts, records, strict=True), first):
-        key = key_of(field)
-        before = newest[key]
-        newest[key] = key_value = record[HISTORY_BYTES:]
-        yield revision, [_new(Event, (False, key, key_value, before, before is None))]
+        Nothing is done until somebody iterates.
+        """
+        newest = {one.key: key_value_of(txn, one.head) for one in self._by_field.values()}
+        for index, (field, _) in enumerate(self._puts):
+            key = self._by_field[field].key
+            before = newest[key]
+            newest[key] = key_value = self.records[index][1][HISTORY_BYTES:]
+            event = _new(Event, (False, key, key_value, before, before is None))
+            yield self._first + index, [event]
 
-
-def size(puts: Sequence[PlainPut]) -> int:
-    """Return how many bytes the keys and values have together."""
-    longer = sum([(field[1] >= LENGTH_MORE) + (value[0] >= LENGTH_MORE) for field, value in puts])
-    return sum(map(len, chain.from_iterable(puts))) - 3 * len(puts) - longer
-
-
-def _newest(head: bytes | None) -> _Newest:
-    if head is None:
-        return NO_PLACE, b"", 0, 0
-    kind, _, _, create, version, _ = _unpack_head(head)
-    place = head[1:HISTORY_BYTES]
-    if kind == TOMBSTONE:
-        return place, b"", 0, 0
-    return place, b"\x10" + encode_varint(create) + b"\x18", create, version
+    def _splice(self) -> None:
+        first = self._first
+        revisions = range(first, first + len(self._puts))
+        mods = encode_varints(revisions)
+        places = list(map(pack_place, revisions, repeat(0)))
+        for index, (field, value) in enumerate(self._puts):
+            one = self._by_field[field]
+            if not one.version:
+                one.begin(field, first + index)
+            one.version += 1
+            one.record = b"%b%b%b%b\x20%b\x2a%b" % (
+                _LIVE,
+                one.place,
+                one.start,
+                mods[index],
+                encode_varint(one.version),
+                value,
+            )
+            one.place = places[index]
+            self.records.append((one.place + _SUB_REST, one.record))
+            size = value[0] if value[0] < LENGTH_MORE else value[0] & 0x7F | value[1] << 7
+            self.put_bytes += one.size + size

@@ -17,7 +17,7 @@ from kvstore.mvcc.counts import Counts
 from kvstore.mvcc.event import Changes, Event
 from kvstore.mvcc.fast.plain_put import NO_PLACE, pack_place, pack_rest
 from kvstore.mvcc.key_value import encode_tombstone, value_of
-from kvstore.mvcc.layout import HEAD, HEAD_BYTES, HISTORY_BYTES, LIVE, TOMBSTONE
+from kvstore.mvcc.layout import HEAD_BYTES, HISTORY_BYTES, LIVE, TOMBSTONE, unpack_head
 from kvstore.mvcc.long_values import key_value_at, live_head
 from kvstore.mvcc.revision import encode_revision
 from kvstore.wire.protobuf import encode_varint
@@ -42,7 +42,6 @@ NOT_EQUAL: Final = 3
 
 _LIVE: Final = bytes((LIVE,))
 _TOMBSTONE: Final = bytes((TOMBSTONE,))
-_unpack_head: Final = HEAD.unpack_from
 _new: Final = tuple.__new__
 
 _ELSEWHERE: Final = b""
@@ -213,8 +212,8 @@ class _Version:
             return
         self.place = head[1:HISTORY_BYTES]
         if head[0] != TOMBSTONE:
-            _, self.mod, _, self.create, self.version, self.lease = _unpack_head(head)
-            self.created = b"\x10" + encode_varint(self.create) + b"\x18"
+            _, self.mod, _, self.create, self.version, self.lease = unpack_head(head)
+            self.created = b"\x10%b\x18" % encode_varint(self.create)
             self.key_value = head[HEAD_BYTES:] if head[0] == LIVE else _ELSEWHERE
 
     def read(self, txn: Reader) -> bytes | None:
@@ -249,7 +248,8 @@ def carry_out(
     New heads longer than `head_bytes_max` are abridged. The caller stores the changes.
     """
     keys = _keys_of(plans)
-    newest = dict(zip(keys, map(_Version, txn.get_many(KEYS, keys)), strict=True))
+    heads = txn.get_many(KEYS, keys)
+    newest = {key: _Version(heads[index]) for index, key in enumerate(keys)}
     done = Done(main)
     for plan in plans:
         succeeded = True
@@ -335,28 +335,25 @@ def _take(
             done.put_bytes += step.size
             is_create = not version.version
             if is_create:
-                version.create, version.created = main, b"\x10" + mod + b"\x18"
+                version.create, version.created = main, b"\x10%b\x18" % mod
             version.mod = main
             version.version += 1
             kind = _LIVE
-            version.key_value = stored = b"".join(
-                (
-                    step.field,
-                    version.created,
-                    mod,
-                    b"\x20",
-                    encode_varint(version.version),
-                    b"\x2a" if step.value else b"",
-                    step.value,
-                    step.lease_field,
-                )
+            version.key_value = stored = b"%b%b%b\x20%b%b%b%b" % (
+                step.field,
+                version.created,
+                mod,
+                encode_varint(version.version),
+                b"\x2a" if step.value else b"",
+                step.value,
+                step.lease_field,
             )
             replaced.append((False, key, stored, before, place, is_create))
         if version.lease != step.lease:
             done.leases.append((key, version.lease, step.lease))
             version.lease = step.lease
         sub = len(replaced) - 1
-        record = b"".join((kind, place, stored))
+        record = b"%b%b%b" % (kind, place, stored)
         done.records.append((encode_revision(main, sub), record))
         version.place = pack_place(main, sub)
         version.stored = stored

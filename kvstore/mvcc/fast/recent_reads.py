@@ -4,7 +4,7 @@ To look a key up in the engine takes a third of the time of a read, and half if 
 Most programs read the same keys again and again.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
@@ -51,22 +51,22 @@ class RecentReads:
         """Return how many keys are remembered."""
         return len(self._known)
 
-    def key_values(self, txn: Reader, keys: Sequence[bytes]) -> list[bytes | None]:
+    def key_values(self, txn: Reader, keys: list[bytes]) -> list[bytes | None]:
         """Return what `live_key_values` does; `txn` is asked for those that are not known."""
         if self._passing > 0:
             self._passing -= len(keys)
             return live_key_values(txn, keys)
-        found: list[bytes | None] = list(map(self._known.get, keys))
-        self._asked += len(keys)
-        if None not in found:
-            self._found += len(keys)
-            return found
+        known = self._known
+        found = [known.get(key) for key in keys]
         places = [place for place, key_value in enumerate(found) if key_value is None]
+        self._asked += len(keys)
         self._found += len(keys) - len(places)
-        for place, key_value in zip(
-            places, live_key_values(txn, [keys[place] for place in places]), strict=True
-        ):
+        if not places:
+            return found
+        stored = live_key_values(txn, [keys[place] for place in places])
+        for index, key_value in enumerate(stored):
             if key_value is not None:
+                place = places[index]
                 found[place] = key_value
                 self._remember(keys[place], key_value)
         if self._asked >= _SAMPLE:

@@ -4,7 +4,7 @@ The wire hands over many calls of one client at once (`UnaryCalls`), but calls o
 by one. Gathered here, each of these costs as little.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from functools import partial
 
 from kvstore.base.errors import RpcError
@@ -32,11 +32,10 @@ class GatheredCalls:
         """Return one of them."""
         return self._calls[index]
 
-    def reply_each(self, first: int, messages: Sequence[bytes]) -> None:
+    def reply_each(self, first: int, messages: list[bytes]) -> None:
         """End the calls from `first` on with OK, each with its message."""
-        calls = self._calls[first : first + len(messages)]
-        for call, message in zip(calls, messages, strict=True):
-            call.reply(message)
+        for index, message in enumerate(messages):
+            self._calls[first + index].reply(message)
 
     def fail(self, code: int, text: str) -> None:
         """End all that have not been answered with a status other than OK."""

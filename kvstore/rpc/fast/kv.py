@@ -7,7 +7,6 @@ together. Every other request is left to `KvService`, which is also the model.
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final
 
 from kvstore.apply import Outcome, PutReplies, Reply
 from kvstore.apply.command import OperationKind
@@ -33,9 +32,6 @@ from kvstore.rpc.steps import run_step
 from kvstore.wire.protobuf import encode_varint
 
 logger = logging.getLogger(__name__)
-
-_KVS_TAG: Final = b"\x12"
-_COUNT_ONE: Final = b"\x20\x01"
 
 
 class FastKvService(KvService):
@@ -98,7 +94,7 @@ class FastKvService(KvService):
     # --- reads of one key
 
     def _range(self, call: UnaryCall, raw: bytes) -> None:
-        keys = plain_range_keys((raw,))
+        keys = plain_range_keys([raw])
         if keys is None:
             super()._range(call, raw)
             return
@@ -152,10 +148,7 @@ class FastKvService(KvService):
         header = self._headers.field(view.revision, self._member.consensus.term)
         stored = view.key_value(key)
         self._read_times.observe(self._monotonic() - started)
-        if stored is None:
-            call.reply(header)
-            return
-        call.reply(b"".join((header, _KVS_TAG, encode_varint(len(stored)), stored, _COUNT_ONE)))
+        call.reply(_range_response(header, stored))
 
     def _reply_together(self, calls: UnaryCalls, keys: list[bytes]) -> bool:
         """Answer all calls; return False if the permissions of each must be checked."""
@@ -166,12 +159,7 @@ class FastKvService(KvService):
         self._counts.ranges += len(keys)
         header = self._headers.field(view.revision, self._member.consensus.term)
         wanted = list(dict.fromkeys(keys))  # a key that many ask for is looked up once
-        replies = [
-            header
-            if stored is None
-            else b"%b\x12%b%b\x20\x01" % (header, encode_varint(len(stored)), stored)
-            for stored in view.key_values(wanted)
-        ]
+        replies = [_range_response(header, stored) for stored in view.key_values(wanted)]
         if len(wanted) < len(keys):
             reply_of = dict(zip(wanted, replies, strict=True))
             replies = [reply_of[key] for key in keys]
@@ -285,6 +273,13 @@ class FastKvService(KvService):
     ) -> None:
         self._gathering.hand_over()  # what came before is proposed before
         super()._propose(kind, call, raw, finish)
+
+
+def _range_response(header: bytes, key_value: bytes | None) -> bytes:
+    """Return a RangeResponse with one KeyValue and a count of 1, or with none."""
+    if key_value is None:
+        return header
+    return b"%b\x12%b%b\x20\x01" % (header, encode_varint(len(key_value)), key_value)
 
 
 def _fail(call: UnaryCall, error: RpcError) -> None:

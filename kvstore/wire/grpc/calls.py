@@ -3,7 +3,7 @@
 A call may outlive its stream: once the client has gone, answers are dropped here.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple, Protocol
 
 from kvstore.base import fast_paths
@@ -68,7 +68,7 @@ class UnaryCall(_Call):
         if stream.is_open and stream.trailers is None:
             self._rpc.tally.sent += 1
             if _ARE_FAST:
-                send_replies(self._sender, (stream,), (message,))
+                send_replies(self._sender, [stream], [message])
             else:
                 send_reply(self._sender, stream, message)
         else:
@@ -192,7 +192,7 @@ class UnaryCalls:
         """Return one of them, to answer it alone."""
         return UnaryCall(self._sender, self._streams[index], self._rpc)
 
-    def reply_each(self, first: int, messages: Sequence[bytes]) -> None:
+    def reply_each(self, first: int, messages: list[bytes]) -> None:
         """End the calls from `first` on with OK, each with its message."""
         self._rpc.tally.sent += len(messages)
         send_replies(self._sender, self._streams[first : first + len(messages)], messages)

@@ -9,7 +9,7 @@ from kvstore.base.errors import Code
 
 PREFIX: Final = Struct(">BI")
 """Compressed flag, length."""
-PREFIX_BYTES: Final = PREFIX.size
+PREFIX_BYTES: Final = 5
 
 _GZIP_WINDOW: Final = 16 + zlib.MAX_WBITS
 

@@ -17,17 +17,22 @@ from kvstore.wire.http2.frames import (
     END_HEADERS,
     END_STREAM,
     FRAME_BYTES_MAX,
-    FRAME_HEAD,
     FRAME_HEAD_BYTES,
     FRAME_START_BYTES,
     HEADERS,
     STREAM_ID_MASK,
+    unpack_frame_head,
 )
 from kvstore.wire.http2.header_encoder import RawField
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Stream
 from kvstore.wire.http2.stream_ids import StreamIds
+
+_Pair = tuple[bytes, int, bytes, bytes, int, bytes]
+"""Start, stream id and payload of a HEADERS frame, and the same of a DATA frame."""
+_PairStart = tuple[bytes, int, bytes, int, int, int]
+"""Start, stream id and payload of a HEADERS frame, and the head of the next frame."""
 
 
 class FastConnection(ServerConnection):
@@ -49,6 +54,7 @@ class FastConnection(ServerConnection):
         self._whole = WholeRequests(
             self.sender, self._ids, streams_max=limits.concurrent_streams_max
         )
+        self._unsent_max = limits.connection_unsent_bytes_max
 
     def _receive_frames(self, data: bytes, end: int) -> int:  # noqa: C901, PLR0912, PLR0915
         """Take every whole frame; return the position after the last.
@@ -58,10 +64,7 @@ class FastConnection(ServerConnection):
         head are served together, before any other frame is looked at. Every other frame, and one
         that fails a check here, takes the plain way.
         """
-        unpack = FRAME_HEAD.unpack_from
         streams = self._streams
-        streams_max = self._limits.concurrent_streams_max
-        unsent_max = self._limits.connection_unsent_bytes_max
         blocks = self._blocks
         heads = blocks.heads
         decoder = blocks.decoder
@@ -70,11 +73,8 @@ class FastConnection(ServerConnection):
         whole = self._whole
         position = opened = 0
         opened_to = -1
-        length_kind: int  # typed, so that compiled code compares integers, not objects
-        flags: int
-        stream_id: int
         while end - position >= FRAME_HEAD_BYTES:
-            length_kind, flags, stream_id = unpack(data, position)
+            length_kind, flags, stream_id = unpack_frame_head(data, position)
             start = position + FRAME_HEAD_BYTES
             stop = start + (length_kind >> 8)
             if stop - start > FRAME_BYTES_MAX:
@@ -98,12 +98,15 @@ class FastConnection(ServerConnection):
                     before = len(whole.bodies)
                     whole.streams.append(stream)
                     whole.bodies.append(data[start:stop])
+                    frames_bytes = FRAME_HEAD_BYTES  # of a request, without its body
                     if opened_to == first and stream_id == ids.last:  # by the frame before
-                        if data.startswith(data[opened : opened + FRAME_START_BYTES], stop):
+                        frames_bytes += first - opened
+                        if _begin_alike(data, opened, stop):
                             position = whole.take_pairs(data, opened, first, stop, end)
-                    elif data.startswith(data[first : first + FRAME_START_BYTES], stop):
+                    elif _begin_alike(data, first, stop):
                         position = whole.take_run(data, first, stop, end)
-                    self._unacknowledged_bytes += sum(map(len, whole.bodies[before:]))
+                    more = len(whole.bodies) - before - 1
+                    self._unacknowledged_bytes += position - start - more * frames_bytes
                     if self._unacknowledged_bytes >= CONNECTION_WINDOW // 2:
                         self._acknowledge()
                     continue
@@ -117,8 +120,8 @@ class FastConnection(ServerConnection):
                     and stream_id > ids.last
                     and stream_id & 0x8000_0001 == 1
                     and self.accepts_streams
-                    and len(streams) < streams_max
-                    and sender.queued_bytes <= unsent_max
+                    and len(streams) < whole.streams_max
+                    and sender.queued_bytes <= self._unsent_max
                 ):
                     ids.open(stream_id)
                     stream = Stream(stream_id, sender.initial_window)
@@ -127,7 +130,7 @@ class FastConnection(ServerConnection):
                     stream.head = head
                     streams[stream_id] = stream
                     opened, opened_to = first, stop
-                    if data.startswith(data[first : first + FRAME_START_BYTES], stop):
+                    if _begin_alike(data, first, stop):
                         position = whole.open_run(data, first, stop, end, head)
                     continue
             whole.serve()
@@ -155,12 +158,12 @@ class WholeRequests:
     beside the other requests, which are served in the order in which they came.
     """
 
-    __slots__ = ("_aside", "_ids", "_sender", "_streams_max", "bodies", "head", "streams")
+    __slots__ = ("_aside", "_ids", "_sender", "bodies", "head", "streams", "streams_max")
 
     def __init__(self, sender: Sender, ids: StreamIds, *, streams_max: int) -> None:
         self._sender = sender
         self._ids = ids
-        self._streams_max = streams_max
+        self.streams_max = streams_max
         self.head: RequestHead | None = None
         self.streams: list[Stream] = []
         self.bodies: list[bytes] = []
@@ -179,7 +182,10 @@ class WholeRequests:
         """Collect requests with this head from now on."""
         if self.head is not None and self.head.only_reads is not head.only_reads:
             present = self.head, self.streams, self.bodies
-            self.head, self.streams, self.bodies = self._aside or (None, [], [])
+            if self._aside is None:
+                self.head, self.streams, self.bodies = None, [], []
+            else:
+                self.head, self.streams, self.bodies = self._aside
             self._aside = present
         if self.head is not head:
             self._serve_present()
@@ -251,23 +257,23 @@ class WholeRequests:
         Those are the HEADERS and the whole body of the last request. Return the position after the
         last pair that could be taken.
         """
-        body_start = data[between : between + FRAME_START_BYTES]
-        if not data.startswith(body_start, stop + between - first):
+        if not _begin_alike(data, between, stop + between - first):
             return self._take_unequal_pairs(data, first, between, stop, end)
+        body_start = data[between : between + FRAME_START_BYTES]
         ids, streams, window = self._ids, self._sender.streams, self._sender.initial_window
         head, length = self.head, stop - between - FRAME_HEAD_BYTES
         assert head is not None
-        opening = data[first : first + FRAME_START_BYTES], data[first + FRAME_HEAD_BYTES : between]
+        opening = data[first : first + FRAME_START_BYTES]
+        block = data[first + FRAME_HEAD_BYTES : between]
         last, size = ids.last, stop - first
         pairs = _pairs_of(between - first - FRAME_HEAD_BYTES, length)
-        stream_id: int
-        same_id: int
         end = min(end, stop + self._room() * size)
-        for start, stream_id, block, second, same_id, body in pairs.iter_unpack(
+        for start, stream_id, same_block, second, same_id, body in pairs(
             memoryview(data)[stop : end - (end - stop) % size]
         ):
             if (
-                (start, block) != opening
+                start != opening
+                or same_block != block
                 or second != body_start
                 or same_id != stream_id
                 or stream_id != last + 2
@@ -284,20 +290,13 @@ class WholeRequests:
     def _take_unequal_pairs(
         self, data: bytes, first: int, between: int, stop: int, end: int
     ) -> int:
-        """Do as `take_pairs` does, for bodies of any length, at twice the cost of equal ones."""
+        """Do as `take_pairs` does, for bodies of any length."""
         ids, streams, window = self._ids, self._sender.streams, self._sender.initial_window
         head = self.head
         assert head is not None
         opening = data[first : first + FRAME_START_BYTES]
         block = data[first + FRAME_HEAD_BYTES : between]
-        pair = _pair_of(len(block))
-        unpack, size = pair.unpack_from, pair.size
-        start: bytes
-        same_block: bytes
-        stream_id: int
-        length_kind: int
-        flags: int
-        same_id: int
+        unpack, size = _pair_of(len(block)), between - first + FRAME_HEAD_BYTES
         for _ in range(self._room()):
             body = stop + size
             if body > end:
@@ -326,7 +325,12 @@ class WholeRequests:
     def _room(self) -> int:
         """Return how many streams may be opened in a row."""
         ids_left = (STREAM_ID_MASK - self._ids.last) // 2
-        return min(self._streams_max - len(self._sender.streams), ids_left)
+        return min(self.streams_max - len(self._sender.streams), ids_left)
+
+
+def _begin_alike(data: bytes, one: int, other: int) -> bool:
+    """Whether the frames at these positions have the same length, kind and flags."""
+    return data[one : one + FRAME_START_BYTES] == data[other : other + FRAME_START_BYTES]
 
 
 def _run(data: bytes, position: int, size: int, end: int) -> Iterable[tuple[bytes, int, bytes]]:
@@ -344,12 +348,12 @@ def _frames_of(length: int) -> Struct:
 
 
 @lru_cache(1024)
-def _pairs_of(block_length: int, body_length: int) -> Struct:
+def _pairs_of(block_length: int, body_length: int) -> Callable[[memoryview], Iterable[_Pair]]:
     start = f"{FRAME_START_BYTES}sI"
-    return Struct(f">{start}{block_length}s{start}{body_length}s")
+    return Struct(f">{start}{block_length}s{start}{body_length}s").iter_unpack
 
 
 @lru_cache(1024)
-def _pair_of(block_length: int) -> Struct:
-    """Return the struct of a HEADERS frame and the head of the next frame."""
-    return Struct(f">{FRAME_START_BYTES}sI{block_length}sIBI")
+def _pair_of(block_length: int) -> Callable[[bytes, int], _PairStart]:
+    """Return what reads a HEADERS frame and the head of the next frame."""
+    return Struct(f">{FRAME_START_BYTES}sI{block_length}sIBI").unpack_from

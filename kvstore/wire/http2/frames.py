@@ -5,7 +5,7 @@ length and the 8-bit type sharing the first: one `unpack_from` instead of index 
 the cost of a frame.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import IntEnum
 from struct import Struct
 from typing import Final
@@ -42,6 +42,7 @@ PRIORITY_FLAG: Final = 0x20
 
 FRAME_HEAD: Final = Struct(">IBI")
 """`length << 8 | type`, flags, stream id."""
+unpack_frame_head: Final[Callable[[bytes, int], tuple[int, int, int]]] = FRAME_HEAD.unpack_from
 
 _FRAME_WITH_U32: Final = Struct(">IBII")
 _GOAWAY: Final = Struct(">IBIII")

@@ -1,10 +1,8 @@
 """Makes calls of requests that came together, each in one piece, without a consumer for each."""
 
-from functools import lru_cache
-
 from kvstore.wire.grpc.calls import Rpc, TimedUnaryCall, UnaryCall, UnaryCalls, UnaryRoute
 from kvstore.wire.grpc.dispatch import Dispatcher
-from kvstore.wire.grpc.framing import PREFIX, PREFIX_BYTES
+from kvstore.wire.grpc.framing import PREFIX_BYTES
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.stream import Stream
 
@@ -33,9 +31,11 @@ class FastDispatcher(Dispatcher):
                     handle_each(UnaryCalls(self.sender, streams, rpc), messages)
                     return
                 handle = rpc.route.handle
-                kind = UnaryCall if tally.clock is None else TimedUnaryCall
-                for stream, message in zip(streams, messages, strict=True):
-                    handle(kind(self.sender, stream, rpc), message)
+                for index, stream in enumerate(streams):
+                    if tally.clock is None:
+                        handle(UnaryCall(self.sender, stream, rpc), messages[index])
+                    else:
+                        handle(TimedUnaryCall(self.sender, stream, rpc), messages[index])
                 return
         for stream, body in zip(streams, bodies, strict=True):
             stream.consumer = consumer = self.open(stream, head)
@@ -47,24 +47,11 @@ class FastDispatcher(Dispatcher):
 
 def _messages(bodies: list[bytes], bytes_max: int) -> list[bytes] | None:
     """Return the one uncompressed message in each body, or None if a body holds anything else."""
-    messages = []
-    size = len(bodies[0]) - PREFIX_BYTES
-    if 0 <= size <= bytes_max:  # one comparison for all that begin like the first
-        start, length = _prefix(size), PREFIX_BYTES + size
-        messages = [
-            body[PREFIX_BYTES:] for body in bodies if len(body) == length and body.startswith(start)
-        ]
-        if len(messages) == len(bodies):
-            return messages
-        messages = []
     for body in bodies:
         size = len(body) - PREFIX_BYTES
-        if not 0 <= size <= bytes_max or not body.startswith(_prefix(size)):
+        if not 0 <= size <= bytes_max:
             return None
-        messages.append(body[PREFIX_BYTES:])
-    return messages
-
-
-@lru_cache(1024)
-def _prefix(size: int) -> bytes:
-    return PREFIX.pack(0, size)
+        # A body is one frame, so two bytes hold its length.
+        if body[0] or body[1] or body[2] or body[3] * 256 + body[4] != size:
+            return None
+    return [body[PREFIX_BYTES:] for body in bodies]
