@@ -65,7 +65,7 @@ PUT = Shape(
 ALONE = Shape(
     PUT.path,
     PUT.message,
-    calls_max=600.9,
+    calls_max=598.9,
     system_calls_max=1,
     batch=1,
     is_answer_all=True,
@@ -74,13 +74,13 @@ ALONE = Shape(
 RANGE = Shape(
     "/etcdserverpb.KV/Range",
     rpc_pb2.RangeRequest(key=b"guard/key").SerializeToString(),
-    calls_max=15.4,
+    calls_max=14.4,
     system_calls_max=0.0,
 )
 RANGE_ALONE = Shape(
     RANGE.path,
     RANGE.message,
-    calls_max=287.9,
+    calls_max=286.9,
     system_calls_max=0.0,
     batch=1,
 )
@@ -106,11 +106,11 @@ def txn(keys: int, *, or_else_puts: bool) -> bytes:
 TXN = Shape(
     "/etcdserverpb.KV/Txn",
     txn(1, or_else_puts=False),
-    calls_max=127.9,
+    calls_max=126.9,
     system_calls_max=1 / BATCH,
 )
-TXN_PUTS = Shape(TXN.path, txn(1, or_else_puts=True), calls_max=131.4, system_calls_max=1 / BATCH)
-TXN_THREE = Shape(TXN.path, txn(3, or_else_puts=False), calls_max=260.1, system_calls_max=1 / BATCH)
+TXN_PUTS = Shape(TXN.path, txn(1, or_else_puts=True), calls_max=127.4, system_calls_max=1 / BATCH)
+TXN_THREE = Shape(TXN.path, txn(3, or_else_puts=False), calls_max=259.1, system_calls_max=1 / BATCH)
 
 
 class Counter:

@@ -55,6 +55,7 @@ def test_puts_in_one_step_leave_the_same_trees_events_and_answers(
         detached = writer.put_each(plain(puts))
         assert writer.revision == first + len(puts) - 1
     events.append(list(writer.changes(together.backend.look())))
+    counts = writer.counts
     expected_detached = []
     with apart.request() as writer:
         revisions = []
@@ -68,6 +69,7 @@ def test_puts_in_one_step_leave_the_same_trees_events_and_answers(
     assert contents(together) == contents(apart)
     assert events[0] == events[1]
     assert list(range(first, first + len(puts))) == revisions
+    assert counts == writer.counts
     assert detached == expected_detached
     assert together.store.revision == apart.store.revision
 

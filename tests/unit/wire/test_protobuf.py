@@ -38,6 +38,10 @@ def test_a_varint_is_read_back_wherever_it_stands(value: int, prefix: bytes) -> 
     assert position == len(data) - 1
 
 
+def test_bits_beyond_the_64th_are_dropped() -> None:
+    assert decode_varint(b"\xff" * 9 + b"\x7f", 0) == (2**64 - 1, 10)
+
+
 def test_a_negative_varint_takes_ten_bytes() -> None:
     assert encode_varint(-1) == b"\xff" * 9 + b"\x01"
 
