@@ -75,6 +75,11 @@ class Reads:
         return bool(self._joining) and self._round is None
 
     @property
+    def is_confirming(self) -> bool:
+        """Whether a round is under way."""
+        return self._round is not None
+
+    @property
     def is_serving(self) -> bool:
         """Whether reads wait for an index to be applied."""
         return bool(self._confirmed)

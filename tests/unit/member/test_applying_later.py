@@ -63,6 +63,22 @@ def test_a_serializable_read_sees_what_was_put_off() -> None:
 
 
 @needs_fast_paths
+def test_what_was_put_off_is_applied_while_a_read_waits_for_its_round() -> None:
+    lab = MemberLab()
+    follower = lab.follower()
+    put_until_unapplied(lab, follower)
+    member = follower.node.member
+    member.turn()
+    assert unapplied(follower)
+
+    answers: list[object] = []
+    member.read(answers.append)
+    member.turn()
+
+    assert (unapplied(follower), answers) == (0, [])
+
+
+@needs_fast_paths
 def test_a_watch_begins_behind_what_was_put_off() -> None:
     lab = MemberLab()
     follower = lab.follower()
