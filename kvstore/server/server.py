@@ -12,6 +12,8 @@ import signal
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import cache, partial
+from importlib import import_module
 from pathlib import Path
 
 from kvstore.apply import Outcome, Reply, attributes_operation
@@ -49,8 +51,6 @@ from kvstore.server.interpreter import give_back_memory, tune_interpreter
 from kvstore.server.joining import joined
 from kvstore.server.listener import Listener
 from kvstore.server.listening import ListeningSockets, Reserved
-from kvstore.server.metrics import metrics_text
-from kvstore.server.metrics_of_rpcs import RpcCollector
 from kvstore.server.names import answer_of
 from kvstore.server.rpc_tallies import rpc_tallies
 from kvstore.server.runtime import LoopScheduler, ThreadWorker
@@ -68,6 +68,7 @@ _LATE_TICK_S = 0.2
 """A tick that is later than this is worth a warning: elections may follow."""
 _PUBLISH_RETRY_S = 1.0
 _BIRTH_BITS = 63
+_METRICS_AFTER_S = 0.5
 _SHUTDOWN_GRACE_S = 3.0
 _REPLAY_PATIENCE_S = 5.0
 """etcd's --wait-cluster-ready-timeout."""
@@ -227,12 +228,10 @@ class Server:
             message_bytes_max=config.limits.request_bytes_max
             + config.limits.request_overhead_bytes,
         )
-        rpcs = RpcCollector(services.methods, self._tallies, self._listeners)
-        metrics = metrics_text(self._node, checks, config.features, self._transport, rpcs)
         http = HttpRoutes(
             member,
             checks,
-            metrics,
+            self._metrics(checks),
             lambda: variables(member),
             gateway if config.listen.has_gateway else None,
         )
@@ -248,6 +247,28 @@ class Server:
         await self._serve_at({}, http.handle_probe, listen.metrics_urls)
         self._closers.append(services.gate.stop)
         self._publish()
+
+    def _metrics(self, checks: HealthChecks) -> Callable[[], bytes]:
+        """Return what writes `/metrics`.
+
+        Its library takes a fifteenth of a start to load, so a thread does that a moment later.
+        """
+
+        @cache
+        def text() -> Callable[[], bytes]:
+            from kvstore.server.metrics import metrics_text  # noqa: PLC0415
+            from kvstore.server.metrics_of_rpcs import RpcCollector  # noqa: PLC0415
+
+            rpcs = RpcCollector(self._services.methods, self._tallies, self._listeners)
+            return metrics_text(self._node, checks, self._config.features, self._transport, rpcs)
+
+        def loaded(_: object) -> None:
+            text()  # if the thread failed, this raises the same error
+
+        load = partial(import_module, "kvstore.server.metrics")
+        timer = self._loop.call_later(_METRICS_AFTER_S, self._auth_worker.submit, load, loaded)
+        self._closers.append(timer.cancel)
+        return lambda: text()()  # noqa: PLW0108 - `text` must not be called yet
 
     async def _serve_at(
         self, methods: Mapping[str, Method], http: HttpHandler, urls: Sequence[Url]

@@ -45,13 +45,15 @@ def _encode_varint_slowly(value: int) -> bytes:
     return bytes(out)
 
 
+_LAST: Final = [bytes((bits,)) for bits in range(0x80)]
+_NOT_LAST: Final = [bytes((bits | 0x80,)) for bits in range(0x80)]
+"""The bytes of a varint, by their seven bits."""
+
 # Nearly every length and tag is below this bound, and two look-ups make any revision below 2^28:
 # a tenth of the loop's cost.
-SMALL_VARINTS: Final = tuple(_encode_varint_slowly(value) for value in range(_SMALL))
+SMALL_VARINTS: Final = tuple(_LAST + [low + high for high in _LAST[1:] for low in _NOT_LAST])
 """The varints of values below 2^14, by value."""
-LOW_HALVES: Final = tuple(
-    bytes((value & 0x7F | 0x80, value >> 7 | 0x80)) for value in range(_SMALL)
-)
+LOW_HALVES: Final = tuple([low + high for high in _NOT_LAST for low in _NOT_LAST])
 """The first two bytes of a longer varint: its low 14 bits, by their value."""
 
 

@@ -38,6 +38,11 @@ def test_a_varint_is_read_back_wherever_it_stands(value: int, prefix: bytes) -> 
     assert position == len(data) - 1
 
 
+def test_every_varint_of_the_tables_is_what_the_runtime_writes() -> None:
+    for value in range(2**15):
+        assert varint_field(1, value) == wrappers_pb2.Int64Value(value=value).SerializeToString()
+
+
 def test_bits_beyond_the_64th_are_dropped() -> None:
     assert decode_varint(b"\xff" * 9 + b"\x7f", 0) == (2**64 - 1, 10)
 
