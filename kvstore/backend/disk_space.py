@@ -22,7 +22,7 @@ from typing import BinaryIO, Final
 from kvstore.base.errors import StorageFull
 from kvstore.base.full_disk import refusing_full
 from kvstore.base.limits import MIB
-from kvstore.base.write_back import write_back
+from kvstore.base.write_back import c_library, write_back
 
 _UNSUPPORTED = {errno.EOPNOTSUPP, errno.ENOSYS}
 _UNKNOWN_REQUEST = {errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS, errno.EINVAL}
@@ -53,7 +53,7 @@ def _fallocate(descriptor: int, mode: int, offset: int, size: int) -> int:
     """Return 0 or the error number."""
     if sys.platform != "linux":
         return errno.ENOSYS
-    call = ctypes.CDLL(None, use_errno=True).fallocate
+    call = c_library().fallocate
     call.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
     while call(descriptor, mode, offset, size) != 0:
         number = ctypes.get_errno()

@@ -4,6 +4,7 @@ import ctypes
 import mmap
 import os
 import sys
+from functools import cache
 from typing import Final
 
 from kvstore.base.limits import KIB, MIB
@@ -21,6 +22,12 @@ _SYNCS_MAX: Final = 100
 _MS_SYNC: Final = 4
 
 
+@cache
+def c_library() -> ctypes.CDLL:
+    """Return the C library. Each loading would make classes, which only the collector frees."""
+    return ctypes.CDLL(None, use_errno=True)
+
+
 def write_back(descriptor: int, size: int, *, start: int = 0) -> None:
     """Write the dirty pages of a file's bytes from `start` up to `size` to the disk.
 
@@ -32,7 +39,7 @@ def write_back(descriptor: int, size: int, *, start: int = 0) -> None:
     """
     if sys.platform != "linux":
         return
-    call = ctypes.CDLL(None, use_errno=True).sync_file_range
+    call = c_library().sync_file_range
     call.argtypes = [ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint]
     step = _step(size - start, _PIECE_BYTES, _PIECES_MAX)
     for offset in range(start, size, step):
@@ -52,7 +59,7 @@ def sync_in_steps(descriptor: int, size: int) -> None:
     if sys.platform != "linux":
         os.fdatasync(descriptor)
         return
-    call = ctypes.CDLL(None, use_errno=True).msync
+    call = c_library().msync
     call.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int]
     size = min(size, os.fstat(descriptor).st_size)
     # The call for part of a file wants an address; `mmap.flush` keeps the interpreter's lock.

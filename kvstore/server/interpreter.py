@@ -26,7 +26,8 @@ def tune_interpreter() -> None:
 
     A turn holds thousands of tuples at once, and none of them is part of a cycle; at the default
     thresholds looking through them took an eighth of a leader's time under load. So nothing that
-    belongs to a request may be part of one: it would stay in memory for long.
+    belongs to a request or a closed connection may be part of one: it would stay in memory for
+    long, and then hold up the loop.
     """
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     gc.freeze()

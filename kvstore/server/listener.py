@@ -284,7 +284,6 @@ class Connection(asyncio.Protocol):
         """Whether the socket takes nothing more."""
         self._pauses: set[Pause] = set()
         """Why it is not read now."""
-        self._wake = partial(listener.flush_soon, self)
         self._client_name = ""
         """The common name in its verified certificate."""
         self._is_secure = False
@@ -351,6 +350,11 @@ class Connection(asyncio.Protocol):
             self._http2.lost()
         if self._http1 is not None:
             self._http1.lost()
+        # They refer back to this object. As cycles, thousands of closed connections would wait for
+        # the collector, which then holds the loop for a tenth of a second.
+        self._transport = None
+        self._http2 = None
+        self._http1 = None
 
     # --- calls of the listener
 
@@ -423,6 +427,9 @@ class Connection(asyncio.Protocol):
             self._transport.abort()
 
     # --- inside
+
+    def _wake(self) -> None:
+        self._listener.flush_soon(self)
 
     def _secured(self, tls: ssl.SSLObject) -> None:
         """After a handshake, check the client's certificate and choose the protocol."""

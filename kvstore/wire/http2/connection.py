@@ -187,6 +187,7 @@ class ServerConnection:
         self.is_closing = True
         for stream in list(self._streams.values()):
             self._abort(stream)
+        self._receivers.clear()  # a cycle of references, which only the collector would free
 
     def tick(self, now: float) -> None:
         """End the streams whose requests do not go on; called about once a second.

@@ -24,7 +24,7 @@ from kvstore.rpc.call import (
     UnaryCall,
     UnaryMethod,
 )
-from kvstore.server.listener import Listener
+from kvstore.server.listener import Connection, Listener
 from kvstore.server.listening import listening_sockets
 from kvstore.server.open_files import RESERVED_FROM_CLIENTS
 from kvstore.server.rpc_tallies import rpc_tallies
@@ -340,6 +340,34 @@ async def test_what_has_ended_is_freed_without_the_garbage_collector(
             await world.streams[-1].is_closed.wait()
         world.streams.clear()
         assert in_memory() <= of_other_tests
+    finally:
+        gc.enable()
+
+
+@pytest.mark.parametrize(
+    "sent",
+    [PREFACE + settings_frame({}), b"GET /health HTTP/1.1\r\nHost: test\r\n\r\n"],
+    ids=["http2", "http1"],
+)
+async def test_a_closed_connection_is_freed_without_the_garbage_collector(
+    world: World, sent: bytes
+) -> None:
+    """To collect those of 1,500 clients holds the loop for a tenth of a second."""
+
+    def in_memory() -> int:
+        return sum(type(one) is Connection for one in gc.get_objects())
+
+    gc.collect()
+    gc.disable()
+    try:
+        of_other_tests = in_memory()
+        client = await RawClient.connect(world)
+        client.writer.write(sent)
+        assert await client.reader.read(1)
+        assert in_memory() == of_other_tests + 1
+        await client.close()
+        await until(lambda: world.listener.connections_count == 0)
+        assert in_memory() == of_other_tests
     finally:
         gc.enable()
 
