@@ -80,7 +80,7 @@ class Agenda:
             return False
         if waits_for_disk:
             return True
-        if self._reads.is_confirming and applied < commit:
+        if self._reads.round is not None and applied < commit:
             return False  # reads need them in a moment, and until then this member would only wait
         return consensus.unapplied_bytes < _PUT_OFF_BYTES_MAX and not self._publishing.is_due
 

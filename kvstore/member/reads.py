@@ -64,7 +64,8 @@ class Reads:
         self._joining: list[_Waiting] = []
         self.newest: Read | None = None
         """The read that joined last, as long as others may still share it."""
-        self._round: list[_Waiting] | None = None
+        self.round: list[_Waiting] | None = None
+        """The reads of the round that is under way."""
         self._confirmed: list[_Confirmed] = []
         self.failed = 0
         """Reads that no round confirmed in time."""
@@ -72,12 +73,7 @@ class Reads:
     @property
     def can_begin(self) -> bool:
         """Whether reads wait and no round is under way."""
-        return bool(self._joining) and self._round is None
-
-    @property
-    def is_confirming(self) -> bool:
-        """Whether a round is under way."""
-        return self._round is not None
+        return bool(self._joining) and self.round is None
 
     @property
     def is_serving(self) -> bool:
@@ -88,15 +84,15 @@ class Reads:
         """Let `read` take part in the next round, with all that come in this loop iteration."""
         self._joining.append(_Waiting(read, deadline))
         self.newest = read
-        if self._round is None and not self._is_due:
+        if self.round is None and not self._is_due:
             self._is_due = True
             self._scheduler.soon(self._advance_due)
 
     def begin(self) -> None:
         """Begin a round if reads wait and none is under way."""
-        if self._joining and self._round is None:
+        if self._joining and self.round is None:
             joined, self._joining, self.newest = self._joining, [], None
-            self._round = joined
+            self.round = joined
             self._read_index(partial(self._finish_round, joined))
 
     def advance(self) -> None:
@@ -129,9 +125,9 @@ class Reads:
         before = len(self._joining)
         self._joining = _expire(self._joining, now, ReadTimedOut)
         self.failed += before - len(self._joining)
-        if self._round is not None and all(read.deadline <= now for read in self._round):
+        if self.round is not None and all(read.deadline <= now for read in self.round):
             # Its answer may never come; a later one is ignored, and a new round may begin.
-            expired, self._round = self._round, None
+            expired, self.round = self.round, None
             _expire(expired, now, ReadTimedOut)
             self.failed += len(expired)
         self._confirmed = [
@@ -142,10 +138,10 @@ class Reads:
 
     def fail_all(self, error: RpcError) -> None:
         """Answer everything with `error`, because this member stops."""
-        waiting = [*self._joining, *(self._round or [])]
+        waiting = [*self._joining, *(self.round or [])]
         for confirmed in self._confirmed:
             waiting += confirmed.reads
-        self._joining, self._round, self._confirmed = [], None, []
+        self._joining, self.round, self._confirmed = [], None, []
         self.newest = None
         for read in waiting:
             _tell(read.read, error)
@@ -155,9 +151,9 @@ class Reads:
         self.advance()
 
     def _finish_round(self, joined: list[_Waiting], answer: LogIndex | RpcError) -> None:
-        if self._round is not joined:
+        if self.round is not joined:
             return
-        self._round = None
+        self.round = None
         if isinstance(answer, int):
             self._confirmed.append(_Confirmed(answer, joined))
         else:

@@ -204,9 +204,11 @@ class ReadIndex:
         state = self._state
         linked = [member for member in state.other_voters if member in state.linked]
         wanted = (len(state.other_voters) + 1) // 2
-        if len(linked) < wanted:
+        count = len(linked)
+        if count < wanted or not count:
             return list(state.other_voters)
-        return [linked[(self._first + number) % len(linked)] for number in range(wanted)]
+        first = self._first % count
+        return (linked + linked)[first : first + wanted]
 
     def _confirm(self, member: MemberId) -> None:
         if self._index is None:

@@ -65,7 +65,7 @@ PUT = Shape(
 ALONE = Shape(
     PUT.path,
     PUT.message,
-    calls_max=598.9,
+    calls_max=597.9,
     system_calls_max=1,
     batch=1,
     is_answer_all=True,
