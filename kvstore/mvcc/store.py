@@ -60,7 +60,7 @@ class Store:
         self.revision = writer.revision
         self.compact_revision = writer.compact_revision
         if self._recent is not None:
-            self._recent.advance(writer.revision, writer.changed_keys)
+            self._recent.advance(writer.revision, writer.changed)
 
     def _view(self, txn: ReadTxn) -> ReadView:
         return ReadView(

@@ -54,7 +54,7 @@ class KeyspaceWriter:
         "_start",
         "_sub",
         "_txn",
-        "changed_keys",
+        "changed",
         "compact_revision",
         "counts",
     )
@@ -72,8 +72,8 @@ class KeyspaceWriter:
         self._events: list[Event] = []
         self.compact_revision = compact_revision
         self.counts = Counts()
-        self.changed_keys: list[bytes] = []
-        """All that were put or deleted; a key may be named more than once."""
+        self.changed: list[tuple[bytes, bytes]] = []
+        """The keys that were put or deleted, with their records; a key's last is its newest."""
         self._changes: list[Callable[[Reader], Iterable[Changes]]] = []
 
     @property
@@ -117,13 +117,13 @@ class KeyspaceWriter:
         new_head = abridged(
             _pack_head(LIVE, main, sub, create, version, lease) + key_value, self._head_bytes_max
         )
-        self.changed_keys.append(key)
         if is_short:
             txn.put(KEYS, key, new_head)
         else:
             put_head(txn, key, new_head)
         record = _pack_history(LIVE, old_main, old_sub) + key_value
         txn.append(REVISIONS, encode_revision(main, sub), record)
+        self.changed.append((key, record))
         is_create = create == main
         event = (False, key, key_value, None if is_create else before, is_create)
         self._events.append(_new(Event, event))
@@ -144,7 +144,7 @@ class KeyspaceWriter:
         self._main_varint = encode_varint(self._main)
         self._txn.append_many(REVISIONS, spliced.records)
         self._txn.put_many(KEYS, spliced.heads(self._head_bytes_max))
-        self.changed_keys += spliced.keys
+        self.changed += spliced.changed()
         self._changes.append(spliced.changes)
         self.counts.puts += len(puts)
         self.counts.put_bytes += spliced.put_bytes
@@ -162,7 +162,7 @@ class KeyspaceWriter:
             self._main_varint = encode_varint(done.main)
             self._txn.append_many(REVISIONS, done.records)
             self._txn.put_many(KEYS, done.heads)
-            self.changed_keys += [key for key, _ in done.heads]
+            self.changed += done.changed
             self._changes.append(done.changes)
         done.count(self.counts)
         return done
@@ -246,10 +246,10 @@ class KeyspaceWriter:
         if old_main == main:
             before = find_key_value(txn, old_main, old_sub, main - 1)
         key_value = encode_tombstone(key, self._main_varint)
-        self.changed_keys.append(key)
         put_head(txn, key, _pack_head(TOMBSTONE, main, sub, 0, 0, 0) + key_value)
         record = _pack_history(TOMBSTONE, old_main, old_sub) + key_value
         txn.append(REVISIONS, encode_revision(main, sub), record)
+        self.changed.append((key, record))
         self._events.append(Event(True, key, key_value, before, False))  # noqa: FBT003
         self._sub = sub + 1
         return previous

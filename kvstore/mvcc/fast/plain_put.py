@@ -63,18 +63,17 @@ class _Key:
 class Spliced:
     """What plain puts change in the keyspace; the caller stores it."""
 
-    __slots__ = ("_by_field", "_first", "_puts", "keys", "put_bytes", "records")
+    __slots__ = ("_by_field", "_first", "_puts", "put_bytes", "records")
 
     def __init__(self, txn: Reader, puts: list[PlainPut], first: int) -> None:
         """Make `puts` on what `txn` has, from the revision `first` on."""
         self._puts = puts
         self._first = first
         fields = list({field: None for field, _ in puts})
-        self.keys = [field[2:] if field[1] < LENGTH_MORE else field[3:] for field in fields]
-        """Each key that is put, once."""
-        heads = txn.get_many(KEYS, self.keys)
+        keys = [field[2:] if field[1] < LENGTH_MORE else field[3:] for field in fields]
+        heads = txn.get_many(KEYS, keys)
         self._by_field = {
-            field: _Key(field, self.keys[index], heads[index]) for index, field in enumerate(fields)
+            field: _Key(field, keys[index], heads[index]) for index, field in enumerate(fields)
         }
         self.put_bytes = 0
         """Of all keys and values."""
@@ -89,6 +88,10 @@ class Spliced:
             fields = one.place + pack_rest(one.create, one.version, 0)
             heads.append((one.key, live_head(fields, one.record[HISTORY_BYTES:], bytes_max)))
         return heads
+
+    def changed(self) -> list[tuple[bytes, bytes]]:
+        """Return each key with its newest record."""
+        return [(one.key, one.record) for one in self._by_field.values()]
 
     def leased(self) -> list[tuple[int, bytes]]:
         """Return (lease, key) for each key that was attached to a lease."""

@@ -146,6 +146,7 @@ class Done:
     """The results and changes of many plans."""
 
     __slots__ = (
+        "changed",
         "deletes",
         "heads",
         "leases",
@@ -169,6 +170,8 @@ class Done:
         """The new records of REVISIONS, with their places."""
         self.heads: list[tuple[bytes, bytes]] = []
         """The new head of each key that was changed."""
+        self.changed: list[tuple[bytes, bytes]] = []
+        """The newest record of each."""
         self.leases: list[tuple[bytes, int, int]] = []
         """Each key whose lease changed, with the old and the new lease; 0 is none."""
         self.puts = self.put_bytes = self.reads = self.deletes = self.txns = 0
@@ -197,7 +200,17 @@ class _Version:
     `key_value` may be `_ELSEWHERE`.
     """
 
-    __slots__ = ("create", "created", "key_value", "lease", "mod", "place", "stored", "version")
+    __slots__ = (
+        "create",
+        "created",
+        "key_value",
+        "lease",
+        "mod",
+        "place",
+        "record",
+        "stored",
+        "version",
+    )
 
     def __init__(self, head: bytes | None) -> None:
         self.mod = self.create = self.version = self.lease = 0
@@ -208,6 +221,8 @@ class _Version:
         """The create revision as a field of its KeyValue, and the tag of the next field."""
         self.stored = b""
         """Its KeyValue if that must still be written, else empty."""
+        self.record = b""
+        """The record with `stored`."""
         if head is None:
             return
         self.place = head[1:HISTORY_BYTES]
@@ -274,6 +289,7 @@ def carry_out(
             else:
                 head = live_head(fields, version.stored, head_bytes_max)
             done.heads.append((key, head))
+    done.changed = [(key, version.record) for key, version in newest.items() if version.stored]
     return done
 
 
@@ -353,7 +369,7 @@ def _take(
             done.leases.append((key, version.lease, step.lease))
             version.lease = step.lease
         sub = len(replaced) - 1
-        record = b"%b%b%b" % (kind, place, stored)
+        version.record = record = b"%b%b%b" % (kind, place, stored)
         done.records.append((encode_revision(main, sub), record))
         version.place = pack_place(main, sub)
         version.stored = stored

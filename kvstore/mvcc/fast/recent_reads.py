@@ -4,12 +4,12 @@ To look a key up in the engine takes a third of the time of a read, and half if 
 Most programs read the same keys again and again.
 """
 
-from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
 from kvstore.backend.backend import Reader
 from kvstore.base.limits import KIB, MIB
+from kvstore.mvcc.layout import HISTORY_BYTES, LIVE
 from kvstore.mvcc.long_values import live_key_values
 
 RECENT_BYTES_MAX: Final = 128 * MIB
@@ -73,11 +73,25 @@ class RecentReads:
             self._judge()
         return found
 
-    def advance(self, revision: int, changed: Iterable[bytes]) -> None:
-        """Go on to `revision`; the keys in `changed` were written since the last one."""
+    def advance(self, revision: int, changed: list[tuple[bytes, bytes]]) -> None:
+        """Go on to `revision`; `changed` has the keys and records written since the last one.
+
+        Keys that are known get their new KeyValues; no other key is learned from a write.
+        """
         self.revision = revision
-        if self._known:
-            self._forget(changed)
+        known = self._known
+        if not known:
+            return
+        for key, record in changed:
+            before = known.get(key)
+            if before is None:
+                continue
+            if record[0] == LIVE and len(record) <= _KEY_VALUE_BYTES_MAX:
+                known[key] = key_value = record[HISTORY_BYTES:]
+                self._free_bytes += len(before) - len(key_value)
+            else:
+                self._forget(key)
+        self._make_room()
 
     def _judge(self) -> None:
         """Pass by if a full memory would know less than half of what is read."""
@@ -92,14 +106,15 @@ class RecentReads:
             return
         known[key] = key_value
         self._free_bytes -= _size(key, key_value)
-        while self._free_bytes < 0:
-            self._forget(list(islice(known, len(known) // _FORGOTTEN_SHARE + 1)))
+        self._make_room()
 
-    def _forget(self, keys: Iterable[bytes]) -> None:
-        for key in keys:
-            key_value = self._known.pop(key, None)
-            if key_value is not None:
-                self._free_bytes += _size(key, key_value)
+    def _make_room(self) -> None:
+        while self._free_bytes < 0:
+            for key in list(islice(self._known, len(self._known) // _FORGOTTEN_SHARE + 1)):
+                self._forget(key)
+
+    def _forget(self, key: bytes) -> None:
+        self._free_bytes += _size(key, self._known.pop(key))
 
 
 def _size(key: bytes, key_value: bytes) -> int:

@@ -3,12 +3,14 @@
 import random
 from operator import is_
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from kvstore.apply.fast.planning import plan_txn
 from kvstore.backend.backend import Reader
 from kvstore.backend.memory_backend import MemoryBackend
+from kvstore.mvcc.fast import recent_reads
 from kvstore.mvcc.fast.recent_reads import RecentReads
 from kvstore.mvcc.long_values import live_key_values
 from kvstore.wire.pb import rpc_pb2
@@ -83,7 +85,7 @@ def test_an_older_view_keeps_its_values() -> None:
 
 
 @needs_fast_paths
-def test_a_key_is_looked_up_once_until_it_changes() -> None:
+def test_a_key_is_looked_up_once() -> None:
     keyspace = Keyspace(MemoryBackend())
     keyspace.put(b"k")
     keyspace.put(b"other")
@@ -95,6 +97,37 @@ def test_a_key_is_looked_up_once_until_it_changes() -> None:
     assert view.key_value(b"k") is first
     keyspace.put(b"k")
     assert keyspace.store.look().key_value(b"k") != first
+
+
+@needs_fast_paths
+@pytest.mark.parametrize("way", ["put", "together", "planned"])
+def test_a_key_that_is_written_stays_known_with_its_new_value(
+    way: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    keyspace = Keyspace(MemoryBackend())
+    keyspace.put(b"k", b"old")
+    assert keyspace.store.look().key_value(b"k")
+    write(keyspace, way, b"k", b"new")
+    stored = found_one_by_one(keyspace, [b"k"])
+    monkeypatch.delattr(recent_reads, "live_key_values")
+    assert keyspace.store.look().key_values([b"k"]) == stored
+
+
+@pytest.mark.parametrize(("value_bytes", "known"), [(10, 100), (1800, 49), (100_000, 0)])
+def test_values_that_grow_stay_within_the_bounds(value_bytes: int, known: int) -> None:
+    keyspace = Keyspace(MemoryBackend())
+    keys = [b"%05d" % number for number in range(100)]
+    for key in keys:
+        keyspace.put(key, b"v")
+    recent = RecentReads(keyspace.store.revision, bytes_max=100_000)
+    recent.key_values(keyspace.backend.look(), keys)
+    with keyspace.request() as writer:
+        for key in [*keys, b"never read"]:
+            writer.put(key, b"v" * value_bytes, 0)
+    recent.advance(writer.revision, writer.changed)
+    assert len(recent) == known
+    txn = keyspace.backend.look()
+    assert recent.key_values(txn, keys) == live_key_values(txn, keys)
 
 
 def test_memory_is_bounded_and_long_values_are_not_kept() -> None:
