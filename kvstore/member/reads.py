@@ -69,6 +69,8 @@ class Reads:
         self._confirmed: list[_Confirmed] = []
         self.failed = 0
         """Reads that no round confirmed in time."""
+        self.round_confirmed: Callable[[], None] = lambda: None
+        """Called for each round that is confirmed; the server sets it."""
 
     @property
     def can_begin(self) -> bool:
@@ -156,6 +158,7 @@ class Reads:
         self.round = None
         if isinstance(answer, int):
             self._confirmed.append(_Confirmed(answer, joined))
+            self.round_confirmed()
         else:
             for waiting in joined:
                 _tell(waiting.read, answer)

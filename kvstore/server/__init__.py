@@ -7,8 +7,8 @@ the rest.
   makes one frozen value of them, or says everything that is wrong; `auth_settings`,
   `discovery_settings`, `log_settings` and `feature_gates` are parts of it.
 * **A member:** `server` builds it and runs it, `services` makes its rpcs, `runtime` gives it the
-  loop and threads; `interpreter`, `open_files` and `service_manager` deal with the system.
-  `discovery`, `discovery_by_dns`, `joining` and `names` find the other members.
+  loop and threads; `interpreter`, `staying_awake`, `open_files` and `service_manager` deal with the
+  system. `discovery`, `discovery_by_dns`, `joining` and `names` find the other members.
 * **Ports:** `listening` binds them, `port` accepts, `listener` serves clients. `tls_setup`, `tls`,
   `certificates` and `revocations` protect them.
 * **For operators:** `logs`; `metrics` with the other `metric*` modules; `rpc_tallies`; `variables`.

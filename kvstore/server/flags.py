@@ -176,6 +176,13 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         Flag("max-txn-ops", "128", "Operations in one transaction at most.", natural),
         Flag("max-request-bytes", "1572864", "Bytes in one request at most.", natural),
         Flag("max-concurrent-streams", "4294967295", "Open streams per connection.", natural),
+        Flag(
+            "stay-awake",
+            "500us",
+            "While reads follow each other within this time, do not sleep between them (0: always"
+            " sleep). (Not a flag of etcd.)",
+            duration_s,
+        ),
         Flag("grpc-keepalive-min-time", "5s", "Shortest time between two pings.", duration_s),
         Flag("grpc-keepalive-interval", "2h", "Time between our pings (0: none).", duration_s),
         Flag("grpc-keepalive-timeout", "20s", "Wait for the answer to a ping.", duration_s),

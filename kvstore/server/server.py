@@ -56,6 +56,7 @@ from kvstore.server.rpc_tallies import rpc_tallies
 from kvstore.server.runtime import LoopScheduler, ThreadWorker
 from kvstore.server.service_manager import tell_service_manager
 from kvstore.server.services import Services
+from kvstore.server.staying_awake import StayingAwake, has_processor_to_spare
 from kvstore.server.tls_setup import make_tls
 from kvstore.server.variables import variables
 from kvstore.wal import RealDisk
@@ -190,6 +191,9 @@ class Server:
         )
         self._member = self._node.member
         self.peer_message = self._member.receive  # so that a message passes no call in between
+        if config.awake_s > 0 and has_processor_to_spare():
+            awake = StayingAwake(config.awake_s, clock=self._clock, scheduler=self._scheduler)
+            self._member.reads.round_confirmed = awake.note_round
         if identity.member_id in self._member.roster.applied.removed:
             raise MemberRemoved("this member was removed from the cluster")
         self._transport.describe = self._description

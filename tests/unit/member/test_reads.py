@@ -63,6 +63,18 @@ class World:
         return told
 
 
+def test_the_server_hears_once_of_each_round_that_is_confirmed() -> None:
+    world = World()
+    heard: list[int] = []
+    world.reads.round_confirmed = lambda: heard.append(len(world.rounds.asked))
+    for number, answer in enumerate((LogIndex(0), ReadLeaderChanged(), LogIndex(0))):
+        world.join(f"first {number}")
+        world.join(f"second {number}")
+        world.reads.begin()
+        world.rounds.asked[-1](answer)
+    assert heard == [1, 3]
+
+
 def test_clients_go_on_while_many_others_are_answered() -> None:
     world = World()
     for number in range(150):

@@ -38,6 +38,11 @@ def test_a_member_alone_is_a_cluster_at_the_urls_it_advertises() -> None:
     assert config.bootstrap_problems() == []
 
 
+def test_a_member_stays_awake_between_reads_unless_it_is_told_not_to() -> None:
+    assert load([], {}).awake_s == pytest.approx(0.0005)
+    assert load(["--stay-awake=0"], {}).awake_s == 0
+
+
 def test_values_reach_the_places_that_use_them() -> None:
     config = load(
         [

@@ -1,0 +1,89 @@
+"""Keeps the loop from sleeping while linearizable reads follow each other closely.
+
+A lone read wakes four processes in a row, this one twice. Where the processors are idle, waking
+takes longer than the work. docs/decisions/reads.md has the figures.
+"""
+
+import os
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from kvstore.base.clock import Clock
+from kvstore.member.ports import Scheduler
+
+ROUNDS_IN_A_ROW: Final = 8
+"""Fewer rounds may follow each other closely by chance."""
+_AWAY_S_MAX: Final = 0.0005
+"""If others keep the processor for longer, the machine is busy."""
+_REST_FACTOR: Final = 30
+"""The rest is so many times as long as they kept it."""
+_REST_S_MAX: Final = 1.0
+_PROCESSORS_MIN: Final = 2
+_CONTAINER_LIMIT: Final = Path("/sys/fs/cgroup/cpu.max")
+"""The processor time that a container may use (or `max`), and the period in which it may."""
+
+
+class StayingAwake:
+    """Lets the loop look for news again and again, in place of waiting for it.
+
+    It uses only processor time that nobody else wants: between two looks it offers its processor
+    to others, and if they keep that for long, it rests.
+    """
+
+    def __init__(
+        self,
+        awake_s: float,
+        *,
+        clock: Clock,
+        scheduler: Scheduler,
+        offer_processor: Callable[[], None] = os.sched_yield,
+    ) -> None:
+        """Stay awake for `awake_s` after each round, while rounds are at most that far apart."""
+        self._awake_s = awake_s
+        self._monotonic = clock.monotonic
+        self._soon = scheduler.soon
+        self._offer_processor = offer_processor
+        self._in_a_row = 0
+        self._awake_until = self._rests_until = -float("inf")
+        self._is_awake = False
+
+    def note_round(self) -> None:
+        """Note that a round of reads was confirmed."""
+        now = self._monotonic()
+        self._in_a_row = self._in_a_row + 1 if now < self._awake_until else 1
+        self._awake_until = now + self._awake_s
+        if self._in_a_row >= ROUNDS_IN_A_ROW and not self._is_awake and now >= self._rests_until:
+            self._is_awake = True
+            self._soon(self._go_on)
+
+    def _go_on(self) -> None:
+        """Give the loop something to do: then it looks at its sockets, and does not wait."""
+        before = self._monotonic()
+        self._is_awake = before < self._awake_until
+        if not self._is_awake:
+            return
+        self._offer_processor()
+        now = self._monotonic()
+        away_s = now - before
+        if away_s <= _AWAY_S_MAX:
+            self._soon(self._go_on)
+            return
+        # A process that sleeps gets a busy processor as soon as it has news. This one had to wait.
+        self._is_awake = False
+        self._rests_until = now + min(_REST_FACTOR * away_s, _REST_S_MAX)
+
+
+def has_processor_to_spare() -> bool:
+    """Whether this process may use two processors, all of the time.
+
+    With less, staying awake would take time from its other threads, or use up its container's.
+    """
+    if sys.platform != "linux" or len(os.sched_getaffinity(0)) < _PROCESSORS_MIN:
+        return False
+    try:
+        allowed, _, period = _CONTAINER_LIMIT.read_text().partition(" ")
+    except OSError:  # this is no container
+        return True
+    return not allowed.isdecimal() or int(allowed) >= _PROCESSORS_MIN * int(period)

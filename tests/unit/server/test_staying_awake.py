@@ -1,0 +1,118 @@
+"""The loop stays awake while rounds of reads follow each other closely, and at no other time."""
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from kvstore.server.staying_awake import ROUNDS_IN_A_ROW, StayingAwake, has_processor_to_spare
+
+AWAKE_S = 0.0005
+LOOK_S = 0.00001
+
+
+class Machine:
+    """A clock and a loop; each iteration of the loop takes `LOOK_S`."""
+
+    def __init__(self) -> None:
+        self.now = 0.0
+        self.others_take_s = 0.0
+        """For how long others keep a processor that they are offered."""
+        self.due: list[Callable[[], None]] = []
+        self.awake = StayingAwake(AWAKE_S, clock=self, scheduler=self, offer_processor=self._offer)
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def unix(self) -> float:
+        return self.now
+
+    def soon(self, action: Callable[[], None]) -> None:
+        self.due.append(action)
+
+    def later(self, delay_s: float, action: Callable[[], None]) -> None:
+        raise AssertionError("a timer would let the loop sleep")
+
+    def rounds(self, count: int, *, apart_s: float) -> float:
+        """Confirm rounds, with a pause after each; return for how long the loop was awake."""
+        awake_s = 0.0
+        for _ in range(count):
+            self.awake.note_round()
+            end = self.now + apart_s
+            while self.due and self.now < end:
+                assert len(self.due) == 1
+                self.due.pop()()
+                self.now += LOOK_S
+                awake_s += LOOK_S
+            self.now = max(self.now, end)
+        return awake_s
+
+    def _offer(self) -> None:
+        self.now += self.others_take_s
+
+
+def test_the_loop_does_not_sleep_between_rounds_in_a_row() -> None:
+    machine = Machine()
+    assert machine.rounds(ROUNDS_IN_A_ROW - 1, apart_s=0.0002) == 0
+    assert machine.rounds(100, apart_s=0.0002) == pytest.approx(0.02, rel=0.1)
+
+
+def test_it_sleeps_soon_after_the_last_round() -> None:
+    machine = Machine()
+    machine.rounds(100, apart_s=0.0002)
+    assert machine.rounds(1, apart_s=1.0) == pytest.approx(AWAKE_S, rel=0.1)
+    assert not machine.due
+
+
+def test_rounds_with_pauses_between_them_cost_nothing() -> None:
+    machine = Machine()
+    assert machine.rounds(100, apart_s=0.0006) == 0
+    for _ in range(100):
+        assert machine.rounds(ROUNDS_IN_A_ROW - 2, apart_s=0.0001) == 0
+        assert machine.rounds(1, apart_s=0.001) == 0
+
+
+def test_a_busy_machine_loses_little_time_to_it() -> None:
+    machine = Machine()
+    machine.others_take_s = 0.003
+    machine.rounds(10_000, apart_s=0.0002)
+    assert machine.now < 1.05 * 10_000 * 0.0002
+
+
+@pytest.mark.parametrize("away_s", [0.003, 3600.0])
+def test_it_stays_awake_again_when_the_machine_is_no_longer_busy(away_s: float) -> None:
+    machine = Machine()
+    machine.others_take_s = away_s
+    machine.rounds(ROUNDS_IN_A_ROW, apart_s=0.0002)
+    machine.others_take_s = 0.0
+    assert machine.rounds(100, apart_s=0.0002) == 0
+    machine.rounds(5000, apart_s=0.0002)
+    assert machine.rounds(100, apart_s=0.0002) == pytest.approx(0.02, rel=0.1)
+
+
+@pytest.mark.parametrize(
+    ("processors", "limit", "has_one"),
+    [
+        (2, None, True),
+        (1, None, False),
+        (8, "max 100000\n", True),
+        (8, "200000 100000\n", True),
+        (8, "150000 100000\n", False),
+        (1, "400000 100000\n", False),
+    ],
+)
+def test_it_needs_two_processors_also_in_a_container(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    processors: int,
+    limit: str | None,
+    has_one: bool,
+) -> None:
+    file = tmp_path / "cpu.max"
+    if limit is not None:
+        file.write_text(limit)
+    monkeypatch.setattr("kvstore.server.staying_awake._CONTAINER_LIMIT", file)
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(processors)))
+    assert has_processor_to_spare() is has_one
