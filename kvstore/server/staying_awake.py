@@ -17,9 +17,11 @@ ROUNDS_IN_A_ROW: Final = 8
 """Fewer rounds may follow each other closely by chance."""
 _AWAY_S_MAX: Final = 0.0005
 """If others keep the processor for longer, the machine is busy."""
-_REST_FACTOR: Final = 30
+_REST_FACTOR: Final = 20
 """The rest is so many times as long as they kept it."""
 _REST_S_MAX: Final = 1.0
+_FORGIVEN_S: Final = 0.2
+"""So much rest is left out after a quiet while: even idle machines stall now and then."""
 _PROCESSORS_MIN: Final = 2
 _CONTAINER_LIMIT: Final = Path("/sys/fs/cgroup/cpu.max")
 """The processor time that a container may use (or `max`), and the period in which it may."""
@@ -72,7 +74,8 @@ class StayingAwake:
             return
         # A process that sleeps gets a busy processor as soon as it has news. This one had to wait.
         self._is_awake = False
-        self._rests_until = now + min(_REST_FACTOR * away_s, _REST_S_MAX)
+        since = max(self._rests_until, now - _FORGIVEN_S)
+        self._rests_until = since + min(_REST_FACTOR * away_s, _REST_S_MAX)
 
 
 def has_processor_to_spare() -> bool:

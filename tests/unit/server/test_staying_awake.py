@@ -77,10 +77,21 @@ def test_a_busy_machine_loses_little_time_to_it() -> None:
     machine = Machine()
     machine.others_take_s = 0.003
     machine.rounds(10_000, apart_s=0.0002)
-    assert machine.now < 1.05 * 10_000 * 0.0002
+    assert machine.now < 1.06 * 10_000 * 0.0002
 
 
-@pytest.mark.parametrize("away_s", [0.003, 3600.0])
+def test_a_short_stall_now_and_then_is_no_reason_to_rest() -> None:
+    machine = Machine()
+    for _ in range(3):
+        machine.rounds(1000, apart_s=0.0002)
+        machine.others_take_s = 0.003
+        machine.rounds(1, apart_s=0.0002)
+        machine.others_take_s = 0.0
+        machine.rounds(ROUNDS_IN_A_ROW, apart_s=0.0002)
+        assert machine.rounds(100, apart_s=0.0002) == pytest.approx(0.02, rel=0.1)
+
+
+@pytest.mark.parametrize("away_s", [0.02, 3600.0])
 def test_it_stays_awake_again_when_the_machine_is_no_longer_busy(away_s: float) -> None:
     machine = Machine()
     machine.others_take_s = away_s
