@@ -4,6 +4,7 @@ To look a key up in the engine takes a third of the time of a read, and half if 
 Most programs read the same keys again and again.
 """
 
+from collections import Counter
 from itertools import islice
 from typing import Final
 
@@ -26,6 +27,10 @@ _SAMPLE: Final = 1000
 """After so many keys the memory judges whether it helps."""
 _PASSING: Final = 63 * _SAMPLE
 """For how many keys it is passed by if it does not."""
+_CENSUS: Final = 4000
+"""Of so many reads among 100,000 keys, some 80 repeat another; among a million, 8."""
+_LEARNING: Final = 32 * _SAMPLE
+"""For how many keys it does not judge if all that are read would fit."""
 
 
 class RecentReads:
@@ -34,9 +39,22 @@ class RecentReads:
     Programs may read more keys than there is room for. Then most are not found here, and to ask for
     them and remember them costs more than it saves. So the memory is passed by, but for a sample,
     while it would not know half of the keys even when it is full.
+
+    It also finds little when programs turn to other keys, though these may fit. A census of the
+    keys that pass it by tells the two cases apart.
     """
 
-    __slots__ = ("_asked", "_bytes_max", "_found", "_free_bytes", "_known", "_passing", "revision")
+    __slots__ = (
+        "_asked",
+        "_bytes_max",
+        "_census",
+        "_found",
+        "_free_bytes",
+        "_known",
+        "_passing",
+        "_sample",
+        "revision",
+    )
 
     def __init__(self, revision: int, bytes_max: int = RECENT_BYTES_MAX) -> None:
         self.revision = revision
@@ -44,8 +62,11 @@ class RecentReads:
         self._bytes_max = self._free_bytes = bytes_max
         self._asked = self._found = 0
         """Keys of the present sample."""
+        self._sample = _SAMPLE
+        """How many it takes."""
         self._passing = 0
         """For how many keys the memory is still passed by."""
+        self._census: _Census | None = None
 
     def __len__(self) -> int:
         """Return how many keys are remembered."""
@@ -54,8 +75,7 @@ class RecentReads:
     def key_values(self, txn: Reader, keys: list[bytes]) -> list[bytes | None]:
         """Return what `live_key_values` does; `txn` is asked for those that are not known."""
         if self._passing > 0:
-            self._passing -= len(keys)
-            return live_key_values(txn, keys)
+            return self._pass_by(txn, keys)
         known = self._known
         found = [known.get(key) for key in keys]
         places = [place for place, key_value in enumerate(found) if key_value is None]
@@ -69,7 +89,7 @@ class RecentReads:
                 place = places[index]
                 found[place] = key_value
                 self._remember(keys[place], key_value)
-        if self._asked >= _SAMPLE:
+        if self._asked >= self._sample:
             self._judge()
         return found
 
@@ -93,12 +113,25 @@ class RecentReads:
                 self._forget(key)
         self._make_room()
 
+    def _pass_by(self, txn: Reader, keys: list[bytes]) -> list[bytes | None]:
+        self._passing -= len(keys)
+        found = live_key_values(txn, keys)
+        census = self._census
+        if census is not None:
+            census.add(keys, found)
+            if census.reads >= _CENSUS:
+                self._census = None
+                if census.bytes_of_all() <= self._bytes_max:
+                    self._passing, self._sample = 0, _LEARNING
+        return found
+
     def _judge(self) -> None:
         """Pass by if a full memory would know less than half of what is read."""
         taken = self._bytes_max - self._free_bytes
         if len(self._known) > _FEW and 2 * self._found * self._bytes_max < self._asked * taken:
-            self._passing = _PASSING
+            self._passing, self._census = _PASSING, _Census()
         self._asked = self._found = 0
+        self._sample = _SAMPLE
 
     def _remember(self, key: bytes, key_value: bytes) -> None:
         known = self._known
@@ -115,6 +148,36 @@ class RecentReads:
 
     def _forget(self, key: bytes) -> None:
         self._free_bytes += _size(key, self._known.pop(key))
+
+
+class _Census:
+    """Estimates from some reads how much memory all keys would take that programs read now."""
+
+    __slots__ = ("_bytes", "_hashes", "reads")
+
+    def __init__(self) -> None:
+        self.reads = self._bytes = 0
+        self._hashes: list[int] = []
+        """In place of the keys, which may be long."""
+
+    def add(self, keys: list[bytes], found: list[bytes | None]) -> None:
+        """Count the reads whose KeyValues could be remembered."""
+        for index, key_value in enumerate(found):
+            if key_value is not None and len(key_value) <= _KEY_VALUE_BYTES_MAX:
+                self.reads += 1
+                self._bytes += _size(keys[index], key_value)
+                self._hashes.append(hash(keys[index]))
+
+    def bytes_of_all(self) -> int:
+        """Return the estimate.
+
+        The more keys were read once, and the fewer twice, the more have not come up yet (Chao's
+        estimator). Keys that were read often say nothing about those.
+        """
+        times = list(Counter(self._hashes).values())
+        once, twice = times.count(1), times.count(2)
+        keys = len(times) + once * (once - 1) // (2 * (twice + 1))
+        return keys * self._bytes // self.reads
 
 
 def _size(key: bytes, key_value: bytes) -> int:

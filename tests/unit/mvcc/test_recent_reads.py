@@ -1,6 +1,7 @@
 """What was read lately is answered from memory, and always as the keyspace has it."""
 
 import random
+from itertools import chain
 from operator import is_
 
 import pytest
@@ -184,3 +185,39 @@ def test_keys_for_which_there_is_room_are_all_learned_at_once() -> None:
     read_in_any_order(recent, txn, keys)
     assert len(recent) > 0.98 * len(keys)
     txn.close()
+
+
+def stored(*groups: list[bytes]) -> tuple[Keyspace, Reader]:
+    keyspace = Keyspace(MemoryBackend())
+    with keyspace.request() as writer:
+        for key in chain(*groups):
+            writer.put(key, b"v", 0)
+    return keyspace, keyspace.backend.look()
+
+
+def test_keys_that_fit_are_learned_soon_though_the_memory_is_full_of_others() -> None:
+    before = [b"a %05d" % number for number in range(24_000)]
+    now = [b"b %05d" % number for number in range(20_000)]
+    keyspace, txn = stored(before, now)
+    recent = RecentReads(keyspace.store.revision, bytes_max=240 * len(before))
+    read_in_any_order(recent, txn, before)
+    read_in_any_order(recent, txn, now)
+    known = recent.key_values(Forgetful(), now)  # type: ignore[arg-type]
+    assert sum(key_value is not None for key_value in known) > 0.9 * len(now)
+
+
+def test_one_hot_key_does_not_make_too_many_others_look_few() -> None:
+    keys = [b"%05d" % number for number in range(60_000)]
+    keyspace, txn = stored(keys)
+    recent = RecentReads(keyspace.store.revision, bytes_max=240 * 20_000)
+    chosen = random.Random(1)
+    for _ in range(1000):
+        recent.key_values(txn, [*chosen.choices(keys, k=95), *[keys[0]] * 5])
+    assert len(recent) < 15_000
+
+
+class Forgetful:
+    """A reader without any key: what is found beside it was in memory."""
+
+    def get_many(self, _tree: object, keys: list[bytes]) -> list[None]:
+        return [None] * len(keys)
