@@ -8,8 +8,8 @@ Nothing here waits, and nothing knows sockets or threads, so a simulation runs t
   `guarded` decides whether an exception ends a request or the member.
 * **Writes:** `proposals` holds requests until they are answered. `proposing` appends them to the
   log, for which `proposed_room` reserves the disk, or sends them to the leader by `forwarding`.
-  `announcements` tells followers the commit index. The fast path is `fast`: it answers plain puts
-  before they are applied.
+  `pacing` leaves pauses between entries among many reads, and `announcements` tells followers the
+  commit index. The fast path is `fast`: it answers plain puts before they are applied.
 * **Reads, watches, leases:** `reads`, `publishing`, `lease_keeper`.
 * **Who takes part:** `roster` knows the members, `changes` the rules, and `reconfiguration` carries
   changes out.

@@ -54,7 +54,7 @@ class Relay:
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._waiting: deque[bytes] = deque()
-        self._bytes = 0
+        self.waiting_bytes = 0
 
     def __bool__(self) -> bool:
         """Whether batches wait."""
@@ -62,10 +62,10 @@ class Relay:
 
     def add(self, batch: bytes) -> bool:
         """Take a batch; False if too much waits already."""
-        if self._bytes > self._bytes_max:
+        if self.waiting_bytes > self._bytes_max:
             return False
         self._waiting.append(batch)
-        self._bytes += len(batch)
+        self.waiting_bytes += len(batch)
         return True
 
     def take(self, room: int) -> list[bytes]:
@@ -73,12 +73,12 @@ class Relay:
         taken: list[bytes] = []
         while self._waiting and (not taken or len(self._waiting[0]) <= room):
             batch = self._waiting.popleft()
-            self._bytes -= len(batch)
+            self.waiting_bytes -= len(batch)
             room -= len(batch)
             taken.append(batch)
         return taken
 
     def take_all(self) -> list[bytes]:
         """Return everything that waits."""
-        taken, self._waiting, self._bytes = list(self._waiting), deque(), 0
+        taken, self._waiting, self.waiting_bytes = list(self._waiting), deque(), 0
         return taken

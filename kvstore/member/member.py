@@ -32,6 +32,7 @@ from kvstore.member.config import MemberConfig
 from kvstore.member.guarded import GuardedScheduler, GuardedWorker
 from kvstore.member.keyspace import Keyspace
 from kvstore.member.meters import Meters
+from kvstore.member.pacing import Pacing
 from kvstore.member.ports import PeerLinks, Scheduler, Worker
 from kvstore.member.proposals import Done, DoneEach, Proposals
 from kvstore.member.proposing import Proposing
@@ -118,11 +119,18 @@ class Member(ConsensusHost):
         self._announcements = Announcements(
             self.consensus, self.roster, links=links, scheduler=self.scheduler
         )
-        self._proposing = Proposing(
+        self.pacing = Pacing(
+            clock=clock,
+            scheduler=self.scheduler,
+            waiting_bytes=lambda: self._proposing.waiting_bytes,
+            go_on=self.schedule_turn,
+        )
+        self._proposing: Proposing = Proposing(
             config,
             self.consensus,
             self._proposals,
             announcements=self._announcements,
+            pacing=self.pacing,
             links=links,
             wal=wal,
         )

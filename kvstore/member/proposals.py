@@ -108,7 +108,7 @@ class Proposals:
         self._incarnation = incarnation
         self._limits = limits
         self._waiting: deque[_Requests] = deque()
-        self._waiting_bytes = 0
+        self.waiting_bytes = 0
         self.sequence = first_number(incarnation)
         """The number of the batch that was taken last."""
         self._sent: dict[int, _Batch] = {}
@@ -147,11 +147,11 @@ class Proposals:
         Raises:
             TooManyRequests: more bytes wait than the limit allows.
         """
-        if self._waiting_bytes > self._limits.forwarded_bytes_max:
+        if self.waiting_bytes > self._limits.forwarded_bytes_max:
             raise TooManyRequests
         requests = _Requests(kind, payloads, done, 0, deadline, is_leaders)
         self._waiting.append(requests)
-        self._waiting_bytes += requests.bytes
+        self.waiting_bytes += requests.bytes
 
     def take_batch(self, sent_to: MemberId, *, room: int) -> bytes | None:
         """Pack waiting requests into a batch for `sent_to`, at least one, as far as they fit."""
@@ -175,7 +175,7 @@ class Proposals:
                 waiting.popleft()
             taken.append(requests)
             operations_left -= fitting
-            self._waiting_bytes -= requests.bytes
+            self.waiting_bytes -= requests.bytes
             room -= requests.bytes + fitting * OPERATION_OVERHEAD_BYTES
         self.sequence += 1
         self._sent[self.sequence] = _new(_Batch, (taken, sent_to))
@@ -219,7 +219,7 @@ class Proposals:
         batch = self._sent.pop(sequence, None)
         if batch is not None:
             self._waiting.extendleft(reversed(batch.requests))
-            self._waiting_bytes += sum([requests.bytes for requests in batch.requests])
+            self.waiting_bytes += sum([requests.bytes for requests in batch.requests])
 
     def reject(self, sequence: int, error: RpcError) -> None:
         """Refuse the requests of a batch with `error`: it was not appended."""
@@ -235,7 +235,7 @@ class Proposals:
         waiting, self._waiting = self._waiting, deque()
         for requests in waiting:
             if requests.is_leaders:
-                self._waiting_bytes -= requests.bytes
+                self.waiting_bytes -= requests.bytes
                 requests.fail(NotLeader())
             else:
                 self._waiting.append(requests)
@@ -255,7 +255,7 @@ class Proposals:
         """Fail requests at their deadline; those already sent may still take effect."""
         while self._waiting and self._waiting[0].deadline <= now:
             requests = self._waiting.popleft()
-            self._waiting_bytes -= requests.bytes
+            self.waiting_bytes -= requests.bytes
             self._fail(requests, ProposalTimedOut())
         late = [
             sequence for sequence, batch in self._sent.items() if batch.requests[-1].deadline <= now
@@ -272,7 +272,7 @@ class Proposals:
         """Answer everything with `error`, because this member stops."""
         waiting, self._waiting = self._waiting, deque()
         sent, self._sent = self._sent, {}
-        self._waiting_bytes = 0
+        self.waiting_bytes = 0
         for batch in sent.values():
             for requests in batch.requests:
                 requests.fail(error)

@@ -12,6 +12,7 @@ from kvstore.member.announcements import Announcements
 from kvstore.member.config import MemberConfig
 from kvstore.member.fast import Foreseen
 from kvstore.member.forwarding import Relay
+from kvstore.member.pacing import Pacing
 from kvstore.member.ports import PeerLinks
 from kvstore.member.proposals import Proposals
 from kvstore.member.proposed_room import ProposedRoom
@@ -35,6 +36,7 @@ class Proposing:
         proposals: Proposals,
         *,
         announcements: Announcements,
+        pacing: Pacing,
         links: PeerLinks,
         wal: WriteAheadLog,
     ) -> None:
@@ -43,11 +45,17 @@ class Proposing:
         self._consensus = consensus
         self._proposals = proposals
         self._announcements = announcements
+        self._pacing = pacing
         self._links = links
         self._relay = Relay(config.limits.forwarded_bytes_max)
         self._room = ProposedRoom(wal)
         self.foreseen = Foreseen()
         """Proposed plain puts, whose answers are known at their commit."""
+
+    @property
+    def waiting_bytes(self) -> int:
+        """Bytes of the requests and forwarded batches that wait for an entry."""
+        return self._proposals.waiting_bytes + self._relay.waiting_bytes
 
     def can_propose(self, *, is_syncing: bool) -> bool:
         """Whether requests of this member's clients would be taken up now.
@@ -59,6 +67,7 @@ class Proposing:
             in_flight = self._consensus.last_index - self._consensus.commit_index
             return (
                 not is_syncing
+                and not self._pacing.is_pausing
                 and in_flight < self._limits.entries_in_flight_max
                 and not self._consensus.is_transferring
             )
@@ -122,6 +131,8 @@ class Proposing:
             operations = self._room.reserve(machine, entry)
             index = self._consensus.propose(entry)
             self._room.add(index, len(entry), operations)
+            if self._pacing.reads:
+                self._pacing.note_entry(operations)
             if relayed:
                 self._announcements.awaited_index = index
             elif own is not None:

@@ -157,6 +157,7 @@ class FastKvService(KvService):
         if self._keyspace.is_auth_enabled:
             return False
         self._counts.ranges += len(keys)
+        self._member.pacing.reads += len(keys)
         header = self._headers.field(view.revision, self._member.consensus.term)
         wanted = list(dict.fromkeys(keys))  # a key that many ask for is looked up once
         replies = [_range_response(header, stored) for stored in view.key_values(wanted)]
