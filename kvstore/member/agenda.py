@@ -20,6 +20,8 @@ from kvstore.wal import WriteAheadLog
 
 _PUT_OFF_BYTES_MAX: Final = 32 * KIB
 """The most bytes of committed entries to apply later; together they take a millisecond."""
+_APPLIED_TOGETHER: Final = 4
+"""So many entries are enough, however small: with forty, each fortieth lone put waited for them."""
 
 
 class Agenda:
@@ -82,7 +84,11 @@ class Agenda:
             return True
         if self._reads.round is not None and applied < commit:
             return False  # reads need them in a moment, and until then this member would only wait
-        return consensus.unapplied_bytes < _PUT_OFF_BYTES_MAX and not self._publishing.is_due
+        return (
+            commit - applied < _APPLIED_TOGETHER
+            and consensus.unapplied_bytes < _PUT_OFF_BYTES_MAX
+            and not self._publishing.is_due
+        )
 
     def is_overloaded(self) -> bool:
         """Whether too many committed entries are not applied yet."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from kvstore.apply.command import OperationKind
 from kvstore.mvcc import Changes
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.machine import Machine
@@ -47,6 +48,21 @@ def test_entries_that_nobody_looks_at_share_a_transaction() -> None:
     assert entries >= 40
     assert commits(follower) - before <= entries / 2
     assert unapplied(follower) == 0
+
+
+def test_small_entries_do_not_pile_up_until_a_put_has_to_wait_for_them() -> None:
+    lab = MemberLab()
+    leader = lab.leader()
+    member = leader.node.member
+    most = 0
+    for number in range(60):
+        answers: list[object] = []
+        put = rpc_pb2.PutRequest(key=b"k", value=b"%d" % number).SerializeToString()
+        member.propose(OperationKind.PLAIN_PUT, put, answers.append)
+        while not answers:
+            lab.elapse(0.0002)
+        most = max(most, unapplied(leader))
+    assert most <= 4
 
 
 @needs_fast_paths
