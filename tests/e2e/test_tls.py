@@ -28,6 +28,7 @@ from tests.support.cluster_process import (
 )
 from tests.support.etcd_process import etcd_program
 from tests.support.kube_process import KubeClient, api_server
+from tests.support.ports import free_base_port
 from tests.support.tls_files import TlsFiles
 
 pytestmark = pytest.mark.slow
@@ -265,7 +266,7 @@ def test_the_name_in_a_certificate_is_a_users(tmp_path: Path) -> None:
 
 
 def test_a_cluster_with_tls_everywhere_takes_one_command(tmp_path: Path) -> None:
-    base = str(free_ports(1)[0])
+    base = str(free_base_port(3))
     directory = tmp_path / "cluster"
     kvstore = [sys.executable, "-m", "kvstore.cli.umbrella", "local"]
     where = ["--dir", str(directory)]
