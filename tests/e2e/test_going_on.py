@@ -172,6 +172,8 @@ def played(server: Program, flags: Sequence[str]) -> Iterator[Scene]:
         scene.client.put("k/before", "1")
         scene.watch.printed.wait_for("PUT", "k/before", "1")
         scene.leaders.printed.wait_for("leader/1", "anna")
+        # A mirror that begins later finds both keys, and copies them in the order of their names.
+        wait_until(lambda: scene.copy.range(prefix("k/")).count == 1, PATIENCE_S, "the first copy")
         scene.restart()
         scene.client.put("k/after", "2")
         yield scene
