@@ -62,6 +62,16 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed(simulation: str) -> 
 
 
 @pytest.mark.slow
+def test_members_can_be_simulated_as_make_sim_does_it() -> None:
+    """A new process gets the compiled modules of `make test`; this one has the sources."""
+    program = "from tests.simulation.members.cluster import run_seed; run_seed(0)"
+    done = subprocess.run(
+        [sys.executable, "-c", program], cwd=ROOT, check=False, capture_output=True, text=True
+    )
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.slow
 @pytest.mark.skipif("KVSTORE_FULL" not in os.environ, reason="makes an environment; KVSTORE_FULL=1")
 def test_a_seed_gives_the_same_trace_on_another_version_of_python(tmp_path: Path) -> None:
     other = another_python()

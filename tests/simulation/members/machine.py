@@ -47,8 +47,11 @@ _Action = tuple[Callable[..., None], tuple[object, ...]]
 """What a machine does, and with which arguments."""
 
 
-class _ObservedHost(ConsensusHost):
-    """A member, as its engine sees it, with the oracle looking on."""
+class _ObservedHost:
+    """A member, as its engine sees it, with the oracle looking on.
+
+    It does not inherit from `ConsensusHost`: `make sim` runs on compiled code, which forbids that.
+    """
 
     def __init__(self, host: ConsensusHost, me: MemberId, oracle: Oracle) -> None:
         self._host = host
