@@ -36,6 +36,8 @@ PROBES = (
     "fault: old_leader",
     "fault: stalled_leader",
     "fault: sleeping_leader",
+    "fault: late_answers",
+    "old leader woke beside a follower's next life",
     "fault: slow_disk",
     "fault: held_disk",
     "fault: failing_sync",

@@ -17,6 +17,7 @@ from tests.simulation.members.backups import BackupClient, Backups
 from tests.simulation.members.calls import Wire
 from tests.simulation.members.clients import Client, Recorder
 from tests.simulation.members.judgement import judge
+from tests.simulation.members.late_answers import LateAnswers
 from tests.simulation.members.lease_clients import LeaseClient
 from tests.simulation.members.lock_clients import LockClient, LockRecords
 from tests.simulation.members.machine import Machine
@@ -100,6 +101,7 @@ class Cluster:
             "old_leader": self._leave_with_old_leader,
             "stalled_leader": self._stall_and_depose,
             "sleeping_leader": self._put_to_sleep,
+            "late_answers": self._answer_late,
             "slow_disk": self._slow_disk,
             "held_disk": self._held_disk,
             "failing_sync": self._failing_sync,
@@ -310,6 +312,11 @@ class Cluster:
             leader.pause(span_s)
             self._cut([leader.id], 1.0, for_s=span_s + self.world.dice.random())
 
+    def _answer_late(self) -> None:
+        for leader in self._leaders[:1]:
+            if others := [machine for machine in self._alive if machine is not leader]:
+                LateAnswers(self._recorder, leader, self.world.dice.choice(others)).begin()
+
     def _isolate(self, machine: Machine) -> None:
         if not self.is_quiet:
             self._cut([machine.id], 1.0)
@@ -481,6 +488,7 @@ _FAULTS_BETWEEN = {
     "old_leader",
     "stalled_leader",
     "sleeping_leader",
+    "late_answers",
     "transfer",
     "address",
 }

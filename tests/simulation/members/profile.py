@@ -91,6 +91,7 @@ class Profile:
                 "old_leader": dice.choice((0, 1)),
                 "stalled_leader": dice.choice((0, 1, 2)),
                 "sleeping_leader": dice.choice((0, 0, 1)),
+                "late_answers": dice.choice((0, 0, 1)),
                 "slow_disk": dice.choice((0, 1)),
                 "held_disk": dice.choice((0, 1)),
                 "failing_sync": dice.choice((0, 1)),

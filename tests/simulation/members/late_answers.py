@@ -1,0 +1,84 @@
+"""A fault in several steps: a leader answers what a follower has asked in its former life.
+
+Single faults come together like this in one of several thousand runs only:
+
+1. A follower starts again, and the leader is paused. What the follower asks now waits there.
+2. The follower starts once more, and the others elect a new leader.
+3. Their disks stall, so that what the follower asks in this life stays open.
+4. The old leader goes on, and answers.
+"""
+
+from collections.abc import Callable
+
+from tests.simulation.members.clients import Recorder
+from tests.simulation.members.machine import Machine
+
+_LOOK_S = 0.05
+_STEP_S_MAX = 8.0
+"""Other faults go on meanwhile: a step that cannot be taken for so long is the last one."""
+_ASKING_S = 1.0
+"""Clients get this long to reach the follower, in each of its lives."""
+
+
+class LateAnswers:
+    """One course of the fault."""
+
+    def __init__(self, recorder: Recorder, leader: Machine, follower: Machine) -> None:
+        self._cluster = recorder.cluster
+        self._world = recorder.world
+        self._leader = leader
+        self._follower = follower
+
+    def begin(self) -> None:
+        """Take the first step; each one leads to the next."""
+        self._restart_follower()
+        self._once(self._follows_old_leader, self._pause_leader)
+
+    def _pause_leader(self) -> None:
+        self._leader.pause(_ASKING_S)
+        self._world.after(_ASKING_S / 2, self._begin_next_life)
+
+    def _begin_next_life(self) -> None:
+        self._restart_follower()
+        self._once(self._follows_new_leader, self._stall_disks, meanwhile=self._keep_paused)
+
+    def _stall_disks(self) -> None:
+        self._leader.pause(_ASKING_S)
+        for machine in self._cluster.machines.values():
+            if machine.is_alive and machine is not self._leader:
+                machine.hold_disk(2 * _ASKING_S)
+        self._cluster.oracle.note("old leader woke beside a follower's next life")
+
+    def _keep_paused(self) -> None:
+        self._leader.pause(2 * _LOOK_S)
+
+    def _restart_follower(self) -> None:
+        if self._follower.is_alive and not self._cluster.is_quiet:
+            self._follower.kill()
+            self._follower.restart()
+
+    def _follows_old_leader(self) -> bool:
+        return self._follower.node.member.consensus.leader == self._leader.id
+
+    def _follows_new_leader(self) -> bool:
+        return self._follower.node.member.consensus.leader not in {None, self._leader.id}
+
+    def _once(
+        self,
+        is_ready: Callable[[], bool],
+        step: Callable[[], None],
+        *,
+        meanwhile: Callable[[], None] = lambda: None,
+    ) -> None:
+        deadline = self._world.now + _STEP_S_MAX
+
+        def look() -> None:
+            if self._cluster.is_quiet or self._world.now > deadline or not self._leader.is_alive:
+                return
+            if self._follower.is_alive and is_ready():
+                step()
+            else:
+                meanwhile()
+                self._world.after(_LOOK_S, look)
+
+        look()
