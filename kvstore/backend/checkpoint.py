@@ -24,13 +24,13 @@ is replaced only by a state that this process has read and written.
 import os
 from pathlib import Path
 from struct import Struct
-from typing import BinaryIO
 
 import lmdb
 from google_crc32c import extend
 
 from kvstore.backend.lmdb_file import DATA_FILE, Meta, free_pages, parse_meta, read_metas
 from kvstore.base import failpoint
+from kvstore.base.clock import SystemClock
 from kvstore.base.errors import CorruptKeyspace, MemberFailed, RoomLost
 from kvstore.base.full_disk import MAKE_SPACE, is_full, refusing_full
 from kvstore.base.write_back import sync_in_steps, write_back
@@ -175,9 +175,7 @@ class PinnedCheckpoint:
         try:
             failpoint.hit("checkpoint_before_sync")
             meta = parse_meta(self._page, number=self._slot)
-            size = meta.page_bytes * (meta.last_page + 1)
-            write_back(owner.data_file, size)
-            sync_in_steps(owner.data_file, size)
+            sync_in_steps(owner.data_file, meta.page_bytes * (meta.last_page + 1), SystemClock())
             failpoint.hit("checkpoint_before_save")
             with refusing_full():
                 _replace(owner.directory / CHECKPOINT_FILE, _encode_checkpoint(self._page))
@@ -264,7 +262,7 @@ def _rewind(data_file: Path, saved: bytes) -> None:
         size = os.fstat(file.fileno()).st_size
         missing = range(size // meta.page_bytes, meta.last_page + 1)
         # Files of earlier versions may lack free pages at their end.
-        if missing and not _are_free(missing, file, meta):
+        if missing and not _are_free(missing, file.fileno(), meta):
             raise CorruptKeyspace(
                 f"{data_file}: {size} bytes, though page {meta.last_page} was made durable"
             )
@@ -276,10 +274,10 @@ def _rewind(data_file: Path, saved: bytes) -> None:
                     os.pwrite(file.fileno(), page, offset)
 
 
-def _are_free(pages: range, file: BinaryIO, meta: Meta) -> bool:
+def _are_free(pages: range, data_file: int, meta: Meta) -> bool:
     """Whether the state of `meta` uses none of `pages`."""
     try:
-        return free_pages(file, meta).issuperset(pages)
+        return free_pages(data_file, meta).issuperset(pages)
     except CorruptKeyspace:  # the list itself is missing
         return False
 

@@ -39,6 +39,7 @@ from kvstore.backend.disk_space import (
 )
 from kvstore.backend.lmdb_file import DATA_FILE, read_metas
 from kvstore.backend.lmdb_txn import LmdbReadTxn, LmdbWriteTxn, Trees
+from kvstore.backend.rationing import Rationing
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import MemberFailed, RoomLost, StorageFull
 from kvstore.base.full_disk import FULL, refusing_full
@@ -152,6 +153,8 @@ class LmdbBackend:
         # Before the trees are made, which writes: the last run's pins ended with it.
         self._checkpointer = Checkpointer(directory, self.env, self._file)
         opened.callback(self._checkpointer.close)
+        self._rationing = Rationing(self.env, self._file)
+        opened.callback(self._rationing.close)
         if self.env.stat()["entries"] < len(Tree):
             # Nothing is written otherwise, so that a keyspace can be opened on a full disk.
             self.reserve(0, len(Tree))
@@ -285,15 +288,14 @@ class LmdbBackend:
         assert writing is not None, "the write transaction is over"
         txn, self._engine_txn = self._engine_txn, None
         assert txn is not None
+        changed = _PAGES_PER_KEY * writing.changes + 4 * self._reserved_bytes // self._page_bytes
+        self._rationing.taken_pages += changed + 1
         if writing.is_aborted:
             txn.abort()
             if self._is_short:
                 self._failure = MemberFailed("a short write ended halfway, and others with it")
         elif self._can_share:
             self._shared = txn
-            changed = (
-                _PAGES_PER_KEY * writing.changes + 4 * self._reserved_bytes // self._page_bytes
-            )
             self._shared_pages += changed + 1
             if self._shared_pages >= self.shared_pages_max:
                 self.commit_shared()
@@ -319,6 +321,8 @@ class LmdbBackend:
             raise self._failure from error
         for look in looks:
             look.go_on_in(self.env.begin())
+        if self._rationing.is_due(self.shared_pages_max):
+            self._rationing.renew(self.shared_pages_max, self._trees)
 
     def _check_whole(self) -> None:
         """Refuse to show half of a short transaction, or to go on without one that failed."""

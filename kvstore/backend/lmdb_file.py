@@ -5,9 +5,11 @@ id, and the higher id is in force. Sizes are those of the machine that made the 
 64-bit little-endian machines are read. Source: mdb.c, MDB_page, MDB_node, MDB_meta and MDB_db.
 """
 
+import os
 import struct
+from collections.abc import Iterator
 from pathlib import Path
-from typing import BinaryIO, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from kvstore.base.errors import CorruptKeyspace
 
@@ -49,6 +51,15 @@ class Meta(NamedTuple):
     """The page where the tree of free pages begins."""
 
 
+class FreeList(NamedTuple):
+    """Free pages that the engine can use once all readers have begun after a transaction."""
+
+    txn_id: int
+    pages: int
+    offset: int
+    """Where their numbers are in the file."""
+
+
 def parse_meta(page: bytes, *, number: int) -> Meta:
     """Read the meta page that stands at page `number` (0 or 1).
 
@@ -85,35 +96,60 @@ def read_metas(data_file: Path) -> tuple[Meta, Meta]:
         return first, parse_meta(file.read(META_BYTES), number=1)
 
 
-def free_pages(file: BinaryIO, meta: Meta) -> set[int]:
+def read_meta(descriptor: int, txn_id: int, page_bytes: int) -> Meta:
+    """Read the meta page of the last commit, which has this id."""
+    number = txn_id & 1
+    meta = parse_meta(os.pread(descriptor, META_BYTES, number * page_bytes), number=number)
+    assert meta.txn_id == txn_id
+    return meta
+
+
+def free_pages(descriptor: int, meta: Meta) -> set[int]:
     """Return the pages that the state of `meta` does not use.
 
-    They are listed in a tree of their own: by transaction, a count and the numbers of pages.
+    Raises:
+        CorruptKeyspace: the file ends before a list of them.
     """
     free: set[int] = set()
-    waiting = [] if meta.free_root == _NO_PAGE else [meta.free_root]
-    while waiting:
-        page = _read(file, waiting.pop() * meta.page_bytes, meta.page_bytes)
-        _, _, flags, end, _ = _PAGE_HEAD.unpack_from(page)
-        count = (end - _PAGE_HEAD.size) // 2
-        for place in struct.unpack_from(f"<{count}H", page, _PAGE_HEAD.size):
-            low, high, node_flags, key_bytes = _NODE.unpack_from(page, place)
-            if flags & _BRANCH_FLAG:
-                waiting.append(low | high << 16 | node_flags << 32)
-                continue
-            start = place + _NODE.size + key_bytes
-            size = low | high << 16
-            data = page[start : start + size]
-            if node_flags & _ELSEWHERE_FLAG:
-                (number,) = _NUMBER.unpack_from(page, start)
-                data = _read(file, number * meta.page_bytes + _PAGE_HEAD.size, size)
-            free.update(struct.unpack(f"<{len(data) // _NUMBER.size}Q", data)[1:])
+    for freed in free_lists(descriptor, meta):
+        numbers = _read(descriptor, freed.offset, freed.pages * _NUMBER.size)
+        free.update(struct.unpack(f"<{freed.pages}Q", numbers))
     return free
 
 
-def _read(file: BinaryIO, offset: int, size: int) -> bytes:
-    file.seek(offset)
-    data = file.read(size)
+def free_lists(descriptor: int, meta: Meta) -> Iterator[FreeList]:
+    """Yield the lists of free pages, in the order in which the engine uses them.
+
+    They are in a tree of their own: by transaction, a count and the numbers of pages.
+
+    Raises:
+        CorruptKeyspace: the file ends before a page of that tree.
+    """
+    waiting = [] if meta.free_root == _NO_PAGE else [meta.free_root]
+    while waiting:
+        page_offset = waiting.pop() * meta.page_bytes
+        page = _read(descriptor, page_offset, meta.page_bytes)
+        _, _, flags, end, _ = _PAGE_HEAD.unpack_from(page)
+        count = (end - _PAGE_HEAD.size) // 2
+        places = struct.unpack_from(f"<{count}H", page, _PAGE_HEAD.size)
+        if flags & _BRANCH_FLAG:
+            for place in reversed(places):
+                low, middle, high, _ = _NODE.unpack_from(page, place)
+                waiting.append(low | middle << 16 | high << 32)
+            continue
+        for place in places:
+            low, high, node_flags, key_bytes = _NODE.unpack_from(page, place)
+            (txn_id,) = _NUMBER.unpack_from(page, place + _NODE.size)
+            start = place + _NODE.size + key_bytes
+            offset = page_offset + start
+            if node_flags & _ELSEWHERE_FLAG:
+                (number,) = _NUMBER.unpack_from(page, start)
+                offset = number * meta.page_bytes + _PAGE_HEAD.size
+            yield FreeList(txn_id, (low | high << 16) // _NUMBER.size - 1, offset + _NUMBER.size)
+
+
+def _read(descriptor: int, offset: int, size: int) -> bytes:
+    data = os.pread(descriptor, size, offset)
     if len(data) < size:
         raise CorruptKeyspace(f"{size} bytes wanted at {offset}, {len(data)} found")
     return data

@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.base.limits import MIB
-from kvstore.base.write_back import sync_in_steps, write_back
+from kvstore.base.limits import GIB, KIB, MIB
+from kvstore.base.write_back import piece_bytes, sync_in_steps, write_back
+from tests.support.manual_clock import ManualClock
 from tests.support.page_cache import cached_pages
 
 
@@ -29,7 +30,22 @@ def test_a_sync_in_steps_writes_the_first_bytes_and_leaves_the_others() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as file:
         os.pwrite(file.fileno(), b"x" * 40 * MIB, 0)
         before = cached_pages(file.fileno()).unwritten
-        sync_in_steps(file.fileno(), 36 * MIB)
+        sync_in_steps(file.fileno(), 36 * MIB, ManualClock())
         assert 0 < cached_pages(file.fileno()).unwritten <= before // 10
-        sync_in_steps(file.fileno(), 40 * MIB)
+        sync_in_steps(file.fileno(), 40 * MIB, ManualClock())
         assert cached_pages(file.fileno()).unwritten == 0
+
+
+@pytest.mark.parametrize(
+    ("size", "taken_s", "expected"),
+    [
+        (10 * MIB, 0.0, 128 * KIB),
+        (1000 * MIB, 0.0, MIB),
+        (10 * GIB, 3.9, 2 * MIB),
+        (10 * GIB, 4.0, 4 * MIB),
+        (10 * GIB, 12.0, 16 * MIB),
+        (10 * GIB, 86_400.0, 10 * GIB),
+    ],
+)
+def test_pieces_are_small_until_the_sync_is_late(size: int, taken_s: float, expected: int) -> None:
+    assert piece_bytes(size, taken_s) == expected

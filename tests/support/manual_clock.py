@@ -1,0 +1,17 @@
+"""A clock that stands still until a test moves it."""
+
+
+class ManualClock:
+    """Both of its times are `now`."""
+
+    def __init__(self, now: float = 0.0) -> None:
+        self.now = now
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def unix(self) -> float:
+        return self.now
+
+    def advance(self, seconds: float) -> None:
+        self.now += seconds

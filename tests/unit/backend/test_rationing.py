@@ -1,0 +1,116 @@
+"""The engine reaches as many free pages as it needs, and not all that a checkpoint has freed."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from kvstore.backend.lmdb_backend import LmdbBackend
+from kvstore.backend.lmdb_file import DATA_FILE, free_lists, free_pages, read_metas
+from kvstore.backend.schema import Tree
+from kvstore.base.limits import GIB
+
+KEYS = 60_000
+"""With their values they fill some 4,000 pages."""
+RATION = 200
+PUTS_TOGETHER = 10
+
+
+class Filled:
+    """A keyspace whose commits are small beside its size, like those of ten million keys."""
+
+    def __init__(self, directory: Path) -> None:
+        self.backend = backend = LmdbBackend(directory, quota_bytes=GIB)
+        backend.shared_pages_max = RATION
+        self._dice = Random(1)
+        txn = backend.begin_write()
+        txn.append_many(Tree.KEYS, [(b"%08d" % number, bytes(250)) for number in range(KEYS)])
+        txn.commit()
+        backend.save()
+
+    def put(self, count: int, *, value_bytes: int = 250, keys: int = KEYS) -> None:
+        """Overwrite random keys in short transactions."""
+        for _ in range(count // PUTS_TOGETHER):
+            self.backend.reserve(PUTS_TOGETHER * value_bytes, PUTS_TOGETHER)
+            txn = self.backend.begin_write(is_short=True)
+            for _ in range(PUTS_TOGETHER):
+                txn.put(Tree.KEYS, b"%08d" % self._dice.randrange(keys), bytes(value_bytes))
+            txn.commit()
+
+    @property
+    def pins(self) -> list[int]:
+        """The commits that readers hold."""
+        rows = [line.split() for line in self.backend.env.readers().splitlines()[1:]]
+        return [int(row[-1]) for row in rows if row[-1] != "-"]
+
+    def free(self) -> tuple[int, int]:
+        """Return how many free pages the engine can reach, and how many there are."""
+        path = self.backend.directory / DATA_FILE
+        meta = max(read_metas(path), key=lambda one: one.txn_id)
+        oldest = min(self.pins)
+        with path.open("rb") as file:
+            lists = list(free_lists(file.fileno(), meta))
+            assert [one.txn_id for one in lists] == sorted(one.txn_id for one in lists)
+            in_reach = sum(one.pages for one in lists if one.txn_id < oldest)
+            return in_reach, len(free_pages(file.fileno(), meta))
+
+
+@pytest.fixture
+def filled(tmp_path: Path) -> Iterator[Filled]:
+    keyspace = Filled(tmp_path)
+    yield keyspace
+    keyspace.backend.close()
+
+
+def test_what_a_checkpoint_frees_comes_into_reach_bit_by_bit(filled: Filled) -> None:
+    filled.put(1500)
+    filled.backend.save()
+    size = filled.backend.size_bytes
+    for _ in range(10):
+        filled.put(100)
+        in_reach, free = filled.free()
+        assert free > 1500
+        assert in_reach < 2 * RATION
+    assert filled.backend.size_bytes == size, "each commit found enough"
+
+
+def test_the_file_does_not_grow_from_checkpoint_to_checkpoint(filled: Filled) -> None:
+    sizes = []
+    for _ in range(12):
+        filled.put(1000)
+        filled.backend.save()
+        sizes.append(filled.backend.size_bytes)
+    assert sizes[-1] < 1.02 * sizes[2]
+
+
+def test_commits_that_freed_little_do_not_hold_up_those_that_need_much(filled: Filled) -> None:
+    filled.put(2000, keys=1)
+    filled.put(1000)
+    filled.backend.save()
+    size = filled.backend.size_bytes
+    filled.put(800)
+    assert filled.backend.size_bytes == size
+
+
+def test_nothing_is_kept_back_once_half_of_the_file_is_free(filled: Filled) -> None:
+    filled.put(5000)
+    filled.backend.save()
+    filled.put(100)
+    in_reach, free = filled.free()
+    assert in_reach > 0.9 * free
+    assert len(filled.pins) == 1, "the checkpoint's"
+
+
+def test_long_values_reach_all_pages_in_a_row(filled: Filled) -> None:
+    for _ in range(30):
+        filled.put(500)
+        filled.put(20, value_bytes=100_000, keys=20)
+        filled.backend.save()
+    assert filled.backend.size_bytes < 1.7 * filled.backend.live_bytes
+
+
+def test_pins_leave_room_for_readers(filled: Filled) -> None:
+    filled.put(300)
+    filled.put(20_000, keys=1)
+    assert len(filled.pins) == 256 + 1, "and the checkpoint's"
