@@ -1,17 +1,19 @@
 """`python -m bench.many_keys`: what puts, reads and pages cost as a store grows, beside etcd.
 
-One member of each, since three would share this machine's memory. Both are filled with the first
-number of keys and measured in turns, then with the next one.
+A store of each size runs at the same time, and they are measured in turns: a machine's speed
+changes from minute to minute. Each is one member, and kvstore's come after etcd's, since all share
+this machine's memory.
 """
 
 import argparse
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from statistics import median
 from tempfile import gettempdir
+from typing import NamedTuple
 
 from kvstore.bench.drivers import Call, Endpoint, own_client
 from kvstore.bench.machine import machine
@@ -20,11 +22,17 @@ from kvstore.bench.members import Members
 from kvstore.bench.paging import PATIENCE_S, Pages
 from kvstore.bench.reference import reference
 from kvstore.bench.workload import Driver, Shape, To, Workload
-from kvstore.testing.program import KVSTORED
+from kvstore.testing.program import KVSTORED, Program
 
 QUOTA = ("--quota-backend-bytes", str(64 * 1024**3))
+TOUCHING_S = 6.0
+"""Some kernels take back what was idle while the other store was measured. Reads bring it in again
+far sooner than puts."""
 WARM_UP_S = 3.0
-"""Some kernels take back what was idle while the other server was measured."""
+SETTLING_S = 20.0
+"""After the first checkpoints a file stops growing, and puts go to pages that lie apart."""
+PUTS_S = 10.0
+"""Two checkpoints long."""
 PAGES = 5
 PAGE_KEYS = 500
 PUT = Workload(
@@ -57,49 +65,78 @@ def page_ms(server: Server, workload: Workload) -> float:
     return 1000 * median(took_s)
 
 
-def measure(servers: list[Server], keys: int, rounds: int) -> None:
-    """Fill all servers up to `keys`, measure them in turns, and print a line for each."""
+class Round(NamedTuple):
+    """What one store has done in one round."""
+
+    puts: Measurement
+    reads: Measurement
+    page_ms: float
+
+
+def one_round(server: Server, keys: int) -> Round:
+    """Measure a store of so many keys once."""
     put = replace(PUT, keys=keys)
     read = replace(put, shape=Shape.RANGE)
     pages = replace(put, shape=Shape.PAGES, list_fields={"limit": PAGE_KEYS})
-    for server in servers:
-        server.prepare(put)
-    found: dict[str, list[tuple[Measurement, Measurement, float]]] = {}
-    for _ in range(rounds):
-        for server in servers:
-            measured = (
-                server.measure(put, warm_up_s=WARM_UP_S, seconds=3),
-                server.measure(read, warm_up_s=WARM_UP_S, seconds=2),
-                page_ms(server, pages),
-            )
-            found.setdefault(server.name, []).append(measured)
-    for name, measured_all in found.items():
-        puts, reads, paged = zip(*measured_all, strict=True)
-        print(
-            f"| {keys:,} | {name} | {median(one.load.rate for one in puts):,.0f} "
-            f"| {median(one.load.rate for one in reads):,.0f} | {median(paged):.2f} "
-            f"| {reads[-1].anonymous_mib:,.0f} |",
-            flush=True,
-        )
+    server.measure(read, warm_up_s=TOUCHING_S, seconds=1)
+    return Round(
+        server.measure(put, warm_up_s=WARM_UP_S, seconds=PUTS_S),
+        server.measure(read, warm_up_s=WARM_UP_S, seconds=2),
+        page_ms(server, pages),
+    )
+
+
+def measure(program: Program, sizes: list[int], rounds: int, directory: Path) -> list[list[Round]]:
+    """Fill a store of each size, and measure them in turns; return the rounds of each."""
+    with ExitStack() as stack:
+        servers = []
+        for keys in sizes:
+            members = stack.enter_context(Members(program, 1, flags=QUOTA, directory=directory))
+            server, put = Server(program.name, members), replace(PUT, keys=keys)
+            server.prepare(put)
+            server.measure(put, warm_up_s=SETTLING_S, seconds=1)
+            servers.append(server)
+        found = [list(map(one_round, servers, sizes)) for _ in range(rounds)]
+    return [list(of_one) for of_one in zip(*found, strict=True)]
+
+
+def line(name: str, keys: int, rounds: list[Round], first: list[Round]) -> str:
+    """Return the table's line of a store; its rates are held against those of the `first`."""
+
+    def rate(of: Callable[[Round], Measurement]) -> str:
+        rates = [of(one).load.rate for one in rounds]
+        text = f"{median(rates):,.0f}"
+        if rounds is first:
+            return text
+        ratios = [own / of(other).load.rate for own, other in zip(rates, first, strict=True)]
+        return f"{text}: {median(ratios):.2f}x ({min(ratios):.2f} to {max(ratios):.2f})"
+
+    cells = (
+        f"{keys:,}",
+        name,
+        rate(lambda one: one.puts),
+        f"{median(one.puts.load.p99_ms for one in rounds):.0f}",
+        rate(lambda one: one.reads),
+        f"{median(one.page_ms for one in rounds):.2f}",
+        f"{rounds[-1].reads.anonymous_mib:,.0f}",
+    )
+    return f"| {' | '.join(cells)} |"
 
 
 def main(words: Sequence[str] | None = None) -> int:
     """Measure stores of each size."""
     parser = argparse.ArgumentParser(prog="python -m bench.many_keys", description=__doc__)
     parser.add_argument("--keys", type=int, nargs="+", default=[1_000_000, 10_000_000])
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--directory", type=Path, default=Path(gettempdir()))
     given = parser.parse_args(words)
     facts = machine(given.directory)
     print(f"{facts.commit}, values of 200 bytes, 256 in flight, pages of {PAGE_KEYS}")
-    print("| keys | | puts/s | reads/s | page ms | MiB |\n|---|---|---|---|---|---|")
-    with ExitStack() as stack:
-        servers = []
-        for name, program in (("etcd", reference(None)), ("kvstore", KVSTORED)):
-            cluster = Members(program, 1, flags=QUOTA, directory=given.directory)
-            servers.append(Server(name, stack.enter_context(cluster)))
-        for keys in given.keys:
-            measure(servers, keys, given.rounds)
+    print("| keys | | puts/s | p99 ms | reads/s | page ms | MiB |\n|---|---|---|---|---|---|---|")
+    for name, program in (("etcd", reference(None)), ("kvstore", KVSTORED)):
+        found = measure(program, given.keys, given.rounds, given.directory)
+        for keys, rounds in zip(given.keys, found, strict=True):
+            print(line(name, keys, rounds, found[0]), flush=True)
     return 0
 
 
