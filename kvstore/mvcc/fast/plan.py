@@ -289,7 +289,7 @@ def carry_out(
             else:
                 head = live_head(fields, version.stored, head_bytes_max)
             done.heads.append((key, head))
-    done.changed = [(key, version.record) for key, version in newest.items() if version.stored]
+            done.changed.append((key, version.record))
     return done
 
 

@@ -106,7 +106,7 @@ class RecentReads:
             before = known.get(key)
             if before is None:
                 continue
-            if record[0] == LIVE and len(record) <= _KEY_VALUE_BYTES_MAX:
+            if record[0] == LIVE and _is_short(len(record) - HISTORY_BYTES):
                 known[key] = key_value = record[HISTORY_BYTES:]
                 self._free_bytes += len(before) - len(key_value)
             else:
@@ -135,7 +135,7 @@ class RecentReads:
 
     def _remember(self, key: bytes, key_value: bytes) -> None:
         known = self._known
-        if len(key_value) > _KEY_VALUE_BYTES_MAX or key in known:  # one may be asked for twice
+        if not _is_short(len(key_value)) or key in known:  # one may be asked for twice
             return
         known[key] = key_value
         self._free_bytes -= _size(key, key_value)
@@ -163,7 +163,7 @@ class _Census:
     def add(self, keys: list[bytes], found: list[bytes | None]) -> None:
         """Count the reads whose KeyValues could be remembered."""
         for index, key_value in enumerate(found):
-            if key_value is not None and len(key_value) <= _KEY_VALUE_BYTES_MAX:
+            if key_value is not None and _is_short(len(key_value)):
                 self.reads += 1
                 self._bytes += _size(keys[index], key_value)
                 self._hashes.append(hash(keys[index]))
@@ -178,6 +178,11 @@ class _Census:
         once, twice = times.count(1), times.count(2)
         keys = len(times) + once * (once - 1) // (2 * (twice + 1))
         return keys * self._bytes // self.reads
+
+
+def _is_short(key_value_bytes: int) -> bool:
+    """Whether a KeyValue of this length is worth remembering."""
+    return key_value_bytes <= _KEY_VALUE_BYTES_MAX
 
 
 def _size(key: bytes, key_value: bytes) -> int:

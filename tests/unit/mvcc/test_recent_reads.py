@@ -131,6 +131,18 @@ def test_values_that_grow_stay_within_the_bounds(value_bytes: int, known: int) -
     assert recent.key_values(txn, keys) == live_key_values(txn, keys)
 
 
+@pytest.mark.parametrize("value_bytes", range(65_515, 65_530))
+def test_a_write_keeps_the_values_that_a_read_would(value_bytes: int) -> None:
+    keyspace, txn = stored([b"k"])
+    written, read = (RecentReads(keyspace.store.revision) for _ in range(2))
+    written.key_values(txn, [b"k"])
+    with keyspace.request() as writer:
+        writer.put(b"k", bytes(value_bytes), 0)
+    written.advance(writer.revision, writer.changed)
+    read.key_values(keyspace.backend.look(), [b"k"])
+    assert len(written) == len(read)
+
+
 def test_memory_is_bounded_and_long_values_are_not_kept() -> None:
     keyspace = Keyspace(MemoryBackend())
     keys = [b"%05d" % number for number in range(5000)]
@@ -147,6 +159,14 @@ def test_memory_is_bounded_and_long_values_are_not_kept() -> None:
     txn.close()
 
 
+def stored(*groups: list[bytes]) -> tuple[Keyspace, Reader]:
+    keyspace = Keyspace(MemoryBackend())
+    with keyspace.request() as writer:
+        for key in chain(*groups):
+            writer.put(key, b"v", 0)
+    return keyspace, keyspace.backend.look()
+
+
 def read_in_any_order(recent: RecentReads, txn: Reader, keys: list[bytes]) -> None:
     """Read most keys several times, a hundred together."""
     chosen = random.Random(1)
@@ -155,13 +175,9 @@ def read_in_any_order(recent: RecentReads, txn: Reader, keys: list[bytes]) -> No
 
 
 def test_many_keys_that_are_read_once_displace_few_others() -> None:
-    keyspace = Keyspace(MemoryBackend())
     often = [b"a %05d" % number for number in range(24_000)]
     once = [b"b %05d" % number for number in range(24_000)]
-    with keyspace.request() as writer:
-        for key in [*often, *once]:
-            writer.put(key, b"v", 0)
-    txn = keyspace.backend.begin_read()
+    keyspace, txn = stored(often, once)
     recent = RecentReads(keyspace.store.revision, bytes_max=240 * len(often))
     read_in_any_order(recent, txn, often)
     known = recent.key_values(txn, often)
@@ -171,28 +187,14 @@ def test_many_keys_that_are_read_once_displace_few_others() -> None:
         recent.key_values(txn, often)
     again = recent.key_values(txn, often)
     assert sum(map(is_, known, again)) > 0.8 * len(often)
-    txn.close()
 
 
 def test_keys_for_which_there_is_room_are_all_learned_at_once() -> None:
-    keyspace = Keyspace(MemoryBackend())
     keys = [b"%05d" % number for number in range(30_000)]
-    with keyspace.request() as writer:
-        for key in keys:
-            writer.put(key, b"v", 0)
-    txn = keyspace.backend.begin_read()
+    keyspace, txn = stored(keys)
     recent = RecentReads(keyspace.store.revision)
     read_in_any_order(recent, txn, keys)
     assert len(recent) > 0.98 * len(keys)
-    txn.close()
-
-
-def stored(*groups: list[bytes]) -> tuple[Keyspace, Reader]:
-    keyspace = Keyspace(MemoryBackend())
-    with keyspace.request() as writer:
-        for key in chain(*groups):
-            writer.put(key, b"v", 0)
-    return keyspace, keyspace.backend.look()
 
 
 def test_keys_that_fit_are_learned_soon_though_the_memory_is_full_of_others() -> None:
