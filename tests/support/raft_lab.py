@@ -11,23 +11,11 @@ from kvstore.raft.consensus import Entry, EntryKind, Membership, Role
 from kvstore.raft.journal import Applied, Journal
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
+from tests.support.manual_clock import ManualClock
 from tests.support.memory_log import Image, MemoryLog
 from tests.support.world import SeededEntropy
 
 TIMING = RaftTiming(heartbeat_s=0.1, election_s=1.0)
-
-
-class LabClock:
-    """One clock for all members, moved by hand."""
-
-    def __init__(self) -> None:
-        self.now = 1000.0
-
-    def monotonic(self) -> float:
-        return self.now
-
-    def unix(self) -> float:
-        return self.now
 
 
 class LabMember:
@@ -113,7 +101,7 @@ class Lab:
     def __init__(
         self, members: int = 3, *, limits: Limits | None = None, syncs: bool = True
     ) -> None:
-        self.clock = LabClock()
+        self.clock = ManualClock(1000.0)
         self.limits = limits or Limits()
         self.syncs = syncs
         """Whether `flow` and `settle` let disks finish after each message."""

@@ -10,26 +10,21 @@ from kvstore.member.pacing import FIRST_PART_S, REST_S, SECOND_PART_S, Pacing
 from kvstore.wire.pb import rpc_pb2
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.hot_path import HotPath
+from tests.support.manual_clock import ManualClock
 
 PAUSE_S = FIRST_PART_S + SECOND_PART_S
 
 
-class Leader:
+class Leader(ManualClock):
     """The clock, the timers and the waiting writes of a leader."""
 
     def __init__(self) -> None:
-        self.now = 0.0
+        super().__init__()
         self.waiting_bytes = self.turns = 0
         self._timers: list[tuple[float, Callable[[], None]]] = []
         self.pacing = Pacing(
             clock=self, scheduler=self, waiting_bytes=lambda: self.waiting_bytes, go_on=self._turn
         )
-
-    def monotonic(self) -> float:
-        return self.now
-
-    def unix(self) -> float:
-        return self.now
 
     def soon(self, action: Callable[[], None]) -> None:
         self.later(0.0, action)

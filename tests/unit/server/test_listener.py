@@ -44,21 +44,11 @@ from kvstore.wire.http2.frames import (
     window_update_frame,
 )
 from kvstore.wire.http2.stream import Stream as OpenStream
+from tests.support.manual_clock import ManualClock
 from tests.support.ports import free_base_port
 
 STREAM_HEAD = b"\x83\x86\x04\x0e/t.Echo/Stream\x0f\x10\x10application/grpc"
 """The header block of a call of /t.Echo/Stream."""
-
-
-class ManualClock:
-    def __init__(self) -> None:
-        self.now = 1000.0
-
-    def monotonic(self) -> float:
-        return self.now
-
-    def unix(self) -> float:
-        return self.now
 
 
 class Stream:
@@ -112,7 +102,7 @@ class World:
         slow_rpc_s: float = 0.0,
         keepalive_interval_s: float = 7200.0,
     ) -> None:
-        self.clock = ManualClock()
+        self.clock = ManualClock(1000.0)
         self.kept: list[UnaryCall] = []
         self.metadata: list[dict[str, str]] = []
         self.streams: list[Stream] = []

@@ -9,23 +9,10 @@ import pytest
 from kvstore.server.names import Places, addresses_of, answer_of, names_in_dns
 from kvstore.server.tls import TlsFiles
 from kvstore.server.tls_setup import objection_to_peer
+from tests.support.manual_clock import ManualClock
 from tests.support.name_server import name_server
 
 HOSTS = {"node0": ("10.0.0.1", "fd00::1"), "node1": ("10.0.0.2",)}
-
-
-class ManualClock:
-    def __init__(self) -> None:
-        self.now = 0.0
-
-    def monotonic(self) -> float:
-        return self.now
-
-    def unix(self) -> float:
-        return self.now
-
-    def advance(self, seconds: float) -> None:
-        self.now += seconds
 
 
 class Resolver:

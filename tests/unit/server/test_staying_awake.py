@@ -7,26 +7,21 @@ from pathlib import Path
 import pytest
 
 from kvstore.server.staying_awake import ROUNDS_IN_A_ROW, StayingAwake, has_processor_to_spare
+from tests.support.manual_clock import ManualClock
 
 AWAKE_S = 0.0005
 LOOK_S = 0.00001
 
 
-class Machine:
+class Machine(ManualClock):
     """A clock and a loop; each iteration of the loop takes `LOOK_S`."""
 
     def __init__(self) -> None:
-        self.now = 0.0
+        super().__init__()
         self.others_take_s = 0.0
         """For how long others keep a processor that they are offered."""
         self.due: list[Callable[[], None]] = []
         self.awake = StayingAwake(AWAKE_S, clock=self, scheduler=self, offer_processor=self._offer)
-
-    def monotonic(self) -> float:
-        return self.now
-
-    def unix(self) -> float:
-        return self.now
 
     def soon(self, action: Callable[[], None]) -> None:
         self.due.append(action)
