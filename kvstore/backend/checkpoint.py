@@ -28,7 +28,14 @@ from struct import Struct
 import lmdb
 from google_crc32c import extend
 
-from kvstore.backend.lmdb_file import DATA_FILE, Meta, free_pages, parse_meta, read_metas
+from kvstore.backend.lmdb_file import (
+    DATA_FILE,
+    Meta,
+    free_pages,
+    parse_meta,
+    read_last_meta,
+    read_metas,
+)
 from kvstore.base import failpoint
 from kvstore.base.clock import SystemClock
 from kvstore.base.errors import CorruptKeyspace, MemberFailed, RoomLost
@@ -80,8 +87,8 @@ class Checkpointer:
         assert self._under_way is None, "one checkpoint at a time"
         self._check_usable()
         pin = self.env.begin()
-        page = self.meta_page(pin)
-        self._fill_up(parse_meta(page, number=pin.id() & 1))
+        page, meta = read_last_meta(self.data_file, pin.id(), self.env.stat()["psize"])
+        self._fill_up(meta)
         self._under_way = PinnedCheckpoint(self, pin, page)
         return self._under_way
 
@@ -105,14 +112,6 @@ class Checkpointer:
         self._pinned.abort()
         if self._under_way is not None:
             self._under_way.abandon()
-
-    def meta_page(self, pin: "lmdb.Transaction[bytes]") -> bytes:
-        """Return the meta page of the last commit, which `pin` must see."""
-        page_bytes = self.env.stat()["psize"]
-        slot = pin.id() & 1
-        page = os.pread(self.data_file, page_bytes, slot * page_bytes)
-        assert parse_meta(page, number=slot).txn_id == pin.id()
-        return page
 
     def finished(self, checkpoint: "PinnedCheckpoint", pin: "lmdb.Transaction[bytes]") -> None:
         """Hold `pin` from now on, not the one before."""

@@ -288,15 +288,15 @@ class LmdbBackend:
         assert writing is not None, "the write transaction is over"
         txn, self._engine_txn = self._engine_txn, None
         assert txn is not None
-        changed = _PAGES_PER_KEY * writing.changes + 4 * self._reserved_bytes // self._page_bytes
-        self._rationing.taken_pages += changed + 1
+        pages = _PAGES_PER_KEY * writing.changes + 4 * self._reserved_bytes // self._page_bytes + 1
+        self._rationing.taken_pages += pages
         if writing.is_aborted:
             txn.abort()
             if self._is_short:
                 self._failure = MemberFailed("a short write ended halfway, and others with it")
         elif self._can_share:
             self._shared = txn
-            self._shared_pages += changed + 1
+            self._shared_pages += pages
             if self._shared_pages >= self.shared_pages_max:
                 self.commit_shared()
         else:

@@ -96,12 +96,13 @@ def read_metas(data_file: Path) -> tuple[Meta, Meta]:
         return first, parse_meta(file.read(META_BYTES), number=1)
 
 
-def read_meta(descriptor: int, txn_id: int, page_bytes: int) -> Meta:
-    """Read the meta page of the last commit, which has this id."""
+def read_last_meta(descriptor: int, txn_id: int, page_bytes: int) -> tuple[bytes, Meta]:
+    """Return the meta page of the last commit, which has this id, and what it says."""
     number = txn_id & 1
-    meta = parse_meta(os.pread(descriptor, META_BYTES, number * page_bytes), number=number)
+    page = os.pread(descriptor, page_bytes, number * page_bytes)
+    meta = parse_meta(page, number=number)
     assert meta.txn_id == txn_id
-    return meta
+    return page, meta
 
 
 def free_pages(descriptor: int, meta: Meta) -> set[int]:

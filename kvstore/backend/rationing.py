@@ -14,7 +14,7 @@ from typing import Final
 
 import lmdb
 
-from kvstore.backend.lmdb_file import Meta, free_lists, read_meta
+from kvstore.backend.lmdb_file import Meta, free_lists, read_last_meta
 from kvstore.backend.lmdb_txn import Trees
 
 _PINS_MAX: Final = 256
@@ -44,7 +44,7 @@ class Rationing:
         pins = self._pins
         pin = self._env.begin()
         pins.append(pin)
-        meta = read_meta(self._file, pin.id(), self._env.stat()["psize"])
+        _, meta = read_last_meta(self._file, pin.id(), self._env.stat()["psize"])
         needed = meta.txn_id
         if _is_worth_rationing(pin, trees, meta):
             needed = self._commit_that_fills(ration_pages, meta)

@@ -29,21 +29,16 @@ from kvstore_kube.kube_api.schema import definition
 from kvstore_kube.kube_api.selectors import parse_label_selector
 from kvstore_kube.kube_api.strategic_patch import strategic_merge_patch
 from kvstore_kube.kube_api.times import timestamp
+from tests.support.manual_clock import ManualClock
 
 COMMON = {"metadata", "status"}
 
 
-class SettableClock:
-    """Time that tests own."""
+class SettableClock(ManualClock):
+    """A manual clock that begins at a date which objects can have."""
 
     def __init__(self, unix: float = 1_700_000_000.0) -> None:
-        self.now = unix
-
-    def monotonic(self) -> float:
-        return self.now
-
-    def unix(self) -> float:
-        return self.now
+        super().__init__(unix)
 
 
 @dataclass(slots=True)
