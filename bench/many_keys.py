@@ -33,6 +33,7 @@ SETTLING_S = 20.0
 """After the first checkpoints a file stops growing, and puts go to pages that lie apart."""
 PUTS_S = 10.0
 """Two checkpoints long."""
+READS_S = 3.0
 PAGES = 5
 PAGE_KEYS = 500
 PUT = Workload(
@@ -78,12 +79,10 @@ def one_round(server: Server, keys: int) -> Round:
     put = replace(PUT, keys=keys)
     read = replace(put, shape=Shape.RANGE)
     pages = replace(put, shape=Shape.PAGES, list_fields={"limit": PAGE_KEYS})
-    server.measure(read, warm_up_s=TOUCHING_S, seconds=1)
-    return Round(
-        server.measure(put, warm_up_s=WARM_UP_S, seconds=PUTS_S),
-        server.measure(read, warm_up_s=WARM_UP_S, seconds=2),
-        page_ms(server, pages),
-    )
+    # Puts come last: the checkpoint after them takes seconds, and would compete with the reads.
+    reads = server.measure(read, warm_up_s=TOUCHING_S, seconds=READS_S)
+    one_page_ms = page_ms(server, pages)
+    return Round(server.measure(put, warm_up_s=WARM_UP_S, seconds=PUTS_S), reads, one_page_ms)
 
 
 def measure(program: Program, sizes: list[int], rounds: int, directory: Path) -> list[list[Round]]:
@@ -118,7 +117,7 @@ def line(name: str, keys: int, rounds: list[Round], first: list[Round]) -> str:
         f"{median(one.puts.load.p99_ms for one in rounds):.0f}",
         rate(lambda one: one.reads),
         f"{median(one.page_ms for one in rounds):.2f}",
-        f"{rounds[-1].reads.anonymous_mib:,.0f}",
+        f"{rounds[-1].puts.anonymous_mib:,.0f}",
     )
     return f"| {' | '.join(cells)} |"
 
@@ -127,7 +126,7 @@ def main(words: Sequence[str] | None = None) -> int:
     """Measure stores of each size."""
     parser = argparse.ArgumentParser(prog="python -m bench.many_keys", description=__doc__)
     parser.add_argument("--keys", type=int, nargs="+", default=[1_000_000, 10_000_000])
-    parser.add_argument("--rounds", type=int, default=7)
+    parser.add_argument("--rounds", type=int, default=11)
     parser.add_argument("--directory", type=Path, default=Path(gettempdir()))
     given = parser.parse_args(words)
     facts = machine(given.directory)
