@@ -36,6 +36,7 @@ build() {
 
 build etcd go.etcd.io/etcd/server/v3
 build etcdctl go.etcd.io/etcd/etcdctl/v3
+build benchmark go.etcd.io/etcd/v3/tools/benchmark # `make bench` finds it beside etcd
 
 export KVSTORE_ETCD=$cache KVSTORE_REFERENCE_ETCD=$cache/etcd KVSTORE_ETCDCTL=$cache/etcdctl
 export KVSTORE_FULL=1
