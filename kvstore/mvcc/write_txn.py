@@ -162,8 +162,8 @@ class KeyspaceWriter:
             self._main_varint = encode_varint(done.main)
             self._txn.append_many(REVISIONS, done.records)
             self._txn.put_many(KEYS, done.heads)
-            self.changed += done.changed
-            self._changes.append(done.changes)
+            self.changed += done.changed.records
+            self._changes.append(done.changed.changes)
         done.count(self.counts)
         return done
 

@@ -109,7 +109,7 @@ TXN = Shape(
     calls_max=126.9,
     system_calls_max=1 / BATCH,
 )
-TXN_PUTS = Shape(TXN.path, txn(1, or_else_puts=True), calls_max=127.4, system_calls_max=1 / BATCH)
+TXN_PUTS = Shape(TXN.path, txn(1, or_else_puts=True), calls_max=125.4, system_calls_max=1 / BATCH)
 TXN_THREE = Shape(TXN.path, txn(3, or_else_puts=False), calls_max=259.1, system_calls_max=1 / BATCH)
 
 

@@ -13,7 +13,7 @@ from typing import Final
 from kvstore.base.ids import LeaseId
 from kvstore.mvcc.fast.plan import DELETE, LEASE, NOT_EQUAL, PUT, READ, VALUE, Condition, Plan, Step
 from kvstore.mvcc.layout import CHUNK_BYTES
-from kvstore.wire.protobuf import LENGTH_MORE, MalformedProtobuf, decode_varint
+from kvstore.wire.protobuf import SMALL_VARINTS, MalformedProtobuf, decode_varint
 
 _KEY: Final = 0x0A
 """The tag of the key, the first field of every request within a step."""
@@ -145,24 +145,24 @@ def _step(raw: bytes, position: int, end: int, kind: int) -> Step:
         if wants_previous and raw[key_end:end] != _DELETE_PREVIOUS:
             raise _OtherShape
         return Step(DELETE, key, wants_previous)
-    if kind != _PUT or start - position != (2 if size < LENGTH_MORE else 3):
+    if kind != _PUT:
         raise _OtherShape
-    return _put(raw, position, key_end, end, key)
+    return _put(raw, start, key_end, end, key)
 
 
 def _put(raw: bytes, start: int, position: int, end: int, key: bytes) -> Step:
-    """Read the PutRequest at [start, end), whose key ends at `position`.
+    """Read the PutRequest whose key is at [start, position), and which ends at `end`.
 
-    Its fields are copied into records, so each varint in them must be as short as possible.
+    Value and lease are copied into records, so each varint in them must be as short as possible.
     """
     step = Step(PUT, key, False)  # noqa: FBT003
-    step.field = raw[start:position]
-    step.size = len(key)
+    step.size = position - start
+    step.key_length = SMALL_VARINTS[step.size]
     if position < end and raw[position] == _VALUE:
         size, value = decode_varint(raw, position + 1)
         if raw[value - 1] == 0:
             raise _OtherShape
-        step.value = raw[position + 1 : value + size]
+        step.request, step.value_start, step.value_end = raw, position + 1, value + size
         step.size += size
         position = value + size
     if position < end and raw[position] == _LEASE:

@@ -1,10 +1,12 @@
 """Carries out many requests at once that name each of their keys: most requests do.
 
 Such a request is a *plan*: it compares the newest versions of some keys, and then takes one of two
-lists of steps, which put, read and delete keys. The keys of many plans are read from storage
-together. Then the plans are carried out in memory, one after the other, and all changes are written
-together. The methods of `KeyspaceWriter` for single requests are the model, at several times the
-cost.
+lists of steps, which put, read and delete keys. Many plans are carried out in memory, one after the
+other. Each key is read from storage once, and all changes are written together. The methods of
+`KeyspaceWriter` for single requests are the model, at several times the cost.
+
+Few objects outlast this, and a value is in one of them only: by the end of the turn they have left
+the processor's cache, and are slow to free.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,10 +17,18 @@ from kvstore.backend.schema import KEYS
 from kvstore.base.ids import LeaseId
 from kvstore.mvcc.counts import Counts
 from kvstore.mvcc.event import Changes, Event
-from kvstore.mvcc.fast.plain_put import NO_PLACE, pack_place, pack_rest
+from kvstore.mvcc.fast.plain_put import NO_PLACE, pack_place
 from kvstore.mvcc.key_value import encode_tombstone, value_of
-from kvstore.mvcc.layout import HEAD_BYTES, HISTORY_BYTES, LIVE, TOMBSTONE, unpack_head
-from kvstore.mvcc.long_values import key_value_at, live_head
+from kvstore.mvcc.layout import (
+    ABRIDGED,
+    HEAD,
+    HEAD_BYTES,
+    HISTORY_BYTES,
+    LIVE,
+    TOMBSTONE,
+    unpack_head,
+)
+from kvstore.mvcc.long_values import key_value_of
 from kvstore.mvcc.revision import encode_revision
 from kvstore.wire.protobuf import encode_varint
 
@@ -42,13 +52,8 @@ NOT_EQUAL: Final = 3
 
 _LIVE: Final = bytes((LIVE,))
 _TOMBSTONE: Final = bytes((TOMBSTONE,))
+_pack_head: Final[Callable[[int, int, int, int, int, int], bytes]] = HEAD.pack
 _new: Final = tuple.__new__
-
-_ELSEWHERE: Final = b""
-"""Stands for the KeyValue of a live key that only REVISIONS has, until somebody needs it."""
-
-_Replaced = tuple[bool, bytes, bytes, bytes | None, bytes, bool]
-"""The fields of an `Event`, and after `previous` the place of that version."""
 
 
 class Condition:
@@ -70,13 +75,15 @@ class Step:
 
     __slots__ = (
         "action",
-        "field",
         "is_serializable",
         "key",
+        "key_length",
         "lease",
         "lease_field",
+        "request",
         "size",
-        "value",
+        "value_end",
+        "value_start",
         "wants_previous",
     )
 
@@ -88,10 +95,11 @@ class Step:
         self.is_serializable = False
         """Of a read that is alone with others: whether any state of the keyspace will do."""
         # Of a put:
-        self.field = b""
-        """The key as a KeyValue's first field."""
-        self.value = b""
-        """The value after its length; empty if there is none."""
+        self.key_length = b""
+        """As a varint."""
+        self.request = b""
+        self.value_start = self.value_end = 0
+        """Where `request` has the value after its length; equal if there is none."""
         self.size = 0
         """Bytes of key and value."""
         self.lease = LeaseId(0)
@@ -136,14 +144,44 @@ class Result:
         self.writes = 0
         """How many keys the plan changed; if any, `revision` is its own."""
         self.found: list[bytes | None] = []
-        """For each step the KeyValue that it found, if its key was live; it may be empty if the
-        answer does not have it."""
+        """For each step the KeyValue that it found, if its key was live; it is empty if the answer
+        does not have it."""
         self.is_refused = False
         """Whether nothing was done, because a lease does not exist."""
 
 
+class Changed:
+    """What plans have changed. Events are made of it only if somebody watches."""
+
+    __slots__ = ("first", "heads", "records", "writes")
+
+    def __init__(self, first: int) -> None:
+        self.first = first
+        """The revision of the first change."""
+        self.writes: list[int] = []
+        """How many keys each revision changed."""
+        self.records: list[tuple[bytes, bytes]] = []
+        """The key and the record of each change."""
+        self.heads: list[bytes | None] = []
+        """The heads that the keys had before, in the order of their first changes."""
+
+    def changes(self, txn: Reader) -> Iterator[Changes]:
+        """Yield the changes for watchers; `txn` has the long values that were replaced."""
+        newest: dict[bytes, bytes | None] = {}
+        heads, start = iter(self.heads), 0
+        for index, writes in enumerate(self.writes):
+            events = []
+            for key, record in self.records[start : start + writes]:
+                is_delete, key_value = record[0] == TOMBSTONE, record[HISTORY_BYTES:]
+                before = newest[key] if key in newest else key_value_of(txn, next(heads))
+                newest[key] = None if is_delete else key_value
+                events.append(_new(Event, (is_delete, key, key_value, before, before is None)))
+            start += writes
+            yield self.first + index, events
+
+
 class Done:
-    """The results and changes of many plans."""
+    """The results of many plans, and what has to be stored for them."""
 
     __slots__ = (
         "changed",
@@ -155,7 +193,6 @@ class Done:
         "puts",
         "reads",
         "records",
-        "replaced",
         "results",
         "txns",
     )
@@ -164,26 +201,14 @@ class Done:
         self.main = main
         """The revision of the next change."""
         self.results: list[Result] = []
-        self.replaced: list[tuple[int, list[_Replaced]]] = []
-        """By revision, what is told to watchers."""
+        self.changed = Changed(main)
         self.records: list[tuple[bytes, bytes]] = []
         """The new records of REVISIONS, with their places."""
         self.heads: list[tuple[bytes, bytes]] = []
         """The new head of each key that was changed."""
-        self.changed: list[tuple[bytes, bytes]] = []
-        """The newest record of each."""
         self.leases: list[tuple[bytes, int, int]] = []
         """Each key whose lease changed, with the old and the new lease; 0 is none."""
         self.puts = self.put_bytes = self.reads = self.deletes = self.txns = 0
-
-    def changes(self, txn: Reader) -> Iterator[Changes]:
-        """Yield the changes for watchers; `txn` has the long values that were replaced."""
-        for main, replaced in self.replaced:
-            events = []
-            for is_delete, key, key_value, previous, place, is_create in replaced:
-                before = key_value_at(txn, place) if previous == _ELSEWHERE else previous
-                events.append(_new(Event, (is_delete, key, key_value, before, is_create)))
-            yield main, events
 
     def count(self, counts: Counts) -> None:
         """Add the operations to `counts`."""
@@ -195,60 +220,64 @@ class Done:
 
 
 class _Version:
-    """The newest version of a key; zeros and None if it is not live.
+    """The newest version of a key."""
 
-    `key_value` may be `_ELSEWHERE`.
-    """
-
-    __slots__ = (
-        "create",
-        "created",
-        "key_value",
-        "lease",
-        "mod",
-        "place",
-        "record",
-        "stored",
-        "version",
-    )
+    __slots__ = ("create", "end", "head", "lease", "main", "record", "start", "sub", "version")
 
     def __init__(self, head: bytes | None) -> None:
-        self.mod = self.create = self.version = self.lease = 0
-        self.key_value: bytes | None = None
-        self.place = NO_PLACE
-        """The place of its record, as the next record names it."""
-        self.created = b""
-        """The create revision as a field of its KeyValue, and the tag of the next field."""
-        self.stored = b""
-        """Its KeyValue if that must still be written, else empty."""
+        self.head = head
+        """As it was before the plans."""
+        self.main = self.sub = 0
+        """The revision of its record, which may be a tombstone."""
+        self.create = self.version = self.lease = 0
+        """Zeros if the key is not live."""
         self.record = b""
-        """The record with `stored`."""
-        if head is None:
-            return
-        self.place = head[1:HISTORY_BYTES]
-        if head[0] != TOMBSTONE:
-            _, self.mod, _, self.create, self.version, self.lease = unpack_head(head)
-            self.created = b"\x10%b\x18" % encode_varint(self.create)
-            self.key_value = head[HEAD_BYTES:] if head[0] == LIVE else _ELSEWHERE
+        """Its record, if a plan has made it."""
+        self.start = self.end = b""
+        """The fields of the last put's KeyValue before its value, and after it."""
+        if head is not None:
+            _, self.main, self.sub, self.create, self.version, self.lease = unpack_head(head)
 
     def read(self, txn: Reader) -> bytes | None:
-        """Return the KeyValue, from REVISIONS if need be."""
-        if self.key_value == _ELSEWHERE:
-            self.key_value = key_value_at(txn, self.place)
-        return self.key_value
+        """Return the KeyValue, or None if the key is not live."""
+        if not self.version:
+            return None
+        return self.record[HISTORY_BYTES:] if self.record else key_value_of(txn, self.head)
 
+    def change(self, step: Step, main: int, sub: int, mod: bytes) -> None:
+        """Put or delete the key at this revision; `mod` is `main` as a varint."""
+        if self.record:
+            before = pack_place(self.main, self.sub)
+        else:
+            before = NO_PLACE if self.head is None else self.head[1:HISTORY_BYTES]
+        self.main, self.sub, self.lease = main, sub, step.lease
+        if step.action == DELETE:
+            self.create = self.version = 0
+            self.record = b"%b%b%b" % (_TOMBSTONE, before, encode_tombstone(step.key, mod))
+            return
+        if not self.version:
+            self.create = main
+        self.version += 1
+        self.start = b"\x0a%b%b\x10%b\x18%b\x20%b" % (
+            step.key_length,
+            step.key,
+            encode_varint(self.create),
+            mod,
+            encode_varint(self.version),
+        )
+        self.end = step.lease_field
+        value = step.request[step.value_start : step.value_end]
+        tag = b"\x2a" if value else b""
+        self.record = b"%b%b%b%b%b%b" % (_LIVE, before, self.start, tag, value, self.end)
 
-def _keys_of(plans: list[Plan]) -> list[bytes]:
-    """Return every key that the plans name, once."""
-    named: dict[bytes, None] = {}
-    for plan in plans:
-        for condition in plan.conditions:
-            named[condition.key] = None
-        for step in plan.steps:
-            named[step.key] = None
-        for step in plan.otherwise:
-            named[step.key] = None
-    return list(named)
+    def new_head(self, bytes_max: int) -> bytes:
+        """Return the head for `record`; if it is longer than `bytes_max`, abridged."""
+        if self.version and HEAD_BYTES - HISTORY_BYTES + len(self.record) > bytes_max:
+            kind, key_value = ABRIDGED, self.start + self.end
+        else:
+            kind, key_value = self.record[0], self.record[HISTORY_BYTES:]
+        numbers = _pack_head(kind, self.main, self.sub, self.create, self.version, self.lease)
+        return numbers + key_value
 
 
 def carry_out(
@@ -262,14 +291,13 @@ def carry_out(
 
     New heads longer than `head_bytes_max` are abridged. The caller stores the changes.
     """
-    keys = _keys_of(plans)
-    heads = txn.get_many(KEYS, keys)
-    newest = {key: _Version(heads[index]) for index, key in enumerate(keys)}
+    newest: dict[bytes, _Version] = {}
     done = Done(main)
     for plan in plans:
         succeeded = True
         for condition in plan.conditions:
-            if not _holds(condition, newest[condition.key], txn):
+            key = condition.key
+            if not _holds(condition, newest.get(key) or _look_up(key, newest, txn), txn):
                 succeeded = False
                 break
         steps = plan.steps if succeeded else plan.otherwise
@@ -282,15 +310,15 @@ def carry_out(
         else:
             _take(steps, newest, txn, result, done)
     for key, version in newest.items():
-        if version.stored:
-            fields = version.place + pack_rest(version.create, version.version, version.lease)
-            if version.key_value is None:
-                head = b"".join((_TOMBSTONE, fields, version.stored))
-            else:
-                head = live_head(fields, version.stored, head_bytes_max)
-            done.heads.append((key, head))
-            done.changed.append((key, version.record))
+        if version.record:
+            done.heads.append((key, version.new_head(head_bytes_max)))
     return done
+
+
+def _look_up(key: bytes, newest: dict[bytes, _Version], txn: Reader) -> _Version:
+    """Read the newest version of `key` from storage, and add it to `newest`."""
+    newest[key] = version = _Version(txn.get(KEYS, key))
+    return version
 
 
 def _holds(condition: Condition, newest: _Version, txn: Reader) -> bool:
@@ -303,7 +331,7 @@ def _holds(condition: Condition, newest: _Version, txn: Reader) -> bool:
         order = (value > wanted) - (value < wanted)
     else:
         if target == MOD:
-            actual = newest.mod
+            actual = newest.main if newest.version else 0
         elif target == CREATE:
             actual = newest.create
         elif target == VERSION:
@@ -326,57 +354,37 @@ def _take(
     """Take the steps of one plan; note their effects in `result` and `done`."""
     main = done.main
     mod = encode_varint(main)
-    replaced: list[_Replaced] = []
+    sub = 0
     for step in steps:
         key = step.key
-        version = newest[key]
-        before = version.key_value
-        if before == _ELSEWHERE and (step.wants_previous or step.action == READ):
-            before = version.read(txn)
-        place = version.place
-        result.found.append(before)
+        version = newest.get(key) or _look_up(key, newest, txn)
         if step.action == READ:
             done.reads += 1
+            result.found.append(version.read(txn))
             continue
-        if step.action == DELETE:
-            done.deletes += 1
-            if before is None:
-                continue
-            kind, stored = _TOMBSTONE, encode_tombstone(key, mod)
-            replaced.append((True, key, stored, before, place, False))
-            version.mod = version.create = version.version = 0
-            version.key_value = None
+        if step.wants_previous:
+            result.found.append(version.read(txn))
         else:
+            result.found.append(b"" if version.version else None)
+        if step.action == PUT:
             done.puts += 1
             done.put_bytes += step.size
-            is_create = not version.version
-            if is_create:
-                version.create, version.created = main, b"\x10%b\x18" % mod
-            version.mod = main
-            version.version += 1
-            kind = _LIVE
-            version.key_value = stored = b"%b%b%b\x20%b%b%b%b" % (
-                step.field,
-                version.created,
-                mod,
-                encode_varint(version.version),
-                b"\x2a" if step.value else b"",
-                step.value,
-                step.lease_field,
-            )
-            replaced.append((False, key, stored, before, place, is_create))
+        else:
+            done.deletes += 1
+            if not version.version:
+                continue
         if version.lease != step.lease:
             done.leases.append((key, version.lease, step.lease))
-            version.lease = step.lease
-        sub = len(replaced) - 1
-        version.record = record = b"%b%b%b" % (kind, place, stored)
-        done.records.append((encode_revision(main, sub), record))
-        version.place = pack_place(main, sub)
-        version.stored = stored
+        if not version.record:
+            done.changed.heads.append(version.head)
+        version.change(step, main, sub, mod)
+        done.records.append((encode_revision(main, sub), version.record))
+        done.changed.records.append((key, version.record))
+        sub += 1
     if len(steps) > 1:
         done.txns += 1
-    if replaced:
-        done.replaced.append((main, replaced))
+    if sub:
+        done.changed.writes.append(sub)
         result.revision = main
         done.main = main + 1
-    result.writes = len(replaced)
+    result.writes = sub

@@ -1,5 +1,6 @@
 """Requests that are planned and carried out together do what they do one by one."""
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -148,8 +149,9 @@ def _say(step: Step, operation: rpc_pb2.RequestOp) -> None:
         operation.request_delete_range.prev_kv = step.wants_previous
     else:
         assert step.action == PUT
-        value = b"\x12" + step.value if step.value else b""
-        put = rpc_pb2.PutRequest.FromString(step.field + value)
+        value = step.request[step.value_start : step.value_end]
+        key_field, value_field = b"\x0a" + step.key_length + step.key, value and b"\x12" + value
+        put = rpc_pb2.PutRequest.FromString(key_field + value_field)
         assert put.key == step.key
         assert step.size == len(put.key) + len(put.value)
         put.lease, put.prev_kv = step.lease, step.wants_previous
@@ -291,6 +293,25 @@ def test_requests_that_are_carried_out_together_leave_what_they_leave_one_by_one
     batches: list[list[Step_]],
 ) -> None:
     assert applied(batches) == applied(batches, has_fast_paths=False)
+
+
+@pytest.mark.parametrize("lease", [0, GRANTED])
+def test_values_around_the_length_that_abridges_a_head_are_stored_as_one_by_one(lease: int) -> None:
+    puts = [
+        rpc_pb2.PutRequest(key=b"%d" % size, value=b"x" * size, lease=lease, prev_kv=True)
+        for size in range(440, 480)
+    ]
+    batch = [(OperationKind.PUT, put.SerializeToString()) for put in puts]
+
+    assert applied([batch, batch]) == applied([batch, batch], has_fast_paths=False)
+
+
+def test_a_key_whose_length_is_written_too_long_is_stored_as_one_by_one() -> None:
+    put = b"\x0a\x81\x00a\x12\x01x"
+    batch = [(OperationKind.PUT, put)]
+
+    assert plan_put(put) is not None
+    assert applied([batch]) == applied([batch], has_fast_paths=False)
 
 
 @given(st.lists(st.lists(REQUESTS, min_size=1, max_size=6), max_size=3), READS)
