@@ -102,11 +102,14 @@ def response_op(number: int, revision: int, body: bytes) -> bytes:
 
 
 def _repeated(tag: bytes, messages: Sequence[bytes]) -> bytes:
+    if not messages:
+        return b""
     # Messages of a list have few lengths, often one: then `join` does all the work.
-    heads = {length: tag + encode_varint(length) for length in set(map(len, messages))}
-    if len(heads) == 1:
-        (head,) = heads.values()
+    first = len(messages[0])
+    if all(len(message) == first for message in messages):
+        head = tag + encode_varint(first)
         return head + head.join(messages)
+    heads = {length: tag + encode_varint(length) for length in set(map(len, messages))}
     parts = [b""] * (2 * len(messages))
     parts[::2] = map(heads.__getitem__, map(len, messages))
     parts[1::2] = messages

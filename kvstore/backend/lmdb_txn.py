@@ -76,7 +76,7 @@ class _LmdbReader:
                 first_key = last_key + b"\x00"  # the least that follows
             yield found
             # Of values of 64 KiB, 256 would be 16 MiB, for each of many readers.
-            is_large = sum(map(len, found)) > _SLICE_BYTES_MAX
+            is_large = sum(len(value) for value in found) > _SLICE_BYTES_MAX
             size = max(size // 4, _FIRST_SLICE) if is_large else min(size * 4, SLICE)
 
     def scan_back(

@@ -10,8 +10,6 @@ of an earlier version can go on with them; what members send each other, and bac
 """
 
 from collections.abc import Iterable, Iterator
-from itertools import filterfalse
-from operator import itemgetter
 from typing import Final
 
 from kvstore.backend.backend import Reader
@@ -42,10 +40,6 @@ _ABRIDGED: Final = bytes((ABRIDGED,))
 _MAIN_BYTES: Final = 8
 _SUB_HIGH: Final = bytes(4)
 """The bytes of a revision's `sub` in REVISIONS that a head leaves out."""
-
-# Parts of a head, taken by functions in C: a long list runs no bytecode per key.
-_kind: Final = itemgetter(0)
-_key_value: Final = itemgetter(slice(HEAD_BYTES, None))
 
 
 def head_bytes_max(format_version: int) -> int:
@@ -125,15 +119,21 @@ def scan_whole_heads(txn: Reader, start: bytes, end: bytes | None) -> Iterator[l
 def scan_live_key_values(txn: Reader, start: bytes, end: bytes | None) -> Iterator[list[bytes]]:
     """Yield the KeyValues of the live keys in [start, end), in order, in lists of bounded size."""
     for heads in scan_heads(txn, start, end):
-        if any(map(_kind, heads)):  # LIVE is 0
+        found = _whole_key_values(heads)
+        if len(found) == len(heads):  # as in most lists
+            yield found
+        else:
             for some in _with_values(txn, heads):
-                yield list(map(_key_value, filterfalse(_kind, some)))
-        else:  # Most lists have live keys with short values only: one look at the kinds will do.
-            yield list(map(_key_value, heads))
+                yield _whole_key_values(some)
+
+
+def _whole_key_values(heads: list[bytes]) -> list[bytes]:
+    """Return the KeyValues of the heads that are live and whole."""
+    return [head[HEAD_BYTES:] for head in heads if head[0] == LIVE]
 
 
 def _with_values(txn: Reader, heads: list[bytes]) -> Iterator[list[bytes]]:
-    if ABRIDGED not in map(_kind, heads):
+    if not any(head[0] == ABRIDGED for head in heads):
         yield heads
         return
     found: list[bytes] = []
