@@ -8,6 +8,7 @@ dependency groups only in version 25.1, so the group is read from pyproject.toml
 
 import os
 import shutil
+import statistics
 import subprocess
 import sys
 import tomllib
@@ -17,13 +18,15 @@ ROOT = Path(__file__).resolve().parent.parent
 NAMES = ("python3", "python3.14", "python3.13", "python3.12", "python3.11")
 WORTH_IT = 0.9
 """Another interpreter is taken if it needs at most so much of the time."""
+ROUNDS = 15
+"""Interpreters are timed in turns: a machine's speed changes by more than they differ."""
 
 # Prints where an interpreter is and how long it takes for a loop of bytecode, if it can be used.
 PROBE = """
 import sys, sysconfig, time, venv, ensurepip
 def loop():
     started, found = time.perf_counter(), {}
-    for number in range(100_000):
+    for number in range(20_000):
         found[number & 15] = (number, len(found))
     return time.perf_counter() - started
 if sys.version_info >= (3, 11) and not sysconfig.get_config_var("Py_GIL_DISABLED"):
@@ -48,18 +51,29 @@ def quickest_python() -> str:
 
     Interpreters of one version differ by a quarter: many are built without optimizations.
     """
-    seconds = {}
     folders = dict.fromkeys(map(os.path.realpath, os.get_exec_path()))
-    for path in [sys.executable, *(f"{folder}/{name}" for folder in folders for name in NAMES)]:
-        if path != sys.executable and not os.access(path, os.X_OK):
-            continue
-        probe = subprocess.run([path, "-c", PROBE], capture_output=True, text=True, check=False)
-        if probe.returncode == 0 and probe.stdout:
-            took, executable = probe.stdout.rstrip().split(" ", 1)
-            seconds.setdefault(executable, float(took))
+    named = [f"{folder}/{name}" for folder in folders for name in NAMES]
+    paths = [sys.executable, *(path for path in named if os.access(path, os.X_OK))]
+    usable: dict[str, str] = {}  # one name for each program
+    for executable, _ in filter(None, map(_probe, paths)):
+        usable.setdefault(os.path.realpath(executable), executable)
+    times: dict[str, list[float]] = {executable: [] for executable in usable.values()}
+    for _ in range(ROUNDS if len(times) > 1 else 1):
+        for executable, took in filter(None, map(_probe, times)):
+            times[executable].append(took)
+    seconds = {executable: statistics.mean(some) for executable, some in times.items()}
     best = min(seconds, key=seconds.__getitem__, default=sys.executable)
     own = seconds.get(sys.executable)
     return sys.executable if own and seconds[best] > WORTH_IT * own else best
+
+
+def _probe(path: str) -> tuple[str, float] | None:
+    """Return where an interpreter is and its time for the loop, or None if it cannot be used."""
+    probe = subprocess.run([path, "-c", PROBE], capture_output=True, text=True, check=False)
+    if probe.returncode or not probe.stdout:
+        return None
+    took, executable = probe.stdout.rstrip().split(" ", 1)
+    return executable, float(took)
 
 
 def main(directory: Path, group: str, interpreter: str | None = None) -> None:

@@ -1,0 +1,22 @@
+"""A new environment gets the quickest interpreter, even on a machine whose speed changes."""
+
+import sys
+from itertools import chain, repeat
+from pathlib import Path
+
+import pytest
+
+from tools import make_environment
+
+
+@pytest.mark.parametrize(("usual_s", "is_taken"), [(0.75, True), (0.95, False)])
+def test_a_slow_moment_does_not_hide_a_clearly_quicker_interpreter(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, usual_s: float, *, is_taken: bool
+) -> None:
+    other = tmp_path.resolve() / "python3"
+    other.touch(mode=0o700)
+    times = {sys.executable: repeat(1.0), str(other): chain([1.2, 1.2], repeat(usual_s))}
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(make_environment, "_probe", lambda path: (path, next(times[path])))
+
+    assert make_environment.quickest_python() == (str(other) if is_taken else sys.executable)
