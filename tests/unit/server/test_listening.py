@@ -52,8 +52,10 @@ def test_both_may_be_given_too() -> None:
 
 @pytest.mark.usefixtures("_ipv6")
 def test_a_family_that_another_program_serves_is_left_to_it() -> None:
-    with socket.create_server(("::", 0), family=socket.AF_INET6) as other:
-        port = other.getsockname()[1]
+    # A port that is free for IPv6 alone may be in use for IPv4.
+    with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True) as both:
+        port = both.getsockname()[1]
+    with socket.create_server(("::", port), family=socket.AF_INET6):
         told = urls(f"http://0.0.0.0:{port}")
         assert families(ListeningSockets(told, {}).at("0.0.0.0", port)) == {socket.AF_INET}
 
