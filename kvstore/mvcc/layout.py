@@ -36,6 +36,7 @@ ABRIDGED: Final = 3
 HEAD: Final = struct.Struct(">BQIQQq")
 HEAD_BYTES: Final = HEAD.size
 """Where a head's KeyValue bytes start."""
+pack_head: Final[Callable[[int, int, int, int, int, int], bytes]] = HEAD.pack
 unpack_head: Final[Callable[[bytes], tuple[int, int, int, int, int, int]]] = HEAD.unpack_from
 
 HISTORY: Final = struct.Struct(">BQI")

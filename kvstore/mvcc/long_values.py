@@ -118,18 +118,8 @@ def scan_whole_heads(txn: Reader, start: bytes, end: bytes | None) -> Iterator[l
 
 def scan_live_key_values(txn: Reader, start: bytes, end: bytes | None) -> Iterator[list[bytes]]:
     """Yield the KeyValues of the live keys in [start, end), in order, in lists of bounded size."""
-    for heads in scan_heads(txn, start, end):
-        found = _whole_key_values(heads)
-        if len(found) == len(heads):  # as in most lists
-            yield found
-        else:
-            for some in _with_values(txn, heads):
-                yield _whole_key_values(some)
-
-
-def _whole_key_values(heads: list[bytes]) -> list[bytes]:
-    """Return the KeyValues of the heads that are live and whole."""
-    return [head[HEAD_BYTES:] for head in heads if head[0] == LIVE]
+    for heads in scan_whole_heads(txn, start, end):
+        yield [head[HEAD_BYTES:] for head in heads if head[0] == LIVE]
 
 
 def _with_values(txn: Reader, heads: list[bytes]) -> Iterator[list[bytes]]:

@@ -18,11 +18,11 @@ from kvstore.mvcc.history import find_key_value, point_read
 from kvstore.mvcc.key_value import encode_key_value, encode_tombstone, key_of
 from kvstore.mvcc.layout import (
     CHUNK_BYTES,
-    HEAD,
     HEAD_BYTES,
     HISTORY,
     LIVE,
     TOMBSTONE,
+    pack_head,
     put_head,
     unpack_head,
 )
@@ -31,7 +31,6 @@ from kvstore.mvcc.range import RangeQuery, RangeResult, RangeSlices, range_slice
 from kvstore.mvcc.revision import encode_revision
 from kvstore.wire.protobuf import encode_varint
 
-_pack_head: Final = HEAD.pack
 _pack_history: Final = HISTORY.pack
 _new: Final = tuple.__new__
 """Makes a named tuple in less than half the time that calling its class takes."""
@@ -115,7 +114,7 @@ class KeyspaceWriter:
         create_varint = varint if create == main else encode_varint(create)
         key_value = encode_key_value(key, create_varint, varint, version, value, lease)
         new_head = abridged(
-            _pack_head(LIVE, main, sub, create, version, lease) + key_value, self._head_bytes_max
+            pack_head(LIVE, main, sub, create, version, lease) + key_value, self._head_bytes_max
         )
         if is_short:
             txn.put(KEYS, key, new_head)
@@ -246,7 +245,7 @@ class KeyspaceWriter:
         if old_main == main:
             before = find_key_value(txn, old_main, old_sub, main - 1)
         key_value = encode_tombstone(key, self._main_varint)
-        put_head(txn, key, _pack_head(TOMBSTONE, main, sub, 0, 0, 0) + key_value)
+        put_head(txn, key, pack_head(TOMBSTONE, main, sub, 0, 0, 0) + key_value)
         record = _pack_history(TOMBSTONE, old_main, old_sub) + key_value
         txn.append(REVISIONS, encode_revision(main, sub), record)
         self.changed.append((key, record))

@@ -21,11 +21,11 @@ from kvstore.mvcc.fast.plain_put import NO_PLACE, pack_place
 from kvstore.mvcc.key_value import encode_tombstone, value_of
 from kvstore.mvcc.layout import (
     ABRIDGED,
-    HEAD,
     HEAD_BYTES,
     HISTORY_BYTES,
     LIVE,
     TOMBSTONE,
+    pack_head,
     unpack_head,
 )
 from kvstore.mvcc.long_values import key_value_of
@@ -52,7 +52,6 @@ NOT_EQUAL: Final = 3
 
 _LIVE: Final = bytes((LIVE,))
 _TOMBSTONE: Final = bytes((TOMBSTONE,))
-_pack_head: Final[Callable[[int, int, int, int, int, int], bytes]] = HEAD.pack
 _new: Final = tuple.__new__
 
 
@@ -222,7 +221,18 @@ class Done:
 class _Version:
     """The newest version of a key."""
 
-    __slots__ = ("create", "end", "head", "lease", "main", "record", "start", "sub", "version")
+    __slots__ = (
+        "create",
+        "end",
+        "head",
+        "key_value",
+        "lease",
+        "main",
+        "record",
+        "start",
+        "sub",
+        "version",
+    )
 
     def __init__(self, head: bytes | None) -> None:
         self.head = head
@@ -233,6 +243,8 @@ class _Version:
         """Zeros if the key is not live."""
         self.record = b""
         """Its record, if a plan has made it."""
+        self.key_value: bytes | None = None
+        """Once it was read: many plans may ask for one long value."""
         self.start = self.end = b""
         """The fields of the last put's KeyValue before its value, and after it."""
         if head is not None:
@@ -240,9 +252,10 @@ class _Version:
 
     def read(self, txn: Reader) -> bytes | None:
         """Return the KeyValue, or None if the key is not live."""
-        if not self.version:
-            return None
-        return self.record[HISTORY_BYTES:] if self.record else key_value_of(txn, self.head)
+        if self.key_value is None and self.version:
+            record = self.record
+            self.key_value = record[HISTORY_BYTES:] if record else key_value_of(txn, self.head)
+        return self.key_value
 
     def change(self, step: Step, main: int, sub: int, mod: bytes) -> None:
         """Put or delete the key at this revision; `mod` is `main` as a varint."""
@@ -251,6 +264,7 @@ class _Version:
         else:
             before = NO_PLACE if self.head is None else self.head[1:HISTORY_BYTES]
         self.main, self.sub, self.lease = main, sub, step.lease
+        self.key_value = None
         if step.action == DELETE:
             self.create = self.version = 0
             self.record = b"%b%b%b" % (_TOMBSTONE, before, encode_tombstone(step.key, mod))
@@ -276,7 +290,7 @@ class _Version:
             kind, key_value = ABRIDGED, self.start + self.end
         else:
             kind, key_value = self.record[0], self.record[HISTORY_BYTES:]
-        numbers = _pack_head(kind, self.main, self.sub, self.create, self.version, self.lease)
+        numbers = pack_head(kind, self.main, self.sub, self.create, self.version, self.lease)
         return numbers + key_value
 
 

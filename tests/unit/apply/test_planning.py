@@ -14,7 +14,7 @@ from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import RpcError
 from kvstore.base.ids import LogIndex, MemberId, Term
-from kvstore.mvcc.fast.plan import DELETE, PUT, READ, Plan, Step
+from kvstore.mvcc.fast.plan import DELETE, PUT, READ, Plan, Step, carry_out
 from kvstore.rpc import kv_checks
 from kvstore.rpc.fast import requests
 from kvstore.wire.pb import rpc_pb2
@@ -304,6 +304,18 @@ def test_values_around_the_length_that_abridges_a_head_are_stored_as_one_by_one(
     batch = [(OperationKind.PUT, put.SerializeToString()) for put in puts]
 
     assert applied([batch, batch]) == applied([batch, batch], has_fast_paths=False)
+
+
+def test_plans_that_read_one_long_value_share_it() -> None:
+    machine = StateMachine(MemoryBackend())
+    put = rpc_pb2.PutRequest(key=b"a", value=b"x" * 20_000)
+    apply(machine, [[(OperationKind.PUT, put.SerializeToString())]])
+    plan = Plan([], [Step(READ, b"a", wants_previous=False)], [])
+
+    first, second = carry_out(machine.backend.look(), [plan, plan], 3, bool, 0).results
+
+    assert first.found[0] is not None
+    assert first.found[0] is second.found[0]
 
 
 def test_a_key_whose_length_is_written_too_long_is_stored_as_one_by_one() -> None:
