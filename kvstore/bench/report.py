@@ -34,7 +34,7 @@ class Report:
             "round": turn,
             "form": self._form,
             "reference": self._reference,
-            "rate": round(measurement.load.rate, 1),
+            "rate": measurement.load.rate,
             **asdict(measurement.load),
             "server_cpu_us": round(measurement.server_cpu_us, 2),
             "server_cores": round(measurement.server_cores, 3),
