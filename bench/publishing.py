@@ -54,8 +54,9 @@ def markdown(results: Results) -> str:
     lines = [
         f"kvstore {results.commit} beside {results.reference}; {results.machine}.",
         "",
-        "| workload | in flight | etcd/s | kvstore/s | ratio | goal | p99 ms | CPU µs | MiB |",
-        "|---|---|---|---|---|---|---|---|---|",
+        "| workload | in flight | etcd/s | kvstore/s | ratio | goal | p99 ms | CPU µs | MiB"
+        " | rounds |",
+        "|---|---|---|---|---|---|---|---|---|---|",
         *(_row(results, cell) for cell in results.cells),
     ]
     return "\n".join(lines) + "\n"
@@ -77,5 +78,6 @@ def _row(results: Results, cell: Cell) -> str:
         f" | {least}{', '.join(ratios)} | {', '.join(goals)}"
         f" | {theirs['p99_ms']:,.2f} → {ours['p99_ms']:,.2f}"
         f" | {theirs['server_cpu_us']:,.0f} → {ours['server_cpu_us']:,.0f}"
-        f" | {theirs['anonymous_mib']:,.0f} → {ours['anonymous_mib']:,.0f} |"
+        f" | {theirs['anonymous_mib']:,.0f} → {ours['anonymous_mib']:,.0f}"
+        f" | {results.round_count(cell)} |"
     )

@@ -55,7 +55,7 @@ def table(results: Results) -> str:
         f"{'workload':25} {'at':>9} | {'etcd/s':>8} {'p50 ms':>7} {'p99 ms':>7}"
         f" {'p99.9':>7} {'max':>7} {'cpu µs':>7} {'MiB':>5} {'disk B':>7}"
         f" | {'ours/s':>8} {'p50 ms':>7} {'p99 ms':>7} {'p99.9':>7} {'max':>7} {'cpu µs':>7}"
-        f" {'MiB':>5} {'disk B':>7} | {'cpu':>6} | client cores | ratio (goal)",
+        f" {'MiB':>5} {'disk B':>7} | {'cpu':>6} | client cores | rounds | ratio (goal)",
     ]
     for cell in results.cells:
         sides = [results.of(cell, server) for server in (REFERENCE, OURS)]
@@ -67,7 +67,7 @@ def table(results: Results) -> str:
         ratios = least + ", ".join(map(_judged, results.comparisons(cell)))
         lines.append(
             f"{cell[0]:25} {cell[1]:9} | {columns} | {results.cpu_ratio(cell):5.1f}x"
-            f" | {clients} | {ratios}{_beside(*sides)}"
+            f" |{clients} | {results.round_count(cell):6} | {ratios}{_beside(*sides)}"
         )
     return "\n".join(lines)
 

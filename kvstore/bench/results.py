@@ -3,7 +3,7 @@
 import json
 import statistics
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -42,6 +42,8 @@ class Comparison:
     ratio: float
     """The median over the rounds: both sides of each were measured in the same minute."""
     goal: float | None
+    rounds: Sequence[float] = ()
+    """The ratio of each round."""
 
     @property
     def label(self) -> str:
@@ -52,6 +54,12 @@ class Comparison:
     def is_missed(self) -> bool:
         """Whether there is a goal that was not reached."""
         return self.goal is not None and self.ratio < self.goal
+
+    @property
+    def is_close(self) -> bool:
+        """Whether some rounds reached the goal and others missed it."""
+        ratios = (self.ratio, *self.rounds)
+        return self.goal is not None and min(ratios) < self.goal <= max(ratios)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,11 +98,11 @@ class Results:
 
     def ratio(self, cell: Cell) -> float:
         """Our rate divided by etcd's."""
-        return self._ratio(cell, "rate", OURS, REFERENCE)
+        return statistics.median(self._ratios(cell, "rate", OURS, REFERENCE))
 
     def cpu_ratio(self, cell: Cell) -> float:
         """Etcd's CPU time per operation divided by ours."""
-        return self._ratio(cell, "server_cpu_us", REFERENCE, OURS)
+        return statistics.median(self._ratios(cell, "server_cpu_us", REFERENCE, OURS))
 
     def client_cores(self, cell: Cell, server: str) -> float:
         """How much of its core the load generator used."""
@@ -110,14 +118,25 @@ class Results:
         workload, level = load_workloads().get(cell[0]), cell[1]
         if workload is None:
             return [Comparison("rate", self.ratio(cell), None)]
-        found = [Comparison("rate", self.ratio(cell), workload.goals.get(level))]
+        rates = self._ratios(cell, "rate", OURS, REFERENCE)
+        found = [Comparison("rate", self.ratio(cell), workload.goals.get(level), rates)]
         if workload.has_latencies:
             p99 = self.of(cell, REFERENCE)["p99_ms"] / self.of(cell, OURS)["p99_ms"]
-            found.append(Comparison("p99", p99, workload.latency_goals.get(level)))
+            each = self._ratios(cell, "p99_ms", REFERENCE, OURS)
+            found.append(Comparison("p99", p99, workload.latency_goals.get(level), each))
         if level in workload.memory_goals:
-            memory = self._ratio(cell, "anonymous_mib", REFERENCE, OURS)
-            found.append(Comparison("memory", memory, workload.memory_goals[level]))
+            each = self._ratios(cell, "anonymous_mib", REFERENCE, OURS)
+            memory = statistics.median(each)
+            found.append(Comparison("memory", memory, workload.memory_goals[level], each))
         return found
+
+    def is_close(self, cell: Cell) -> bool:
+        """Whether the rounds disagree about one of the cell's goals."""
+        return any(one.is_close for one in self.comparisons(cell))
+
+    def round_count(self, cell: Cell) -> int:
+        """How often the cell was measured on both servers."""
+        return min(len(self.rounds[cell, server]) for server in (REFERENCE, OURS))
 
     def only(self, titles: Mapping[Cell, str]) -> "Results":
         """The same run with these cells alone, as far as they were measured, in their order."""
@@ -138,9 +157,9 @@ class Results:
             if one.is_missed
         ]
 
-    def _ratio(self, cell: Cell, name: str, above: str, below: str) -> float:
+    def _ratios(self, cell: Cell, name: str, above: str, below: str) -> list[float]:
         pairs = zip(self.rounds[cell, above], self.rounds[cell, below], strict=False)
-        return statistics.median(one[name] / other[name] for one, other in pairs)
+        return [one[name] / other[name] for one, other in pairs]
 
 
 def load_results(file: Path) -> Results:

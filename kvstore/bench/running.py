@@ -2,6 +2,10 @@
 
 A round goes through all workloads of a cluster, so each is measured several times during the run.
 If the machine is busy with something else for a minute, that spoils one round, not a workload.
+
+On a noisy machine the ratios of two rounds can differ by a factor of two, and the median of a few
+is then chance. So a cell whose rounds disagree about a goal gets a fixed number of further rounds,
+whether it has reached the goal so far or not. All rounds count.
 """
 
 import sys
@@ -13,6 +17,7 @@ from pathlib import Path
 from kvstore.bench.measuring import Server
 from kvstore.bench.members import Members
 from kvstore.bench.report import Report
+from kvstore.bench.results import load_results
 from kvstore.bench.workload import Shape, Workload
 from kvstore.testing.program import Program
 
@@ -28,11 +33,13 @@ class Form:
     rounds: int
     seconds: float
     warm_up_s: float
+    further_rounds: int = 0
+    """For cells that are close to a goal."""
 
 
 QUICK = Form("quick", rounds=1, seconds=2, warm_up_s=0.5)
-DEFAULT = Form("default", rounds=4, seconds=1, warm_up_s=0.3)
-FULL = Form("full", rounds=7, seconds=5, warm_up_s=1)
+DEFAULT = Form("default", rounds=4, seconds=1, warm_up_s=0.3, further_rounds=11)
+FULL = Form("full", rounds=7, seconds=5, warm_up_s=1, further_rounds=8)
 CURVES = Form("curves", rounds=3, seconds=2.2, warm_up_s=0.5)
 FORMS = {form.name: form for form in (QUICK, DEFAULT, FULL, CURVES)}
 
@@ -44,6 +51,10 @@ class Progress:
         self._cells = cells
         self._done = 0
         self._started = time.monotonic()
+
+    def add(self, cells: int) -> None:
+        """Note that so many more are to be measured."""
+        self._cells += cells
 
     def step(self, what: str) -> None:
         """Say that `what` begins."""
@@ -95,7 +106,7 @@ def run(
             for workload in some:
                 print(f"{workload.name}: {workload.question}")
             for group in _groups(some):
-                _measure(report, form, group, servers, progress)
+                measure_in_rounds(report, form, group, servers, progress)
 
 
 def _groups(workloads: list[Workload]) -> list[list[Workload]]:
@@ -113,26 +124,39 @@ def _groups(workloads: list[Workload]) -> list[list[Workload]]:
     return [together, *groups] if together else groups
 
 
-def _measure(
+def measure_in_rounds(
     report: Report,
     form: Form,
     workloads: list[Workload],
     servers: list[Server],
     progress: Progress,
 ) -> None:
-    for workload in workloads:
-        for server in servers:
-            server.prepare(workload.at(workload.levels[0]))
-    for turn in range(form.rounds):
-        for workload in workloads:
-            for level in workload.levels if turn < workload.rounds_max else ():
-                for server in servers if turn % 2 == 0 else reversed(servers):
-                    progress.step(f"{workload.name} at {level}, {server.name}")
-                    measurement = server.measure(
-                        workload.at(level), warm_up_s=form.warm_up_s, seconds=form.seconds
-                    )
-                    report.add(workload, level, server.name, measurement, turn)
+    """Measure all cells of the workloads in the form's rounds, and then those close to a goal."""
+
+    def measure(cells: list[tuple[Workload, int]], turn: int, turns: int) -> None:
+        for workload, level in cells:
+            for server in servers if turn % 2 == 0 else reversed(servers):
+                progress.step(f"{workload.name} at {level}, {server.name}")
+                measurement = server.measure(
+                    workload.at(level), warm_up_s=form.warm_up_s, seconds=form.seconds
+                )
+                report.add(workload, level, server.name, measurement, turn)
         for server in servers:
             server.forget_history()
         progress.clear()
-        print(f"  round {turn + 1} of {form.rounds}, {progress.took_s:.0f} s")
+        print(f"  round {turn + 1} of {turns}, {progress.took_s:.0f} s")
+
+    for workload in workloads:
+        for server in servers:
+            server.prepare(workload.at(workload.levels[0]))
+    cells = [(workload, level) for workload in workloads for level in workload.levels]
+    for turn in range(form.rounds):
+        measure([(one, level) for one, level in cells if turn < one.rounds_max], turn, form.rounds)
+    results = load_results(report.file)
+    close = [(one, level) for one, level in cells if results.is_close((one.name, level))]
+    if close and form.further_rounds:
+        print(f"  close to a goal: {', '.join(f'{one.name} at {level}' for one, level in close)}")
+        progress.add(len(servers) * len(close) * form.further_rounds)
+        turns = form.rounds + form.further_rounds
+        for turn in range(form.rounds, turns):
+            measure(close, turn, turns)

@@ -114,7 +114,7 @@ class Workload:
     default_levels: tuple[int, ...] = ()
     """The levels measured by default; empty: the workload is not measured by default."""
     rounds_max: int = 100
-    """The most rounds that measure it; for workloads that take long."""
+    """The most rounds that measure it, unless it is close to a goal; for those that take long."""
     warm_up_s: float = 0.0
     """The least time to warm up: some machines take an idle member's pages from it."""
     watchers: int = 0

@@ -58,7 +58,7 @@ def test_published_tables_replace_those_before(tmp_path: Path) -> None:
     assert "beside etcd 9.8.7; 2 x a processor" in once
     figures = (
         "| 64 | 1,000 | 3,500 | **3.50x**, p99 **0.50x** | 2.5x, p99 1x **missed**"
-        " | 1.50 → 3.00 | 90 → 30 | 900 → 300 |"
+        " | 1.50 → 3.00 | 90 → 30 | 900 → 300 | 1 |"
     )
     assert f"| Puts, half of them of new keys {figures}" in once
     assert f"| put {figures}" in performance.read_text()

@@ -1,15 +1,20 @@
-"""A run's file has the rates as they were measured."""
+"""A run measures until a verdict is no chance, and its file has what was measured."""
 
+from collections.abc import Iterable
+from dataclasses import replace
+from itertools import chain, repeat
 from pathlib import Path
+from typing import cast
 
 import pytest
 
 from kvstore.bench.drivers import Load
 from kvstore.bench.machine import Machine
-from kvstore.bench.measuring import Measurement
+from kvstore.bench.measuring import Measurement, Server
 from kvstore.bench.report import Report
-from kvstore.bench.results import OURS, REFERENCE, load_results
-from kvstore.bench.workload import load_workloads
+from kvstore.bench.results import OURS, REFERENCE, Results, load_results
+from kvstore.bench.running import DEFAULT, Form, Progress, measure_in_rounds
+from kvstore.bench.workload import Workload, load_workloads
 
 MACHINE = Machine(
     commit="0",
@@ -28,6 +33,66 @@ def measurement(rate: float, p99_ms: float) -> Measurement:
         [round(1000 * p99_ms)], seconds=1 / rate, driver="own", driver_cpu_s=0, status_check=""
     )
     return Measurement(load=load, server_cpu_us=1, server_cores=1, anonymous_mib=1, disk_bytes=0)
+
+
+class ToldServer:
+    """Has the rates and p99s that it is told, one pair a round; then the last pair again."""
+
+    def __init__(self, name: str, rounds: list[tuple[float, float]]) -> None:
+        self.name = name
+        self._rounds = chain(rounds, repeat(rounds[-1]))
+
+    def prepare(self, workload: Workload) -> None:
+        pass
+
+    def forget_history(self) -> None:
+        pass
+
+    def measure(self, workload: Workload, **_: float) -> Measurement:
+        return measurement(*next(self._rounds))
+
+
+PUTS = ("put", 256)
+"""Its goals are three times etcd's rate, and etcd's p99."""
+
+
+def run_of(
+    directory: Path, rates: Iterable[float], p99s: Iterable[float] = (0.5,), form: Form = DEFAULT
+) -> Results:
+    """Run `PUTS` beside an etcd whose rate and p99 are always 1."""
+    report = Report(MACHINE, "etcd 0.0.0", "test", directory)
+    ours = [(rate, p99) for rate in rates for p99 in p99s]
+    servers = cast("list[Server]", [ToldServer(REFERENCE, [(1, 1)]), ToldServer(OURS, ours)])
+    puts = replace(load_workloads()["put"], levels=(256,))
+    measure_in_rounds(report, form, [puts], servers, Progress(2 * form.rounds))
+    return load_results(report.file)
+
+
+@pytest.mark.parametrize(
+    ("rates", "rounds", "is_missed"),
+    [
+        pytest.param([3.1, 6, 4, 5, 1], 4, False, id="all reach the goal"),
+        pytest.param([2.9, 1, 2, 2, 9], 4, True, id="all miss it"),
+        pytest.param([2, 2, 4, 2, 4], 15, False, id="a miss by chance"),
+        pytest.param([4, 4, 2, 4, 2], 15, True, id="a success by chance"),
+        pytest.param([2, 2, 4, 2, *[4] * 6, 2], 15, True, id="the first rounds count, too"),
+    ],
+)
+def test_rounds_that_disagree_about_a_goal_are_followed_by_more(
+    tmp_path: Path, rates: list[float], rounds: int, *, is_missed: bool
+) -> None:
+    results = run_of(tmp_path, rates)
+    assert results.round_count(PUTS) == rounds
+    assert bool(results.missed_goals()) == is_missed
+
+
+def test_rounds_that_disagree_about_the_p99_are_followed_by_more(tmp_path: Path) -> None:
+    assert run_of(tmp_path, [4], p99s=[0.5, 2, 0.5]).round_count(PUTS) == 15
+
+
+def test_a_form_without_further_rounds_has_none(tmp_path: Path) -> None:
+    form = replace(DEFAULT, further_rounds=0)
+    assert run_of(tmp_path, [2, 4], form=form).round_count(PUTS) == 4
 
 
 def test_what_takes_seconds_is_compared_exactly(tmp_path: Path) -> None:
