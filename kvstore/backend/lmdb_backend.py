@@ -37,10 +37,11 @@ from kvstore.backend.disk_space import (
     usable_memory_bytes,
     write_in_place,
 )
-from kvstore.backend.lmdb_file import DATA_FILE, read_metas
+from kvstore.backend.lmdb_file import DATA_FILE, read_last_meta, read_metas
 from kvstore.backend.lmdb_txn import LmdbReadTxn, LmdbWriteTxn, Trees
 from kvstore.backend.rationing import Rationing
 from kvstore.backend.schema import Tree
+from kvstore.backend.sharing import freed_pages, is_telling, stretch_after
 from kvstore.base.errors import MemberFailed, RoomLost, StorageFull
 from kvstore.base.full_disk import FULL, refusing_full
 from kvstore.base.limits import GIB, MIB
@@ -67,7 +68,7 @@ _PAGES_PER_KEY: Final = 3
 
 _SHARED_PAGES_MAX: Final = 32_000
 """The most pages that short transactions can change before they are committed. A third of them, up
-to 42 MiB, really do."""
+to 42 MiB, really do. Where far fewer do, `sharing` stretches this bound."""
 
 
 class LmdbBackend:
@@ -91,8 +92,8 @@ class LmdbBackend:
         self._writing: LmdbWriteTxn | None = None
         self._engine_txn: lmdb.Transaction[bytes] | None = None
         """The engine's transaction in which `_writing` writes."""
-        self._is_short = self._can_share = False
-        """Whether `_writing` is short; whether the engine's transaction may outlast it."""
+        self._is_short = False
+        """Whether `_writing` is short."""
         self._shared: lmdb.Transaction[bytes] | None = None
         """The transaction that short ones share, not committed yet. It belongs to the thread that
         writes."""
@@ -101,6 +102,10 @@ class LmdbBackend:
         self.shared_pages_max = _SHARED_PAGES_MAX
         """Changed pages are in memory until they are committed; the more there are, the longer the
         commit holds the loop."""
+        self._stretch = 1
+        """The factor for `shared_pages_max` that the last commit allows."""
+        self._shared_bound = 0
+        """The bound on `_shared_pages` of the engine's transaction; 0 if it is not shared."""
         self._looks: list[LmdbReadTxn] = []
         """Views into the shared transaction."""
         self._reserved_bytes = self._reserved_pages = 0
@@ -179,12 +184,12 @@ class LmdbBackend:
     def begin_write(self, *, is_short: bool = False) -> LmdbWriteTxn:
         """Return the write transaction."""
         assert self._writing is None, "one write transaction at a time"
-        if not is_short or self._shared_pages + self._reserved_pages > self.shared_pages_max:
+        if not is_short or self._shared_pages + self._reserved_pages > self._shared_bound:
             self.commit_shared()
         self._check_whole()
         txn, self._shared = self._shared, None
         if txn is None:
-            self._can_share = is_short and self._has_room_to_share()
+            self._shared_bound = self._bound_with_room() if is_short else 0
             txn = self.env.begin(write=True)
         for look in self._looks:
             look.close()  # before its data change
@@ -294,10 +299,10 @@ class LmdbBackend:
             txn.abort()
             if self._is_short:
                 self._failure = MemberFailed("a short write ended halfway, and others with it")
-        elif self._can_share:
+        elif self._shared_bound:
             self._shared = txn
             self._shared_pages += pages
-            if self._shared_pages >= self.shared_pages_max:
+            if self._shared_pages >= self._shared_bound:
                 self.commit_shared()
         else:
             self._commit(txn)
@@ -309,7 +314,10 @@ class LmdbBackend:
             RoomLost: the disk took less than it had promised.
             MemberFailed: it failed.
         """
+        counted_pages = self._shared_pages
         self._shared_pages = self._size_bytes = 0
+        tells = is_telling(counted_pages, self.shared_pages_max)
+        live_bytes_before = self.live_bytes if tells else 0
         looks, self._looks = self._looks, []
         try:
             txn.commit()
@@ -321,6 +329,9 @@ class LmdbBackend:
             raise self._failure from error
         for look in looks:
             look.go_on_in(self.env.begin())
+        self._stretch = 1
+        if tells:
+            self._stretch = stretch_after(counted_pages, self._written_pages(live_bytes_before))
         if self._rationing.is_due(self.shared_pages_max):
             self._rationing.renew(self.shared_pages_max, self._trees)
 
@@ -331,16 +342,24 @@ class LmdbBackend:
         if self._writing is not None and self._is_short:
             raise MemberFailed("a short write has ended halfway")
 
-    def _has_room_to_share(self) -> bool:
-        """Whether the disk has room for all that short transactions may change together.
+    def _bound_with_room(self) -> int:
+        """Return how many pages short transactions may change together, if the disk has the room.
 
         On a disk that is nearly full each is committed at its end, and needs room for itself only.
         """
-        try:
-            require_free(self._file, self.shared_pages_max * self._page_bytes + self._reserve_bytes)
-        except StorageFull:
-            return False
-        return True
+        for pages in (self._stretch * self.shared_pages_max, self.shared_pages_max):
+            try:
+                require_free(self._file, pages * self._page_bytes + self._reserve_bytes)
+            except StorageFull:
+                continue
+            return pages
+        return 0
+
+    def _written_pages(self, live_bytes_before: int) -> int:
+        """Return how many pages the last commit wrote: those that it replaced, and further ones."""
+        _, meta = read_last_meta(self._file, self.env.info()["last_txnid"], self._page_bytes)
+        further_pages = (self.live_bytes - live_bytes_before) // self._page_bytes
+        return freed_pages(self._file, meta) + further_pages
 
     def _committed_bytes(self) -> int:
         """Return the file's size as of the last commit: it is asked for at each entry."""
