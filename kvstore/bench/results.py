@@ -119,7 +119,7 @@ class Results:
         if workload is None:
             return [Comparison("rate", self.ratio(cell), None)]
         rates = self._ratios(cell, "rate", OURS, REFERENCE)
-        found = [Comparison("rate", self.ratio(cell), workload.goals.get(level), rates)]
+        found = [Comparison("rate", statistics.median(rates), workload.goals.get(level), rates)]
         if workload.has_latencies:
             p99 = self.of(cell, REFERENCE)["p99_ms"] / self.of(cell, OURS)["p99_ms"]
             each = self._ratios(cell, "p99_ms", REFERENCE, OURS)

@@ -10,11 +10,10 @@ import pytest
 from click.testing import CliRunner
 
 from kvstore.bench.drivers import Endpoint, LoadFailed, Loop, own_client
-from kvstore.bench.machine import MEMORY_FILE_SYSTEMS, Machine, file_system_of
+from kvstore.bench.machine import MEMORY_FILE_SYSTEMS, file_system_of
 from kvstore.bench.measuring import Server
 from kvstore.bench.members import Members
 from kvstore.bench.picture import picture
-from kvstore.bench.report import Report
 from kvstore.bench.results import OURS, REFERENCE, load_results
 from kvstore.bench.running import Form, run
 from kvstore.bench.workload import To, load_workloads
@@ -23,6 +22,7 @@ from kvstore.client import Client, Compacted
 from kvstore.testing.program import KVSTORED
 from tests.support.cluster_process import KVSTORED as BREAKABLE
 from tests.support.cluster_process import ClusterProcess
+from tests.support.reports import report_in
 
 pytestmark = pytest.mark.slow
 
@@ -49,17 +49,7 @@ def test_the_command_measures_both_and_writes_what_it_found(tmp_path: Path) -> N
 
 def test_a_curve_is_measured_level_by_level_and_drawn(tmp_path: Path) -> None:
     keys = replace(load_workloads()["curve-keys"], members=1, levels=(1, 300), in_flight=8)
-    facts = Machine(
-        commit="0",
-        kernel="",
-        cpu="",
-        cpus=1,
-        python="",
-        file_system="",
-        fdatasync_p50_us=0,
-        fdatasync_p99_us=0,
-    )
-    report = Report(facts, "etcd 0.0.0", "test", tmp_path)
+    report = report_in(tmp_path)
     short = Form("test", rounds=1, seconds=0.5, warm_up_s=0.1)
     run(report, short, [keys], {REFERENCE: KVSTORED, OURS: KVSTORED}, tmp_path)
     results = load_results(report.file)

@@ -9,23 +9,11 @@ from typing import cast
 import pytest
 
 from kvstore.bench.drivers import Load
-from kvstore.bench.machine import Machine
 from kvstore.bench.measuring import Measurement, Server
-from kvstore.bench.report import Report
 from kvstore.bench.results import OURS, REFERENCE, Results, load_results
 from kvstore.bench.running import DEFAULT, Form, Progress, measure_in_rounds
 from kvstore.bench.workload import Workload, load_workloads
-
-MACHINE = Machine(
-    commit="0",
-    kernel="",
-    cpu="",
-    cpus=1,
-    python="",
-    file_system="",
-    fdatasync_p50_us=0,
-    fdatasync_p99_us=0,
-)
+from tests.support.reports import report_in
 
 
 def measurement(rate: float, p99_ms: float) -> Measurement:
@@ -60,7 +48,7 @@ def run_of(
     directory: Path, rates: Iterable[float], p99s: Iterable[float] = (0.5,), form: Form = DEFAULT
 ) -> Results:
     """Run `PUTS` beside an etcd whose rate and p99 are always 1."""
-    report = Report(MACHINE, "etcd 0.0.0", "test", directory)
+    report = report_in(directory)
     ours = [(rate, p99) for rate in rates for p99 in p99s]
     servers = cast("list[Server]", [ToldServer(REFERENCE, [(1, 1)]), ToldServer(OURS, ours)])
     puts = replace(load_workloads()["put"], levels=(256,))
@@ -96,7 +84,7 @@ def test_a_form_without_further_rounds_has_none(tmp_path: Path) -> None:
 
 
 def test_what_takes_seconds_is_compared_exactly(tmp_path: Path) -> None:
-    report, restart = Report(MACHINE, "etcd 0.0.0", "test", tmp_path), load_workloads()["restart"]
+    report, restart = report_in(tmp_path), load_workloads()["restart"]
     for server, seconds in ((REFERENCE, 6.5), (OURS, 0.68)):
         report.add(restart, 1, server, measurement(1 / seconds, 1000 * seconds), 0)
     assert load_results(report.file).ratio(("restart", 1)) == pytest.approx(6.5 / 0.68)
