@@ -11,6 +11,7 @@ from random import Random
 from typing import NamedTuple, Self
 
 from kvstore.bench.drivers import Call, LoadFailed, Talk
+from kvstore.bench.drivers.frames import MESSAGE_HEAD_BYTES
 from kvstore.bench.workload import Workload, packed
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import WireType, encode_varint, message_field, tag
@@ -28,6 +29,32 @@ class _Group(NamedTuple):
     """The Compare of each key, up to the revision."""
     operations: bytes
     """The operations if all revisions are equal, and those otherwise."""
+    pieces: dict[int, list[bytes]]
+    """The whole body of a call, cut where revisions belong; by the length of their varints."""
+
+    def body(self, revisions: Sequence[int]) -> bytes:
+        """Return the call's body. The client shares the servers' processors, so this is cheap."""
+        if revisions.count(revisions[0]) < len(revisions):
+            return self._joined(list(map(encode_varint, revisions)))
+        varint = encode_varint(revisions[0])
+        return varint.join(self.pieces.get(len(varint)) or self._cut(len(varint)))
+
+    def _joined(self, varints: list[bytes]) -> bytes:
+        parts = [
+            message_field(_COMPARE, compare + _MOD_REVISION + varint)
+            for compare, varint in zip(self.compares, varints, strict=True)
+        ]
+        return packed(b"".join((*parts, self.operations)))
+
+    def _cut(self, varint_bytes: int) -> list[bytes]:
+        pieces = [
+            message_field(_COMPARE, compare + _MOD_REVISION + bytes(varint_bytes))[:-varint_bytes]
+            for compare in self.compares
+        ]
+        body = self._joined([bytes(varint_bytes)] * len(pieces))
+        pieces[0] = body[:MESSAGE_HEAD_BYTES] + pieces[0]
+        self.pieces[varint_bytes] = pieces = [*pieces, self.operations]
+        return pieces
 
 
 class Updates(Talk):
@@ -69,12 +96,7 @@ class Updates(Talk):
         if revisions is None:
             revisions = self._unknown
             self._guesses.add(first)
-        compares, operations = self._groups[first]
-        parts = [
-            message_field(_COMPARE, compare + _MOD_REVISION + encode_varint(revision))
-            for compare, revision in zip(compares, revisions, strict=True)
-        ]
-        return Call(self._path, packed(b"".join((*parts, operations))), first)
+        return Call(self._path, self._groups[first].body(revisions), first)
 
     def take(self, call: Call, answer: bytes) -> None:
         """Learn the revisions."""
@@ -100,4 +122,4 @@ class Updates(Talk):
             compare.ClearField("mod_revision")
             compares.append(compare.SerializeToString())
         request.ClearField("compare")
-        return _Group(compares, request.SerializeToString())
+        return _Group(compares, request.SerializeToString(), {})

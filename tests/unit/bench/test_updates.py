@@ -63,6 +63,18 @@ def test_only_what_nobody_knows_is_read_first() -> None:
     assert store.failures == 5
 
 
+def test_revisions_of_any_length_are_sent_whether_the_keys_share_one_or_not() -> None:
+    store, updates = Store(), Updates(THREE_KEYS)
+    store.revisions = {THREE_KEYS.key(number): 5**number for number in range(THREE_KEYS.keys)}
+    updates.begin(seed=0)
+    for _ in range(60):
+        call = next(updates)
+        assert int.from_bytes(call.body[1:5]) == len(call.body) - 5
+        updates.take(call, store.answer(call))
+    assert store.failures == 4
+    assert store.revision > 128, "its varint has become longer"
+
+
 def test_a_write_that_was_lost_is_noticed() -> None:
     store, updates = Store(), Updates(THREE_KEYS)
     for call in updates.begin(seed=0, once=True):
