@@ -128,7 +128,7 @@ def stored_kind(kind: int, payloads: Sequence[bytes]) -> int:
 
 def encode_batch(batch_id: BatchId, operations: Sequence[tuple[int, Sequence[bytes]]]) -> bytes:
     """Return the bytes of one batch, as it travels to the leader and stands in the entry."""
-    parts = []
+    parts = [b""]  # for the head: a batch may have a megabyte, and is copied only once
     count = 0
     for kind, payloads in operations:
         count += len(payloads)
@@ -138,9 +138,9 @@ def encode_batch(batch_id: BatchId, operations: Sequence[tuple[int, Sequence[byt
             parts.append(_OPERATION.pack(kind + _SEVERAL, len(payloads)))
             parts.append(pack(f"<{len(payloads)}I", *map(len, payloads)))
         parts += payloads
-    body = b"".join(parts)
     origin, incarnation, sequence = batch_id
-    return _BATCH.pack(origin, incarnation, sequence, count, len(body)) + body
+    parts[0] = _BATCH.pack(origin, incarnation, sequence, count, sum(map(len, parts)))
+    return b"".join(parts)
 
 
 def encode_entry(batches: Sequence[bytes]) -> bytes:

@@ -1,6 +1,6 @@
 """The port to ordered storage: `lmdb_backend` is the adapter, `memory_backend` its twin."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Final, Protocol
 
 from kvstore.backend.schema import Tree
@@ -67,7 +67,7 @@ class WriteTxn(Reader, Protocol):
         """Set `key`, replacing its value."""
         ...
 
-    def put_many(self, tree: Tree, items: list[tuple[bytes, bytes]]) -> None:
+    def put_many(self, tree: Tree, items: Collection[tuple[bytes, bytes]]) -> None:
         """Set each key, as `put` does, in one step."""
         ...
 

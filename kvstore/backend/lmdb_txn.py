@@ -1,7 +1,7 @@
 """Transactions of LMDB 0.9: many readers, and one writer."""
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
 from typing import Final
 
@@ -167,7 +167,7 @@ class LmdbWriteTxn(_LmdbReader):
         self.changes += 1
         self._put(key, value, db=self._trees[tree])
 
-    def put_many(self, tree: Tree, items: list[tuple[bytes, bytes]]) -> None:
+    def put_many(self, tree: Tree, items: Collection[tuple[bytes, bytes]]) -> None:
         """Set each key."""
         self.changes += len(items)
         self._txn.cursor(self._trees[tree]).putmulti(items, dupdata=False)

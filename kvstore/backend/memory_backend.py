@@ -6,7 +6,7 @@ commits since the last checkpoint that was made durable.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from kvstore.backend.backend import KEY_BYTES_MAX, SLICE
 from kvstore.backend.schema import Tree
@@ -187,7 +187,7 @@ class MemoryWriteTxn(_MemoryReader):
         assert 0 < len(key) <= KEY_BYTES_MAX
         self._changed(tree).put(key, value)
 
-    def put_many(self, tree: Tree, items: list[tuple[bytes, bytes]]) -> None:
+    def put_many(self, tree: Tree, items: Collection[tuple[bytes, bytes]]) -> None:
         """Set each key."""
         for key, value in items:
             self.put(tree, key, value)

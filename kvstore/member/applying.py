@@ -6,7 +6,7 @@ from typing import Final
 
 from kvstore.apply import AppliedTurn, StateMachine, Turn, meta
 from kvstore.apply.command import count_operations
-from kvstore.apply.fast.short import ShortEntry, read_short
+from kvstore.apply.fast.short import KnownPlans, ShortEntry, read_short
 from kvstore.apply.room import Room
 from kvstore.base import fast_paths
 from kvstore.base.clock import Clock
@@ -40,6 +40,7 @@ class Applying:
         clock: Clock,
         scheduler: Scheduler,
         meters: Meters,
+        known_plans: KnownPlans,
         applied: Callable[[AppliedTurn, Membership | None], None],
         ended: Callable[[], None],
     ) -> None:
@@ -56,6 +57,7 @@ class Applying:
         self._clock = clock
         self._scheduler = scheduler
         self._meters = meters
+        self._known_plans = known_plans
         self._applied = applied
         self._ended = ended
 
@@ -68,7 +70,8 @@ class Applying:
             return False
         size, operations = _measure(entries)
         is_small = operations <= _SHORT_OPERATIONS_MAX and size <= _SHORT_BYTES_MAX
-        read = _read_short(entries) if is_small and self._has_fast_paths else None
+        is_fast = is_small and self._has_fast_paths
+        read = _read_short(entries, self._known_plans) if is_fast else None
         # No reader comes between the changes of one step, so it can share a transaction.
         is_one_step = not pauses or read is not None
         try:
@@ -148,12 +151,12 @@ class Applying:
         self._applied(applied, membership)
 
 
-def _read_short(entries: Sequence[Entry]) -> dict[LogIndex, ShortEntry] | None:
+def _read_short(entries: Sequence[Entry], known: KnownPlans) -> dict[LogIndex, ShortEntry] | None:
     """Read the entries, by index; None if one of them may take long."""
     found = {}
     for entry in entries:
         if entry.kind is EntryKind.COMMAND:
-            read = read_short(entry.data)
+            read = read_short(entry.data, known)
             if read is None:
                 return None
             found[entry.index] = read

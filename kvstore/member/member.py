@@ -39,6 +39,7 @@ from kvstore.member.proposing import Proposing
 from kvstore.member.publishing import Publishing
 from kvstore.member.reads import Read, Reads
 from kvstore.member.roster import Roster, stored_membership
+from kvstore.mvcc.fast.plan import Plan
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
 from kvstore.raft.peer_session import Channel
 from kvstore.raft.raft import Raft
@@ -106,6 +107,7 @@ class Member(ConsensusHost):
             clock=clock,
             scheduler=self.scheduler,
             meters=self.meters,
+            known_plans=self._proposals.plans_of,
             applied=self._applied,
             ended=self.schedule_turn,
         )
@@ -226,8 +228,12 @@ class Member(ConsensusHost):
         done: DoneEach,
         *,
         is_leaders: bool = False,
+        plans: list[Plan] | None = None,
     ) -> None:
-        """Put requests that arrived together through the log; see `propose`."""
+        """Put requests that arrived together through the log; see `propose`.
+
+        `plans`: those of these transactions, so that this member need not make them again.
+        """
         if self._failure is not None:
             done(0, [Stopped()] * len(payloads))
             return
@@ -243,6 +249,7 @@ class Member(ConsensusHost):
                 done,
                 deadline=deadline,
                 is_leaders=is_leaders,
+                plans=plans,
             )
         except (TooManyRequests, SpaceExceeded) as refusal:
             done(0, [refusal] * len(payloads))

@@ -27,8 +27,14 @@ from kvstore.base.errors import (
     TooManyRequests,
 )
 from kvstore.base.ids import MemberId
-from kvstore.base.limits import Limits
+from kvstore.base.limits import MIB, Limits
 from kvstore.member.guarded import fail_request
+from kvstore.mvcc.fast.plan import Plan
+
+_PLANNED_BYTES: Final = 1 * MIB
+_PLANNED_BATCHES: Final = 8
+"""A plan can take thirty times the memory of its request: none is kept while more than this waits
+for a batch, or for an answer."""
 
 _new: Final = tuple.__new__
 """Makes a named tuple in a third of the time that calling its class takes."""
@@ -44,7 +50,7 @@ If it raises an unforeseen exception, it is called once more, with the error for
 class _Requests:
     """Requests of one kind that arrived together; they may be answered in parts."""
 
-    __slots__ = ("bytes", "deadline", "done", "first", "is_leaders", "kind", "payloads")
+    __slots__ = ("bytes", "deadline", "done", "first", "is_leaders", "kind", "payloads", "plans")
 
     def __init__(  # noqa: PLR0913, PLR0917 - the caller's arguments, and where its payloads begin
         self,
@@ -63,6 +69,8 @@ class _Requests:
         self.deadline = deadline
         self.is_leaders = is_leaders
         self.bytes = sum(map(len, payloads))
+        self.plans: list[Plan] | None = None
+        """Of transactions: the plan of each, if it is kept."""
 
     def answer(self, outcomes: Sequence[Outcome]) -> None:
         """Answer each with its outcome."""
@@ -133,7 +141,7 @@ class Proposals:
         """Number of batches that were sent and are not answered yet."""
         return len(self._sent)
 
-    def add(
+    def add(  # noqa: PLR0913 - what `Member.propose_each` was told
         self,
         kind: int,
         payloads: list[bytes],
@@ -141,6 +149,7 @@ class Proposals:
         *,
         deadline: float,
         is_leaders: bool = False,
+        plans: list[Plan] | None = None,
     ) -> None:
         """Take requests; `done` is called once for each, at `deadline` at the latest.
 
@@ -152,6 +161,8 @@ class Proposals:
         requests = _Requests(kind, payloads, done, 0, deadline, is_leaders)
         self._waiting.append(requests)
         self.waiting_bytes += requests.bytes
+        if plans and self.waiting_bytes <= _PLANNED_BYTES and len(self._sent) <= _PLANNED_BATCHES:
+            requests.plans = plans
 
     def take_batch(self, sent_to: MemberId, *, room: int) -> bytes | None:
         """Pack waiting requests into a batch for `sent_to`, at least one, as far as they fit."""
@@ -194,6 +205,19 @@ class Proposals:
                 return 0
             count += len(requests.payloads)
         return count
+
+    def plans_of(self, batch_id: BatchId) -> list[Plan] | None:
+        """Return the plans of a batch's transactions, if it is ours and all of them were kept."""
+        batch = self._sent.get(batch_id.sequence) if self.is_own(batch_id) else None
+        if batch is None:
+            return None
+        plans: list[Plan] = []
+        for requests in batch.requests:
+            if requests.plans is not None:
+                plans += requests.plans
+            elif requests.kind == OperationKind.TXN:
+                return None
+        return plans
 
     def applied(self, batch_id: BatchId, outcomes: Sequence[Sequence[Outcome]]) -> None:
         """Answer the callers of a batch, if it is ours and they still wait."""

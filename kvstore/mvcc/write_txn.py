@@ -160,7 +160,7 @@ class KeyspaceWriter:
             self._main = done.main
             self._main_varint = encode_varint(done.main)
             self._txn.append_many(REVISIONS, done.records)
-            self._txn.put_many(KEYS, done.heads)
+            self._txn.put_many(KEYS, done.heads.items())
             self.changed += done.changed.records
             self._changes.append(done.changed.changes)
         done.count(self.counts)

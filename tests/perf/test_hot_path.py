@@ -106,11 +106,11 @@ def txn(keys: int, *, or_else_puts: bool) -> bytes:
 TXN = Shape(
     "/etcdserverpb.KV/Txn",
     txn(1, or_else_puts=False),
-    calls_max=126.9,
+    calls_max=94.1,
     system_calls_max=1 / BATCH,
 )
-TXN_PUTS = Shape(TXN.path, txn(1, or_else_puts=True), calls_max=125.4, system_calls_max=1 / BATCH)
-TXN_THREE = Shape(TXN.path, txn(3, or_else_puts=False), calls_max=259.1, system_calls_max=1 / BATCH)
+TXN_PUTS = Shape(TXN.path, txn(1, or_else_puts=True), calls_max=96.4, system_calls_max=1 / BATCH)
+TXN_THREE = Shape(TXN.path, txn(3, or_else_puts=False), calls_max=174.3, system_calls_max=1 / BATCH)
 
 
 class Counter:

@@ -13,7 +13,7 @@ from typing import Final
 from kvstore.base.ids import LeaseId
 from kvstore.mvcc.fast.plan import DELETE, LEASE, NOT_EQUAL, PUT, READ, VALUE, Condition, Plan, Step
 from kvstore.mvcc.layout import CHUNK_BYTES
-from kvstore.wire.protobuf import SMALL_VARINTS, MalformedProtobuf, decode_varint
+from kvstore.wire.protobuf import LENGTH_MORE, MalformedProtobuf, decode_varint
 
 _KEY: Final = 0x0A
 """The tag of the key, the first field of every request within a step."""
@@ -71,10 +71,17 @@ def _txn(raw: bytes) -> Plan:
     position, end = 0, len(raw)
     conditions = []
     while position < end and raw[position] == _COMPARE:
-        size, start = decode_varint(raw, position + 1)
+        size, start = _length(raw, position + 1)
         position = start + size
         conditions.append(_condition(raw, start, position))
     steps, position = _steps(raw, position, _SUCCESS)
+    for index in range(min(len(conditions), len(steps))):
+        if steps[index].key == conditions[index].key:
+            steps[index].key = conditions[index].key  # one object is hashed once, and found at once
+    if position < end and _reads_compared(raw, position, conditions):
+        plan = Plan(conditions, steps, [])
+        plan.changes, plan.reads_compared = _change(steps), True
+        return plan
     otherwise, position = _steps(raw, position, _FAILURE)
     if position != end:
         raise _OtherShape
@@ -94,7 +101,7 @@ def _condition(raw: bytes, position: int, end: int) -> Condition:
         position += 2
     if relation > NOT_EQUAL or target > LEASE or raw[position] != _COMPARED:
         raise _OtherShape
-    size, start = decode_varint(raw, position + 1)
+    size, start = _length(raw, position + 1)
     position = start + size
     if not 0 < size < CHUNK_BYTES or position > end:
         raise _OtherShape
@@ -112,14 +119,31 @@ def _condition(raw: bytes, position: int, end: int) -> Condition:
     return Condition(key, target, relation, number, value)
 
 
+def _reads_compared(raw: bytes, position: int, conditions: list[Condition]) -> bool:
+    """Whether the rest of `raw` is a failure branch of a plain read for each compared key."""
+    end = len(raw)
+    for condition in conditions:
+        if position >= end or raw[position] != _FAILURE:
+            return False
+        size, kind = _length(raw, position + 1)
+        position = kind + size
+        size, field = _length(raw, kind + 1)
+        if raw[kind] != _READ or field + size != position or raw[field] != _KEY:
+            return False
+        size, start = _length(raw, field + 1)
+        if start + size != position or raw[start:position] != condition.key:
+            return False
+    return position == end
+
+
 def _steps(raw: bytes, position: int, branch: int) -> tuple[list[Step], int]:
     """Read the RequestOps of the field `branch` from `position` on; return them, and their end."""
     steps = []
     end = len(raw)
     while position < end and raw[position] == branch:
-        size, kind = decode_varint(raw, position + 1)
+        size, kind = _length(raw, position + 1)
         position = kind + size
-        size, start = decode_varint(raw, kind + 1)
+        size, start = _length(raw, kind + 1)
         if start + size != position or position > end:
             raise _OtherShape
         steps.append(_step(raw, start, position, raw[kind]))
@@ -128,7 +152,7 @@ def _steps(raw: bytes, position: int, branch: int) -> tuple[list[Step], int]:
 
 def _step(raw: bytes, position: int, end: int, kind: int) -> Step:
     """Read the request of this kind at [position, end)."""
-    size, start = decode_varint(raw, position + 1)
+    size, start = _length(raw, position + 1)
     key_end = start + size
     if raw[position] != _KEY or not 0 < size < CHUNK_BYTES or key_end > end:
         raise _OtherShape
@@ -157,9 +181,8 @@ def _put(raw: bytes, start: int, position: int, end: int, key: bytes) -> Step:
     """
     step = Step(PUT, key, False)  # noqa: FBT003
     step.size = position - start
-    step.key_length = SMALL_VARINTS[step.size]
     if position < end and raw[position] == _VALUE:
-        size, value = decode_varint(raw, position + 1)
+        size, value = _length(raw, position + 1)
         if raw[value - 1] == 0:
             raise _OtherShape
         step.request, step.value_start, step.value_end = raw, position + 1, value + size
@@ -180,6 +203,17 @@ def _put(raw: bytes, start: int, position: int, end: int, key: bytes) -> Step:
     if position != end:
         raise _OtherShape
     return step
+
+
+def _length(raw: bytes, position: int) -> tuple[int, int]:
+    """Do as `decode_varint` does; a length of one or two bytes costs half as much."""
+    low = raw[position]
+    if low < LENGTH_MORE:
+        return low, position + 1
+    high = raw[position + 1]
+    if high < LENGTH_MORE:
+        return low - LENGTH_MORE + high * LENGTH_MORE, position + 2
+    return decode_varint(raw, position)
 
 
 def _change(steps: list[Step]) -> bool:

@@ -5,9 +5,10 @@ range, the ends of leases, copies of values) run in slices, and readers see the 
 meanwhile.
 """
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from kvstore.apply.command import Batch, OperationKind, decode_as_user, decode_entry
+from kvstore.apply.command import Batch, BatchId, OperationKind, decode_as_user, decode_entry
 from kvstore.apply.fast.planning import plan_txn
 from kvstore.apply.requests import are_plain_puts
 from kvstore.mvcc.fast.plan import Plan
@@ -38,24 +39,39 @@ class ShortEntry(NamedTuple):
     """The plan of each operation of the kind `TXN`, if it has one."""
 
 
-def read_short(entry: bytes) -> ShortEntry | None:
+KnownPlans = Callable[[BatchId], list[Plan] | None]
+"""Returns the plans of all transactions of a batch, if this member made them as it took these."""
+
+
+def read_short(entry: bytes, known: KnownPlans = lambda _: None) -> ShortEntry | None:
     """Read an entry with few operations; None if it is not short."""
     read = ShortEntry(list(decode_entry(entry)), [])
     for batch in read.batches:
+        txns: list[bytes] = []
         for kind, payloads in batch.operations:
-            if kind in _ALWAYS or (kind == OperationKind.PUT and are_plain_puts(payloads)):
-                continue
             if kind == OperationKind.TXN:
-                for payload in payloads:
-                    plan = plan_txn(payload)
-                    if plan is None and not _is_short_txn(payload):
-                        return None
-                    read.plans.append(plan)
-                continue
-            for payload in payloads:
-                if not _is_short(kind, payload):
-                    return None
+                txns += payloads
+            elif kind not in _ALWAYS and not _are_short(kind, payloads):
+                return None
+        if not txns:
+            continue
+        plans = known(batch.id)
+        if plans is not None:
+            assert len(plans) == len(txns), "plans of other transactions"
+            read.plans.extend(plans)
+            continue
+        for payload in txns:
+            plan = plan_txn(payload)
+            if plan is None and not _is_short_txn(payload):
+                return None
+            read.plans.append(plan)
     return read
+
+
+def _are_short(kind: int, payloads: list[bytes]) -> bool:
+    if kind == OperationKind.PUT and are_plain_puts(payloads):
+        return True
+    return all(_is_short(kind, payload) for payload in payloads)
 
 
 def _is_short(kind: int, payload: bytes) -> bool:

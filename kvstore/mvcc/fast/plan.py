@@ -10,6 +10,7 @@ the processor's cache, and are slow to free.
 """
 
 from collections.abc import Callable, Iterator
+from struct import Struct
 from typing import Final
 
 from kvstore.backend.backend import Reader
@@ -17,20 +18,10 @@ from kvstore.backend.schema import KEYS
 from kvstore.base.ids import LeaseId
 from kvstore.mvcc.counts import Counts
 from kvstore.mvcc.event import Changes, Event
-from kvstore.mvcc.fast.plain_put import NO_PLACE, pack_place
 from kvstore.mvcc.key_value import encode_tombstone, value_of
-from kvstore.mvcc.layout import (
-    ABRIDGED,
-    HEAD_BYTES,
-    HISTORY_BYTES,
-    LIVE,
-    TOMBSTONE,
-    pack_head,
-    unpack_head,
-)
+from kvstore.mvcc.layout import ABRIDGED, HEAD_BYTES, HISTORY_BYTES, LIVE, TOMBSTONE
 from kvstore.mvcc.long_values import key_value_of
-from kvstore.mvcc.revision import encode_revision
-from kvstore.wire.protobuf import encode_varint
+from kvstore.wire.protobuf import SMALL_VARINTS, encode_varint
 
 READ: Final = 1
 PUT: Final = 2
@@ -52,7 +43,25 @@ NOT_EQUAL: Final = 3
 
 _LIVE: Final = bytes((LIVE,))
 _TOMBSTONE: Final = bytes((TOMBSTONE,))
+_ABRIDGED: Final = bytes((ABRIDGED,))
 _new: Final = tuple.__new__
+
+# The numbers of a head, in parts: see `layout`.
+_NUMBERS: Final = Struct(">xQ4xQQq")
+_unpack_numbers: Final[Callable[[bytes], tuple[int, int, int, int]]] = _NUMBERS.unpack_from
+"""Return mod revision, create revision, version and lease."""
+_pack_main: Final[Callable[[int], bytes]] = Struct(">Q").pack
+_pack_sub: Final[Callable[[int], bytes]] = Struct(">I").pack
+_pack_version: Final[Callable[[int, int], bytes]] = Struct(">Qq").pack
+"""Return version and lease, the last two."""
+_CREATE_END: Final = HISTORY_BYTES + 8
+_NO_HEAD: Final = bytes(HEAD_BYTES)
+_NO_REST: Final = _NO_HEAD[HISTORY_BYTES:]
+"""Create revision, version and lease of a tombstone."""
+_FEW: Final = 1024
+"""Smaller `sub`s, and smaller versions without a lease, are packed in advance."""
+_SUBS: Final = [_pack_sub(sub) for sub in range(_FEW)]
+_VERSIONS: Final = [_pack_version(version, 0) for version in range(_FEW)]
 
 
 class Condition:
@@ -76,7 +85,6 @@ class Step:
         "action",
         "is_serializable",
         "key",
-        "key_length",
         "lease",
         "lease_field",
         "request",
@@ -94,8 +102,6 @@ class Step:
         self.is_serializable = False
         """Of a read that is alone with others: whether any state of the keyspace will do."""
         # Of a put:
-        self.key_length = b""
-        """As a varint."""
         self.request = b""
         self.value_start = self.value_end = 0
         """Where `request` has the value after its length; equal if there is none."""
@@ -109,7 +115,7 @@ class Step:
 class Plan:
     """Takes `steps` if all conditions hold, else `otherwise`; neither changes a key twice."""
 
-    __slots__ = ("changes", "conditions", "longest", "otherwise", "steps")
+    __slots__ = ("changes", "conditions", "longest", "otherwise", "reads_compared", "steps")
 
     def __init__(
         self, conditions: list[Condition], steps: list[Step], otherwise: list[Step]
@@ -117,6 +123,9 @@ class Plan:
         self.conditions = conditions
         self.steps = steps
         self.otherwise = otherwise
+        self.reads_compared = False
+        """Whether a failed condition leads to a read of each compared key, as Kubernetes asks.
+        Conditions seldom fail, so these steps are not in `otherwise`, but made when needed."""
         self.longest = max(len(conditions), len(steps), len(otherwise))
         """The length of the longest list."""
         self.changes = True
@@ -125,7 +134,13 @@ class Plan:
     @property
     def is_serializable(self) -> bool:
         """Whether a plan that changes nothing may find any state of the keyspace."""
-        return all(step.is_serializable for step in self.steps + self.otherwise)
+        return all(step.is_serializable for step in self.steps + self.steps_otherwise())
+
+    def steps_otherwise(self) -> list[Step]:
+        """Return the steps to take if a condition fails."""
+        if self.reads_compared:
+            return [Step(READ, one.key, wants_previous=False) for one in self.conditions]
+        return self.otherwise
 
 
 class Result:
@@ -185,6 +200,7 @@ class Done:
     __slots__ = (
         "changed",
         "deletes",
+        "head_bytes_max",
         "heads",
         "leases",
         "main",
@@ -196,14 +212,15 @@ class Done:
         "txns",
     )
 
-    def __init__(self, main: int) -> None:
+    def __init__(self, main: int, head_bytes_max: int) -> None:
         self.main = main
         """The revision of the next change."""
+        self.head_bytes_max = head_bytes_max
         self.results: list[Result] = []
         self.changed = Changed(main)
         self.records: list[tuple[bytes, bytes]] = []
         """The new records of REVISIONS, with their places."""
-        self.heads: list[tuple[bytes, bytes]] = []
+        self.heads: dict[bytes, bytes] = {}
         """The new head of each key that was changed."""
         self.leases: list[tuple[bytes, int, int]] = []
         """Each key whose lease changed, with the old and the new lease; 0 is none."""
@@ -218,26 +235,25 @@ class Done:
         counts.txns += self.txns
 
 
+class _Revision:
+    """The main revision of the next plan that changes something, in the forms that are stored."""
+
+    __slots__ = ("main", "packed", "varint")
+
+    def __init__(self, main: int) -> None:
+        self.main = main
+        self.packed = _pack_main(main)
+        self.varint = encode_varint(main)
+
+
 class _Version:
     """The newest version of a key."""
 
-    __slots__ = (
-        "create",
-        "end",
-        "head",
-        "key_value",
-        "lease",
-        "main",
-        "record",
-        "start",
-        "sub",
-        "version",
-    )
+    __slots__ = ("create", "head", "key_value", "lease", "main", "record", "version")
 
     def __init__(self, head: bytes | None) -> None:
         self.head = head
-        """As it was before the plans."""
-        self.main = self.sub = 0
+        self.main = 0
         """The revision of its record, which may be a tombstone."""
         self.create = self.version = self.lease = 0
         """Zeros if the key is not live."""
@@ -245,10 +261,8 @@ class _Version:
         """Its record, if a plan has made it."""
         self.key_value: bytes | None = None
         """Once it was read: many plans may ask for one long value."""
-        self.start = self.end = b""
-        """The fields of the last put's KeyValue before its value, and after it."""
         if head is not None:
-            _, self.main, self.sub, self.create, self.version, self.lease = unpack_head(head)
+            self.main, self.create, self.version, self.lease = _unpack_numbers(head)
 
     def read(self, txn: Reader) -> bytes | None:
         """Return the KeyValue, or None if the key is not live."""
@@ -257,41 +271,44 @@ class _Version:
             self.key_value = record[HISTORY_BYTES:] if record else key_value_of(txn, self.head)
         return self.key_value
 
-    def change(self, step: Step, main: int, sub: int, mod: bytes) -> None:
-        """Put or delete the key at this revision; `mod` is `main` as a varint."""
-        if self.record:
-            before = pack_place(self.main, self.sub)
-        else:
-            before = NO_PLACE if self.head is None else self.head[1:HISTORY_BYTES]
-        self.main, self.sub, self.lease = main, sub, step.lease
-        self.key_value = None
+    def change(self, step: Step, at: _Revision, sub: bytes, head_bytes_max: int) -> bytes:
+        """Put or delete the key; return its new head, abridged if it is too long.
+
+        Most numbers are copied as bytes: that is cheaper than packing them again.
+        """
+        head = self.head or _NO_HEAD
+        before = head[1:HISTORY_BYTES]
+        self.main, self.lease, self.key_value = at.main, step.lease, None
         if step.action == DELETE:
             self.create = self.version = 0
-            self.record = b"%b%b%b" % (_TOMBSTONE, before, encode_tombstone(step.key, mod))
-            return
-        if not self.version:
-            self.create = main
-        self.version += 1
-        self.start = b"\x0a%b%b\x10%b\x18%b\x20%b" % (
-            step.key_length,
+            key_value = encode_tombstone(step.key, at.varint)
+            self.record = b"%b%b%b" % (_TOMBSTONE, before, key_value)
+            self.head = head = b"%b%b%b%b%b" % (_TOMBSTONE, at.packed, sub, _NO_REST, key_value)
+            return head
+        if self.version:
+            create = head[HISTORY_BYTES:_CREATE_END]
+        else:
+            self.create, create = at.main, at.packed
+        self.version = version = self.version + 1
+        start = b"\x0a%b%b\x10%b\x18%b\x20%b" % (
+            SMALL_VARINTS[len(step.key)],
             step.key,
             encode_varint(self.create),
-            mod,
-            encode_varint(self.version),
+            at.varint,
+            encode_varint(version),
         )
-        self.end = step.lease_field
         value = step.request[step.value_start : step.value_end]
-        tag = b"\x2a" if value else b""
-        self.record = b"%b%b%b%b%b%b" % (_LIVE, before, self.start, tag, value, self.end)
-
-    def new_head(self, bytes_max: int) -> bytes:
-        """Return the head for `record`; if it is longer than `bytes_max`, abridged."""
-        if self.version and HEAD_BYTES - HISTORY_BYTES + len(self.record) > bytes_max:
-            kind, key_value = ABRIDGED, self.start + self.end
-        else:
-            kind, key_value = self.record[0], self.record[HISTORY_BYTES:]
-        numbers = pack_head(kind, self.main, self.sub, self.create, self.version, self.lease)
-        return numbers + key_value
+        tag, end = b"\x2a" if value else b"", step.lease_field
+        self.record = b"%b%b%b%b%b%b" % (_LIVE, before, start, tag, value, end)
+        kind = _LIVE
+        if HEAD_BYTES - HISTORY_BYTES + len(self.record) > head_bytes_max:
+            kind, tag, value = _ABRIDGED, b"", b""
+        is_usual = version < _FEW and not step.lease
+        rest = _VERSIONS[version] if is_usual else _pack_version(version, step.lease)
+        self.head = head = b"%b%b%b%b%b%b%b%b%b" % (
+            kind, at.packed, sub, create, rest, start, tag, value, end
+        )  # fmt: skip
+        return head
 
 
 def carry_out(
@@ -306,7 +323,7 @@ def carry_out(
     New heads longer than `head_bytes_max` are abridged. The caller stores the changes.
     """
     newest: dict[bytes, _Version] = {}
-    done = Done(main)
+    done = Done(main, head_bytes_max)
     for plan in plans:
         succeeded = True
         for condition in plan.conditions:
@@ -314,7 +331,7 @@ def carry_out(
             if not _holds(condition, newest.get(key) or _look_up(key, newest, txn), txn):
                 succeeded = False
                 break
-        steps = plan.steps if succeeded else plan.otherwise
+        steps = plan.steps if succeeded else plan.steps_otherwise()
         result = Result(succeeded, steps, done.main - 1)
         done.results.append(result)
         for step in steps:
@@ -323,9 +340,6 @@ def carry_out(
                 break
         else:
             _take(steps, newest, txn, result, done)
-    for key, version in newest.items():
-        if version.record:
-            done.heads.append((key, version.new_head(head_bytes_max)))
     return done
 
 
@@ -367,7 +381,7 @@ def _take(
 ) -> None:
     """Take the steps of one plan; note their effects in `result` and `done`."""
     main = done.main
-    mod = encode_varint(main)
+    at = _Revision(main)
     sub = 0
     for step in steps:
         key = step.key
@@ -391,8 +405,9 @@ def _take(
             done.leases.append((key, version.lease, step.lease))
         if not version.record:
             done.changed.heads.append(version.head)
-        version.change(step, main, sub, mod)
-        done.records.append((encode_revision(main, sub), version.record))
+        packed_sub = _SUBS[sub] if sub < _FEW else _pack_sub(sub)
+        done.heads[key] = version.change(step, at, packed_sub, done.head_bytes_max)
+        done.records.append((b"%b\0\0\0\0%b" % (at.packed, packed_sub), version.record))
         done.changed.records.append((key, version.record))
         sub += 1
     if len(steps) > 1:

@@ -7,6 +7,7 @@ together. Every other request is left to `KvService`, which is also the model.
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Final
 
 from kvstore.apply import Outcome, PutReplies, Reply
 from kvstore.apply.command import OperationKind
@@ -33,6 +34,9 @@ from kvstore.wire.protobuf import encode_varint
 
 logger = logging.getLogger(__name__)
 
+_GATHERED_PLANS_MAX: Final = 1024
+"""A plan takes more memory than its request, and any number of clients may send in one turn."""
+
 
 class FastKvService(KvService):
     """A KV service that handles frequent requests together."""
@@ -53,7 +57,9 @@ class FastKvService(KvService):
         # Bound once, since `Gathering` compares handlers with `is`.
         self._plain_puts_gathered = self._propose_plain_puts
         self._puts_gathered = self._propose_puts
-        self._txn_gathered = self._propose_txns
+        self._txn_gathered = self._propose_gathered_txns
+        self._gathered_plans: dict[bytes, Plan] = {}
+        """The plans of gathered transactions, by request."""
 
     def methods(self) -> dict[str, Method]:
         """Return the routes of this service."""
@@ -214,6 +220,8 @@ class FastKvService(KvService):
             super()._txn(call, raw)
         elif plan.changes:
             self._check_quota(requests.cost_of_plan(plan))
+            if len(self._gathered_plans) < _GATHERED_PLANS_MAX:
+                self._gathered_plans[raw] = plan
             self._gathering.add(self._txn_gathered, call, raw)
         elif plan.is_serializable:
             self._reply_plan(call, raw, plan, None)
@@ -233,19 +241,26 @@ class FastKvService(KvService):
 
     def _txn_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Take transactions that came together; those with a plan need no other check."""
-        cost = None
+        planned = None
         if max(map(len, raw)) + PROPOSAL_OVERHEAD_BYTES <= self._limits.request_bytes_max:
-            cost = requests.cost_of_planned_txns(raw, self._limits.txn_ops_max)
-        if cost is None:
+            planned = requests.planned_txns(raw, self._limits.txn_ops_max)
+        if planned is None:
             _one_by_one(calls, raw, self._txn)
             return
+        plans, cost = planned
         self._check_quota(cost)
         self._gathering.hand_over()
-        self._propose_txns(calls, raw)
+        self._propose_txns(calls, raw, plans)
 
-    def _propose_txns(self, calls: UnaryCalls, raw: list[bytes]) -> None:
+    def _propose_gathered_txns(self, calls: UnaryCalls, raw: list[bytes]) -> None:
+        """Propose them with their plans; later groups of this turn are planned again."""
+        known, self._gathered_plans = self._gathered_plans, {}
+        plans = [known[one] for one in raw if one in known]
+        self._propose_txns(calls, raw, plans if len(plans) == len(raw) else None)
+
+    def _propose_txns(self, calls: UnaryCalls, raw: list[bytes], plans: list[Plan] | None) -> None:
         finish = partial(self._finish_each, calls)
-        self._member.propose_each(OperationKind.TXN, raw, finish)
+        self._member.propose_each(OperationKind.TXN, raw, finish, plans=plans)
 
     def _finish_each(self, calls: UnaryCalls, first: int, outcomes: Sequence[Outcome]) -> None:
         replies = [outcome for outcome in outcomes if isinstance(outcome, Reply)]

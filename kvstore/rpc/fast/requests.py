@@ -19,22 +19,23 @@ def plain_serializable_keys(requests: list[bytes]) -> list[bytes] | None:
     return plain_range_keys(plain) if len(plain) == len(requests) else None
 
 
-def cost_of_planned_txns(requests: Iterable[bytes], ops_max: int) -> int | None:
-    """Return the bytes that transactions may add to the keyspace, if nothing refuses any of them.
+def planned_txns(requests: Iterable[bytes], ops_max: int) -> tuple[list[Plan], int] | None:
+    """Return the plans of transactions that nothing refuses, and the bytes that they may add.
 
     None: one has no plan, or changes nothing, so that somebody has to look at it.
     """
-    cost = 0
+    plans, cost = [], 0
     for raw in requests:
         plan = plan_txn(raw)
         if plan is None or plan.longest > ops_max or not plan.changes:
             return None
+        plans.append(plan)
         cost += cost_of_plan(plan)
-    return cost
+    return plans, cost
 
 
 def cost_of_planned_puts(requests: Iterable[bytes]) -> int | None:
-    """Return the same for puts."""
+    """Return the bytes that puts may add to the keyspace; None if one has no plan."""
     cost = 0
     for raw in requests:
         plan = plan_put(raw)

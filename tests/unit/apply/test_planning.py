@@ -82,6 +82,12 @@ def planned(draw: st.DrawFn) -> rpc_pb2.TxnRequest:
         success=draw(BRANCHES),
         failure=draw(BRANCHES),
     )
+    if draw(st.booleans()):  # as Kubernetes asks, or nearly so
+        reads = [rpc_pb2.RequestOp(request_range={"key": one.key}) for one in request.compare]
+        place = draw(st.integers(0, 2 * len(reads)))
+        reads[place : place + draw(st.integers(0, 1))] = draw(st.lists(OPERATIONS, max_size=1))
+        del request.failure[:]
+        request.failure.extend(reads)
     if not any(map(changed_key, [*request.success, *request.failure])):
         request.success.add(request_put=draw(PUTS))
     return request
@@ -134,7 +140,7 @@ def said(plan: Plan) -> rpc_pb2.TxnRequest:
         )
         name = _OPERANDS[condition.target]
         setattr(compare, name, condition.value if name == "value" else condition.number)
-    for steps, branch in ((plan.steps, request.success), (plan.otherwise, request.failure)):
+    for steps, branch in ((plan.steps, request.success), (plan.steps_otherwise(), request.failure)):
         for step in steps:
             _say(step, branch.add())
     return request
@@ -150,9 +156,8 @@ def _say(step: Step, operation: rpc_pb2.RequestOp) -> None:
     else:
         assert step.action == PUT
         value = step.request[step.value_start : step.value_end]
-        key_field, value_field = b"\x0a" + step.key_length + step.key, value and b"\x12" + value
-        put = rpc_pb2.PutRequest.FromString(key_field + value_field)
-        assert put.key == step.key
+        put = rpc_pb2.PutRequest.FromString(value and b"\x12" + value)
+        put.key = step.key
         assert step.size == len(put.key) + len(put.value)
         put.lease, put.prev_kv = step.lease, step.wants_previous
         operation.request_put.CopyFrom(put)
@@ -222,9 +227,10 @@ def is_proposed(request: rpc_pb2.TxnRequest) -> bool:
 
 @given(st.one_of(PLANNED, any_txn()))
 def test_what_needs_no_check_would_pass_all_and_costs_the_same(request: rpc_pb2.TxnRequest) -> None:
-    cost = requests.cost_of_planned_txns([request.SerializeToString()], OPS_MAX)
+    planned = requests.planned_txns([request.SerializeToString()], OPS_MAX)
 
-    if cost is not None:
+    if planned is not None:
+        _, cost = planned
         assert is_proposed(request)
         assert cost == kv_checks.txn_cost(request)
 
@@ -304,6 +310,48 @@ def test_values_around_the_length_that_abridges_a_head_are_stored_as_one_by_one(
     batch = [(OperationKind.PUT, put.SerializeToString()) for put in puts]
 
     assert applied([batch, batch]) == applied([batch, batch], has_fast_paths=False)
+
+
+def test_large_versions_and_long_transactions_are_stored_as_one_by_one() -> None:
+    puts = [rpc_pb2.PutRequest(key=b"%d" % number, value=b"x") for number in range(1100)]
+    txn = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_put=put) for put in puts])
+    again = rpc_pb2.PutRequest(key=b"1099", prev_kv=True).SerializeToString()
+    batches = [[(OperationKind.TXN, txn.SerializeToString())], [(OperationKind.PUT, again)] * 1100]
+
+    assert applied(batches) == applied(batches, has_fast_paths=False)
+
+
+def reads_of(*keys: bytes, serializable: bool = False) -> list[rpc_pb2.RequestOp]:
+    ranges = [rpc_pb2.RangeRequest(key=key, serializable=serializable) for key in keys]
+    return [rpc_pb2.RequestOp(request_range=one) for one in ranges]
+
+
+@pytest.mark.parametrize(
+    ("failure", "reads_compared"),
+    [
+        pytest.param(reads_of(b"a", b"b"), True, id="the compared keys"),
+        pytest.param(reads_of(b"b", b"a"), False, id="in another order"),
+        pytest.param(reads_of(b"a"), False, id="fewer"),
+        pytest.param(reads_of(b"a", b"b", b"c"), False, id="more"),
+        pytest.param(reads_of(b"a", b"b", serializable=True), False, id="serializable"),
+        pytest.param(
+            [*reads_of(b"a"), rpc_pb2.RequestOp(request_delete_range={"key": b"b"})],
+            False,
+            id="a delete",
+        ),
+    ],
+)
+def test_only_plain_reads_of_the_compared_keys_are_made_when_needed(
+    failure: list[rpc_pb2.RequestOp], *, reads_compared: bool
+) -> None:
+    compare = [rpc_pb2.Compare(key=key, version=0) for key in (b"a", b"b")]
+    request = rpc_pb2.TxnRequest(compare=compare, failure=failure)
+
+    plan = plan_txn(request.SerializeToString())
+
+    assert plan is not None
+    assert plan.reads_compared == reads_compared
+    assert said(plan) == request
 
 
 def test_plans_that_read_one_long_value_share_it() -> None:
