@@ -6,6 +6,7 @@ Runs on a bare Python 3.11. Uses uv where it is installed, else venv and pip; pi
 dependency groups only in version 25.1, so the group is read from pyproject.toml here.
 """
 
+import operator
 import os
 import shutil
 import statistics
@@ -19,11 +20,14 @@ NAMES = ("python3", "python3.14", "python3.13", "python3.12", "python3.11")
 WORTH_IT = 0.9
 """Another interpreter is taken if it needs at most so much of the time."""
 ROUNDS = 15
-"""Interpreters are timed in turns: a machine's speed changes by more than they differ."""
+"""Interpreters are timed in turns and compared round by round: a machine's speed changes by more
+than they differ."""
 
 # Prints where an interpreter is and how long it takes for a loop of bytecode, if it can be used.
 PROBE = """
-import sys, sysconfig, time, venv, ensurepip
+import os, sys, sysconfig, time, venv, ensurepip
+if hasattr(os, "sched_setaffinity"):  # one processor of a shared machine can be twice as slow
+    os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
 def loop():
     started, found = time.perf_counter(), {}
     for number in range(20_000):
@@ -61,10 +65,13 @@ def quickest_python() -> str:
     for _ in range(ROUNDS if len(times) > 1 else 1):
         for executable, took in filter(None, map(_probe, times)):
             times[executable].append(took)
-    seconds = {executable: statistics.mean(some) for executable, some in times.items()}
-    best = min(seconds, key=seconds.__getitem__, default=sys.executable)
-    own = seconds.get(sys.executable)
-    return sys.executable if own and seconds[best] > WORTH_IT * own else best
+    first = next(iter(times.values()), [])  # this interpreter's, if it can be used
+    shares = {
+        executable: statistics.median(map(operator.truediv, some, first))
+        for executable, some in times.items()
+    }
+    best = min(shares, key=shares.__getitem__, default=sys.executable)
+    return sys.executable if sys.executable in shares and shares[best] > WORTH_IT else best
 
 
 def _probe(path: str) -> tuple[str, float] | None:

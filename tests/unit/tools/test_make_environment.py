@@ -9,13 +9,14 @@ import pytest
 from tools import make_environment
 
 
-@pytest.mark.parametrize(("usual_s", "is_taken"), [(0.75, True), (0.95, False)])
-def test_a_slow_moment_does_not_hide_a_clearly_quicker_interpreter(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, usual_s: float, *, is_taken: bool
+@pytest.mark.parametrize("odd_s", [1.2, 4.0, 0.2])
+@pytest.mark.parametrize(("usual_s", "is_taken"), [(0.75, True), (0.85, True), (0.95, False)])
+def test_a_slow_or_quick_moment_does_not_decide_which_interpreter_is_taken(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, odd_s: float, usual_s: float, *, is_taken: bool
 ) -> None:
     other = tmp_path.resolve() / "python3"
     other.touch(mode=0o700)
-    times = {sys.executable: repeat(1.0), str(other): chain([1.2, 1.2], repeat(usual_s))}
+    times = {sys.executable: repeat(1.0), str(other): chain([odd_s] * 3, repeat(usual_s))}
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(make_environment, "_probe", lambda path: (path, next(times[path])))
 
