@@ -32,7 +32,7 @@ COMPILE := true
 CHOSEN :=
 endif
 
-.PHONY: help cluster wheel test check fix proto interop conformance bench bench-full sim sim-soak chaos mutants power-cuts upgrade clean
+.PHONY: help cluster compiled wheel test check fix proto interop conformance bench bench-full sim sim-soak chaos mutants power-cuts upgrade clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -50,6 +50,9 @@ $(RUNS) $(READY): pyproject.toml tools/make_environment.py
 cluster: $(RUNS) ## Start three members on this machine, in the foreground (N=members)
 	@$(COMPILE)
 	@$(CHOSEN) $(BIN)/kvstore local up -n $(N)
+
+compiled: $(RUNS) ## Translate the hot modules to C; the targets that need it do it themselves
+	@$(COMPILE)
 
 wheel: $(READY) ## Build dist/*.whl for this Python, and try it in an empty environment
 	@$(BIN)/python tools/try_wheel.py
