@@ -50,9 +50,11 @@ def cluster(directory: Path, base_port: int) -> Iterator[None]:
 
 def on_ports(text: str, base_port: int) -> str:
     """Return `text` with the ports of README.md replaced by those of the test."""
-    for number in range(3):
-        text = text.replace(str(2379 + 10 * number), str(base_port + 10 * number))
-    return text
+    return re.sub("2379|2389|2399", lambda port: str(int(port[0]) - 2379 + base_port), text)
+
+
+def test_a_port_that_contains_one_of_the_readme_is_not_replaced_again() -> None:
+    assert on_ports(":2379,:2389,:2399", 23986) == ":23986,:23996,:24006"
 
 
 def script(examples: list[Block], base_port: int) -> str:
