@@ -25,11 +25,11 @@ Each length has one or two bytes.
 
 _LIVE: Final = bytes((LIVE,))
 _PLACE: Final = Struct(">QI")
-pack_rest: Final = Struct(">QQq").pack
+_pack_rest: Final = Struct(">QQq").pack
 """Return the rest of a head, up to its KeyValue: create revision, version, lease."""
-pack_place: Final = _PLACE.pack
+_pack_place: Final = _PLACE.pack
 """Return (main, sub) of a version as its head and the next record name them."""
-NO_PLACE: Final = bytes(_PLACE.size)
+_NO_PLACE: Final = bytes(_PLACE.size)
 _SUB_REST: Final = bytes(4)
 """Makes a key of REVISIONS of a place whose `sub` is 0."""
 _new: Final = tuple.__new__
@@ -46,7 +46,7 @@ class _Key:
         self.head = head
         """As it was before the puts, like `lease`."""
         self.create = self.version = self.lease = 0
-        self.place = NO_PLACE if head is None else head[1:HISTORY_BYTES]
+        self.place = _NO_PLACE if head is None else head[1:HISTORY_BYTES]
         self.record = b""
         self.start = b""
         """Its KeyValues up to their mod revision."""
@@ -85,7 +85,7 @@ class Spliced:
         """Return each key with its new head; one that is longer than `bytes_max` is abridged."""
         heads = []
         for one in self._by_field.values():
-            fields = one.place + pack_rest(one.create, one.version, 0)
+            fields = one.place + _pack_rest(one.create, one.version, 0)
             heads.append((one.key, live_head(fields, one.record[HISTORY_BYTES:], bytes_max)))
         return heads
 
@@ -114,7 +114,7 @@ class Spliced:
         first = self._first
         revisions = range(first, first + len(self._puts))
         mods = encode_varints(revisions)
-        places = list(map(pack_place, revisions, repeat(0)))
+        places = list(map(_pack_place, revisions, repeat(0)))
         for index, (field, value) in enumerate(self._puts):
             one = self._by_field[field]
             if not one.version:
