@@ -3,10 +3,12 @@
 Nobody else writes these keys, so each revision is known from the last answer. When a loop is cut
 off, the revisions of updates in flight are unknown. The next update of such a key compares with 0,
 which no key has, and learns the revision from the read that follows.
+
+The client shares the servers' processors. So it joins requests from prepared pieces, and does not
+decode an answer that differs from the last success in nothing but its revision.
 """
 
 from collections import deque
-from collections.abc import Sequence
 from random import Random
 from typing import NamedTuple, Self
 
@@ -20,6 +22,11 @@ _COMPARE = 1
 """The number of the field `compare` in a TxnRequest."""
 _MOD_REVISION = tag(6, WireType.VARINT)
 """The field of a Compare. It is written even if it is 0: without it, etcd would not compare."""
+_UNKNOWN = encode_varint(0)
+_new = tuple.__new__
+
+_Revisions = bytes | list[bytes]
+"""The mod revisions of a group's keys, as varints: one for all, or one for each."""
 
 
 class _Group(NamedTuple):
@@ -32,12 +39,11 @@ class _Group(NamedTuple):
     pieces: dict[int, list[bytes]]
     """The whole body of a call, cut where revisions belong; by the length of their varints."""
 
-    def body(self, revisions: Sequence[int]) -> bytes:
-        """Return the call's body. The client shares the servers' processors, so this is cheap."""
-        if revisions.count(revisions[0]) < len(revisions):
-            return self._joined(list(map(encode_varint, revisions)))
-        varint = encode_varint(revisions[0])
-        return varint.join(self.pieces.get(len(varint)) or self._cut(len(varint)))
+    def body(self, revisions: _Revisions) -> bytes:
+        """Return the call's body."""
+        if isinstance(revisions, list):
+            return self._joined(revisions)
+        return revisions.join(self.pieces.get(len(revisions)) or self._cut(len(revisions)))
 
     def _joined(self, varints: list[bytes]) -> bytes:
         parts = [
@@ -66,16 +72,19 @@ class Updates(Talk):
     def __init__(self, workload: Workload) -> None:
         self._workload = workload
         self._path = workload.call().path
-        self._unknown = (0,) * workload.together
         self._groups = {
             first: self._made(first) for first in range(0, workload.keys, workload.together)
         }
-        self._revisions: dict[int, Sequence[int]] = {}
+        self._revisions: dict[int, _Revisions] = {}
         """The revisions of a group's keys, by group, unless it is in flight."""
         self._guesses: set[int] = set()
         """Groups in flight whose revisions are not known."""
         self._free: deque[int] = deque()
         self._once = False
+        self._success: list[bytes] = []
+        """The last success that was decoded, cut wherever it has its revision."""
+        self._revision_at = slice(0)
+        """The first of these places."""
 
     def begin(self, seed: int, *, once: bool = False) -> Self:
         """Return this talk at its beginning; with `once`, it updates each group only once."""
@@ -94,25 +103,35 @@ class Updates(Talk):
         first = self._free.popleft()
         revisions = self._revisions.pop(first, None)
         if revisions is None:
-            revisions = self._unknown
+            revisions = _UNKNOWN
             self._guesses.add(first)
-        return Call(self._path, self._groups[first].body(revisions), first)
+        return _new(Call, (self._path, self._groups[first].body(revisions), first))
 
     def take(self, call: Call, answer: bytes) -> None:
         """Learn the revisions."""
-        first, said = call.number, rpc_pb2.TxnResponse.FromString(answer)
+        first, varint = call.number, answer[self._revision_at]
+        if varint and varint.join(self._success) == answer and first not in self._guesses:
+            self._revisions[first] = varint
+        else:
+            self._revisions[first] = self._decoded(first, answer)
+        if not self._once:
+            self._free.append(first)
+
+    def _decoded(self, first: int, answer: bytes) -> _Revisions:
+        """Check an answer, and return the revisions that it tells of."""
+        said = rpc_pb2.TxnResponse.FromString(answer)
         if said.succeeded == (first in self._guesses):
             raise LoadFailed(f"a comparison with a mod revision was answered {said.succeeded}")
         if len(said.responses) != self._workload.together:
             raise LoadFailed(f"{len(said.responses)} answers to {self._workload.together} requests")
-        if said.succeeded:
-            self._revisions[first] = (said.header.revision,) * self._workload.together
-        else:
+        if not said.succeeded:
             self._guesses.discard(first)
-            found = [one.response_range.kvs[0] for one in said.responses]
-            self._revisions[first] = [one.mod_revision for one in found]
-        if not self._once:
-            self._free.append(first)
+            return [encode_varint(one.response_range.kvs[0].mod_revision) for one in said.responses]
+        varint = encode_varint(said.header.revision)
+        self._success = answer.split(varint)
+        start = len(self._success[0])
+        self._revision_at = slice(start, start + len(varint))
+        return varint
 
     def _made(self, first: int) -> _Group:
         request = self._workload.request(first)

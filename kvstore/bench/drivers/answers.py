@@ -10,6 +10,7 @@ exactly are again read frame by frame.
 import re
 import struct
 from collections.abc import Callable
+from functools import cache
 from typing import NamedTuple
 
 import hpack
@@ -29,6 +30,7 @@ from kvstore.bench.drivers.frames import (
 
 _LENGTHS_MAX = 16
 _STREAM = b"(.{4})"
+_struct = cache(struct.Struct)
 _unpack_head = struct.Struct(">HBBB").unpack_from
 
 Control = Callable[[int, int, int, bytes], None]
@@ -42,8 +44,14 @@ class _Headers(NamedTuple):
     block: bytes
 
     @property
-    def size(self) -> int:
-        return HEAD_BYTES + len(self.block)
+    def alone(self) -> struct.Struct:
+        """Reads such a frame: head, stream, block."""
+        return _struct(f">5s4s{len(self.block)}s")
+
+    @property
+    def with_data_head(self) -> struct.Struct:
+        """Reads its head and block, and of the next frame length with kind, flags and stream."""
+        return _struct(f">5s4x{len(self.block)}sIB4s")
 
 
 class _Runs(NamedTuple):
@@ -124,24 +132,21 @@ class AnswerReader:
 
         Return where the first other one begins.
         """
-        begins = data.startswith
-        while begins(first.head, position) and begins(first.block, position + HEAD_BYTES):
-            at = position + first.size
-            if len(data) - at < HEAD_BYTES:
+        opening, closing, end = first.with_data_head, last.alone, len(data)
+        while (start := position + opening.size) <= end:
+            lead, block, length_kind, flags, stream = opening.unpack_from(data, position)
+            after = start + (length_kind >> 8)
+            if (lead, block) != first or length_kind & 0xFF != DATA or flags:
                 break
-            high, low, kind, flags = _unpack_head(data, at)
-            after = at + HEAD_BYTES + (high << 8 | low)
-            if kind != DATA or flags or not begins(last.head, after):
+            if after + closing.size > end:
                 break
-            if not begins(last.block, after + HEAD_BYTES):
-                break
-            stream = data[after + 5 : after + HEAD_BYTES]
-            if data[at + 5 : at + HEAD_BYTES] != stream:
+            lead, same_stream, block = closing.unpack_from(data, after)
+            if (lead, block) != last or same_stream != stream:
                 break
             ended.append(stream)
             if self._keeps_answers:
-                self.answers.append(data[at + HEAD_BYTES + MESSAGE_HEAD_BYTES : after])
-            position = after + last.size
+                self.answers.append(data[start + MESSAGE_HEAD_BYTES : after])
+            position = after + closing.size
         return position
 
     def _take_data(self, flags: int, stream: bytes, payload: bytes) -> None:

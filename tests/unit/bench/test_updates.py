@@ -92,3 +92,26 @@ def test_more_requests_in_flight_than_keys_are_refused() -> None:
         next(updates)
     with pytest.raises(LoadFailed, match="more requests in flight than keys"):
         next(updates)
+
+
+def test_a_wrong_success_is_noticed_though_it_looks_like_the_right_ones() -> None:
+    store, updates = Store(), Updates(THREE_KEYS).begin(seed=0)
+    for _ in range(8):
+        call = next(updates)
+        updates.take(call, success := store.answer(call))
+    lost = next(updates)
+    guess = next(call for call in updates.begin(seed=1) if call.number == lost.number)
+    with pytest.raises(LoadFailed, match="answered True"):
+        updates.take(guess, success)
+
+
+def test_a_success_that_lacks_a_part_is_noticed_after_right_ones() -> None:
+    store, updates = Store(), Updates(THREE_KEYS).begin(seed=0)
+    for _ in range(8):
+        call = next(updates)
+        updates.take(call, store.answer(call))
+    call = next(updates)
+    said = rpc_pb2.TxnResponse.FromString(store.answer(call))
+    del said.responses[-1]
+    with pytest.raises(LoadFailed, match="2 answers to 3"):
+        updates.take(call, said.SerializeToString())
