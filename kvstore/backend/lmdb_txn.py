@@ -172,6 +172,10 @@ class LmdbWriteTxn(_LmdbReader):
         self.changes += len(items)
         self._txn.cursor(self._trees[tree]).putmulti(items, dupdata=False)
 
+    def cursor(self, tree: Tree) -> "LmdbCursor":
+        """Return a cursor in `tree`."""
+        return LmdbCursor(self, self._txn.cursor(self._trees[tree]))
+
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
         """Set `key`, the highest of `tree`."""
         appended = self._put(key, value, append=True, db=self._trees[tree])
@@ -200,3 +204,23 @@ class LmdbWriteTxn(_LmdbReader):
         """Forget the changes."""
         self.is_aborted = True
         self._ended()
+
+
+class LmdbCursor:
+    """The engine's cursor, whose changes count for its transaction."""
+
+    __slots__ = ("_get", "_owner", "_put")
+
+    def __init__(self, owner: LmdbWriteTxn, cursor: "lmdb.Cursor[bytes]") -> None:
+        self._owner = owner
+        self._get = cursor.get
+        self._put = cursor.put
+
+    def get(self, key: bytes) -> bytes | None:
+        """Return the value at `key`, or None."""
+        return self._get(key)
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Set `key`."""
+        self._owner.changes += 1
+        self._put(key, value)

@@ -155,12 +155,14 @@ class KeyspaceWriter:
         The caller attaches and detaches the keys whose leases changed.
         """
         assert self._sub == 0, "a request was not ended"
-        done = plan.carry_out(self._txn, plans, self._main, has_lease, self._head_bytes_max)
+        txn = self._txn
+        done = plan.carry_out(txn, plans, self._main, has_lease, self._head_bytes_max, writer=txn)
         if done.records:
             self._main = done.main
             self._main_varint = encode_varint(done.main)
-            self._txn.append_many(REVISIONS, done.records)
-            self._txn.put_many(KEYS, done.heads.items())
+            txn.append_many(REVISIONS, done.records)
+            if done.heads:
+                txn.put_many(KEYS, done.heads.items())
             self.changed += done.changed.records
             self._changes.append(done.changed.changes)
         done.count(self.counts)

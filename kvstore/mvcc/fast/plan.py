@@ -1,9 +1,10 @@
 """Carries out many requests at once that name each of their keys: most requests do.
 
 Such a request is a *plan*: it compares the newest versions of some keys, and then takes one of two
-lists of steps, which put, read and delete keys. Many plans are carried out in memory, one after the
-other. Each key is read from storage once, and all changes are written together. The methods of
-`KeyspaceWriter` for single requests are the model, at several times the cost.
+lists of steps, which put, read and delete keys. Many plans are carried out one after the other.
+Each key is read from storage once. Its first new head is stored at once, by the cursor that has
+found it; all else is written together at the end. The methods of `KeyspaceWriter` for single
+requests are the model, at several times the cost.
 
 Few objects outlast this, and a value is in one of them only: by the end of the turn they have left
 the processor's cache, and are slow to free.
@@ -13,7 +14,7 @@ from collections.abc import Callable, Iterator
 from struct import Struct
 from typing import Final
 
-from kvstore.backend.backend import Reader
+from kvstore.backend.backend import Cursor, Reader, WriteTxn
 from kvstore.backend.schema import KEYS
 from kvstore.base.ids import LeaseId
 from kvstore.mvcc.counts import Counts
@@ -62,6 +63,8 @@ _FEW: Final = 1024
 """Smaller `sub`s, and smaller versions without a lease, are packed in advance."""
 _SUBS: Final = [_pack_sub(sub) for sub in range(_FEW)]
 _VERSIONS: Final = [_pack_version(version, 0) for version in range(_FEW)]
+_CURSORS: Final = 4
+"""A plan with more keys has to search for some of them again."""
 
 
 class Condition:
@@ -221,7 +224,7 @@ class Done:
         self.records: list[tuple[bytes, bytes]] = []
         """The new records of REVISIONS, with their places."""
         self.heads: dict[bytes, bytes] = {}
-        """The new head of each key that was changed."""
+        """The newest head of each key that was changed more than once."""
         self.leases: list[tuple[bytes, int, int]] = []
         """Each key whose lease changed, with the old and the new lease; 0 is none."""
         self.puts = self.put_bytes = self.reads = self.deletes = self.txns = 0
@@ -249,10 +252,12 @@ class _Revision:
 class _Version:
     """The newest version of a key."""
 
-    __slots__ = ("create", "head", "key_value", "lease", "main", "record", "version")
+    __slots__ = ("create", "cursor", "head", "key_value", "lease", "main", "record", "version")
 
-    def __init__(self, head: bytes | None) -> None:
+    def __init__(self, head: bytes | None, cursor: Cursor | None) -> None:
         self.head = head
+        self.cursor = cursor
+        """The one that has found `head`; None in a view."""
         self.main = 0
         """The revision of its record, which may be a tombstone."""
         self.create = self.version = self.lease = 0
@@ -311,24 +316,53 @@ class _Version:
         return head
 
 
-def carry_out(
+class _Newest:
+    """The newest versions of the keys that plans have named."""
+
+    __slots__ = ("_cursors", "_writer", "known", "txn")
+
+    def __init__(self, txn: Reader, writer: WriteTxn | None) -> None:
+        self.txn = txn
+        self._writer = writer
+        self.known: dict[bytes, _Version] = {}
+        self._cursors: list[Cursor] = []
+        """They take turns, so each of the last keys still has one at its place."""
+
+    def look_up(self, key: bytes) -> _Version:
+        """Read the newest version of `key` from storage, and add it to `known`."""
+        if self._writer is None:
+            version = _Version(self.txn.get(KEYS, key), None)
+        else:
+            number = len(self.known)
+            if number < _CURSORS:
+                self._cursors.append(self._writer.cursor(KEYS))
+            cursor = self._cursors[number % _CURSORS]
+            version = _Version(cursor.get(key), cursor)
+        self.known[key] = version
+        return version
+
+
+def carry_out(  # noqa: PLR0913 - only writers name the last
     txn: Reader,
     plans: list[Plan],
     main: int,
     has_lease: Callable[[LeaseId], bool],
     head_bytes_max: int,
+    *,
+    writer: WriteTxn | None = None,
 ) -> Done:
     """Carry out `plans` on what `txn` has; the first that changes something does so at `main`.
 
-    New heads longer than `head_bytes_max` are abridged. The caller stores the changes.
+    New heads longer than `head_bytes_max` are abridged. `writer` is `txn` again, unless no plan
+    changes anything. The caller stores the records and heads of the result.
     """
-    newest: dict[bytes, _Version] = {}
+    newest = _Newest(txn, writer)
     done = Done(main, head_bytes_max)
     for plan in plans:
         succeeded = True
         for condition in plan.conditions:
             key = condition.key
-            if not _holds(condition, newest.get(key) or _look_up(key, newest, txn), txn):
+            if not _holds(condition, newest.known.get(key) or newest.look_up(key), txn):
                 succeeded = False
                 break
         steps = plan.steps if succeeded else plan.steps_otherwise()
@@ -339,14 +373,8 @@ def carry_out(
                 result.is_refused = True
                 break
         else:
-            _take(steps, newest, txn, result, done)
+            _take(steps, newest, result, done)
     return done
-
-
-def _look_up(key: bytes, newest: dict[bytes, _Version], txn: Reader) -> _Version:
-    """Read the newest version of `key` from storage, and add it to `newest`."""
-    newest[key] = version = _Version(txn.get(KEYS, key))
-    return version
 
 
 def _holds(condition: Condition, newest: _Version, txn: Reader) -> bool:
@@ -376,16 +404,14 @@ def _holds(condition: Condition, newest: _Version, txn: Reader) -> bool:
     return order != 0
 
 
-def _take(
-    steps: list[Step], newest: dict[bytes, _Version], txn: Reader, result: Result, done: Done
-) -> None:
+def _take(steps: list[Step], newest: _Newest, result: Result, done: Done) -> None:
     """Take the steps of one plan; note their effects in `result` and `done`."""
-    main = done.main
+    main, txn = done.main, newest.txn
     at = _Revision(main)
     sub = 0
     for step in steps:
         key = step.key
-        version = newest.get(key) or _look_up(key, newest, txn)
+        version = newest.known.get(key) or newest.look_up(key)
         if step.action == READ:
             done.reads += 1
             result.found.append(version.read(txn))
@@ -403,10 +429,13 @@ def _take(
                 continue
         if version.lease != step.lease:
             done.leases.append((key, version.lease, step.lease))
-        if not version.record:
-            done.changed.heads.append(version.head)
         packed_sub = _SUBS[sub] if sub < _FEW else _pack_sub(sub)
-        done.heads[key] = version.change(step, at, packed_sub, done.head_bytes_max)
+        if version.record:
+            done.heads[key] = version.change(step, at, packed_sub, done.head_bytes_max)
+        else:
+            assert version.cursor is not None, "a change in a view"
+            done.changed.heads.append(version.head)
+            version.cursor.put(key, version.change(step, at, packed_sub, done.head_bytes_max))
         done.records.append((b"%b\0\0\0\0%b" % (at.packed, packed_sub), version.record))
         done.changed.records.append((key, version.record))
         sub += 1
