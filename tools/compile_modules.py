@@ -33,7 +33,7 @@ MODULES = {
     "base": "histogram",
     "lease": "expiry_queue lessor",
     "member": "agenda announcements applying fast forwarding guarded keyspace lease_keeper member"
-    " node pacing proposals proposed_room proposing publishing reads roster",
+    " node pacing proposals proposed_room proposing publishing reads roster syncing",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "plain_put plan recent_reads",
     "raft": "consensus following journal leading peer_connection peer_link peer_message"

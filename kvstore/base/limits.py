@@ -45,6 +45,9 @@ class Limits:
     entry_operations_max: int = 4096
     entries_in_flight_max: int = 4
     unapplied_entries_max: int = 5000
+    apply_step_bytes: int = 128 * KIB
+    """The most bytes of entries that are applied at once, unless one entry has more. So many take
+    some milliseconds: the disk and the other members are set to work first."""
     forwarded_bytes_max: int = 64 * MIB
     peer_frame_bytes_max: int = 256 * KIB
     peer_window_bytes: int = 4 * MIB

@@ -4,8 +4,9 @@ It owns the calls that wait for an answer; the journal owns the log, the state m
 Nothing here waits, and nothing knows sockets or threads, so a simulation runs the same code.
 
 * **The turn:** `member` does the work that has arrived, turn by turn; `agenda` says what is due.
-  `applying` brings committed entries into the keyspace, and `keyspace` is the one way to read it.
-  `guarded` decides whether an exception ends a request or the member.
+  `syncing` makes the log durable, `applying` brings committed entries into the keyspace, and
+  `keyspace` is the one way to read it. `guarded` decides whether an exception ends a request or the
+  member.
 * **Writes:** `proposals` holds requests until they are answered. `proposing` appends them to the
   log, for which `proposed_room` reserves the disk, or sends them to the leader by `forwarding`.
   `pacing` leaves pauses between entries among many reads, and `announcements` tells followers the

@@ -3,6 +3,8 @@
 A turn proposes, begins reads, and applies. Each of these may wait: requests that come while the
 log's disk is at work share the next entry, reads share a round, and entries for which nobody waits
 are applied together, since several in one transaction cost little more than one.
+
+Much to apply never waits, and nothing waits for it: the disk and the other members work meanwhile.
 """
 
 from typing import Final
@@ -40,6 +42,7 @@ class Agenda:
         publishing: Publishing,
         wal: WriteAheadLog,
     ) -> None:
+        self._step_bytes = limits.apply_step_bytes
         self._unapplied_max = limits.unapplied_entries_max
         self._puts_off = fast_paths.ARE_ON
         """Whether entries for which nobody waits are applied later."""
@@ -51,6 +54,11 @@ class Agenda:
         self._applying = applying
         self._publishing = publishing
         self._wal = wal
+
+    @property
+    def has_much_to_apply(self) -> bool:
+        """Whether applying will hold the loop for longer than a sync or a message takes."""
+        return self._consensus.unapplied_bytes >= self._step_bytes
 
     def is_turn_due(self, *, is_syncing: bool) -> bool:
         """Whether another turn could do something at once, without news from outside.
@@ -80,13 +88,16 @@ class Agenda:
         applied = self._keyspace.machine.applied.index
         if is_client_waiting or commit - applied > self._unapplied_max:
             return False
+        waiting_bytes = consensus.unapplied_bytes if applied < commit else 0
+        if waiting_bytes >= self._step_bytes:
+            return False
         if waits_for_disk:
             return True
         if self._reads.round is not None and applied < commit:
             return False  # reads need them in a moment, and until then this member would only wait
         return (
             commit - applied < _APPLIED_TOGETHER
-            and consensus.unapplied_bytes < _PUT_OFF_BYTES_MAX
+            and waiting_bytes < _PUT_OFF_BYTES_MAX
             and not self._publishing.is_due
         )
 

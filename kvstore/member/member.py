@@ -9,7 +9,6 @@ enter the log before it is sent to peers and handed to the disk thread.
 
 import logging
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Final
 
 from kvstore.apply import AppliedTurn, StateMachine
@@ -21,7 +20,6 @@ from kvstore.base.errors import (
     RpcError,
     SpaceExceeded,
     Stopped,
-    StorageFull,
     TooManyRequests,
 )
 from kvstore.base.ids import LogIndex, MemberId, Term
@@ -39,17 +37,17 @@ from kvstore.member.proposing import Proposing
 from kvstore.member.publishing import Publishing
 from kvstore.member.reads import Read, Reads
 from kvstore.member.roster import Roster, stored_membership
+from kvstore.member.syncing import Syncing
 from kvstore.mvcc.fast.plan import Plan
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
 from kvstore.raft.peer_session import Channel
 from kvstore.raft.raft import Raft
-from kvstore.wal import SyncJob, WriteAheadLog
+from kvstore.wal import WriteAheadLog
 
 logger = logging.getLogger(__name__)
 
 _MAJORITY_PATIENCE_ELECTIONS: Final = 3
 """How many election timeouts `read_anyway` waits for a majority."""
-_FULL_DISK_RETRY_S: Final = 1.0
 
 Receive = Callable[[MemberId, bytes], bool | None]
 """Takes a message; False: no turn is needed because of it."""
@@ -80,14 +78,10 @@ class Member(ConsensusHost):
         self.links = links
         self.scheduler: Scheduler = GuardedScheduler(scheduler, self)
         self._wal = wal
-        self._log_worker = GuardedWorker(log_worker, self)
         self._stopped = stopped
         self._failure: BaseException | None = None
         self._turn_due = False
         self._gathered: list[Callable[[], None]] = []
-        self._syncs_in_flight = 0
-        self._is_log_full = False
-        """Whether the log waits for room on the disk."""
         self._is_overloaded = False
         self.keyspace = Keyspace(machine, self._apply_rest)
         """The keyspace, for readers: they see all writes that were answered."""
@@ -137,6 +131,16 @@ class Member(ConsensusHost):
             wal=wal,
         )
         self._foreseen = self._proposing.foreseen
+        self._syncing = Syncing(
+            wal,
+            GuardedWorker(log_worker, self),
+            clock=clock,
+            scheduler=self.scheduler,
+            meters=self.meters,
+            synced=self._log_synced,
+            lacks_room=self._proposing.hand_over,
+            failed=self.stop,
+        )
         self.receivers: dict[int, Receive] = {
             Channel.RAFT: self._receive_raft,
             Channel.FORWARD: self._proposing.receive,
@@ -240,7 +244,7 @@ class Member(ConsensusHost):
         try:
             if self._is_overloaded:
                 raise TooManyRequests  # noqa: TRY301 - all refusals are answered below
-            if self._is_log_full:
+            if self._syncing.is_disk_full:
                 raise SpaceExceeded  # noqa: TRY301
             deadline = self._monotonic() + self._request_timeout_s
             self._proposals.add(
@@ -254,7 +258,7 @@ class Member(ConsensusHost):
         except (TooManyRequests, SpaceExceeded) as refusal:
             done(0, [refusal] * len(payloads))
             return
-        if not self._syncs_in_flight or not self.consensus.is_leader:
+        if not self._syncing.is_under_way or not self.consensus.is_leader:
             self.schedule_turn()  # else the end of the sync takes care of it
 
     def read(self, read: Read) -> None:
@@ -350,7 +354,7 @@ class Member(ConsensusHost):
         """Do everything that can be done now without waiting.
 
         Committed entries that nobody waits for are applied later, in the next tick at the latest.
-        With `lets_disk_go_first` they also wait for a sync under way.
+        With `lets_disk_go_first` a few of them also wait for a sync under way.
         """
         if self._failure is not None:
             return
@@ -358,28 +362,30 @@ class Member(ConsensusHost):
             self._answer_foreseen()  # clients go on while this member works
             if self._gathered:
                 self._hand_over()
-            self._proposing.propose(self.keyspace.machine, is_syncing=self._syncs_in_flight > 0)
+            self._proposing.propose(self.keyspace.machine, is_syncing=self._syncing.is_under_way)
             self._reads.begin()
             self.consensus.turn(announces_commit=False)
             self._announcements.look()
             self.links.flush()  # the others work while this member applies
             self._answer_foreseen()
-            is_disk_due = self._syncs_in_flight > 0 or self._wal.has_unsynced
             can_wait = self._agenda.can_apply_later(
-                waits_for_disk=lets_disk_go_first and is_disk_due
+                waits_for_disk=lets_disk_go_first
+                and (self._syncing.is_under_way or self._wal.has_unsynced)
             )
             self.keyspace.lacks_puts = can_wait
             self.keyspace.lacks_more = can_wait and not self.consensus.is_leader
             if not can_wait:
+                if self._agenda.has_much_to_apply:
+                    self._set_others_to_work()
                 self._apply()
             self._reads.serve()
-            self._sync_log()
+            self._syncing.begin()
             # If applying can wait, there is not too much of it: no need to count again.
             self._is_overloaded = not can_wait and self._agenda.is_overloaded()
         except Exception as failure:  # any error stops the member
             self.stop(failure)
             return
-        if self._agenda.is_turn_due(is_syncing=self._syncs_in_flight > 0):
+        if self._agenda.is_turn_due(is_syncing=self._syncing.is_under_way):
             self.schedule_turn()
 
     def stop(self, failure: BaseException) -> None:
@@ -387,6 +393,7 @@ class Member(ConsensusHost):
         if self._failure is not None:
             return
         self._failure = failure
+        self._syncing.is_stopped = True
         self._hand_over()
         self._proposals.fail_all(Stopped())
         self._reads.fail_all(Stopped())
@@ -419,6 +426,12 @@ class Member(ConsensusHost):
         for hand_over in gathered:
             hand_over()
         self._turn_due = was_due
+
+    def _set_others_to_work(self) -> None:
+        """Let the followers apply, and the disk sync, while this member applies."""
+        self.consensus.announce_commit()
+        self.links.flush()
+        self._syncing.begin()
 
     def _apply_rest(self) -> None:
         """Apply the entries that were put off: somebody is about to read, or it is time."""
@@ -462,29 +475,7 @@ class Member(ConsensusHost):
             self.keyspace.lacks_puts = True
             self.send_answers()
 
-    def _sync_log(self) -> None:
-        if self._syncs_in_flight:
-            return  # entries appended meanwhile share the next one
-        job = self._wal.begin_sync()
-        if job is not None:
-            self._syncs_in_flight += 1
-            self._log_worker.submit(
-                partial(_timed, job, self.clock), partial(self._log_synced, job)
-            )
-
-    def _log_synced(self, job: SyncJob, result: float | BaseException) -> None:
-        if self._failure is not None:
-            return
-        if isinstance(result, StorageFull):
-            self._wait_for_room(job, result)
-            return
-        self._syncs_in_flight -= 1
-        self._is_log_full = False
-        if isinstance(result, BaseException):
-            self.stop(result)
-            return
-        self.meters.wal_sync.observe(result)
-        self._wal.finish_sync(job)
+    def _log_synced(self) -> None:
         # On a follower a turn would only apply, and the agenda decides about that.
         is_turn_due = self.consensus.log_durable() and self.consensus.is_leader
         self.links.flush()
@@ -493,15 +484,6 @@ class Member(ConsensusHost):
         else:
             self.keyspace.lacks_puts = True
             self.keyspace.lacks_more = not self.consensus.is_leader
-
-    def _wait_for_room(self, job: SyncJob, problem: StorageFull) -> None:
-        """Promise nothing until the log can be written again; try that at intervals."""
-        if not self._is_log_full:
-            logger.error("disk full: the log waits for space", extra={"why": str(problem)})
-        self._is_log_full = True
-        self._proposing.hand_over()
-        again = partial(_timed, job, self.clock), partial(self._log_synced, job)
-        self.scheduler.later(_FULL_DISK_RETRY_S, lambda: self._log_worker.submit(*again))
 
     # --- messages of peers
 
@@ -595,10 +577,3 @@ class Member(ConsensusHost):
         """Have a snapshot sent to `member`: the log no longer holds the entries that it needs."""
         if self.snapshot_requests is not None:
             self.snapshot_requests(member)
-
-
-def _timed(job: SyncJob, clock: Clock) -> float:
-    """Do a job of the log, in its thread; return how long that took, in seconds."""
-    started = clock.monotonic()
-    job.run()
-    return clock.monotonic() - started

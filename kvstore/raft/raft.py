@@ -35,7 +35,6 @@ from kvstore.raft.state import State
 from kvstore.raft.timing import RaftTiming
 from kvstore.raft.transfer import Transfer
 
-_APPLIED_BYTES_PER_TURN: Final = 4 * 1024 * 1024
 _EXPECTS_ANSWER: Final = (
     wire.Append,
     wire.Contact,
@@ -72,7 +71,9 @@ class Raft(State):
         self._monotonic = clock.monotonic
         self._pre_votes = PreVotes(self)
         self._transfer = Transfer(self)
-        self._leading = Leading(self, self._transfer, limits or Limits())
+        limits = limits or Limits()
+        self._step_bytes = limits.apply_step_bytes
+        self._leading = Leading(self, self._transfer, limits)
         self._reads = ReadIndex(self, self._leading, first_round=entropy.bits(62))
         self._is_applying = False
         self._turned_commit = LogIndex(0)
@@ -113,7 +114,7 @@ class Raft(State):
         if commit <= applied:
             return
         self._enter()
-        entries = self.journal.batch(LogIndex(applied + 1), _APPLIED_BYTES_PER_TURN, upto=commit)
+        entries = self.journal.batch(LogIndex(applied + 1), self._step_bytes, upto=commit)
         # Stays set if the host raises: the member must stop, not apply them again (F18).
         self._is_applying = True
         is_taken = self.host.apply(entries)

@@ -1,0 +1,89 @@
+"""Has the log's thread make appended records durable, and waits for room if the disk is full."""
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from kvstore.base.clock import Clock
+from kvstore.base.errors import StorageFull
+from kvstore.member.meters import Meters
+from kvstore.member.ports import Scheduler, Worker
+from kvstore.wal import SyncJob, WriteAheadLog
+
+logger = logging.getLogger(__name__)
+
+_FULL_DISK_RETRY_S: Final = 1.0
+
+
+class Syncing:
+    """Syncs a member's log.
+
+    Invariant: at most one sync is under way; records appended meanwhile share the next one.
+    """
+
+    def __init__(  # noqa: PLR0913 - the parts of its member
+        self,
+        wal: WriteAheadLog,
+        worker: Worker,
+        *,
+        clock: Clock,
+        scheduler: Scheduler,
+        meters: Meters,
+        synced: Callable[[], None],
+        lacks_room: Callable[[], None],
+        failed: Callable[[BaseException], None],
+    ) -> None:
+        """Report the end of each sync to one of `synced`, `lacks_room` and `failed`."""
+        self.is_under_way = False
+        self.is_disk_full = False
+        """Whether the sync under way waits for room on the disk."""
+        self.is_stopped = False
+        """Whether the member has stopped: no end of a sync is reported then."""
+        self._wal = wal
+        self._worker = worker
+        self._clock = clock
+        self._scheduler = scheduler
+        self._meters = meters
+        self._synced = synced
+        self._lacks_room = lacks_room
+        self._failed = failed
+
+    def begin(self) -> None:
+        """Begin to sync the new records, if there are any and the thread is free."""
+        if self.is_under_way:
+            return
+        job = self._wal.begin_sync()
+        if job is not None:
+            self.is_under_way = True
+            self._worker.submit(partial(_timed, job, self._clock), partial(self._ended, job))
+
+    def _ended(self, job: SyncJob, result: float | BaseException) -> None:
+        if self.is_stopped:
+            return
+        if isinstance(result, StorageFull):
+            self._wait_for_room(job, result)
+            return
+        self.is_under_way = self.is_disk_full = False
+        if isinstance(result, BaseException):
+            self._failed(result)
+            return
+        self._meters.wal_sync.observe(result)
+        self._wal.finish_sync(job)
+        self._synced()
+
+    def _wait_for_room(self, job: SyncJob, problem: StorageFull) -> None:
+        """Promise nothing until the log can be written again; try that at intervals."""
+        if not self.is_disk_full:
+            logger.error("disk full: the log waits for space", extra={"why": str(problem)})
+        self.is_disk_full = True
+        self._lacks_room()
+        again = partial(_timed, job, self._clock), partial(self._ended, job)
+        self._scheduler.later(_FULL_DISK_RETRY_S, lambda: self._worker.submit(*again))
+
+
+def _timed(job: SyncJob, clock: Clock) -> float:
+    """Do a job of the log, in its thread; return how long that took, in seconds."""
+    started = clock.monotonic()
+    job.run()
+    return clock.monotonic() - started

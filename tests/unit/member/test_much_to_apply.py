@@ -1,0 +1,88 @@
+"""While a member applies much, its disk and the other members work too."""
+
+from collections.abc import Callable
+from typing import TypeVar
+
+import pytest
+
+from kvstore.base.limits import KIB, Limits
+from kvstore.wire.pb import rpc_pb2
+from tests.simulation.members.calls import Answer
+from tests.simulation.members.machine import Machine
+from tests.support.sim_member_lab import MemberLab
+
+STEP_BYTES = 2 * KIB
+LIMITS = Limits(wal_segment_bytes=256 * KIB, apply_step_bytes=STEP_BYTES)
+
+_Seen = TypeVar("_Seen")
+
+
+def write(lab: MemberLab, value_bytes: int) -> None:
+    """Begin a write that is answered only once it is applied."""
+    request = rpc_pb2.TxnRequest()
+    request.success.add().request_put.CopyFrom(
+        rpc_pb2.PutRequest(key=b"k", value=bytes(value_bytes))
+    )
+    answers: list[Answer] = []
+    lab.ask(lab.leader(), "KV/Txn", request, answers)
+
+
+def settled_lab() -> MemberLab:
+    lab = MemberLab(3, LIMITS)
+    lab.put(lab.leader(), b"k", b"first")
+    lab.elapse(1.0)
+    return lab
+
+
+def at_each_step(machine: Machine, look: Callable[[], _Seen]) -> list[_Seen]:
+    """Return a list that gets the result of `look` whenever the member has applied entries."""
+    seen: list[_Seen] = []
+    machine.node.member.applied_listeners.append(lambda: seen.append(look()))
+    return seen
+
+
+@pytest.mark.parametrize(("value_bytes", "are_told"), [(STEP_BYTES, True), (10, False)])
+def test_followers_hear_of_a_commit_before_the_leader_applies_it_only_if_it_is_much(
+    value_bytes: int, *, are_told: bool
+) -> None:
+    lab = settled_lab()
+    consensus = lab.leader().node.member.consensus
+    told = at_each_step(lab.leader(), lambda: consensus.announced_commit == consensus.commit_index)
+
+    write(lab, value_bytes)
+    lab.elapse(1.0)
+
+    assert told == [are_told]
+
+
+def test_a_follower_that_catches_up_applies_a_step_at_a_time() -> None:
+    lab = settled_lab()
+    follower = lab.follower()
+    member = follower.node.member
+    before = member.machine.store.revision
+    revisions = at_each_step(follower, lambda: member.machine.store.revision)
+    follower.hold_disk(0.3)
+
+    for _ in range(8):
+        write(lab, STEP_BYTES)
+        lab.elapse(0.02)
+    assert member.machine.store.revision == before
+    lab.elapse(1.0)
+
+    assert set(revisions) - {before} == set(range(before + 1, before + 9))
+
+
+def test_new_entries_are_on_their_way_to_the_disk_while_much_is_applied() -> None:
+    lab = settled_lab()
+    follower = lab.follower()
+    member = follower.node.member
+    syncing, wal = member._syncing, member._wal
+    disk = at_each_step(follower, lambda: (syncing.is_under_way, wal.has_unsynced))
+
+    for _ in range(200):
+        write(lab, STEP_BYTES)
+        lab.elapse(0.0005)
+    lab.elapse(1.0)
+
+    assert (False, True) not in disk, "the disk had work, and was idle"
+    assert sum(is_syncing for is_syncing, _ in disk) > len(disk) / 4
