@@ -29,6 +29,8 @@ _PASSING: Final = 63 * _SAMPLE
 """For how many keys it is passed by if it does not."""
 _CENSUS: Final = 4000
 """Of so many reads among 100,000 keys, some 80 repeat another; among a million, 8."""
+_KNOWN_IN_A_ROW: Final = 8
+"""If it knows the first key of so many calls that pass it by, it is asked again."""
 _LEARNING: Final = 32 * _SAMPLE
 """For how many keys it does not judge if all that are read would fit."""
 
@@ -41,7 +43,8 @@ class RecentReads:
     while it would not know half of the keys even when it is full.
 
     It also finds little when programs turn to other keys, though these may fit. A census of the
-    keys that pass it by tells the two cases apart.
+    keys that pass it by tells the two cases apart. And programs may return to keys that it knows,
+    which one key of each call shows.
     """
 
     __slots__ = (
@@ -51,6 +54,7 @@ class RecentReads:
         "_found",
         "_free_bytes",
         "_known",
+        "_known_in_a_row",
         "_passing",
         "_sample",
         "revision",
@@ -66,6 +70,7 @@ class RecentReads:
         """How many it takes."""
         self._passing = 0
         """For how many keys the memory is still passed by."""
+        self._known_in_a_row = 0
         self._census: _Census | None = None
 
     def __len__(self) -> int:
@@ -115,6 +120,9 @@ class RecentReads:
 
     def _pass_by(self, txn: Reader, keys: list[bytes]) -> list[bytes | None]:
         self._passing -= len(keys)
+        self._known_in_a_row = self._known_in_a_row + 1 if keys and keys[0] in self._known else 0
+        if self._known_in_a_row == _KNOWN_IN_A_ROW:
+            self._passing = self._known_in_a_row = 0
         found = live_key_values(txn, keys)
         census = self._census
         if census is not None:

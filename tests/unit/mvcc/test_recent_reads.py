@@ -208,6 +208,21 @@ def test_keys_that_fit_are_learned_soon_though_the_memory_is_full_of_others() ->
     assert sum(key_value is not None for key_value in known) > 0.9 * len(now)
 
 
+def test_a_return_to_known_keys_is_noticed_at_once() -> None:
+    often = [b"a %05d" % number for number in range(12_000)]
+    once = [b"b %05d" % number for number in range(12_000)]
+    keyspace, txn = stored(often, once)
+    recent = RecentReads(keyspace.store.revision, bytes_max=240 * 20_000)
+    read_in_any_order(recent, txn, often)
+    known = recent.key_values(txn, often)[:100]
+    for key in once * 4:
+        recent.key_values(txn, [key + b" is missing"])
+    assert recent.key_values(Forgetful(), often[:100]) == [None] * 100, "it is passed by"  # type: ignore[arg-type]
+    for _ in range(8):
+        recent.key_values(txn, often[:100])
+    assert recent.key_values(Forgetful(), often[:100]) == known  # type: ignore[arg-type]
+
+
 def test_one_hot_key_does_not_make_too_many_others_look_few() -> None:
     keys = [b"%05d" % number for number in range(60_000)]
     keyspace, txn = stored(keys)
