@@ -4,7 +4,7 @@ A turn proposes, begins reads, and applies. Each of these may wait: requests tha
 log's disk is at work share the next entry, reads share a round, and entries for which nobody waits
 are applied together, since several in one transaction cost little more than one.
 
-Much to apply never waits, and nothing waits for it: the disk and the other members work meanwhile.
+A whole step of entries is applied at once, while the disk and the other members work.
 """
 
 from typing import Final
