@@ -36,7 +36,7 @@ from kvstore.backend.lmdb_file import (
     read_last_meta,
     read_metas,
 )
-from kvstore.base import failpoint
+from kvstore.base import failpoint, system_calls
 from kvstore.base.clock import SystemClock
 from kvstore.base.errors import CorruptKeyspace, MemberFailed, RoomLost
 from kvstore.base.full_disk import MAKE_SPACE, is_full, refusing_full
@@ -243,7 +243,7 @@ def adopt(directory: Path) -> None:
     newest = max(read_metas(data_file), key=lambda meta: meta.txn_id)
     with data_file.open("rb") as file:
         write_back(file.fileno(), data_file.stat().st_size)
-        os.fsync(file.fileno())
+        system_calls.sync(file.fileno())
         page = os.pread(file.fileno(), newest.page_bytes, (newest.txn_id & 1) * newest.page_bytes)
     _write_durably(directory / CHECKPOINT_FILE, _encode_checkpoint(page))
     _sync_directory(directory)
@@ -326,13 +326,13 @@ def _replace(path: Path, content: bytes) -> None:
     with new.open("wb") as file:
         file.write(content)
         file.flush()
-        os.fsync(file.fileno())
+        system_calls.sync(file.fileno())
     new.replace(path)
 
 
 def _sync_directory(directory: Path) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        os.fsync(descriptor)
+        system_calls.sync(descriptor)
     finally:
         os.close(descriptor)

@@ -19,6 +19,7 @@ from pathlib import Path
 from struct import Struct
 from typing import BinaryIO, Final
 
+from kvstore.base import system_calls
 from kvstore.base.errors import StorageFull
 from kvstore.base.full_disk import refusing_full
 from kvstore.base.limits import MIB
@@ -177,19 +178,13 @@ def write_through(file: BinaryIO, pieces: Iterable[bytes]) -> int:
         if size - settled >= _SETTLED_BYTES:
             file.flush()
             write_back(descriptor, size, start=settled)
-            _forget(descriptor)
+            system_calls.evict_from_cache(descriptor)
             settled = size
     file.flush()
     write_back(descriptor, size, start=settled)
-    os.fsync(descriptor)
-    _forget(descriptor)
+    system_calls.sync(descriptor)
+    system_calls.evict_from_cache(descriptor)
     return size
-
-
-def _forget(descriptor: int) -> None:
-    """Take the clean pages of a file out of the page cache."""
-    if sys.platform == "linux":
-        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def usable_memory_bytes() -> int:
@@ -209,15 +204,11 @@ def fetch(
 
     At most half of the usable memory, and a piece at a time, since the log needs the disk too.
     """
-    if sys.platform != "linux":
-        return
     end = min(size, usable_memory_bytes() // 2)
     for offset in range(start, end, _PIECE_BYTES):
         if is_enough():
             return
-        piece = min(_PIECE_BYTES, end - offset)
-        os.posix_fadvise(descriptor, offset, piece, os.POSIX_FADV_WILLNEED)
-        os.pread(descriptor, 1, offset + piece - 1)  # waits for the last page
+        system_calls.read_into_cache(descriptor, offset, min(_PIECE_BYTES, end - offset))
 
 
 def remove_in_steps(path: Path) -> None:

@@ -7,6 +7,7 @@ import sys
 from functools import cache
 from typing import Final
 
+from kvstore.base import system_calls
 from kvstore.base.clock import Clock
 from kvstore.base.limits import KIB, MIB
 
@@ -58,7 +59,7 @@ def sync_in_steps(descriptor: int, size: int, clock: Clock) -> None:
         OSError: the disk failed.
     """
     if sys.platform != "linux":
-        os.fdatasync(descriptor)
+        system_calls.sync_data(descriptor)
         return
     call = c_library().msync
     call.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int]

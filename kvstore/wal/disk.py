@@ -14,12 +14,13 @@ import os
 from pathlib import Path
 from typing import Final, Protocol
 
+from kvstore.base import system_calls
 from kvstore.base.write_back import write_back
 
 _ZEROS: Final = bytes(64 * 1024)
 """Zeros are written in small pieces: a write makes page cache folios of its size, and each later
 write into a folio dirties all of it."""
-_DSYNC: int = getattr(os, "RWF_DSYNC", 0)
+_DSYNC: int = getattr(os, "RWF_DSYNC", 0) if hasattr(os, "pwritev") else 0
 _NO_SUCH_FLAG: Final = (errno.EOPNOTSUPP, errno.ENOSYS)
 """The errors of kernels and filesystems that do not know this flag; they write nothing."""
 _DIRECTORY_MODE: Final = 0o700
@@ -131,7 +132,7 @@ class RealDisk:
         """Sync the directory itself."""
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(descriptor)
+            system_calls.sync(descriptor)
         finally:
             os.close(descriptor)
 
@@ -146,7 +147,7 @@ class RealFile:
 
     def allocate(self, size: int) -> None:
         """Reserve blocks; an empty or sparse file would need a journal commit at each sync."""
-        os.posix_fallocate(self._descriptor, 0, size)
+        system_calls.preallocate(self._descriptor, size)
 
     def write(self, data: bytes, offset: int) -> None:
         """Write all of `data`; the kernel may take several calls for it."""
@@ -176,7 +177,7 @@ class RealFile:
 
     def sync(self) -> None:
         """Sync data and length; times of access and change may stay behind."""
-        os.fdatasync(self._descriptor)
+        system_calls.sync_data(self._descriptor)
 
     def close(self) -> None:
         """Close the descriptor once."""

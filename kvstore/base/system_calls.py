@@ -1,0 +1,76 @@
+"""System calls that not every Python or platform offers, each with a fallback.
+
+Which functions `os` has is decided when Python is built: conda-forge builds against an old C
+library, and macOS has neither `fdatasync` nor `posix_fallocate`. So this module asks for the
+function itself, never for the platform's name.
+"""
+
+import errno
+import fcntl
+import os
+from typing import Final
+
+_ZEROS_BYTES: Final = 64 * 1024
+_UNSUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
+"""How a filesystem says that it does not implement a request. Any other error is a failure."""
+
+
+def sync(descriptor: int) -> None:
+    """Make a file or a directory durable, with its metadata.
+
+    On macOS `fsync` leaves the data in the drive's cache, and only `F_FULLFSYNC` flushes that.
+    """
+    if hasattr(fcntl, "F_FULLFSYNC"):
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+        except OSError as error:
+            if error.errno not in _UNSUPPORTED:
+                raise
+        else:
+            return
+    os.fsync(descriptor)
+
+
+def sync_data(descriptor: int) -> None:
+    """Make a file's content and length durable; its timestamps may stay behind."""
+    if hasattr(os, "fdatasync") and not hasattr(fcntl, "F_FULLFSYNC"):
+        os.fdatasync(descriptor)
+    else:
+        sync(descriptor)
+
+
+def preallocate(descriptor: int, size: int) -> None:
+    """Make a file at least `size` bytes long, with blocks for what is added; its data stay."""
+    if hasattr(os, "posix_fallocate"):
+        try:
+            os.posix_fallocate(descriptor, 0, size)
+        except OSError as error:  # musl, unlike glibc, does not fall back to writing zeros
+            if error.errno not in _UNSUPPORTED:
+                raise
+        else:
+            return
+    length = os.fstat(descriptor).st_size
+    while length < size:
+        length += os.pwrite(descriptor, bytes(min(_ZEROS_BYTES, size - length)), length)
+
+
+def evict_from_cache(descriptor: int) -> None:
+    """Hint that a file's clean pages may leave the page cache."""
+    if hasattr(os, "posix_fadvise"):
+        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def read_into_cache(descriptor: int, offset: int, size: int) -> None:
+    """Bring `size` bytes of a file into the page cache, and wait for them."""
+    if hasattr(os, "posix_fadvise"):
+        os.posix_fadvise(descriptor, offset, size, os.POSIX_FADV_WILLNEED)
+        os.pread(descriptor, 1, offset + size - 1)  # waits for the last page
+    else:
+        os.pread(descriptor, size, offset)
+
+
+def usable_processors() -> int:
+    """Return how many processors this process may run on."""
+    if hasattr(os, "sched_getaffinity"):
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
