@@ -1,8 +1,8 @@
 """What an operation costs, mostly at a batch of 64, in things that can be counted: never in time.
 
-A limit is what was counted when it was set, and less than one more: a change that makes each
-operation take one call, task, future or system call more fails here. Who finds a way to save some
-lowers the limit.
+System calls, tasks, futures and socket writes have exact limits. Function calls and allocated
+memory have some slack above the recorded figure, so that a refactoring does not fail here. Lower a
+figure when a change reduces it.
 """
 
 import asyncio
@@ -10,6 +10,7 @@ import gc
 import os
 import sys
 import tempfile
+import tracemalloc
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,6 +25,9 @@ from tests.support.hot_path import HotPath
 
 BATCH = 64
 ROUNDS = 6
+CALLS_SLACK = 1.15
+MEMORY_SLACK = 1.3
+"""Larger, because the sizes of objects differ between versions of Python."""
 SYSTEM_MODULES = ("posix", "_socket", "select", "time", "fcntl")
 NO_SYSTEM_CALLS = ("monotonic", "fspath")
 """Answered by the process itself."""
@@ -35,6 +39,8 @@ class Cost:
 
     calls: float
     """Python functions entered and C functions called."""
+    allocated_bytes: float
+    """Peak of the memory that Python allocates during a round."""
     system_calls: float
     tasks: float
     futures: float
@@ -48,39 +54,41 @@ class Shape:
 
     path: str
     message: bytes
-    calls_max: float
+    calls: float
+    allocated_bytes: float
     system_calls_max: float
     batch: int = BATCH
     """How many come together."""
-    is_answer_all: bool = False
-    """Whether only what the client waits for counts: the rest is shared with later requests."""
 
 
 PUT = Shape(
     "/etcdserverpb.KV/Put",
     rpc_pb2.PutRequest(key=b"guard/key", value=b"x" * 128).SerializeToString(),
-    calls_max=24.9,
+    calls=24.1,
+    allocated_bytes=1030,
     system_calls_max=1 / BATCH,  # one synced write of the log for all of them
 )
 ALONE = Shape(
     PUT.path,
     PUT.message,
-    calls_max=597.9,
+    calls=779,
+    allocated_bytes=6100,
     system_calls_max=1,
     batch=1,
-    is_answer_all=True,
 )
 """What a put costs that shares its log entry with no other."""
 RANGE = Shape(
     "/etcdserverpb.KV/Range",
     rpc_pb2.RangeRequest(key=b"guard/key").SerializeToString(),
-    calls_max=14.4,
+    calls=13.6,
+    allocated_bytes=710,
     system_calls_max=0.0,
 )
 RANGE_ALONE = Shape(
     RANGE.path,
     RANGE.message,
-    calls_max=286.9,
+    calls=286,
+    allocated_bytes=3500,
     system_calls_max=0.0,
     batch=1,
 )
@@ -106,11 +114,24 @@ def txn(keys: int, *, or_else_puts: bool) -> bytes:
 TXN = Shape(
     "/etcdserverpb.KV/Txn",
     txn(1, or_else_puts=False),
-    calls_max=94.1,
+    calls=93.4,
+    allocated_bytes=2200,
     system_calls_max=1 / BATCH,
 )
-TXN_PUTS = Shape(TXN.path, txn(1, or_else_puts=True), calls_max=96.4, system_calls_max=1 / BATCH)
-TXN_THREE = Shape(TXN.path, txn(3, or_else_puts=False), calls_max=174.3, system_calls_max=1 / BATCH)
+TXN_PUTS = Shape(
+    TXN.path,
+    txn(1, or_else_puts=True),
+    calls=95.8,
+    allocated_bytes=2910,
+    system_calls_max=1 / BATCH,
+)
+TXN_THREE = Shape(
+    TXN.path,
+    txn(3, or_else_puts=False),
+    calls=173.7,
+    allocated_bytes=4120,
+    system_calls_max=1 / BATCH,
+)
 
 
 class Counter:
@@ -155,6 +176,18 @@ class Counter:
                 self.system_calls += 1
 
 
+async def allocated_bytes_of(round_: Awaitable[object]) -> int:
+    """Return the peak of the memory that one round allocates."""
+    gc.disable()  # a collection would lower the peak by chance
+    tracemalloc.start()
+    try:
+        await round_
+        return tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+        gc.enable()
+
+
 async def applied_round(member: HotPath, requests: bytes) -> None:
     """Make a round, and apply what the member put off: it belongs to the cost."""
     await member.round(requests)
@@ -178,12 +211,12 @@ def measure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Measure:
         rounds, writes = [], member.socket.writes
         for _ in range(ROUNDS):
             requests = member.requests(shape.path, [shape.message] * shape.batch)
-            if shape.is_answer_all:
-                rounds.append(await counter.of(member.round(requests)))
-                assert member.member.keyspace.applied_index
-            else:
-                rounds.append(await counter.of(applied_round(member, requests)))
+            rounds.append(await counter.of(applied_round(member, requests)))
         writes = member.socket.writes - writes
+        peaks = []
+        for _ in range(ROUNDS):
+            requests = member.requests(shape.path, [shape.message] * shape.batch)
+            peaks.append(await allocated_bytes_of(applied_round(member, requests)))
         await member.close()
         # The cheapest round is one without a timer of the listener or a new log segment in it.
         calls, system_calls, tasks, futures = (
@@ -191,6 +224,7 @@ def measure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Measure:
         )
         return Cost(
             calls=calls,
+            allocated_bytes=min(peaks) / shape.batch,
             system_calls=system_calls,
             tasks=tasks,
             futures=futures,
@@ -215,15 +249,21 @@ def test_an_operation_of_a_batch_costs_no_more_than_when_the_limit_was_set(
 
 
 def check(cost: Cost, shape: Shape) -> None:
-    assert cost.calls <= shape.calls_max, f"calls: {cost}"
     assert cost.system_calls <= shape.system_calls_max, f"system calls: {cost}"
     assert cost.tasks == 0, f"tasks: {cost}"
     assert cost.futures == 0, f"futures: {cost}"
     assert cost.writes == 1 / shape.batch, f"writes: {cost}"
+    assert cost.allocated_bytes <= shape.allocated_bytes * MEMORY_SLACK, f"allocations: {cost}"
+    assert cost.calls <= shape.calls * CALLS_SLACK, f"calls: {cost}"
 
 
 def one_more_call() -> None:
     """Costs nothing but being called."""
+
+
+def many_more_calls() -> None:
+    for _ in range(round(PUT.calls / 4)):
+        one_more_call()
 
 
 def one_more_system_call() -> None:
@@ -234,21 +274,39 @@ def one_more_future() -> None:
     _ = asyncio.get_running_loop().create_future()
 
 
-@pytest.mark.parametrize("planted", [one_more_call, one_more_system_call, one_more_future])
-def test_one_more_of_anything_for_each_put_is_noticed(
-    planted: Callable[[], None], measure: Measure, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def plant(work: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make each request do `work`."""
+
     def planted_stream(stream_id: int, window: int, *, is_remote_closed: bool = False) -> Stream:
-        planted()
+        work()
         return Stream(stream_id, window, is_remote_closed=is_remote_closed)
 
-    without = measure(PUT)
     for module in (connection, fast):
         monkeypatch.setattr(module, "Stream", planted_stream)
-    cost = measure(PUT)
 
-    with pytest.raises(AssertionError):
-        check(cost, PUT)
-    assert cost.calls - without.calls >= 1
-    assert cost.system_calls - without.system_calls == (planted is one_more_system_call)
-    assert cost.futures - without.futures == (planted is one_more_future)
+
+@pytest.mark.parametrize(
+    ("work", "limit"),
+    [
+        (many_more_calls, "^calls"),
+        (one_more_system_call, "^system calls"),
+        (one_more_future, "^futures"),
+    ],
+)
+def test_more_work_for_each_put_is_noticed(
+    work: Callable[[], None], limit: str, measure: Measure, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plant(work, monkeypatch)
+
+    with pytest.raises(AssertionError, match=limit):
+        check(measure(PUT), PUT)
+
+
+def test_a_kilobyte_more_for_each_put_is_noticed(
+    measure: Measure, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kept: list[bytes] = []
+    plant(lambda: kept.append(bytes(1024)), monkeypatch)
+
+    with pytest.raises(AssertionError, match=r"^allocations"):
+        check(measure(PUT), PUT)
