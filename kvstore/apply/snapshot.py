@@ -130,7 +130,6 @@ class SnapshotBuilder:
         self._value_bytes_max = value_bytes_max
         self._crc = 0
         self._head: SnapshotHead | None = None
-        self._counts: dict[Tree, int] = {}
         self._missing: list[tuple[Tree, int]] = []
         """The trees still to come, in order, each with the number of its items, never 0."""
         self._last_key = b""
@@ -154,10 +153,6 @@ class SnapshotBuilder:
     def crc(self) -> int:
         """The CRC of all chunks so far."""
         return self._crc
-
-    def count_of(self, tree: Tree) -> int:
-        """Return how many items of a tree the snapshot announces."""
-        return self._counts.get(tree, 0)
 
     def require_complete(self) -> SnapshotHead:
         """Return the head, once the whole snapshot is there.
@@ -196,7 +191,6 @@ class SnapshotBuilder:
 
     def _begin(self, body: bytes) -> None:
         head, self._missing = _decode_head(body)
-        self._counts = dict(self._missing)
         if self._cluster_id not in {None, head.cluster_id}:
             raise CorruptSnapshot(f"of cluster {head.cluster_id:x}, not {self._cluster_id or 0:x}")
         self._head = head

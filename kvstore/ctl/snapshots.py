@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from kvstore.base.version import STORAGE_VERSION
 from kvstore.ctl.failure import Exit, Stop, text_of_file
 from kvstore.ctl.framework import GoGroup, integer_option, session
 from kvstore.ctl.go_text import size
@@ -113,7 +112,7 @@ def status(context: click.Context, words: tuple[str, ...]) -> None:
         str(found.revision),
         str(found.keys),
         size(found.bytes),
-        STORAGE_VERSION,
+        found.version,
     ]
     match session(context).settings.write_out:
         case "simple":
@@ -126,7 +125,7 @@ def status(context: click.Context, words: tuple[str, ...]) -> None:
                         "revision": found.revision,
                         "totalKey": found.keys,
                         "totalSize": found.bytes,
-                        "version": STORAGE_VERSION,
+                        "version": found.version,
                     }
                 )
             )
@@ -142,7 +141,7 @@ def status(context: click.Context, words: tuple[str, ...]) -> None:
                 ("Size", found.bytes),
             ):
                 write(f'"{name}" : {value}')
-            write(f'"Version" : "{STORAGE_VERSION}"')
+            write(f'"Version" : {found.version}')
         case _:
             raise Stop(Exit.BAD_FEATURE, "protobuf not supported as output format")
 

@@ -74,6 +74,11 @@ class BoltFile:
         """The names of all buckets, in order."""
         return list(self._buckets)
 
+    @property
+    def size_bytes(self) -> int:
+        """The size of all pages that were ever in use; the file may be longer."""
+        return self._pages * self._page_bytes
+
     def items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield the keys and values of a bucket, in order; nothing if there is no such bucket.
 

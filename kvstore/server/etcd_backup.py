@@ -87,7 +87,10 @@ class EtcdSummary(NamedTuple):
     hash: int
     revision: int
     keys: int
-    """Of all buckets together."""
+    """Keys that exist at `revision`."""
+    bytes: int
+    version: str
+    """Empty before etcd 3.6."""
 
 
 def summary_of_etcd(path: Path, progress: Progress) -> EtcdSummary:
@@ -96,17 +99,26 @@ def summary_of_etcd(path: Path, progress: Progress) -> EtcdSummary:
     Raises:
         CorruptSnapshot: it is damaged.
     """
-    crc, revision, count = 0, 0, 0
+    crc, revision = 0, 0
+    live: set[bytes] = set()
     with BoltFile(path) as file:
         for bucket in file.buckets:
             crc = google_crc32c.extend(crc, bucket)
             for key, value in file.items(bucket):
                 crc = google_crc32c.extend(crc, key + value)
                 progress(len(key) + len(value))
-                count += 1
                 if bucket == b"key":
-                    revision = _revision(key)[0].main
-    return EtcdSummary(crc, revision, count)
+                    (revision, _), is_deletion = _revision(key)
+                    try:
+                        name = kv_pb2.KeyValue.FromString(value).key
+                    except DecodeError as problem:
+                        raise CorruptSnapshot(f"{path}: {problem}") from problem
+                    if is_deletion:
+                        live.discard(name)
+                    else:
+                        live.add(name)
+        version = dict(file.items(b"meta")).get(b"storageVersion", b"").decode(errors="replace")
+        return EtcdSummary(crc, revision, len(live), file.size_bytes, version)
 
 
 def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHead:

@@ -1,7 +1,15 @@
-"""A member's data directory from a backup: checked first, built aside, then moved into place."""
+"""A member's data directory from a backup: checked first, built aside, then moved into place.
 
+The data directory may be a mount point, so the data are built in a staging directory inside it. One
+rename makes them the member's. A member does not start on what a crash leaves before that rename,
+and the next restore replaces it.
+"""
+
+import contextlib
 import logging
+import os
 import shutil
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -9,6 +17,7 @@ from kvstore.apply import meta
 from kvstore.apply.backup_file import Progress, check_digest, chunks_of
 from kvstore.apply.snapshot import SnapshotBuilder, SnapshotHead
 from kvstore.backend.backend import Backend, WriteTxn
+from kvstore.backend.directory_lock import KeyspaceInUse, lock_directory
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.memory_backend import MemoryBackend, MemoryWriteTxn
 from kvstore.backend.schema import Tree
@@ -17,13 +26,17 @@ from kvstore.base.etcd_ids import cluster_id, member_id
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import MIB, Limits
 from kvstore.base.urls import cluster_urls, url_texts, urls
+from kvstore.base.version import STORAGE_VERSION
 from kvstore.member.bootstrap import Identity, store_identity
 from kvstore.member.noted_times import holds_times
 from kvstore.mvcc import meta as keyspace_meta
+from kvstore.mvcc.layout import ABRIDGED, LIVE
+from kvstore.mvcc.long_values import HEADS
 from kvstore.mvcc.revision import FRESH_REVISION, NEVER_COMPACTED
 from kvstore.raft.consensus import Membership
 from kvstore.raft.membership import encode_membership
 from kvstore.server.bolt_file import is_bolt_file
+from kvstore.server.data_directory import RESTORE_STAGING
 from kvstore.server.etcd_backup import fill_from_etcd, summary_of_etcd
 from kvstore.wal import RealDisk, WalIdentity, WriteAheadLog
 
@@ -33,6 +46,8 @@ GENERATION = 1
 """The generation of the keyspace in a new directory."""
 _BIRTH_BITS = 63
 _VALUE_BYTES_MAX = 64 * MIB
+_LOST_AND_FOUND = "lost+found"
+"""The root of a new ext4 file system has it, and counts as empty."""
 
 
 class RestoreRefused(Exception):
@@ -118,8 +133,10 @@ class Summary:
     """Of the whole stream: equal for equal backups only."""
     revision: int
     keys: int
-    """Revisions of keys, as etcd counts them."""
+    """Keys that exist at `revision`."""
     bytes: int
+    version: str
+    """The storage version; empty for a backup of etcd before 3.6."""
 
 
 def restore(path: Path, plan: Plan, progress: Progress) -> Restored:
@@ -131,30 +148,78 @@ def restore(path: Path, plan: Plan, progress: Progress) -> Restored:
         RestoreRefused: there is data already.
         CorruptSnapshot: the backup is damaged; nothing was left behind.
     """
-    for directory in filter(None, (plan.data_dir, plan.wal_dir)):
-        if directory.exists() and any(directory.iterdir()):
-            raise RestoreRefused(f'data-dir "{directory}" not empty or could not be read')
+    _require_empty(plan)
     if not plan.skips_hash_check:
         check_digest(path, progress)
-    unfinished = plan.data_dir.with_name(plan.data_dir.name + ".restoring")
-    shutil.rmtree(unfinished, ignore_errors=True)
-    try:
-        restored = _build(path, plan, unfinished, progress)
-        if plan.wal_dir is not None:
-            plan.wal_dir.parent.mkdir(parents=True, exist_ok=True)
-            if plan.wal_dir.exists():
-                plan.wal_dir.rmdir()
-            shutil.move(unfinished / "member" / "wal", plan.wal_dir)
-        if plan.data_dir.exists():
-            plan.data_dir.rmdir()
-        unfinished.rename(plan.data_dir)
-    finally:
-        shutil.rmtree(unfinished, ignore_errors=True)
+    disk, staging = RealDisk(), plan.data_dir / RESTORE_STAGING
+    with contextlib.ExitStack() as on_failure:
+        for directory in filter(None, (plan.data_dir, plan.wal_dir)):
+            if not directory.exists() and not _is_in_member(directory, plan):
+                _make_durably(directory)
+                on_failure.callback(_remove_if_empty, directory)
+        _make_durably(staging)
+        with _owned(staging):
+            _require_empty(plan)  # another restore may have finished meanwhile
+            shutil.rmtree(staging / "member", ignore_errors=True)  # of an interrupted restore
+            restored = _build(path, plan, staging, progress)
+            disk.sync_directory(staging / "member")
+            (staging / "member").rename(plan.data_dir / "member")
+            on_failure.pop_all()
+            disk.sync_directory(plan.data_dir)
     return restored
 
 
+def _require_empty(plan: Plan) -> None:
+    for directory in filter(None, (plan.data_dir, plan.wal_dir)):
+        found = {*directory.iterdir()} if directory.exists() else set()
+        found -= {directory / _LOST_AND_FOUND, plan.data_dir / RESTORE_STAGING, plan.wal_dir}
+        if found:
+            raise RestoreRefused(
+                f'data-dir "{directory}" not empty or could not be read: it holds {min(found).name}'
+            )
+
+
+def _is_in_member(directory: Path, plan: Plan) -> bool:
+    return directory.resolve().is_relative_to(plan.data_dir.resolve() / "member")
+
+
+def _wal_directory(plan: Plan, staging: Path) -> Path:
+    """Return where to write the log: in the staging directory if the rename moves it along."""
+    if plan.wal_dir is None:
+        return staging / "member" / "wal"
+    if _is_in_member(plan.wal_dir, plan):
+        return staging / plan.wal_dir.resolve().relative_to(plan.data_dir.resolve())
+    return plan.wal_dir
+
+
+def _make_durably(directory: Path) -> None:
+    missing = [one for one in (directory, *directory.parents) if not one.exists()]
+    disk = RealDisk()
+    disk.make_directory(directory)
+    for made in missing:
+        disk.sync_directory(made.parent)
+
+
+@contextlib.contextmanager
+def _owned(staging: Path) -> Iterator[None]:
+    """Keep other restores out of the staging directory, and remove it at the end."""
+    try:
+        lock = lock_directory(staging)
+    except KeyspaceInUse as error:
+        raise RestoreRefused(f"another restore into {staging.parent} is running") from error
+    try:
+        yield
+    finally:
+        shutil.rmtree(staging, ignore_errors=True)
+        os.close(lock)
+
+
+def _remove_if_empty(directory: Path) -> None:
+    if not any(directory.iterdir()):
+        directory.rmdir()
+
+
 def _build(path: Path, plan: Plan, directory: Path, progress: Progress) -> Restored:
-    directory.parent.mkdir(parents=True, exist_ok=True)
     entropy = SystemEntropy()
     cluster = cluster_id(plan.founders.voters)
     birth = entropy.bits(_BIRTH_BITS) or 1
@@ -166,14 +231,23 @@ def _build(path: Path, plan: Plan, directory: Path, progress: Progress) -> Resto
         head, revision = fill_keyspace(path, plan, backend, progress)
     finally:
         backend.close()
-    wal, _ = WriteAheadLog.open(
-        directory / "member" / "wal",
-        disk=RealDisk(),
-        limits=Limits(),
-        identity=WalIdentity(cluster, plan.member_id),
-        entropy=entropy,
-    )
-    begin_log(wal, plan, head)
+    # Last, because a --wal-dir is outside the staging directory: a crash from here to the rename
+    # leaves files there that the operator has to remove.
+    wal_dir = _wal_directory(plan, directory)
+    before = {*wal_dir.glob("*")}
+    try:
+        wal, _ = WriteAheadLog.open(
+            wal_dir,
+            disk=RealDisk(),
+            limits=Limits(),
+            identity=WalIdentity(cluster, plan.member_id),
+            entropy=entropy,
+        )
+        begin_log(wal, plan, head)
+    except BaseException:
+        for file in {*wal_dir.glob("*")} - before:
+            file.unlink()
+        raise
     return Restored(plan.member_id, cluster, revision)
 
 
@@ -235,19 +309,20 @@ def begin_log(wal: WriteAheadLog, plan: Plan, head: SnapshotHead) -> None:
 
 
 class _SummaryTxn(MemoryWriteTxn):
-    """Keeps single values only."""
+    """Keeps single values only, and counts the keys."""
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
         if tree is Tree.META:
             super().append(tree, key, value)
-
-    def append_many(self, tree: Tree, items: list[tuple[bytes, bytes]]) -> None:
-        if tree is Tree.META:
-            super().append_many(tree, items)
+        elif tree in HEADS and value and value[0] in (LIVE, ABRIDGED):
+            assert isinstance(self._backend, _SummaryBackend)
+            self._backend.live_keys += 1
 
 
 class _SummaryBackend(MemoryBackend):
     """Takes a whole keyspace, and keeps its single values only."""
+
+    live_keys = 0
 
     def begin_write(self, *, is_short: bool = False) -> MemoryWriteTxn:
         assert not self._is_writing
@@ -265,7 +340,7 @@ def summary(path: Path, progress: Progress) -> Summary:
     check_digest(path, progress)
     if is_bolt_file(path):
         found = summary_of_etcd(path, progress)
-        return Summary(found.hash, found.revision, found.keys, path.stat().st_size)
+        return Summary(found.hash, found.revision, found.keys, found.bytes, found.version)
     backend = _SummaryBackend()
     builder = SnapshotBuilder(backend, None, value_bytes_max=_VALUE_BYTES_MAX)
     for chunk in chunks_of(path):
@@ -275,4 +350,4 @@ def summary(path: Path, progress: Progress) -> Summary:
     txn = backend.begin_read()
     revision = keyspace_meta.get(txn, keyspace_meta.REVISION, FRESH_REVISION)
     txn.close()
-    return Summary(builder.crc, revision, builder.count_of(Tree.REVISIONS), path.stat().st_size)
+    return Summary(builder.crc, revision, backend.live_keys, path.stat().st_size, STORAGE_VERSION)

@@ -122,6 +122,7 @@ class World(NamedTuple):
     revision: int
     compacted: int
     said: dict[str, object]
+    keys: int
 
 
 @pytest.fixture(scope="module")
@@ -133,9 +134,12 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> World:
         revision, compacted = live_through(rpc)
         root = protect(rpc)
         said = answers(rpc, revision, compacted, root)
+        everything = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
+        counted = call(rpc, "KV/Range", everything, root)
+        assert isinstance(counted, rpc_pb2.RangeResponse)
         rpc.close()
         ctl("--endpoints", endpoint, "--user", "root:pw", "snapshot", "save", str(backup))
-    return World(backup, revision, compacted, said)
+    return World(backup, revision, compacted, said, counted.count)
 
 
 def test_a_backup_of_etcd_s_becomes_a_cluster_with_the_same_past(
@@ -171,7 +175,11 @@ def test_what_a_backup_of_etcd_s_holds_is_told_as_etcdctl_does(world: World) -> 
         capture_output=True, text=True, check=True,
     )  # fmt: skip
     ours = ctl("snapshot", "status", str(world.backup))
-    assert ours.strip().split(", ")[:3] == theirs.stdout.strip().split(", ")[:3]
+    crc, revision, keys, size, version = ours.rstrip("\n").split(", ")
+    their_crc, their_revision, _, their_size, *_ = theirs.stdout.strip().split(", ")
+    assert (crc, revision, size) == (their_crc, their_revision, their_size)
+    # This etcdctl counts the records of all buckets, and its etcd stores no version.
+    assert (int(keys), version) == (world.keys, "")
 
 
 @pytest.mark.parametrize("seed", [569, 833, *range(20)])

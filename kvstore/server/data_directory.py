@@ -1,0 +1,40 @@
+"""Recognizes directories that a member must not start on, before it writes anything to them."""
+
+from pathlib import Path
+
+RESTORE_STAGING = "restore.incomplete"
+"""Inside a data directory: where `snapshot restore` builds the member's data."""
+_ETCD_WAL_FILES = f"{'[0-9a-f]' * 16}-{'[0-9a-f]' * 16}.wal"
+
+
+def unusable_because(data_dir: Path, wal_dir: Path) -> str:
+    """Return why no member can start on these directories, and what to do; empty if one can.
+
+    Raises:
+        OSError: they cannot be read.
+    """
+    member = data_dir / "member"
+    etcd_database = member / "snap" / "db"
+    # identity.json proves nothing: earlier releases left one in etcd's directory as they failed.
+    has_keyspace = any(path.is_dir() for path in member.glob("keyspace.*"))
+    if etcd_database.exists() and not has_keyspace:
+        return (
+            f"{data_dir} is a data directory of etcd, whose format is not kvstore's; it was not "
+            "changed. Save a backup with `etcdctl snapshot save backup.db`, import it with "
+            "`kvstorectl snapshot restore backup.db --data-dir NEW` and this member's --name, "
+            "--initial-cluster and --initial-advertise-peer-urls, and start with --data-dir NEW. "
+            f"If etcd cannot run, restore {etcd_database} with --skip-hash-check: it may lack the "
+            "last writes"
+        )
+    if any(wal_dir.glob(_ETCD_WAL_FILES)):
+        return (
+            f"{wal_dir} holds a write-ahead log of etcd, whose format is not kvstore's; it was not "
+            "changed. Use other directories, and import etcd's data with "
+            "`kvstorectl snapshot restore`"
+        )
+    if (data_dir / RESTORE_STAGING).exists() and not has_keyspace:
+        return (
+            f"a restore into {data_dir} has not finished. Run `kvstorectl snapshot restore` again, "
+            f"or remove {data_dir / RESTORE_STAGING} to start without data"
+        )
+    return ""

@@ -1,0 +1,114 @@
+"""Where `snapshot restore` writes, what it leaves after a failure, and `snapshot status`."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from kvstore.apply.snapshot import CorruptSnapshot
+from kvstore.base.version import STORAGE_VERSION
+from kvstore.client import Client
+from kvstore.server.data_directory import unusable_because
+from kvstore.server.restore import Plan, RestoreRefused, restore, summary
+from tests.support.cluster_process import KVSTORED, ClusterProcess
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def backup(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A backup with three keys, and older versions and deleted keys beside them."""
+    path = tmp_path_factory.mktemp("backup") / "backup"
+    with ClusterProcess(KVSTORED, 1) as cluster, Client(cluster.endpoints[0]) as client:
+        for key in ("short", "short", "k" * 2000, "deleted", "d" * 2000):
+            client.put(key, "v")
+        client.put("long value", "v" * 5000)
+        client.delete("deleted")
+        client.delete("d" * 2000)
+        path.write_bytes(b"".join(blob for blob, _ in client.snapshot()))
+    return path
+
+
+def plan(data_dir: Path, wal_dir: Path | None = None) -> Plan:
+    return Plan.of(
+        data_dir=data_dir,
+        wal_dir=wal_dir,
+        name="m",
+        initial_cluster="",
+        token="t",
+        advertised_peer_urls="http://127.0.0.1:1",
+        skips_hash_check=True,
+        revision_bump=0,
+        marks_compacted=False,
+    )
+
+
+def names(directory: Path) -> list[str]:
+    return sorted(path.name for path in directory.iterdir())
+
+
+def test_the_status_counts_the_keys_that_exist(backup: Path) -> None:
+    found = summary(backup, lambda _: None)
+    assert (found.keys, found.version) == (3, STORAGE_VERSION)
+
+
+def test_a_restore_neither_replaces_nor_writes_beside_directories_that_may_be_mount_points(
+    backup: Path, tmp_path: Path
+) -> None:
+    volumes = data, wal = tmp_path / "data", tmp_path / "wal"
+    for volume in volumes:
+        (volume / "lost+found").mkdir(parents=True)
+    inodes = [volume.stat().st_ino for volume in volumes]
+    beside: set[str] = set()
+
+    restore(backup, plan(data, wal), lambda _: beside.update(names(tmp_path)))
+
+    assert beside == {"data", "wal"}
+    assert [volume.stat().st_ino for volume in volumes] == inodes
+    assert names(data) == ["lost+found", "member"]
+    assert any(wal.glob("*.wal"))
+
+
+@pytest.mark.parametrize("wal", ["data/log", "data/member/wal", "data/member/log", "else/where"])
+def test_the_log_is_where_the_flag_says(backup: Path, tmp_path: Path, wal: str) -> None:
+    restore(backup, plan(tmp_path / "data", tmp_path / wal), lambda _: None)
+    assert {file.parent for file in tmp_path.rglob("*.wal")} == {tmp_path / wal}
+
+
+def test_no_member_starts_on_an_interrupted_restore_and_the_next_one_replaces_it(
+    backup: Path, tmp_path: Path
+) -> None:
+    data, crashed = tmp_path / "data", tmp_path / "crashed"
+
+    def crash_here(_: int) -> None:
+        if not crashed.exists():
+            shutil.copytree(data, crashed)
+
+    restore(backup, plan(data), crash_here)
+
+    wal = crashed / "member" / "wal"
+    assert "snapshot restore` again" in unusable_because(crashed, wal)
+    restore(backup, plan(crashed), lambda _: None)
+    assert names(crashed) == ["member"]
+    assert not unusable_because(crashed, wal)
+
+
+def test_a_second_restore_does_not_disturb_a_running_one(backup: Path, tmp_path: Path) -> None:
+    def restore_again(_: int) -> None:
+        with pytest.raises(RestoreRefused, match="another restore"):
+            restore(backup, plan(tmp_path), lambda _: None)
+
+    restore(backup, plan(tmp_path), restore_again)
+
+    assert names(tmp_path / "member") == ["identity.json", "keyspace.1", "wal"]
+
+
+def test_a_failed_restore_leaves_the_directories_as_they_were(backup: Path, tmp_path: Path) -> None:
+    torn, volume = tmp_path / "torn", tmp_path / "volume"
+    torn.write_bytes(backup.read_bytes()[:1000])
+    volume.mkdir()
+
+    with pytest.raises(CorruptSnapshot):
+        restore(torn, plan(volume, tmp_path / "wal"), lambda _: None)
+
+    assert (names(tmp_path), names(volume)) == (["torn", "volume"], [])
