@@ -19,6 +19,7 @@ from kvstore.base.full_disk import is_full
 from kvstore.base.version import ETCD_VERSION
 from kvstore.server import flags
 from kvstore.server.config import ConfigurationRefused, ServerConfig, load
+from kvstore.server.data_directory import unusable_because
 from kvstore.server.listening import reserved
 from kvstore.server.log_settings import LogConfig
 from kvstore.server.logs import logging_to
@@ -99,6 +100,9 @@ def _serve(config: ServerConfig) -> int:
         logger.warning("setting without effect", extra={"note": note})
     raise_limit()
     try:
+        if why := unusable_because(config.data_dir, config.wal_directory):
+            logger.critical("the member cannot run", extra={"error": why})
+            return EXIT_FAILED
         sockets = reserved(config.listen.client_urls)
         import uvloop
 

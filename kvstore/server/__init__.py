@@ -12,5 +12,6 @@ the rest.
 * **Ports:** `listening` binds them, `port` accepts, `listener` serves clients. `tls_setup`, `tls`,
   `certificates` and `revocations` protect them.
 * **For operators:** `logs`; `metrics` with the other `metric*` modules; `rpc_tallies`; `variables`.
-* **Backups:** `restore`, and `etcd_backup` with `bolt_file` for those of etcd.
+* **Backups:** `restore`, and `etcd_backup` with `bolt_file` for those of etcd. `data_directory`
+  keeps a member from starting on etcd's data, or on an unfinished restore.
 """
