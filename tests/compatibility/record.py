@@ -19,6 +19,8 @@ from typing import Any
 import grpc
 
 from kvstore.base.errors import RpcError
+from kvstore.bench.drivers import Endpoint, own_client
+from kvstore.bench.workload import call_of
 from kvstore.client import Client, Delete, Get, Put, Txn, Value, Version, prefix
 from kvstore.testing import Member, Program, wait_until
 from kvstore.wire.pb import auth_pb2, rpc_pb2, rpc_pb2_grpc
@@ -32,6 +34,7 @@ PASSWORDS = {"root": "of root", "ada": "pässword", "bob": ""}
 _LONG = "long/" + "x" * 600
 _FOR_YEARS_S = 1_000_000_000
 _LATE_WRITES = 100
+_BATCHED_WRITES = 20
 _SENT_BYTES = 100_000
 """Release a2ce839 sends no snapshot of a mebibyte and more."""
 _CHAOS_MINUTES = 0.3
@@ -114,16 +117,34 @@ def _cluster(scratch: Path, program: Program, folder: Path) -> dict[str, Any]:
                 learner.start()
                 learner.wait_until_ready()
                 found = contents(channel, past=past)
+            acknowledged = _write_concurrently(voters[1]) | {"last": "before the end"}
             last = client.put("last", "before the end").header.revision
         for member in members.values():
             _wait_for_revision(member, last)
-        acknowledged = {"last": "before the end"}
         for member in (voters[0], learner):
             assert member.stop() == 0
         for member in voters[1:]:
             member.kill()
         stored.pack(members.values(), folder / "cluster.tar.xz")
     return {"contents": found, "acknowledged": acknowledged}
+
+
+def _write_concurrently(member: Member) -> dict[str, str]:
+    """Leave batched puts and transactions in the log: they have encodings of their own."""
+    puts = [
+        rpc_pb2.PutRequest(key=f"last/{number}".encode(), value=f"{number} in a batch".encode())
+        for number in range(2 * _BATCHED_WRITES)
+    ]
+    creations = [
+        rpc_pb2.TxnRequest(
+            compare=[rpc_pb2.Compare(key=put.key, target=rpc_pb2.Compare.MOD, mod_revision=0)],
+            success=[rpc_pb2.RequestOp(request_put=put)],
+        )
+        for put in puts[_BATCHED_WRITES:]
+    ]
+    for requests in (puts[:_BATCHED_WRITES], creations):
+        own_client.send_all(Endpoint(member.endpoint), map(call_of, requests), _BATCHED_WRITES)
+    return {put.key.decode(): put.value.decode() for put in puts}
 
 
 def _killed_while_it_writes(member: Member, user: tuple[str, str]) -> dict[str, str]:

@@ -7,7 +7,7 @@ from pathlib import Path
 from kvstore.testing import Program
 from tests.support.readme import ROOT
 
-RELEASED = "a2ce839"
+RELEASED = "785a8b63"
 """The commit of the last release."""
 
 

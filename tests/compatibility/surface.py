@@ -35,6 +35,14 @@ except ImportError:  # older versions have them in `kvstore.cli`
 
 Described = dict[str, Any]
 
+_KUBE_MODULES: dict[str, tuple[str, ...]] = {
+    "informer": (),
+    "informer.api": ("ApiError", "Ref", "is_not_found"),
+    "informer.connection": ("from_kubeconfig",),
+    "informer.http_api": ("HttpApi",),
+    "informer.resources": (),
+    "testing": (),
+}
 MODULES: dict[str, tuple[str, ...]] = {
     "kvstore.base.clock": ("SystemClock",),
     "kvstore.base.entropy": ("SystemEntropy",),
@@ -48,12 +56,11 @@ MODULES: dict[str, tuple[str, ...]] = {
         "NotConsistent",
         "run_consistency_test",
     ),
-    "cluster.informer": (),
-    "cluster.informer.api": ("ApiError", "Ref", "is_not_found"),
-    "cluster.informer.connection": ("from_kubeconfig",),
-    "cluster.informer.http_api": ("HttpApi",),
-    "cluster.informer.resources": (),
-    "cluster.testing": (),
+    **{
+        f"{package}.{module}": names
+        for package in ("kvstore_kube", "cluster")
+        for module, names in _KUBE_MODULES.items()
+    },
 }
 """The modules that documents name, and which of their names; none: all that they export."""
 

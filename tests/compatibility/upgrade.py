@@ -6,8 +6,8 @@ log in; `kvstore.check` judges all that they were told. While both versions are 
 leads and sends the other a snapshot, a member joins, moves and leaves, users come and go, and
 backups of one version are restored by the other.
 
-Requests of users go by themselves. So in a second cluster, without users, a released member follows
-a leader that writes many requests into each entry.
+Requests of users go by themselves. So in two more clusters, without users, each version follows a
+leader of the other that writes many requests into each entry.
 """
 
 import argparse
@@ -84,18 +84,19 @@ def main(arguments: Sequence[str]) -> int:
         print(f"history: {result.history_file}\ntimeline: {result.timeline_file}")
         if result.verdict is not Verdict.HOLDS:
             raise SystemExit(f"upgrade: {result.verdict.value}")
-    follow_many_puts(release)
+    follow_many_puts(release, leading=KVSTORED, following=release.program)
+    follow_many_puts(release, leading=release.program, following=KVSTORED)
     print("upgrade: ok")
     return 0
 
 
-def follow_many_puts(release: Release) -> None:
-    """Have a released member apply what today's leader writes for puts that come together."""
+def follow_many_puts(release: Release, *, leading: Program, following: Program) -> None:
+    """Have one version apply what a leader of the other writes for puts that come together."""
     with Cluster(3, program=release.program, flags=QUICK_ELECTIONS) as cluster:
         follower, *others = cluster.members
         for member in (*others, follower):  # whoever is restarted last follows
             member.stop()
-            member.program = release.program if member is follower else KVSTORED
+            member.program = following if member is follower else leading
             member.start()
             member.wait_until_healthy()
         leader = cluster.leader()
@@ -110,7 +111,7 @@ def follow_many_puts(release: Release) -> None:
             with member.client() as client:
                 revision = client.range("k").header.revision
                 hashes.add(client.hash_kv(revision).hash)
-        print(f"{2 * len(puts)} puts of today's leader, and a released member: {len(hashes)} hash")
+        print(f"{2 * len(puts)} puts from {leading.name} to {following.name}: {len(hashes)} hash")
         assert len(hashes) == 1, "members have applied the same entries in different ways"
 
 
