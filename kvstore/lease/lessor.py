@@ -132,7 +132,7 @@ class Lessor:
         self._forget_deadlines()
         self._deadlines = ExpiryQueue(
             spread(
-                ((lease, now + ttl_s + extension_s) for lease, ttl_s in self._granted.items()),
+                [(lease, now + ttl_s + extension_s) for lease, ttl_s in self._granted.items()],
                 per_second_max=_PILE_PER_S_MAX,
             )
         )

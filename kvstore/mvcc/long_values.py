@@ -9,7 +9,7 @@ Keyspaces of format 1 have whole heads only. They are read and written as they a
 of an earlier version can go on with them; what members send each other, and backups, has that form.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 from kvstore.backend.backend import Reader
@@ -137,11 +137,13 @@ def _with_values(txn: Reader, heads: list[bytes]) -> Iterator[list[bytes]]:
     yield found
 
 
-def items_of_format_1(txn: Reader, tree: Tree) -> Iterable[tuple[bytes, bytes]]:
-    """Return all records of `tree` with their keys, as a keyspace of format 1 has them."""
+def items_of_format_1(txn: Reader, tree: Tree) -> Iterator[tuple[bytes, bytes]]:
+    """Yield all records of `tree` with their keys, as a keyspace of format 1 has them."""
     if tree in HEADS:
-        return ((key, whole(txn, head)) for key, head in txn.scan(tree))
-    if tree is Tree.META:
-        stamp = meta.encode_format(1)
-        return ((key, stamp if key == meta.FORMAT else item) for key, item in txn.scan(tree))
-    return txn.scan(tree)
+        for key, head in txn.scan(tree):
+            yield key, whole(txn, head)
+    elif tree is Tree.META:
+        for key, item in txn.scan(tree):
+            yield key, meta.encode_format(1) if key == meta.FORMAT else item
+    else:
+        yield from txn.scan(tree)
