@@ -6,7 +6,7 @@ the key only. Records that a compaction at the compact revision removes do not c
 they are physically removed yet. Source: etcd's mvcc/hash.go.
 """
 
-from collections.abc import Generator
+from collections.abc import Generator, Iterable, Iterator
 from typing import NamedTuple
 
 import google_crc32c
@@ -16,7 +16,7 @@ from kvstore.backend.schema import REVISIONS, Tree
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc.history import key_values_at
 from kvstore.mvcc.key_value import key_field_of, key_of
-from kvstore.mvcc.layout import HEAD, HISTORY, HISTORY_BYTES, LIVE, get_head
+from kvstore.mvcc.layout import HEAD, HISTORY, HISTORY_BYTES, LIVE, SLICE_BYTES, get_head
 from kvstore.mvcc.long_values import items_of_format_1
 from kvstore.mvcc.revision import Revision, encode_revision
 
@@ -51,22 +51,20 @@ def hash_slices(txn: Reader, *, revision: int, compact_revision: int) -> HashSli
             kept_at = revision
             break
         yield
-    pieces: list[bytes] = []
-    records = txn.scan(REVISIONS, end=encode_revision(revision + 1, 0))
-    for number, (place, record) in enumerate(records, start=1):
-        is_live = record[0] == LIVE
-        key_value = record[HISTORY_BYTES:]
-        found = Revision.decode(place)
-        if found.main > compact_revision or (
-            is_live and _is_newest(txn, found, key_of(key_value), kept_at)
-        ):
-            pieces += (place[:8], b"_", place[8:])
-            pieces += (key_value,) if is_live else (b"t", key_field_of(key_value))
-        if number % SLICE == 0:
-            crc = google_crc32c.extend(crc, b"".join(pieces))
-            pieces = []
-            yield
-    crc = google_crc32c.extend(crc, b"".join(pieces))
+    replaced = yield from _replaced_after(txn, kept_at, compact_revision)
+    for records in _slices(txn.scan(REVISIONS, end=encode_revision(revision + 1, 0))):
+        pieces: list[bytes] = []
+        for place, record in records:
+            is_live = record[0] == LIVE
+            key_value = record[HISTORY_BYTES:]
+            found = Revision.decode(place)
+            if found.main > compact_revision or (
+                is_live and (place in replaced or _is_head(txn, found, key_of(key_value)))
+            ):
+                pieces += (place[:8], b"_", place[8:])
+                pieces += (key_value,) if is_live else (b"t", key_field_of(key_value))
+        crc = google_crc32c.extend(crc, b"".join(pieces))
+        yield
     return HashResult(crc, compact_revision, revision)
 
 
@@ -80,26 +78,50 @@ def hash_all(txn: Reader) -> Generator[None, None, int]:
         if tree is Tree.META:
             continue
         crc = google_crc32c.extend(crc, tree.value)
-        pieces: list[bytes] = []
-        for number, record in enumerate(items_of_format_1(txn, tree), start=1):
-            pieces += record
-            if number % SLICE == 0:
-                crc = google_crc32c.extend(crc, b"".join(pieces))
-                pieces = []
-                yield
-        crc = google_crc32c.extend(crc, b"".join(pieces))
+        for records in _slices(items_of_format_1(txn, tree)):
+            crc = google_crc32c.extend(crc, b"".join([key + value for key, value in records]))
+            yield
     return crc
 
 
-def _is_newest(txn: Reader, found: Revision, key: bytes, at: int) -> bool:
-    """Whether `found` is the newest version of `key` at or before main revision `at`."""
+def _replaced_after(
+    txn: Reader, at: int, compact_revision: int
+) -> Generator[None, None, set[bytes]]:
+    """Return the places of versions up to `compact_revision` that were replaced only after `at`.
+
+    These and the heads are the newest versions at `at`. Each key has at most one, and one pass over
+    the later records finds them all, however much compacted history is still stored.
+    """
+    replaced: set[bytes] = set()
+    if compact_revision <= 0:
+        return replaced
+    for records in _slices(txn.scan(REVISIONS, encode_revision(at + 1, 0))):
+        for _place, record in records:
+            _kind, main, sub = HISTORY.unpack_from(record)
+            if 0 < main <= compact_revision:
+                replaced.add(encode_revision(main, sub))
+        yield
+    return replaced
+
+
+def _is_head(txn: Reader, found: Revision, key: bytes) -> bool:
+    """Whether `found` is the newest version of `key`."""
     head = get_head(txn, key)
     if head is None:
-        # Its tombstone, with the head, is removed already; the rest of the chain is next.
-        return False
+        return False  # compaction has removed its tombstone, and with it the head
     _kind, main, sub, *_ = HEAD.unpack_from(head)
-    while main > at:
-        record = txn.get(REVISIONS, encode_revision(main, sub))
-        assert record is not None, "a gap in the history that can be read"
-        _kind, main, sub = HISTORY.unpack_from(record)
     return found == (main, sub)
+
+
+def _slices(records: Iterable[tuple[bytes, bytes]]) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Group records into lists of bounded length and size."""
+    found: list[tuple[bytes, bytes]] = []
+    found_bytes = 0
+    for record in records:
+        found.append(record)
+        found_bytes += len(record[1])
+        if len(found) >= SLICE or found_bytes >= SLICE_BYTES:
+            yield found
+            found, found_bytes = [], 0
+    if found:
+        yield found

@@ -1,3 +1,8 @@
+from kvstore.backend.backend import SLICE
+from kvstore.backend.memory_backend import MemoryBackend
+from kvstore.mvcc import Store
+from kvstore.mvcc.layout import SLICE_BYTES
+from tests.support.counting_backend import Work, counting
 from tests.support.keyspace import Keyspace
 
 
@@ -20,3 +25,39 @@ def test_below_revision_0_there_is_nothing_to_hash(keyspace: Keyspace) -> None:
     for revision in (-1, -2, -(2**63)):
         found = keyspace.hash(revision)
         assert (found.crc, found.hash_revision) == (nothing.crc, revision)
+
+
+def work_of_steps(backend: MemoryBackend, revision: int) -> list[int]:
+    """Hash at `revision`; return how many records each step read."""
+    work = Work()
+    view = Store(counting(backend, work)).view()
+    steps = [work.take().records for _ in view.hash_kv(revision)]
+    view.close()
+    return [*steps, work.take().records]
+
+
+def test_a_hash_right_after_a_compaction_reads_each_record_a_few_times() -> None:
+    backend, versions = MemoryBackend(), 1000
+    keyspace = Keyspace(backend)
+    with keyspace.request() as writer:
+        for _ in range(versions):
+            writer.put(b"k", b"v", 0)
+            writer.end_request()
+    keyspace.compact(versions // 2)
+    before = keyspace.hash(versions // 2 + 1)
+
+    steps = work_of_steps(backend, versions // 2 + 1)
+
+    assert sum(steps) < 3 * versions
+    assert max(steps) <= 3 * SLICE
+    keyspace.remove()
+    assert keyspace.hash(versions // 2 + 1) == before
+
+
+def test_long_values_are_hashed_in_slices_of_bounded_size(keyspace: Keyspace) -> None:
+    for number in range(20):
+        keyspace.put(b"%d" % number, bytes(SLICE_BYTES))
+    view = keyspace.store.view()
+    assert sum(1 for _ in view.hash_kv(0)) >= 20
+    assert sum(1 for _ in view.hash_all()) >= 40
+    view.close()
