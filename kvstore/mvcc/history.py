@@ -23,6 +23,8 @@ from kvstore.mvcc.long_values import whole, whole_head
 from kvstore.mvcc.revision import Revision, encode_revision
 
 CHANGES_BYTES_MAX: Final = 4 * MIB
+ALL_CHANGES: Final = 1 << 32
+"""More changes than one revision can have."""
 
 
 def point_read(txn: Reader, key: bytes) -> Previous | None:
@@ -56,10 +58,13 @@ def find_key_value(txn: Reader, main: int, sub: int, at: int) -> bytes | None:
     return record[HISTORY_BYTES:]
 
 
-def key_values_at(txn: Reader, keys: KeyRange, at: int) -> Iterator[list[bytes]]:
+def key_values_at(
+    txn: Reader, keys: KeyRange, at: int, changes_seen: int = ALL_CHANGES
+) -> Iterator[list[bytes]]:
     """Yield the KeyValues of the keys in `keys` that were live at `at`, in key order, in lists.
 
     Each list ends a slice of work. It may be empty, since the chain of one key may take several.
+    Of revision `at` itself only the first `changes_seen` changes count.
     """
     get = txn.get
     found: list[bytes] = []
@@ -68,17 +73,18 @@ def key_values_at(txn: Reader, keys: KeyRange, at: int) -> Iterator[list[bytes]]
         for head in heads:
             kind, main, sub, *_ = HEAD.unpack_from(head)
             work += 1
-            if main <= at:
+            if main < at or (main == at and sub < changes_seen):
                 if kind == TOMBSTONE:
                     continue
                 found.append(whole(txn, head)[HEAD_BYTES:])
             else:
                 record = get(REVISIONS, encode_revision(main, sub))
-                while record is not None and main > at:
+                while record is not None and (main > at or (main == at and sub >= changes_seen)):
                     _kind, main, sub = HISTORY.unpack_from(record)
                     record = get(REVISIONS, encode_revision(main, sub))
                     work += 1
-                    if work >= SLICE:
+                    found_bytes += len(record or b"")
+                    if work >= SLICE or found_bytes >= SLICE_BYTES:
                         yield found
                         found, work, found_bytes = [], 0, 0
                 if record is None or record[0] != LIVE:

@@ -3,16 +3,19 @@
 Source: rpc.proto RangeRequest, and etcd's txn/range.go for what the fields do together.
 """
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import NamedTuple
+from heapq import merge
+from itertools import islice
+from operator import itemgetter
+from typing import Final, NamedTuple
 
 from kvstore.backend.backend import SLICE, Reader
 from kvstore.base.key_range import KeyRange
-from kvstore.mvcc.history import key_values_at
+from kvstore.mvcc.history import ALL_CHANGES, key_values_at
 from kvstore.mvcc.key_value import KeyValue, decode_key_value, without_value
-from kvstore.mvcc.layout import HEAD_BYTES, LIVE, TOMBSTONE, scan_heads
+from kvstore.mvcc.layout import HEAD_BYTES, LIVE, SLICE_BYTES, TOMBSTONE, scan_heads
 from kvstore.mvcc.long_values import scan_live_key_values, whole_head
 
 
@@ -41,6 +44,9 @@ _SORT_KEYS: dict[int, Callable[[KeyValue], bytes | int]] = {
     SortTarget.MOD: lambda fields: fields.mod_revision,
     SortTarget.VALUE: lambda fields: fields.value,
 }
+_SORT_KEY: Final = itemgetter(0)
+_RUN: Final = 16 * SLICE
+"""How many keys are sorted in one step."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,6 +66,9 @@ class RangeQuery:
     max_mod_revision: int = 0
     min_create_revision: int = 0
     max_create_revision: int = 0
+    changes_seen: int = ALL_CHANGES
+    """How many of the changes of `revision` itself count: a range inside a transaction sees only
+    the writes before it."""
 
     @property
     def has_filters(self) -> bool:
@@ -112,8 +121,10 @@ def range_slices(txn: Reader, query: RangeQuery, current: int) -> RangeSlices:
     found = _live_key_values(txn, query, current)
     if query.count_only:
         return _count(found)
-    if query.is_sorted or query.has_filters:
-        return _ordered(found, query)
+    if query.is_sorted:
+        return _sorted(found, query)
+    if query.has_filters:
+        return _filtered(found, query)
     return _plain(found, query)
 
 
@@ -137,8 +148,8 @@ def _live_key_values(txn: Reader, query: RangeQuery, current: int) -> Iterator[l
     keys, revision = query.keys, query.revision
     if keys.is_empty:
         return
-    if 0 < revision < current:
-        yield from key_values_at(txn, keys, revision)
+    if 0 < revision < current or query.changes_seen != ALL_CHANGES:
+        yield from key_values_at(txn, keys, revision, query.changes_seen)
     elif keys.is_single:
         head = whole_head(txn, keys.start)
         if head is not None and head[0] == LIVE:
@@ -172,29 +183,66 @@ def _plain(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
     return RangeTail(count, more=0 < limit < count)
 
 
-def _ordered(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
-    """Filter and sort. All keys are held, since the last one read may come first."""
-    count = 0
+def _filtered(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
+    count = passed = 0
     limit = max(query.limit, 0)
+    for kvs in found:
+        count += len(kvs)
+        page: list[bytes] = []
+        if not 0 < limit < passed:
+            passing = [kv for kv in kvs if _passes(decode_key_value(kv), query)]
+            page = passing[: limit - passed] if limit else passing
+            passed += len(passing)
+        yield [without_value(kv) for kv in page] if query.keys_only else page
+    return RangeTail(count, more=0 < limit < passed)
+
+
+def _sorted(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
+    """Filter, sort in runs, and merge these. Both are stable: ties stay in the order of keys.
+
+    With a limit that is shorter than a run, only one run is held. Otherwise all keys are.
+    """
+    count = passed = 0
+    limit = max(query.limit, 0)
+    sort_key = _SORT_KEYS[query.sort_target]
+    descending = query.sort_order == SortOrder.DESCEND
     # Without an order and a filter etcd reads only limit + 1 keys, and then sorts them if a target
     # is set: a quirk that its clients see.
     fetch_max = limit + 1 if limit and not query.sort_order and not query.has_filters else None
-    fetched: list[tuple[KeyValue, bytes]] = []
+    runs: list[list[tuple[bytes | int, bytes]]] = []
+    run: list[tuple[bytes | int, bytes]] = []
     for kvs in found:
         count += len(kvs)
-        wanted = kvs if fetch_max is None else kvs[: max(fetch_max - len(fetched), 0)]
-        fetched += [(fields, kv) for kv in wanted if _passes(fields := decode_key_value(kv), query)]
+        for kv in kvs if fetch_max is None else kvs[: max(fetch_max - passed, 0)]:
+            fields = decode_key_value(kv)
+            if _passes(fields, query):
+                passed += 1
+                run.append((sort_key(fields), without_value(kv) if query.keys_only else kv))
+        if 0 < limit < _RUN and len(run) > 2 * limit:
+            run.sort(key=_SORT_KEY, reverse=descending)
+            del run[limit:]
+        elif len(run) >= _RUN and not 0 < limit < _RUN:
+            run.sort(key=_SORT_KEY, reverse=descending)
+            runs.append(run)
+            run = []
         yield []
-    if query.is_sorted:
-        sort_key = _SORT_KEYS[query.sort_target]
-        descending = query.sort_order == SortOrder.DESCEND
-        fetched.sort(key=lambda item: sort_key(item[0]), reverse=descending)
-    more = 0 < limit < len(fetched)
-    page = [kv for _fields, kv in (fetched[:limit] if more else fetched)]
-    for start in range(0, len(page), SLICE):
-        kvs = page[start : start + SLICE]
-        yield [without_value(kv) for kv in kvs] if query.keys_only else kvs
-    return RangeTail(count, more)
+    run.sort(key=_SORT_KEY, reverse=descending)
+    ordered = merge(*runs, run, key=_SORT_KEY, reverse=descending)
+    yield from _pages(islice(ordered, limit or None))
+    return RangeTail(count, more=0 < limit < passed)
+
+
+def _pages(ordered: Iterable[tuple[bytes | int, bytes]]) -> Iterator[list[bytes]]:
+    page: list[bytes] = []
+    page_bytes = 0
+    for _sort_key, kv in ordered:
+        page.append(kv)
+        page_bytes += len(kv)
+        if len(page) >= SLICE or page_bytes >= SLICE_BYTES:
+            yield page
+            page, page_bytes = [], 0
+    if page:
+        yield page
 
 
 def _passes(fields: KeyValue, query: RangeQuery) -> bool:

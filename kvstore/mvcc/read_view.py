@@ -105,6 +105,14 @@ class ReadView:
             return range_slices(self._txn, query, self.revision)
         return counted_slices(self._txn, query, self.revision, self._counts, self.compact_revision)
 
+    def checked_range_slices(self, query: RangeQuery) -> RangeSlices:
+        """Execute a range whose revision was checked when its request was applied.
+
+        A later request of the same turn may have compacted that revision. Its records are still
+        there if this view was opened before the next slice of removal.
+        """
+        return range_slices(self._txn, query, self.revision)
+
     def changes(
         self, keys: KeyRange, since: int, until: int, revisions_max: int
     ) -> tuple[list[Changes], int]:

@@ -134,3 +134,19 @@ def test_a_slice_of_large_values_has_few_of_them_now_and_in_the_past(keyspace: K
         view.close()
         assert max(map(len, slices)) <= 2
         assert sum(map(len, slices)) >= 20
+
+
+@pytest.mark.parametrize("limit", [0, 3, 4500])
+@pytest.mark.parametrize("order", [SortOrder.ASCEND, SortOrder.DESCEND])
+def test_a_sort_of_several_runs_keeps_ties_in_the_order_of_keys(
+    keyspace: Keyspace, order: SortOrder, limit: int
+) -> None:
+    with keyspace.request() as writer:
+        for number in range(5000):
+            writer.put(b"%04d" % number, b"%d" % (number * 7 % 10), 0)
+    descending = order == SortOrder.DESCEND
+    expected = sorted(keyspace.live(), key=lambda one: one.value, reverse=descending)
+
+    found = keyspace.live(sort_order=order, sort_target=SortTarget.VALUE, limit=limit)
+
+    assert found == expected[: limit or None]
