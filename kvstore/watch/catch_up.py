@@ -7,12 +7,12 @@ end of the queue.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from itertools import islice
 from typing import NamedTuple
 
 from kvstore.base.key_range import KeyRange
-from kvstore.watch.encoding import EncodedEvent, event_fields, wanted
+from kvstore.watch.encoding import EncodedEvent, event_fields, response_end, wanted
 from kvstore.watch.ports import Turn
 from kvstore.watch.range_index import RangeIndex
 from kvstore.watch.watcher import Watcher
@@ -98,20 +98,10 @@ class Replay:
         first = bisect_left(events, next_revision, key=_revision)
         selected = wanted(events[first:], style)
         fields = event_fields(selected, style)
-        end = self._end_of_response(selected, fields)
+        end = response_end(selected, fields, 0, self._response_bytes)
         if end < len(fields):
             return Response(fields[:end], selected[end].revision)
         return Response(fields, reached)
-
-    def _end_of_response(self, events: Sequence[EncodedEvent], fields: list[bytes]) -> int:
-        size = end = 0
-        for position, field in enumerate(fields):
-            if position and events[position].revision != events[position - 1].revision:
-                end = position
-            size += len(field)
-            if end and size > self._response_bytes:
-                return end
-        return len(fields)
 
 
 def covering(watchers: Iterable[Watcher]) -> KeyRange:

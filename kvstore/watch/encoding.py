@@ -83,6 +83,23 @@ def event_fields(events: Sequence[EncodedEvent], style: int) -> list[bytes]:
     return [event.plain() for event in events]
 
 
+def response_end(
+    events: Sequence[EncodedEvent], fields: list[bytes], start: int, bytes_max: int
+) -> int:
+    """Return where the response ends that begins at `start`; `fields` are the encoded `events`.
+
+    It ends between two revisions, and exceeds `bytes_max` only if its one revision does.
+    """
+    size, end = 0, start
+    for position in range(start, len(fields)):
+        if position > start and events[position].revision != events[position - 1].revision:
+            end = position
+        size += len(fields[position])
+        if end > start and size > bytes_max:
+            return end
+    return len(fields)
+
+
 def watch_id_field(watch_id: int) -> bytes:
     """Return the field `watch_id`; nothing for 0."""
     return varint_field(2, watch_id)

@@ -7,7 +7,7 @@ from typing import Final, assert_never
 from kvstore.base.entropy import Entropy
 from kvstore.base.limits import Limits
 from kvstore.watch.catch_up import Backlog, Replay, covering
-from kvstore.watch.encoding import EncodedEvent, event_fields, fragments, wanted
+from kvstore.watch.encoding import EncodedEvent, event_fields, fragments, response_end, wanted
 from kvstore.watch.ports import Changes, HeaderField, History, Sink
 from kvstore.watch.range_index import RangeIndex
 from kvstore.watch.reminders import Reminders
@@ -110,7 +110,7 @@ class WatchHub:
     def publish(self, turn: Iterable[Changes]) -> None:
         """Offer a turn's changes to the synced watchers, in whole revisions; move `revision`.
 
-        Never waits: a watcher whose stream is full falls behind, at the turn's first revision.
+        Never waits: a watcher whose stream is full falls behind, at its first unsent revision.
         """
         first, last = self._revision + 1, self._history.revision
         if last < first:
@@ -142,19 +142,26 @@ class WatchHub:
         first: int,
         headers: dict[int, bytes],
     ) -> None:
-        fallen: list[Watcher] = []
-        for style, watchers in audience.by_style.items():
+        """Send a turn's events in as few responses as clients can receive."""
+        fallen: dict[Watcher, int] = {}
+        for style, synced in audience.by_style.items():
             selected = wanted(events, style)
-            if not selected:
-                continue
-            last = selected[-1].revision
-            head = headers.get(last)
-            if head is None:
-                head = headers[last] = self._header(last)
-            fallen += self._deliver(watchers, head, event_fields(selected, style))
-        for watcher in fallen:
+            fields = event_fields(selected, style)
+            watchers: Collection[Watcher] = synced
+            start, unsent = 0, first
+            while start < len(fields) and watchers:
+                end = response_end(selected, fields, start, self._limits.watch_response_bytes_max)
+                last = selected[end - 1].revision
+                head = headers.get(last)
+                if head is None:
+                    head = headers[last] = self._header(last)
+                if full := self._deliver(watchers, head, fields[start:end]):
+                    fallen.update(dict.fromkeys(full, unsent))
+                    watchers = [watcher for watcher in watchers if watcher not in fallen]
+                start, unsent = end, last + 1
+        for watcher, unsent in fallen.items():
             self._unsync(watcher)
-            self._fall_behind(watcher, max(first, watcher.start_revision))
+            self._fall_behind(watcher, max(unsent, watcher.start_revision))
 
     def _deliver(
         self, watchers: Collection[Watcher], head: bytes, fields: list[bytes]

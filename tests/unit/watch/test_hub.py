@@ -356,6 +356,35 @@ def test_a_large_replay_is_cut_between_revisions() -> None:
     assert revisions(replay) == [revision for revision in range(2, 32) for _ in "kl"]
 
 
+@pytest.mark.parametrize("prev_kv", [False, True])
+@pytest.mark.parametrize("unsent_bytes_max", [2000, 1_000_000])
+def test_a_large_turn_is_cut_between_revisions_also_if_it_fills_the_stream(
+    unsent_bytes_max: int, prev_kv: bool
+) -> None:
+    world = World(Limits(watch_response_bytes_max=1000, watch_unsent_bytes_max=unsent_bytes_max))
+    world.watch(ALL, prev_kv=prev_kv)
+    writes = Write(b"k", b"x" * 200), Write(b"l", b"y" * 200)
+    world.hub.publish([world.history.write(*writes) for _ in range(30)])
+    assert world.hub.behind_count == (unsent_bytes_max == 2000)
+    seen = world.new()
+    while world.hub.behind_count:
+        world.stream.drained()
+        seen += world.new()
+    assert max(response.ByteSize() for response in seen) < 1000 + 50
+    assert all(len(response.events) % 2 == 0 for response in seen)
+    assert revisions(seen) == [revision for revision in range(2, 32) for _ in "kl"]
+
+
+def test_a_revision_above_the_response_limit_is_sent_whole_and_alone() -> None:
+    world = World(Limits(watch_response_bytes_max=1000))
+    world.watch(ALL)
+    small, large = [Write(b"k", b"")], [Write(b"k", b"x" * 900), Write(b"l", b"y" * 900)]
+    world.hub.publish([world.history.write(*writes) for writes in (small, small, large, small)])
+    _, *responses = world.new()
+    assert [revisions([response]) for response in responses] == [[2, 3], [4, 4], [5]]
+    assert [response.header.revision for response in responses] == [3, 4, 5]
+
+
 def test_a_stream_that_fills_within_a_slice_stalls_the_rest_and_loses_nothing() -> None:
     world = World(Limits(watch_unsent_bytes_max=500))
     world.put(b"k", b"")
