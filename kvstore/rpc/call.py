@@ -124,6 +124,14 @@ class StreamCall(Protocol):
         """End the stream with a gRPC status, after everything queued."""
         ...
 
+    def pause_reading(self) -> None:
+        """Apply back-pressure to the client; up to one flow-control window still arrives."""
+        ...
+
+    def resume_reading(self) -> None:
+        """Undo `pause_reading`, if it was called; no message is delivered during this call."""
+        ...
+
 
 class StreamHandler(Protocol):
     """The server's side of one streaming rpc."""

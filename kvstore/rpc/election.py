@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from kvstore.base.errors import InvalidMessage, RpcError, TooManyRequests
+from kvstore.base.errors import InvalidMessage, RpcError
 from kvstore.base.key_range import prefix_end
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, UnaryCall
 from kvstore.rpc.local_calls import UNSENT_BYTES_MAX, Client
@@ -214,6 +214,8 @@ class _Observer:
         self._prefix = b""
         self._is_open = True
         self._stop_watch: Callable[[], None] | None = None
+        self._resume: Callable[[], None] | None = None
+        """Continues where the stream stopped because its client was behind."""
         self._release: Callable[[], None] | None = None
         release = guard(call, self._finish)
         if self._is_open:
@@ -236,7 +238,9 @@ class _Observer:
         """The client has asked; the stream stays open."""
 
     def drained(self) -> None:
-        """Nothing is held back."""
+        resume, self._resume = self._resume, None
+        if resume is not None and self._is_open:
+            resume()
 
     def closed(self) -> None:
         self._close()
@@ -277,7 +281,13 @@ class _Observer:
 
     def _changed(self, response: rpc_pb2.WatchResponse) -> None:
         for event in response.events:
+            if self._call.unsent_bytes > UNSENT_BYTES_MAX:
+                # The rest stays in the history until the client has caught up.
+                self._unwatch()
+                self._resume = partial(self._follow, event.kv.key, event.kv.mod_revision)
+                return
             if event.type == kv_pb2.Event.DELETE:
+                self._unwatch()
                 self._look()
                 return
             self._tell(response.header, event.kv)
@@ -287,20 +297,20 @@ class _Observer:
         create: rpc_pb2.WatchCreateRequest,
         received: Callable[[rpc_pb2.WatchResponse], None],
     ) -> None:
-        if self._stop_watch is not None:
-            self._stop_watch()
-            self._stop_watch = None
+        self._unwatch()
         if not self._is_open:
             return
         self._stop_watch = self._recipes.watch(
             self._call, create, received, lambda _: self._finish(None)
         )
 
+    def _unwatch(self) -> None:
+        if self._stop_watch is not None:
+            self._stop_watch()
+            self._stop_watch = None
+
     def _tell(self, header: rpc_pb2.ResponseHeader, kv: kv_pb2.KeyValue) -> None:
         if not self._is_open:
-            return
-        if self._call.unsent_bytes > UNSENT_BYTES_MAX:
-            self._finish(TooManyRequests())  # a client that comes again is told the latest
             return
         answer = v3election_pb2.LeaderResponse(header=header, kv=kv)
         self._call.send(answer.SerializeToString())
@@ -316,9 +326,7 @@ class _Observer:
 
     def _close(self) -> None:
         self._is_open = False
-        if self._stop_watch is not None:
-            self._stop_watch()
-            self._stop_watch = None
+        self._unwatch()
         if self._release is not None:
             self._release()
             self._release = None

@@ -290,6 +290,12 @@ class _StreamCall:
             self._body.write(error.encode() + b"\n")
             self._body.end()
 
+    def pause_reading(self) -> None:
+        """Do nothing: the body has arrived already."""
+
+    def resume_reading(self) -> None:
+        """Do nothing, as `pause_reading`."""
+
     # --- events of the body
 
     def drained(self) -> None:

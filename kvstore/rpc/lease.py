@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from google.protobuf.message import DecodeError
 
@@ -12,9 +12,9 @@ from kvstore.base.errors import (
     LeaseNotFound,
     LeaseTtlTooLarge,
     RpcError,
-    TooManyRequests,
 )
 from kvstore.base.ids import LeaseId
+from kvstore.base.limits import MIB
 from kvstore.lease import TTL_MAX_S, TimeToLive
 from kvstore.rpc.access import Caller
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, UnaryCall
@@ -25,7 +25,9 @@ from kvstore.wire.protobuf import message_field, varint_field
 
 _ID_BITS = 63
 _RENEWALS_PENDING_MAX = 4096
-"""Renewals of one stream that may wait for their answers."""
+"""Renewals of one stream that are in progress at once; later ones queue."""
+_UNSENT_BYTES_MAX: Final = 4 * MIB
+"""With more unsent than this, a stream starts no renewal until its client has read."""
 
 
 class LeaseLife(NamedTuple):
@@ -203,7 +205,11 @@ class _Renewal:
 
 
 class _KeepAliveHandler:
-    """One LeaseKeepAlive stream: renewals run side by side and are answered in request order."""
+    """One LeaseKeepAlive stream: renewals run side by side and are answered in request order.
+
+    While requests queue, the stream is not read. Ending it instead would make the client send all
+    of them again, and its leases would expire meanwhile.
+    """
 
     def __init__(
         self,
@@ -216,6 +222,9 @@ class _KeepAliveHandler:
         self._operations = operations
         self._header = header
         self._pending: deque[_Renewal] = deque()
+        self._queued: deque[LeaseId] = deque()
+        """Requests that have not started; at most what one flow-control window holds."""
+        self._is_starting = False
         self._is_open = True
         self._is_half_closed = False
         self._release: Callable[[], None] | None = None
@@ -233,10 +242,44 @@ class _KeepAliveHandler:
         except DecodeError as error:
             self._end(InvalidMessage(str(error)))
             return
-        if len(self._pending) >= _RENEWALS_PENDING_MAX:
-            self._end(TooManyRequests())
+        self._queued.append(LeaseId(request.ID))
+        self._advance()
+
+    def half_closed(self) -> None:
+        self._is_half_closed = True
+        self._advance()
+
+    def drained(self) -> None:
+        self._advance()
+
+    def closed(self) -> None:
+        self._close()
+
+    def _advance(self) -> None:
+        """Start the queued renewals that fit; end the stream after the last response."""
+        if self._is_starting:
+            return  # a renewal completed synchronously: the loop below continues
+        self._is_starting = True
+        try:
+            while (
+                self._queued
+                and len(self._pending) < _RENEWALS_PENDING_MAX
+                and self._call.unsent_bytes <= _UNSENT_BYTES_MAX
+            ):
+                self._start(self._queued.popleft())
+        finally:
+            self._is_starting = False
+        if not self._is_open:
             return
-        lease_id = LeaseId(request.ID)
+        if self._queued:
+            self._call.pause_reading()
+        elif self._is_half_closed and not self._pending:
+            self._close()
+            self._call.finish()
+        else:
+            self._call.resume_reading()
+
+    def _start(self, lease_id: LeaseId) -> None:
         # The revision is that of before the renewal: a lease revoked at revision 3 must not be
         # seen renewed at 4.
         renewal = _Renewal(self._header(self._operations.revision))
@@ -253,16 +296,6 @@ class _KeepAliveHandler:
 
         self._operations.renew(lease_id, done)
 
-    def half_closed(self) -> None:
-        self._is_half_closed = True
-        self._send_answered()
-
-    def drained(self) -> None:
-        pass
-
-    def closed(self) -> None:
-        self._close()
-
     def _send_answered(self) -> None:
         if not self._is_open:
             return
@@ -270,9 +303,7 @@ class _KeepAliveHandler:
         while pending and (response := pending[0].response) is not None:
             pending.popleft()
             self._call.send(response)
-        if self._is_half_closed and not pending:
-            self._close()
-            self._call.finish()
+        self._advance()
 
     def _end(self, error: RpcError) -> None:
         if self._is_open:
@@ -284,6 +315,7 @@ class _KeepAliveHandler:
             return
         self._is_open = False
         self._pending.clear()
+        self._queued.clear()
         if self._release is not None:
             self._release()
             self._release = None

@@ -176,6 +176,12 @@ class _StreamCall:
             error = CallFailed(code, text) if code else None
             self._scheduler.soon(partial(self._end, error))
 
+    def pause_reading(self) -> None:
+        """Do nothing: the caller sends one request only."""
+
+    def resume_reading(self) -> None:
+        """Do nothing, as `pause_reading`."""
+
     def close(self) -> None:
         self._is_closed = True
         if self._is_open:

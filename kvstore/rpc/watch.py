@@ -8,6 +8,7 @@ from google.protobuf.message import DecodeError
 from kvstore.base.errors import Code, InvalidMessage, RpcError
 from kvstore.base.ids import WatchId
 from kvstore.base.key_range import KeyRange
+from kvstore.base.limits import MIB
 from kvstore.member.guarded import request_failed
 from kvstore.rpc.access import Caller
 from kvstore.rpc.call import Method, StreamCall, StreamHandler
@@ -18,6 +19,8 @@ from kvstore.wire.pb import rpc_pb2
 
 _FIRST_KEY: Final = b"\x00"
 """An empty key means this one here; other services refuse it."""
+_UNSENT_BYTES_MAX: Final = 16 * MIB
+"""With more unsent than this, requests are not read. Events alone stop well below it."""
 
 
 _GO_CODES: Final = {
@@ -101,11 +104,15 @@ class _WatchHandler:
             case None:
                 # A kind of request that a later etcd may know; etcd ignores it too.
                 pass
+        if self._call.unsent_bytes > _UNSENT_BYTES_MAX:
+            # Each request adds a response, which a client that does not read must not pile up.
+            self._call.pause_reading()
 
     def half_closed(self) -> None:
         pass
 
     def drained(self) -> None:
+        self._call.resume_reading()
         self._stream.drained()
 
     def closed(self) -> None:

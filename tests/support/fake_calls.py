@@ -37,6 +37,7 @@ class FakeStreamCall:
         self.metadata = metadata or {}
         self.client_name = ""
         self.is_open = True
+        self.is_paused = False
         self.unsent_bytes = 0
         self.messages: list[bytes] = []
         self.status: tuple[int, str] | None = None
@@ -48,3 +49,9 @@ class FakeStreamCall:
     def finish(self, code: int = 0, text: str = "") -> None:
         assert self.status is None, "ended twice"
         self.status = (code, text)
+
+    def pause_reading(self) -> None:
+        self.is_paused = True
+
+    def resume_reading(self) -> None:
+        self.is_paused = False

@@ -233,6 +233,17 @@ class StreamCall(_Call):
             self.count_end(code)
             send_status(self._sender, self._stream, code, text)
 
+    def pause_reading(self) -> None:
+        """Stop granting flow-control credit; what the client has been granted still arrives."""
+        self._stream.is_paused = True
+
+    def resume_reading(self) -> None:
+        """Grant flow-control credit again."""
+        stream = self._stream
+        if stream.is_paused:
+            stream.is_paused = False
+            self._sender.replenish(stream)
+
     def count_received(self, messages: int) -> None:
         """Count messages of the client."""
         self._rpc.tally.received += messages

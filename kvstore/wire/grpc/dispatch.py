@@ -23,7 +23,9 @@ from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Consumer, Stream
 
 HELD_BYTES_MAX: Final = 64 << 20
-"""How many bytes of unfinished messages a connection may hold."""
+"""How many bytes of unfinished messages a connection may hold, unless messages may be large."""
+_HELD_MESSAGES_MIN: Final = 8
+"""So many messages of the largest size always fit."""
 
 OpenPlain = Callable[[Sender, Stream, RequestHead], Consumer]
 """Serves a request that is not gRPC."""
@@ -82,6 +84,7 @@ class Dispatcher:
         self._routes = routes
         self._open_plain = open_plain
         self.message_bytes_max = message_bytes_max
+        self.held_bytes_max = max(HELD_BYTES_MAX, _HELD_MESSAGES_MIN * message_bytes_max)
 
     def prepare(self, head: RequestHead) -> None:
         """Tell gRPC from other requests by the content type, and find the method."""
@@ -160,7 +163,7 @@ class _Body:
         """Return the messages that `payload` completes."""
         messages = list(self._reader.messages(payload))
         self._hold(self._reader.held_bytes)
-        if self._dispatcher.held_bytes > HELD_BYTES_MAX:
+        if self._dispatcher.held_bytes > self._dispatcher.held_bytes_max:
             raise BadMessage(Code.RESOURCE_EXHAUSTED, "grpc: too many unfinished messages")
         return messages
 

@@ -199,7 +199,8 @@ class ServerConnection:
         timeout_s = self._limits.stalled_request_timeout_s
         for stream in list(self._streams.values()):
             consumer = stream.consumer
-            if stream.is_remote_closed or (consumer is not None and not consumer.expects_end):
+            is_complete = consumer is not None and not consumer.expects_end
+            if stream.is_remote_closed or stream.is_paused or is_complete:
                 stream.stalled_since = None
             elif stream.stalled_since is None:
                 stream.stalled_since = now
@@ -404,9 +405,8 @@ class ServerConnection:
         if is_end:
             stream.is_remote_closed = True
             consumer.ended()
-        elif stream.unacknowledged_bytes >= STREAM_WINDOW // 2:
-            self.sender.put(window_update_frame(stream.id, stream.unacknowledged_bytes))
-            stream.unacknowledged_bytes = 0
+        elif stream.unacknowledged_bytes >= STREAM_WINDOW // 2 and not stream.is_paused:
+            self.sender.replenish(stream)
 
     def _acknowledge(self) -> None:
         # At once, read or not: a connection window held back by one stream would stop all others.

@@ -18,6 +18,7 @@ from kvstore.wire.http2.frames import (
     WINDOW_MAX,
     header_frames,
     rst_stream_frame,
+    window_update_frame,
 )
 from kvstore.wire.http2.header_encoder import Fields, HeaderEncoder, RawField
 from kvstore.wire.http2.stream import Stream
@@ -218,6 +219,12 @@ class Sender:
         return self.queued_bytes
 
     # --- windows
+
+    def replenish(self, stream: Stream) -> None:
+        """Give the peer back the part of the stream's receive window that it has used."""
+        if stream.is_open and stream.unacknowledged_bytes and not stream.is_remote_closed:
+            self.put(window_update_frame(stream.id, stream.unacknowledged_bytes))
+            stream.unacknowledged_bytes = 0
 
     def grow_window(self, increment: int) -> bool:
         """Add to the connection's window; False if it would overflow."""

@@ -38,7 +38,7 @@ class Consumer(Protocol):
 
 
 class Stream:
-    """The state of one stream; the connection and its sender change it, nobody else.
+    """The state of one stream; the connection and its sender change it, but for `is_paused`.
 
     Invariants: in `sender.streams` exactly while `is_open`; `pending` is sent in order before
     `trailers`; `queued_bytes` is the sum of `pending` less `offset`.
@@ -53,6 +53,8 @@ class Stream:
     content_length: int | None = None
     received_bytes = 0
     unacknowledged_bytes = 0
+    is_paused = False
+    """Whether WINDOW_UPDATEs are withheld, because the consumer cannot keep up."""
     pending: deque[bytes] | None = None
     offset = 0
     """Bytes of `pending[0]` that have been sent."""

@@ -179,6 +179,12 @@ class StreamRequest:
 
     # --- inside
 
+    def pause_reading(self) -> None:
+        """Do nothing: a simulated client sends less than one flow-control window."""
+
+    def resume_reading(self) -> None:
+        """Do nothing, as `pause_reading`."""
+
     def _arrive(self, path: str) -> None:
         machine = self._machine
         if not self.is_open:

@@ -291,12 +291,26 @@ def test_a_malformed_renewal_ends_the_stream(world: World) -> None:
     assert world.member.renewals == []
 
 
-def test_too_many_waiting_renewals_end_the_stream(world: World) -> None:
+def test_a_burst_of_renewals_pauses_the_stream_and_all_are_answered(world: World) -> None:
     call, handler = world.keep_alive()
-    for _ in range(4097):
-        handler.message_received(renewal(1))
-    assert call.status is not None
-    assert call.status[1] == "etcdserver: too many requests"
+    for lease_id in range(1, 5001):
+        handler.message_received(renewal(lease_id))
+    handler.half_closed()
+    assert (call.status, call.is_paused, len(world.member.renewals)) == (None, True, 4096)
+    for _, done in world.member.renewals:  # grows as the queued ones start
+        done(60)
+    assert [lease_id for lease_id, _, _ in renewed(call)] == list(range(1, 5001))
+    assert (call.status, call.is_paused) == ((0, ""), False)
+
+
+def test_renewals_wait_for_a_client_that_does_not_read(world: World) -> None:
+    call, handler = world.keep_alive()
+    call.unsent_bytes = 5 << 20
+    handler.message_received(renewal(1))
+    assert (call.is_paused, world.member.renewals) == (True, [])
+    call.unsent_bytes = 0
+    handler.drained()
+    assert (call.is_paused, len(world.member.renewals)) == (False, 1)
 
 
 def test_the_guard_can_end_a_stream(world: World) -> None:

@@ -215,3 +215,16 @@ def test_a_stream_ends_when_its_guard_says_so(world: World) -> None:
     assert call.status == (14, "etcdserver: no leader")
     assert world.hub.watcher_count == 0
     assert world.guard.open == []
+
+
+def test_requests_are_not_read_while_their_responses_pile_up(world: World) -> None:
+    call, handler = world.open()
+    handler.message_received(create(key=b"k"))
+    paused = [call.is_paused]
+    call.unsent_bytes = 17 << 20
+    handler.message_received(create(key=b"k"))
+    paused.append(call.is_paused)
+    call.unsent_bytes = 0
+    handler.drained()
+    assert [*paused, call.is_paused] == [False, True, False]
+    assert (call.status, len(call.messages)) == (None, 2)

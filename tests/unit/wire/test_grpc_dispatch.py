@@ -3,6 +3,7 @@ import gzip
 import pytest
 
 from kvstore.wire.grpc import dispatch
+from kvstore.wire.http2.connection import STREAM_WINDOW
 from tests.support.http2_pair import Http2Pair, Response, grpc_headers, message, plain_headers
 
 
@@ -142,10 +143,44 @@ def test_a_handler_may_end_its_stream_amid_the_messages_of_one_frame(pair: Http2
     assert pair.responses[1].status == (3, "no")
 
 
-def test_unfinished_messages_of_a_connection_are_bounded(
-    pair: Http2Pair, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(dispatch, "HELD_BYTES_MAX", 50_000)
+def test_a_paused_stream_gets_no_credit_and_does_not_time_out(pair: Http2Pair) -> None:
+    response = pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
+    stream = pair.service.streams[0]
+    stream.call.pause_reading()
+    body, sent = message(b"x" * 50_000) * 30, 0
+
+    def send_what_fits() -> None:
+        nonlocal sent
+        while piece := body[sent : sent + min(pair.client.local_flow_control_window(1), 16_384)]:
+            pair.client.send_data(1, piece)
+            pair.exchange()
+            sent += len(piece)
+
+    send_what_fits()
+    assert sent == STREAM_WINDOW
+    assert pair.unary().status == (0, "")
+    for now in (100.0, 200.0):
+        pair.server.tick(now)
+    stream.call.resume_reading()
+    pair.exchange()
+    send_what_fits()
+    assert (len(stream.messages), response.reset_code) == (30, None)
+
+
+def test_the_bound_on_unfinished_messages_rises_with_the_message_limit(pair: Http2Pair) -> None:
+    def bound(message_bytes_max: int) -> int:
+        return dispatch.Dispatcher(
+            pair.server.sender,
+            pair.service.routes(),
+            pair.service.open_plain,
+            message_bytes_max=message_bytes_max,
+        ).held_bytes_max
+
+    assert (bound(2 << 20), bound(100 << 20)) == (64 << 20, 800 << 20)
+
+
+def test_unfinished_messages_of_a_connection_are_bounded(pair: Http2Pair) -> None:
+    pair.server._requests.held_bytes_max = 50_000  # type: ignore[attr-defined]
     part = message(b"x" * 90_000)[:20_000]
     responses = [
         pair.request(grpc_headers("/test.Echo/Unary"), part, is_end=False) for _ in range(3)
