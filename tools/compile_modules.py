@@ -32,7 +32,7 @@ MODULES = {
     "backend": "lmdb_backend lmdb_txn",
     "base": "histogram",
     "lease": "expiry_queue lessor",
-    "member": "agenda announcements applying fast forwarding guarded keyspace lease_keeper member"
+    "member": "agenda announcements applying forwarding guarded keyspace lease_keeper member"
     " node pacing proposals proposed_room proposing publishing reads roster syncing",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "plain_put plan recent_reads",

@@ -10,7 +10,7 @@ Nothing here waits, and nothing knows sockets or threads, so a simulation runs t
 * **Writes:** `proposals` holds requests until they are answered. `proposing` appends them to the
   log, for which `proposed_room` reserves the disk, or sends them to the leader by `forwarding`.
   `pacing` leaves pauses between entries among many reads, and `announcements` tells followers the
-  commit index. The fast path is `fast`: it answers plain puts before they are applied.
+  commit index. A request is answered after it is applied.
 * **Reads, watches, leases:** `reads`, `publishing`, `lease_keeper`.
 * **Who takes part:** `roster` knows the members, `changes` the rules, and `reconfiguration` carries
   changes out.

@@ -1,8 +1,8 @@
 """Says what is due: whether committed entries are applied now, and whether another turn follows.
 
 A turn proposes, begins reads, and applies. Each of these may wait: requests that come while the
-log's disk is at work share the next entry, reads share a round, and entries for which nobody waits
-are applied together, since several in one transaction cost little more than one.
+log's disk is at work share the next entry, reads share a round, and a follower applies entries for
+which nobody waits together, since several in one transaction cost little more than one.
 
 A whole step of entries is applied at once, while the disk and the other members work.
 """
@@ -72,21 +72,17 @@ class Agenda:
         )
 
     def can_apply_later(self, *, waits_for_disk: bool) -> bool:
-        """Whether nobody waits for the committed entries to be applied.
+        """Whether this is a follower on which nobody waits for the committed entries.
 
         `waits_for_disk`: the log's thread has work to do, and the loop would compete with it for
         the interpreter.
         """
-        if not self._puts_off or self._reads.is_serving:
-            return False
         consensus = self._consensus
+        if consensus.is_leader or not self._puts_off or self._reads.is_serving:
+            return False
         commit = consensus.commit_index
-        if consensus.is_leader:
-            is_client_waiting = self._proposing.foreseen.index < commit
-        else:
-            is_client_waiting = self._proposals.pending > 0
         applied = self._keyspace.machine.applied.index
-        if is_client_waiting or commit - applied > self._unapplied_max:
+        if self._proposals.pending > 0 or commit - applied > self._unapplied_max:
             return False
         waiting_bytes = consensus.unapplied_bytes if applied < commit else 0
         if waiting_bytes >= self._step_bytes:

@@ -61,8 +61,8 @@ class Applying:
         self._applied = applied
         self._ended = ended
 
-    def begin(self, machine: StateMachine, entries: Sequence[Entry], *, pauses: bool) -> bool:
-        """Begin to apply `entries`; most are applied on return, all without `pauses`.
+    def begin(self, machine: StateMachine, entries: Sequence[Entry]) -> bool:
+        """Begin to apply `entries`; most are applied on return.
 
         False: not now.
         """
@@ -73,7 +73,7 @@ class Applying:
         is_fast = is_small and self._has_fast_paths
         read = _read_short(entries, self._known_plans) if is_fast else None
         # No reader comes between the changes of one step, so it can share a transaction.
-        is_one_step = not pauses or read is not None
+        is_one_step = read is not None
         try:
             turn = machine.begin_turn(size, operations, is_short=is_one_step)
         except StorageFull:

@@ -1,13 +1,12 @@
-"""The one way to read a member's keyspace.
+"""The owner of a member's keys, leases, alarms and users, for everybody who reads them.
 
-A member answers plain puts before it applies them (docs/decisions/puts.md), so it has to apply them
-before anybody reads. That happens here and nowhere else: only this module opens the keyspace for
-readers. They find every write that this member has answered, and those of other members that this
-one knows to be committed.
+A follower defers applying committed entries while nobody reads (docs/decisions/puts.md). Every
+accessor here catches up first. So the first access of a step applies whatever is to be applied, and
+all later ones see the same state: a permission check and the read behind it cannot disagree.
 """
 
 from collections.abc import Callable, Mapping
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from kvstore.apply import StateMachine
 from kvstore.apply.alarms import Alarms
@@ -40,6 +39,13 @@ class Tables(Protocol):
     def attributes(self) -> Mapping[MemberId, raft_pb2.MemberAttributes]: ...
 
 
+class _Tables(NamedTuple):
+    auth: AuthStore
+    lessor: Lessor
+    alarms: Alarms
+    attributes: Mapping[MemberId, raft_pb2.MemberAttributes]
+
+
 class _Reader(Protocol):
     def close(self) -> None: ...
 
@@ -50,31 +56,25 @@ class Keyspace:
     def __init__(self, machine: StateMachine, apply: Callable[[], None]) -> None:
         """`apply` applies committed entries; it is called before a read that needs them."""
         self.machine = machine
-        """The state machine, for parts of the member that change or replace it. It may lack writes
-        that were answered."""
-        self.lacks_puts = False
-        """Whether plain puts may be committed, or answered, that are not applied."""
-        self.lacks_more = False
-        """The same for writes of any kind: only followers put those off."""
+        """The state machine, for parts of the member that change or replace it. It does not catch
+        up: nothing may be read from it for a client."""
+        self.is_behind = False
+        """Whether the member may have deferred committed entries."""
         self.readers = 0
         """How many readers are open for longer than a request takes."""
-        self.is_auth_enabled = machine.auth.is_enabled
-        """Whether authentication is on, as of the last applied write. This is for writes, which are
-        checked again when they are applied: asking costs nothing and applies nothing."""
+        self._is_auth_enabled = machine.auth.is_enabled
+        self._auth_revision = machine.auth.revision
+        """Both as of the last committed transaction, like the views."""
+        self._committed_tables: Tables | None = None
         self._apply = apply
         self._view: ReadView | None = None
         self._trees: ReadTxn | None = None
-
-    def settle(self) -> None:
-        """Apply the answered writes, for watchers: they are told of writes, and do not read."""
-        if self.lacks_puts:
-            self._apply()
 
     # --- for this step only
 
     def view(self) -> ReadView:
         """Return the keys. The view is shared, and valid within this step only."""
-        if self.lacks_puts:
+        if self.is_behind:
             self._apply()
         if self._view is None:
             self._view = self.machine.store.look()
@@ -92,7 +92,7 @@ class Keyspace:
 
     def trees(self) -> ReadTxn:
         """Return all trees, for readers of other things than keys; valid within this step only."""
-        if self.lacks_puts:
+        if self.is_behind:
             self._apply()
         if self._trees is None:
             self._trees = self.machine.backend.look()
@@ -102,30 +102,48 @@ class Keyspace:
     def tables(self) -> Tables:
         """Users and roles, leases, alarms, and the attributes of members.
 
-        No plain put changes them, so that looking at them on a leader applies nothing.
+        While a long transaction is open, the last three may already show some of its committed
+        entries. Users and roles never do: they must match the keys that they protect.
         """
-        if self.lacks_more:
+        if self.is_behind:
             self._apply()
-        return self.machine
+        machine = self.machine
+        auth = machine.auth
+        if auth.revision == self._auth_revision and auth.is_enabled == self._is_auth_enabled:
+            return machine
+        if self._committed_tables is None:
+            committed = AuthStore.load(self.trees())
+            committed.tokens = auth.tokens
+            self._committed_tables = _Tables(
+                committed, machine.lessor, machine.alarms, machine.attributes
+            )
+        return self._committed_tables
+
+    @property
+    def is_auth_enabled(self) -> bool:
+        """Whether authentication is on; cheaper than asking `tables`."""
+        if self.is_behind:
+            self._apply()
+        return self._is_auth_enabled
 
     @property
     def revision(self) -> int:
         """The current revision."""
-        if self.lacks_puts:
+        if self.is_behind:
             self._apply()
         return self.machine.store.revision
 
     @property
     def compact_revision(self) -> int:
         """The oldest revision that can be read."""
-        if self.lacks_more:
+        if self.is_behind:
             self._apply()
         return self.machine.store.compact_revision
 
     @property
     def applied_index(self) -> LogIndex:
         """The last entry of the log that readers see."""
-        if self.lacks_puts:
+        if self.is_behind:
             self._apply()
         return self.machine.applied.index
 
@@ -161,7 +179,7 @@ class Keyspace:
     def _admit(self, *, is_for_client: bool) -> None:
         if is_for_client and self.readers >= CLIENT_READERS_MAX:
             raise TooManyRequests
-        if self.lacks_puts:
+        if self.is_behind:
             self._apply()
 
     # --- how large it is, to within the few writes that are not applied yet
@@ -180,7 +198,9 @@ class Keyspace:
 
     def changed(self) -> None:
         """End the shared views: entries were applied, and the next read must see them."""
-        self.is_auth_enabled = self.machine.auth.is_enabled
+        self._is_auth_enabled = self.machine.auth.is_enabled
+        self._auth_revision = self.machine.auth.revision
+        self._committed_tables = None
         if self._view is not None:
             self._view.close()
             self._view = None

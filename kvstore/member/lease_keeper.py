@@ -148,7 +148,7 @@ class LeaseKeeper:
         self._member.read(confirmed)
 
     def _answer(self, asked: _Asked) -> None:
-        lessor, now = self._member.machine.lessor, self._member.clock.monotonic()
+        lessor, now = self._member.keyspace.tables.lessor, self._member.clock.monotonic()
         if not lessor.is_primary:
             asked.answered(NotPrimaryLessor())
         elif asked.renew:
@@ -176,7 +176,7 @@ class LeaseKeeper:
                 return
             after = self._member.clock.monotonic()
             count_max = self._member.config.limits.entry_operations_max
-            for lease in self._member.machine.lessor.expired(after, count_max):
+            for lease in self._member.keyspace.tables.lessor.expired(after, count_max):
                 payload = rpc_pb2.LeaseRevokeRequest(ID=lease).SerializeToString()
                 # Another leader may have renewed the lease by the time it would hear of this.
                 self._member.propose(

@@ -22,7 +22,7 @@ from kvstore.base.errors import (
     Stopped,
     TooManyRequests,
 )
-from kvstore.base.ids import LogIndex, MemberId, Term
+from kvstore.base.ids import MemberId, Term
 from kvstore.member.agenda import Agenda
 from kvstore.member.announcements import Announcements
 from kvstore.member.applying import Applying
@@ -84,7 +84,7 @@ class Member(ConsensusHost):
         self._gathered: list[Callable[[], None]] = []
         self._is_overloaded = False
         self.keyspace = Keyspace(machine, self._apply_rest)
-        """The keyspace, for readers: they see all writes that were answered."""
+        """Keys, leases, alarms and users, for everybody who reads them."""
         self.roster = Roster(
             config,
             stored_membership(machine.backend),
@@ -130,7 +130,6 @@ class Member(ConsensusHost):
             links=links,
             wal=wal,
         )
-        self._foreseen = self._proposing.foreseen
         self._syncing = Syncing(
             wal,
             GuardedWorker(log_worker, self),
@@ -181,7 +180,7 @@ class Member(ConsensusHost):
     def machine(self) -> StateMachine:
         """The state machine, for parts of the member that change or replace it.
 
-        It may lack writes that were answered. To read for a client, use `keyspace`.
+        On a follower it may lack committed entries. To read for a client, use `keyspace`.
         """
         return self.keyspace.machine
 
@@ -353,13 +352,12 @@ class Member(ConsensusHost):
     def turn(self, *, lets_disk_go_first: bool = False) -> None:
         """Do everything that can be done now without waiting.
 
-        Committed entries that nobody waits for are applied later, in the next tick at the latest.
+        A follower defers committed entries that nobody waits for, until the next tick at most.
         With `lets_disk_go_first` a few of them also wait for a sync under way.
         """
         if self._failure is not None:
             return
         try:
-            self._answer_foreseen()  # clients go on while this member works
             if self._gathered:
                 self._hand_over()
             self._proposing.propose(self.keyspace.machine, is_syncing=self._syncing.is_under_way)
@@ -367,17 +365,15 @@ class Member(ConsensusHost):
             self.consensus.turn(announces_commit=False)
             self._announcements.look()
             self.links.flush()  # the others work while this member applies
-            self._answer_foreseen()
             can_wait = self._agenda.can_apply_later(
                 waits_for_disk=lets_disk_go_first
                 and (self._syncing.is_under_way or self._wal.has_unsynced)
             )
-            self.keyspace.lacks_puts = can_wait
-            self.keyspace.lacks_more = can_wait and not self.consensus.is_leader
+            self.keyspace.is_behind = can_wait
             if not can_wait:
                 if self._agenda.has_much_to_apply:
                     self._set_others_to_work()
-                self._apply()
+                self.consensus.apply()
             self._reads.serve()
             self._syncing.begin()
             # If applying can wait, there is not too much of it: no need to count again.
@@ -406,6 +402,7 @@ class Member(ConsensusHost):
         `membership` is the one at its applied index. Nobody can tell whether forwarded batches are
         part of the snapshot, so their outcome is unknown.
         """
+        self.publishing.flush()  # the hub goes on from the new history
         self.keyspace.replace(machine)
         self._proposals.lose(ProposalConnectionLost)
         self.schedule_turn()
@@ -436,44 +433,13 @@ class Member(ConsensusHost):
     def _apply_rest(self) -> None:
         """Apply the entries that were put off: somebody is about to read, or it is time."""
         keyspace = self.keyspace
-        if not keyspace.lacks_puts or self._failure is not None:
+        if not keyspace.is_behind or self._failure is not None:
             return
-        keyspace.lacks_puts = keyspace.lacks_more = False
+        keyspace.is_behind = False
         try:
-            self._apply()
+            self.consensus.apply()
         except Exception as failure:  # any error stops the member
             self.stop(failure)
-
-    def _apply(self) -> None:
-        """Apply committed entries.
-
-        First apply puts that were answered already, in a transaction that does not pause: readers
-        must find them, however long the rest takes.
-        """
-        answered, before = self._foreseen.answered, LogIndex(-1)
-        while before < self.consensus.applied_index < answered:
-            before = self.consensus.applied_index
-            self.consensus.apply(upto=answered)
-        self.consensus.apply()
-
-    def _answer_foreseen(self) -> None:
-        """Answer committed plain puts before they are applied, and send the answers."""
-        machine, commit = self.keyspace.machine, self.consensus.commit_index
-        if (
-            not self.consensus.is_leader
-            or self._foreseen.index >= commit
-            or machine.alarms.any_raised
-            or machine.auth.is_enabled
-        ):
-            return
-        answers = self._foreseen.answers(
-            commit, applied=machine.applied.index, revision=machine.store.revision
-        )
-        for sequence, outcomes in answers:
-            self._proposals.answer(sequence, outcomes)
-        if answers:
-            self.keyspace.lacks_puts = True
-            self.send_answers()
 
     def _log_synced(self) -> None:
         # On a follower a turn would only apply, and the agenda decides about that.
@@ -482,8 +448,7 @@ class Member(ConsensusHost):
         if is_turn_due or self._wal.has_unsynced or self._agenda.is_turn_due(is_syncing=False):
             self.turn()
         else:
-            self.keyspace.lacks_puts = True
-            self.keyspace.lacks_more = not self.consensus.is_leader
+            self.keyspace.is_behind = not self.consensus.is_leader
 
     # --- messages of peers
 
@@ -500,8 +465,6 @@ class Member(ConsensusHost):
             raise ProtocolError(f"message on unknown channel {channel}")
         try:
             is_turn_due = receiver(sender, message) is not False
-            if is_turn_due:
-                self._answer_foreseen()  # newly committed puts need not wait for the turn
         except ProtocolError:
             raise
         except Exception as failure:  # any error stops the member
@@ -534,8 +497,7 @@ class Member(ConsensusHost):
     def apply(self, entries: Sequence[Entry]) -> bool:
         """Start to apply committed entries in one transaction; mostly it ends before the return."""
         self.send_answers()  # clients go on meanwhile
-        is_answered = entries[-1].index <= self._foreseen.answered
-        return self._applying.begin(self.keyspace.machine, entries, pauses=not is_answered)
+        return self._applying.begin(self.keyspace.machine, entries)
 
     def _applied(self, applied: AppliedTurn, membership: Membership | None) -> None:
         self.keyspace.changed()

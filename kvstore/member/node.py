@@ -104,7 +104,7 @@ class Node:
             progress_interval_s=config.watch_progress_interval_s,
             wake=self._watchers_fell_behind,
         )
-        self.hub.settle = member.keyspace.settle
+        self.hub.settle = member.publishing.flush
         member.publishing.publish = lambda changes: self._tell(partial(self.hub.publish, changes))
         member.publishing.is_watched = lambda: self.hub.stream_count > 0
         worker = GuardedWorker(disk_worker, member)

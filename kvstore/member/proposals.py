@@ -197,15 +197,6 @@ class Proposals:
         """Whether this member collected the batch, and has not restarted since."""
         return batch_id.origin == self._member and batch_id.incarnation == self._incarnation
 
-    def plain_puts(self, sequence: int) -> int:
-        """Return how many puts the batch holds, or 0 if it holds anything but plain ones."""
-        count = 0
-        for requests in self._sent[sequence].requests:
-            if requests.kind != OperationKind.PLAIN_PUT:
-                return 0
-            count += len(requests.payloads)
-        return count
-
     def plans_of(self, batch_id: BatchId) -> list[Plan] | None:
         """Return the plans of a batch's transactions, if it is ours and all of them were kept."""
         batch = self._sent.get(batch_id.sequence) if self.is_own(batch_id) else None

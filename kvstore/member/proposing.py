@@ -10,7 +10,6 @@ from kvstore.base.ids import MemberId
 from kvstore.member import forwarding
 from kvstore.member.announcements import Announcements
 from kvstore.member.config import MemberConfig
-from kvstore.member.fast import Foreseen
 from kvstore.member.forwarding import Relay
 from kvstore.member.pacing import Pacing
 from kvstore.member.ports import PeerLinks
@@ -49,8 +48,6 @@ class Proposing:
         self._links = links
         self._relay = Relay(config.limits.forwarded_bytes_max)
         self._room = ProposedRoom(wal)
-        self.foreseen = Foreseen()
-        """Proposed plain puts, whose answers are known at their commit."""
 
     @property
     def waiting_bytes(self) -> int:
@@ -117,7 +114,6 @@ class Proposing:
         """Forget the state that concerned the former leader."""
         self._refused_by = None
         self._room.clear()
-        self.foreseen.clear()
 
     def _append_entry(self, machine: StateMachine) -> None:
         room = self._limits.entry_bytes_max
@@ -135,10 +131,6 @@ class Proposing:
                 self._pacing.note_entry(operations)
             if relayed:
                 self._announcements.awaited_index = index
-            elif own is not None:
-                sequence = self._proposals.sequence
-                if puts := self._proposals.plain_puts(sequence):
-                    self.foreseen.add(index, sequence, puts)
         except StorageFull:
             self._refuse(relayed)
             if own is not None:

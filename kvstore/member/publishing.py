@@ -17,32 +17,50 @@ class Publishing:
     """Tells the watch hub of changes.
 
     If telling all watchers takes long, a pause follows, and then they hear of several entries at
-    once. So watchers take only a part of the loop's time.
+    once. So watchers take only a part of the loop's time. Changes that are applied during the pause
+    are buffered here; it lasts 20 ms at most.
     """
 
     def __init__(self, *, clock: Clock, scheduler: Scheduler, apply: Callable[[], None]) -> None:
-        """`apply` applies entries that were put off; it is called when a pause is over."""
+        """`apply` applies entries that were put off; it is called before a flush."""
         self._clock = clock
         self._scheduler = scheduler
         self._apply = apply
-        self._next = 0.0
-        """When the present pause ends."""
+        self._is_pausing = False
+        self._buffered: list[Changes] = []
         self.publish: Callable[[Iterable[Changes]], None] | None = None
         self.is_watched: Callable[[], bool] = lambda: False
 
     @property
     def is_due(self) -> bool:
         """Whether to apply and tell at once: somebody watches, and no pause is under way."""
-        return self.is_watched() and self._clock.monotonic() >= self._next
+        return self.is_watched() and not self._is_pausing
 
     def tell(self, changes: Iterable[Changes]) -> None:
-        """Tell watchers of `changes`."""
+        """Tell watchers of `changes`: now, or at the end of the pause."""
+        if self._is_pausing:
+            self._buffered.extend(changes)
+        else:
+            self._publish(changes)
+
+    def flush(self) -> None:
+        """Bring the hub up to the newest revision, even during a pause."""
+        self._apply()
+        if self._buffered:
+            buffered, self._buffered = self._buffered, []
+            self._publish(buffered)
+
+    def _publish(self, changes: Iterable[Changes]) -> None:
         if self.publish is None:
             return
         started = self._clock.monotonic()
         self.publish(changes)
-        now = self._clock.monotonic()
-        if now - started > _LONG_TELLING_S:
-            pause = min(_PAUSE * (now - started), _PAUSE_MAX_S)
-            self._next = now + pause
-            self._scheduler.later(pause, self._apply)
+        took_s = self._clock.monotonic() - started
+        if took_s > _LONG_TELLING_S and not self._is_pausing:
+            self._is_pausing = True
+            self._scheduler.later(min(_PAUSE * took_s, _PAUSE_MAX_S), self._end_pause)
+
+    def _end_pause(self) -> None:
+        self._apply()  # into the buffer, so that the order of revisions holds
+        self._is_pausing = False
+        self.flush()

@@ -102,15 +102,13 @@ class Raft(State):
 
     # --- Rules for all servers ------------------------------------------------------------------
 
-    def apply(self, *, upto: LogIndex | None = None) -> None:
-        """Give the host a bounded amount of committed, durable entries, none after `upto`.
+    def apply(self) -> None:
+        """Give the host a bounded amount of committed, durable entries.
 
         Separate from `turn`, so that messages and syncs need not wait for it.
         """
         # All servers 1 (§5.3): apply what is committed.
         applied, commit = self.applied_index, self.commit_index
-        if upto is not None:
-            commit = min(commit, upto)
         if commit <= applied:
             return
         self._enter()

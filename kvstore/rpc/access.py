@@ -98,12 +98,12 @@ class AccessControl:
             return Identity(caller.client_name, store.revision)
         return ANONYMOUS
 
-    def must_wait(self, caller: Caller) -> bool:
+    def must_wait(self, metadata: Mapping[str, str]) -> bool:
         """Whether the caller's token was assigned by an entry that is not applied here yet.
 
         Then this member may not even know that authentication is on.
         """
-        token = _token_of(caller.metadata)
+        token = _token_of(metadata)
         return token is not None and (
             self._tokens.assigned_at(token) > self._keyspace.applied_index
         )
@@ -186,7 +186,7 @@ class AccessControl:
         """Return a function that opens a stream once its caller is known and permitted."""
 
         def opened(call: StreamCall) -> StreamHandler:
-            if self.must_wait(call):
+            if self.must_wait(call.metadata):
                 return _UnknownCaller(call, self, open_checked)
             return open_checked(call)
 

@@ -100,7 +100,7 @@ class Pipeline:
         """Call the handler once the caller's token is known here, if the caller is permitted."""
         access = self._access
         assert access is not None
-        if access.must_wait(call):
+        if access.must_wait(call.metadata):
             access.when_known(partial(self._known, handle, needs, call, message))
             return
         access.require(call, needs)

@@ -64,15 +64,15 @@ class Shape:
 PUT = Shape(
     "/etcdserverpb.KV/Put",
     rpc_pb2.PutRequest(key=b"guard/key", value=b"x" * 128).SerializeToString(),
-    calls=24.1,
-    allocated_bytes=1030,
+    calls=23.9,
+    allocated_bytes=1480,
     system_calls_max=1 / BATCH,  # one synced write of the log for all of them
 )
 ALONE = Shape(
     PUT.path,
     PUT.message,
-    calls=779,
-    allocated_bytes=6100,
+    calls=761,
+    allocated_bytes=9350,
     system_calls_max=1,
     batch=1,
 )

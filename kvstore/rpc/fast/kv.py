@@ -80,11 +80,11 @@ class FastKvService(KvService):
     ) -> UnaryMethod:
         """Return a method whose calls that came together pass the pipeline's checks as one.
 
-        With authentication, `handle` takes each of them by itself.
+        With authentication, or a token that is not known here yet, `handle` takes each by itself.
         """
 
         def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
-            if self._access.is_on:
+            if self._access.is_on or self._access.must_wait(calls.metadata):
                 for index, message in enumerate(messages):
                     handle(calls.one(index), message)
                 return

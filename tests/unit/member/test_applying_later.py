@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from kvstore.apply.command import OperationKind
 from kvstore.mvcc import Changes
 from kvstore.wire.pb import rpc_pb2
+from tests.simulation.members.calls import Answer
 from tests.simulation.members.machine import Machine
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member_lab import MemberLab
@@ -50,19 +51,20 @@ def test_entries_that_nobody_looks_at_share_a_transaction() -> None:
     assert unapplied(follower) == 0
 
 
-def test_small_entries_do_not_pile_up_until_a_put_has_to_wait_for_them() -> None:
+def test_a_leader_has_applied_a_put_when_it_responds() -> None:
     lab = MemberLab()
     leader = lab.leader()
     member = leader.node.member
-    most = 0
-    for number in range(60):
-        answers: list[object] = []
+    before = member.machine.store.revision
+    revisions: list[int] = []
+    for number in range(20):
         put = rpc_pb2.PutRequest(key=b"k", value=b"%d" % number).SerializeToString()
-        member.propose(OperationKind.PLAIN_PUT, put, answers.append)
-        while not answers:
-            lab.elapse(0.0002)
-        most = max(most, unapplied(leader))
-    assert most <= 4
+        member.propose(
+            OperationKind.PLAIN_PUT, put, lambda _: revisions.append(member.machine.store.revision)
+        )
+        lab.elapse(0.01)
+
+    assert revisions == list(range(before + 1, before + 21))
 
 
 @needs_fast_paths
@@ -166,3 +168,31 @@ def test_a_pause_after_telling_many_watchers_ends_by_itself() -> None:
             lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), answers)  # type: ignore[arg-type]
             lab.elapse(0.03)
             assert watched.values[-1] == value
+
+
+def test_a_watch_created_during_a_pause_gets_no_event_from_before() -> None:
+    lab = MemberLab()
+    leader = lab.leader()
+    first = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
+    publishing = leader.node.member.publishing
+    publish = publishing.publish
+    assert publish is not None
+
+    def slow_publish(changes: Iterable[Changes]) -> None:
+        publish(changes)
+        lab.world.now += 0.004
+
+    publishing.publish = slow_publish
+    for value in (b"starts the pause", b"buffered"):
+        answers: list[Answer] = []
+        lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), answers)
+        while not answers:
+            lab.elapse(0.0001)
+    assert b"buffered" not in first.values
+
+    second = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
+    lab.put(leader, b"k", b"last")
+    lab.elapse(0.1)
+
+    assert first.values == [b"starts the pause", b"buffered", b"last"]
+    assert second.values == [b"last"]

@@ -112,7 +112,7 @@ def test_a_member_without_a_majority_still_gives_backups_and_hashes(tmp_path: Pa
 
 
 def test_nothing_above_the_member_reaches_behind_its_keyspace() -> None:
-    """`machine` would show a keyspace without the writes that were answered and not applied."""
+    """`machine` would show a keyspace without the entries that a follower has deferred."""
     sources = [*(PACKAGE / "rpc").rglob("*.py"), *(PACKAGE / "server").rglob("*.py")]
     reached = [
         f"{source.relative_to(PACKAGE)}:{node.lineno}"

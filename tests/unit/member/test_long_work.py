@@ -7,7 +7,6 @@ from kvstore.base.limits import Limits
 from kvstore.raft.peer_session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Answer
-from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member import SimLinks
 from tests.support.sim_member_lab import MemberLab
 
@@ -81,35 +80,6 @@ def test_a_long_delete_waits_for_room_when_others_fill_the_disk_meanwhile() -> N
     answer = lab.call(leader, "KV/Range", look, rpc_pb2.RangeResponse)
     assert isinstance(answer, rpc_pb2.RangeResponse)
     assert answer.count == 0
-
-
-@needs_fast_paths
-def test_a_put_that_was_answered_is_seen_while_a_long_delete_behind_it_goes_on() -> None:
-    lab = MemberLab(3, TIMELESS)
-    put_many(lab)
-    leader = lab.leader()
-    member = leader.node.member
-    lab.elapse(0.06)  # until just behind a tick, which would apply the put
-    while member.consensus.applied_index < member.consensus.commit_index:
-        lab.elapse(0.0001)
-    answers: list[Answer] = []
-    lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=b"v"), answers)
-    while not answers:
-        lab.elapse(0.0001)
-    assert member.consensus.applied_index < member.consensus.commit_index, "it was not put off"
-    request = rpc_pb2.DeleteRangeRequest(key=b"many/", range_end=b"many0")
-    lab.ask(lab.follower(), "KV/DeleteRange", request, [])  # the leader's own would look first
-    while not member.is_applying:
-        lab.elapse(0.00002)
-
-    read: list[Answer] = []
-    lab.ask(leader, "KV/Range", rpc_pb2.RangeRequest(key=b"k", serializable=True), read)
-    while not read:
-        lab.elapse(0.00005)
-
-    assert member.is_applying
-    assert isinstance(read[0], bytes)
-    assert [kv.value for kv in rpc_pb2.RangeResponse.FromString(read[0]).kvs] == [b"v"]
 
 
 def test_compaction_removes_in_slices_and_requests_are_served_in_between() -> None:
