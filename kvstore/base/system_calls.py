@@ -74,3 +74,9 @@ def usable_processors() -> int:
     if hasattr(os, "sched_getaffinity"):
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1
+
+
+def yield_processor() -> None:
+    """Let another process that is ready run first."""
+    if hasattr(os, "sched_yield"):
+        os.sched_yield()

@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass
 from importlib import metadata
 from pathlib import Path
 
+from kvstore.base import system_calls
 from kvstore.base.version import is_compiled
 from kvstore.testing.program import Program
 
@@ -79,11 +80,11 @@ def measured_fdatasync_us(directory: Path) -> tuple[float, float]:
     with tempfile.NamedTemporaryFile(dir=directory) as file:
         descriptor = file.fileno()
         os.pwrite(descriptor, bytes(4096 * SYNCS), 0)
-        os.fsync(descriptor)
+        system_calls.sync(descriptor)
         for number in range(SYNCS):
             started = time.perf_counter()
             os.pwrite(descriptor, b"x" * 4096, 4096 * number)
-            os.fdatasync(descriptor)
+            system_calls.sync_data(descriptor)
             took.append((time.perf_counter() - started) * 1e6)
     return round(statistics.median(took), 1), round(sorted(took)[int(SYNCS * 0.99)], 1)
 

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import click
 
+from kvstore.base import system_calls
 from kvstore.cli import doctor_findings as findings
 from kvstore.cli.doctor_findings import Finding, Grade, MemberSeen
 from kvstore.ctl.connecting import connection_options
@@ -115,7 +116,7 @@ def _sync_times(directory: Path) -> list[float]:
             for number in range(_SYNCS):
                 os.pwrite(file.fileno(), bytes(_WRITE_BYTES), number * _WRITE_BYTES)
                 started = time.perf_counter()
-                os.fdatasync(file.fileno())
+                system_calls.sync_data(file.fileno())
                 found.append(time.perf_counter() - started)
             return found
     except OSError as error:

@@ -42,7 +42,8 @@ ZERO_GAUGES = (
 
 
 def _open_files() -> int:
-    return sum(1 for _ in Path("/proc/self/fd").iterdir())
+    linux = Path("/proc/self/fd")
+    return sum(1 for _ in (linux if linux.exists() else Path("/dev/fd")).iterdir())
 
 
 class FixedCollector(Collector):

@@ -4,12 +4,12 @@ A lone read wakes four processes in a row, this one twice. Where the processors 
 takes longer than the work. docs/decisions/reads.md has the figures.
 """
 
-import os
 import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from kvstore.base import system_calls
 from kvstore.base.clock import Clock
 from kvstore.member.ports import Scheduler
 
@@ -40,7 +40,7 @@ class StayingAwake:
         *,
         clock: Clock,
         scheduler: Scheduler,
-        offer_processor: Callable[[], None] = os.sched_yield,
+        offer_processor: Callable[[], None] = system_calls.yield_processor,
     ) -> None:
         """Stay awake for `awake_s` after each round, while rounds are at most that far apart."""
         self._awake_s = awake_s
@@ -83,7 +83,7 @@ def has_processor_to_spare() -> bool:
 
     With less, staying awake would take time from its other threads, or use up its container's.
     """
-    if sys.platform != "linux" or len(os.sched_getaffinity(0)) < _PROCESSORS_MIN:
+    if sys.platform != "linux" or system_calls.usable_processors() < _PROCESSORS_MIN:
         return False
     try:
         allowed, _, period = _CONTAINER_LIMIT.read_text().partition(" ")
