@@ -1,6 +1,7 @@
 """Make or refresh this project's virtual environment: `make_environment.py .venv GROUP [PYTHON]`.
 
-`GROUP` is one of pyproject.toml's: `compiler` for running clusters, `dev` for all else.
+`GROUP` is one of pyproject.toml's: `compiler` for running clusters, `dev` for all else. The
+package's extras are added where they have wheels: a cluster runs without them.
 
 Runs on a bare Python 3.11. Uses uv where it is installed, else venv and pip; pip learned to read
 dependency groups only in version 25.1, so the group is read from pyproject.toml here.
@@ -8,6 +9,7 @@ dependency groups only in version 25.1, so the group is read from pyproject.toml
 
 import operator
 import os
+import shlex
 import shutil
 import statistics
 import subprocess
@@ -50,6 +52,11 @@ def dependency_group(name: str) -> list[str]:
     return requirements
 
 
+def extras() -> dict[str, list[str]]:
+    """Return the requirements of each of the package's extras."""
+    return tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+
+
 def quickest_python() -> str:
     """Return the interpreter to work with: this one, unless another is clearly quicker.
 
@@ -88,21 +95,31 @@ def main(directory: Path, group: str, interpreter: str | None = None) -> None:
 
     A new environment gets `interpreter`, or the quickest that is found.
     """
+    install = _installer(directory, interpreter)
+    _run(*install, "--editable", str(ROOT), *dependency_group(group))
+    for name, requirements in extras().items():
+        if not _runs(*install, "--only-binary", ":all:", *requirements):
+            print(
+                f"The extra `{name}` could not be installed from wheels, and is left out. "
+                f"To build it: {shlex.join([*install, *requirements])}"
+            )
+
+
+def _installer(directory: Path, interpreter: str | None) -> list[str]:
+    """Make the environment if there is none; return the command that installs into it."""
     python = directory / "bin" / "python"
-    wanted = ["--editable", str(ROOT), *dependency_group(group)]
     uv = shutil.which("uv")
     if uv is not None:
         if not _runs(str(python), "-c", ""):
             interpreter = interpreter or quickest_python()
             _run(uv, "venv", "--quiet", "--clear", "--python", interpreter, str(directory))
-        _run(uv, "pip", "install", "--quiet", "--python", str(python), *wanted)
-        return
+        return [uv, "pip", "install", "--quiet", "--python", str(python)]
     if not _runs(str(python), "-m", "pip", "--version"):  # uv makes environments without pip
         _run(interpreter or quickest_python(), "-m", "venv", "--clear", str(directory))
-    _run(
+    return [
         str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
-        "--root-user-action", "ignore", "--no-compile", *wanted,
-    )  # fmt: skip
+        "--root-user-action", "ignore", "--no-compile",
+    ]  # fmt: skip
 
 
 def _run(*command: str) -> None:

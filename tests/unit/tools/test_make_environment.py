@@ -21,3 +21,19 @@ def test_a_slow_or_quick_moment_does_not_decide_which_interpreter_is_taken(
     monkeypatch.setattr(make_environment, "_probe", lambda path: (path, next(times[path])))
 
     assert make_environment.quickest_python() == (str(other) if is_taken else sys.executable)
+
+
+def test_an_environment_for_clusters_gets_the_extras_that_have_wheels(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    installed = tmp_path / "installed"
+    uv = tmp_path / "uv"  # an installer for a platform without a wheel of prompt-toolkit
+    uv.write_text(f'#!/bin/sh\ncase "$*" in *prompt-t*) exit 1;; esac\necho "$*" >> {installed}\n')
+    uv.chmod(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    make_environment.main(tmp_path / "venv", "compiler", sys.executable)
+
+    assert "aiohttp" in installed.read_text()
+    assert "pytest" in installed.read_text()
+    assert "The extra `shell` could not be installed" in capsys.readouterr().out
