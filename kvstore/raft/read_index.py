@@ -5,9 +5,9 @@ gives the reads that index. Any number of reads share a round; a read that arriv
 waits for the next, whose index is noted later. On a follower a "round" is one question to the
 leader, which needs no other answer if both are a majority.
 
-A round first asks only as many members as a majority needs: each question wakes a process up, which
-is most of what a round costs. If an answer is late all voters are asked, and the next round begins
-with another member.
+A round asks all voters, and ends with the quickest majority. If that was very quick, the next round
+asks only those members: between near members, waking a process up is most of what a round costs.
+If their responses are late, all voters are asked again.
 """
 
 from typing import Final
@@ -20,7 +20,9 @@ from kvstore.raft.peer_message import ReadMessage, ReadPing, ReadPong, ReadReply
 from kvstore.raft.state import State
 
 _SLOW_S: Final = 0.005
-"""After a slower answer, the next round begins with another member."""
+"""After a slower round, the next one asks all voters."""
+_ASK_ALL_EVERY_ROUNDS: Final = 64
+"""So that a member that was the quickest by chance does not stay the only one asked."""
 _REPEATS_PER_HEARTBEAT: Final = 2
 
 
@@ -56,8 +58,8 @@ class ReadIndex:
         self._confirmed: set[MemberId] = set()
         self._asked_at = 0.0
         self._repeat_at = 0.0
-        self._first = 0
-        """Which of the other voters a round asks first."""
+        self._quickest: set[MemberId] = set()
+        """The majority that confirmed the last round; empty if that round was slow."""
 
     @property
     def has_waiting(self) -> bool:
@@ -183,7 +185,7 @@ class ReadIndex:
             self._index = state.commit_index
             self._confirm(state.me)
             if self._open:
-                self._ask_for_pongs(self._enough())
+                self._ask_for_pongs(self._first_asked())
 
     def _ask_for_pongs(self, members: list[MemberId]) -> None:
         state = self._state
@@ -199,16 +201,14 @@ class ReadIndex:
         self._asked_at = self._state.now
         self._confirmed = set()
 
-    def _enough(self) -> list[MemberId]:
-        """Return just enough linked voters for a majority with this leader, or else all voters."""
+    def _first_asked(self) -> list[MemberId]:
+        """Return the voters of the last quick round if they still are a majority, or else all."""
         state = self._state
-        linked = [member for member in state.other_voters if member in state.linked]
-        wanted = (len(state.other_voters) + 1) // 2
-        count = len(linked)
-        if count < wanted or not count:
-            return list(state.other_voters)
-        first = self._first % count
-        return (linked + linked)[first : first + wanted]
+        quick = [one for one in state.other_voters if one in self._quickest and one in state.linked]
+        is_enough = len(quick) >= (len(state.other_voters) + 1) // 2
+        if is_enough and self._round % _ASK_ALL_EVERY_ROUNDS:
+            return quick
+        return list(state.other_voters)
 
     def _confirm(self, member: MemberId) -> None:
         if self._index is None:
@@ -219,8 +219,8 @@ class ReadIndex:
             self._finish(self._index)
 
     def _finish(self, index: LogIndex) -> None:
-        if self._state.now - self._asked_at > _SLOW_S:
-            self._first += 1
+        is_quick = self._state.now - self._asked_at <= _SLOW_S
+        self._quickest = self._confirmed if is_quick else set()
         self._index = None
         done, self._open = self._open, []
         for read in done:

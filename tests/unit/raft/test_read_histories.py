@@ -68,15 +68,37 @@ def test_f15_a_read_is_answered_once_a_majority_confirms() -> None:
     assert reads.outcomes == [lab[1].engine.commit_index]
 
 
-def test_a_round_first_asks_no_more_members_than_a_majority_needs() -> None:
-    lab = led(5)
-    lab[1].engine.read_index(Reads())
+def asked_in_a_round(lab: Lab, *, confirming: tuple[int, ...], took_s: float = 0.0) -> list[int]:
+    """Let `confirming` respond to a round of member 1; return all whom it has asked."""
+    reads = Reads()
+    lab[1].engine.read_index(reads)
     lab.turn(1)
-    assert [len(read_pings(lab, 1, voter)) for voter in (2, 3, 4, 5)] == [1, 1, 0, 0]
+    asked = [voter for voter in lab.ids if read_pings(lab, 1, voter)]
+    lab.pass_time(took_s)
+    for voter in confirming:
+        lab.flow(1, voter)
+        lab.flow(voter, 1)
+    lab.lose(1, *lab.ids)
+    assert len(reads.outcomes) == 1
+    return [*asked]
+
+
+def test_after_a_quick_round_only_the_quickest_majority_is_asked() -> None:
+    lab = led(5)
+    assert asked_in_a_round(lab, confirming=(3, 5)) == [2, 3, 4, 5]
+    assert asked_in_a_round(lab, confirming=(3, 5)) == [3, 5]
+
+
+def test_now_and_then_a_round_asks_all_so_that_a_quicker_member_is_found() -> None:
+    lab = led()
+    asked_in_a_round(lab, confirming=(3,))
+    rounds = [asked_in_a_round(lab, confirming=(3,)) for _ in range(64)]
+    assert (rounds.count([3]), rounds.count([2, 3])) == (63, 1)
 
 
 def test_a_round_without_an_answer_asks_everybody() -> None:
     lab = led()
+    asked_in_a_round(lab, confirming=(2,))
     reads = Reads()
     lab[1].engine.read_index(reads)
     lab.turn(1)
@@ -89,24 +111,17 @@ def test_a_round_without_an_answer_asks_everybody() -> None:
     assert len(reads.outcomes) == 1
 
 
-def test_a_round_after_a_slow_answer_asks_another_member() -> None:
+def test_between_distant_members_no_round_waits_for_more_than_the_quickest_majority() -> None:
     lab = led()
-    lab[1].engine.read_index(Reads())
-    lab.turn(1)
-    lab.pass_time(0.01)
-    lab.flow(1, 2)
-    lab.flow(2, 1)
-    lab[1].engine.read_index(Reads())
-    lab.turn(1)
-    assert [len(read_pings(lab, 1, voter)) for voter in (2, 3)] == [0, 1]
+    for _ in range(4):
+        assert asked_in_a_round(lab, confirming=(2,), took_s=0.01) == [2, 3]
 
 
 def test_a_round_asks_whom_it_can_reach() -> None:
     lab = led()
+    asked_in_a_round(lab, confirming=(2,))
     cut(lab, 1, 2)
-    lab[1].engine.read_index(Reads())
-    lab.turn(1)
-    assert [len(read_pings(lab, 1, voter)) for voter in (2, 3)] == [0, 1]
+    assert asked_in_a_round(lab, confirming=(3,)) == [3]
 
 
 def test_f15_a_read_index_is_one_that_the_leaders_own_disk_has() -> None:
