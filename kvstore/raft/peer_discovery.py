@@ -9,7 +9,6 @@ added before.
 """
 
 import asyncio
-import contextlib
 import ssl
 from collections.abc import Callable, Iterable
 from struct import Struct
@@ -20,6 +19,7 @@ from kvstore.base.ids import ClusterId
 from kvstore.raft.consensus import Membership
 from kvstore.raft.membership import decode_membership, encode_membership
 from kvstore.raft.peer_address import PeerAddress
+from kvstore.raft.peer_dialling import connect
 from kvstore.raft.peer_session import (
     DESCRIPTION_KIND,
     FRAME,
@@ -31,6 +31,14 @@ from kvstore.raft.peer_session import (
 
 _CLUSTER = Struct("<Q")
 _ANSWER_BYTES_MAX = 256 * 1024
+_END_OF_HTTP_HEAD = b"\r\n\r\n"
+"""Makes an HTTP server reject the question at once. A member waits for the rest of a frame."""
+_IS_ETCD = (
+    "this is an HTTP server, probably etcd. kvstore cannot join an etcd cluster, since their "
+    "members speak different protocols: take a snapshot there, and start a new cluster with "
+    "`kvstorectl snapshot restore`. If the cluster is kvstore's, give its peer URL, not its "
+    "client URL"
+)
 
 
 class ClusterDescription(NamedTuple):
@@ -76,7 +84,9 @@ async def describe_cluster(
         try:
             async with asyncio.timeout(timeout_s):
                 return await _ask(PeerAddress.of(url), context_for)
-        except (OSError, EOFError, TimeoutError, ProtocolError, ValueError) as problem:
+        except TimeoutError:
+            problems.append(f"{url}: no response within {timeout_s:g} s")
+        except (OSError, EOFError, ProtocolError, ValueError) as problem:
             problems.append(f"{url}: {str(problem) or type(problem).__name__}")
     raise CannotDescribe("; ".join(problems) or "there is no other member to ask")
 
@@ -84,15 +94,13 @@ async def describe_cluster(
 async def _ask(
     address: PeerAddress, context_for: Callable[[PeerAddress], ssl.SSLContext | None]
 ) -> ClusterDescription:
-    if address.is_unix:
-        reader, writer = await asyncio.open_unix_connection(address.host)
-    else:
-        reader, writer = await asyncio.open_connection(
-            address.host, address.port, ssl=context_for(address)
-        )
+    reader = asyncio.StreamReader()
+    transport = await connect(address, context_for(address), asyncio.StreamReaderProtocol(reader))
     try:
-        writer.write(control_frame(QUESTION))
+        transport.write(control_frame(QUESTION) + _END_OF_HTTP_HEAD)
         head = await reader.readexactly(FRAME.size)
+        if head.startswith(b"HTTP/"):
+            raise ProtocolError(_IS_ETCD)
         length = FRAME.unpack(head)[0]
         if length > _ANSWER_BYTES_MAX:
             raise ProtocolError(f"description of {length} bytes")
@@ -101,6 +109,4 @@ async def _ask(
             raise ProtocolError("it does not describe its cluster")
         return ClusterDescription.decode(payload[1:])
     finally:
-        writer.close()
-        with contextlib.suppress(OSError):
-            await writer.wait_closed()
+        transport.abort()

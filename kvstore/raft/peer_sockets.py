@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from kvstore.raft.peer_address import PeerAddress
+from kvstore.raft.peer_dialling import connect
 
 Certificate = Mapping[str, object]
 """A verified certificate, as `ssl` describes it."""
@@ -69,13 +70,9 @@ async def dial(address: PeerAddress, tls: PeerTls | None, connection: asyncio.Pr
         OSError: nobody answers there.
         ValueError: the address is one with TLS, and there are no certificates.
     """
-    loop = asyncio.get_running_loop()
     try:
-        if address.is_unix:
-            await loop.create_unix_connection(lambda: connection, address.host)
-            return
         context = _tls_for(address, tls).client() if address.is_tls else None
-        await loop.create_connection(lambda: connection, address.host, address.port, ssl=context)
+        await connect(address, context, connection)
     except BaseException:
         # Timed out or cancelled. If the socket was connected at that very moment, uvloop closes
         # it without telling the connection, which would go on to write.
