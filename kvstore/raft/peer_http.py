@@ -1,0 +1,56 @@
+"""HTTP on the peer port, without I/O: one GET of a JSON document for each connection.
+
+Members do not speak HTTP, but etcd's do, and so probes and scripts ask this port for `/version` and
+`/members`. The header `X-Etcd-Cluster-ID` is left out on purpose: without it an etcd that tries to
+join fails at once, and does not start as a member that nobody can talk to.
+"""
+
+import json
+from collections.abc import Callable, Mapping
+from http import HTTPStatus
+from typing import Final
+
+import h11
+
+from kvstore.base.limits import KIB
+
+Documents = Mapping[str, Callable[[], object]]
+"""For each path, a function that returns the current value of its JSON document."""
+
+_HEAD_BYTES_MAX: Final = 16 * KIB
+
+
+class HttpExchange:
+    """One request and its response."""
+
+    def __init__(self, documents: Documents) -> None:
+        self._documents = documents
+        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEAD_BYTES_MAX)
+
+    def receive(self, data: bytes) -> bytes:
+        """Take bytes of the request; return the whole response, or b"" if more are needed."""
+        self._http.receive_data(data)
+        try:
+            request = self._http.next_event()
+        except h11.RemoteProtocolError as problem:
+            return _error(HTTPStatus(problem.error_status_hint))
+        if not isinstance(request, h11.Request):
+            return b""
+        document = self._documents.get(request.target.partition(b"?")[0].decode("latin-1"))
+        if document is None:
+            return _error(HTTPStatus.NOT_FOUND)
+        if request.method != b"GET":
+            return _error(HTTPStatus.METHOD_NOT_ALLOWED)
+        body = json.dumps(document(), separators=(",", ":"))
+        return _response(HTTPStatus.OK, "application/json", body)
+
+
+def _error(status: HTTPStatus) -> bytes:
+    return _response(status, "text/plain; charset=utf-8", f"{status.phrase}\n")
+
+
+def _response(status: HTTPStatus, content_type: str, ascii_body: str) -> bytes:
+    return (
+        f"HTTP/1.1 {status.value} {status.phrase}\r\nAllow: GET\r\nConnection: close\r\n"
+        f"Content-Type: {content_type}\r\nContent-Length: {len(ascii_body)}\r\n\r\n{ascii_body}"
+    ).encode("ascii")
