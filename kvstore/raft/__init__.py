@@ -26,7 +26,7 @@ What the text stands on: `consensus.py`, the values that Raft and its member exc
 the log; `timing.py`; and `pysyncobj_library.py`, the one door to the library that holds elections.
 
 How members talk, from the bytes up: `peer_message.py`, the messages of Raft; `peer_session.py`, one
-connection without its socket; `peer_sockets.py` and `peer_connection.py`, with it; `peer_link.py`,
-both connections of two members; `peer_transport.py`, the links to all others. A member that joins
-asks for its cluster with `peer_discovery.py`.
+connection without its socket; `peer_dialling.py`, `peer_sockets.py` and `peer_connection.py`, with
+it; `peer_link.py`, the connections of two members; `peer_transport.py`, the links to all others. A
+member that joins asks for its cluster with `peer_discovery.py`; `peer_http.py` serves HTTP clients.
 """

@@ -7,7 +7,7 @@ from kvstore.base.errors import NotLeader, ProtocolError
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.raft.consensus import Entry, EntryKind
-from kvstore.raft.peer_message import Ack, Append, Contact, Reject, encode
+from kvstore.raft.peer_message import HEARTBEAT_SEQUENCE, Ack, Append, Contact, Reject, encode
 from kvstore.raft.state import State
 from kvstore.raft.transfer import Transfer
 
@@ -47,6 +47,7 @@ class Leading:
         state = self._state
         state.heartbeat_at = state.now + state.timing.heartbeat_s
         for member in self.send(is_heartbeat=True, announces_commit=True):
+            state.send(member, Contact(state.term))
             state.host.snapshot_wanted(member)
 
     # --- Leaders 2 (§5.3): append what the member proposes; it answers once it has applied it -----
@@ -70,7 +71,8 @@ class Leading:
         """Send each reachable member what it lacks, as far as its window allows.
 
         One that lacks nothing gets an empty append for a heartbeat, or if `announces_commit` and it
-        has not been sent the commit index. Members at the same position share the bytes.
+        has not been sent the commit index. Members at the same position share the bytes. One with
+        entries in flight also gets a heartbeat that can overtake them.
 
         Returns the members that need a snapshot: the log does not reach back to where they are.
         """
@@ -90,8 +92,6 @@ class Leading:
             following = next_index[member]
             if following <= first:
                 behind.append(member)
-                if is_heartbeat:
-                    state.send(member, Contact(state.term))
                 continue
             is_due = is_heartbeat or (announces_commit and announced.get(member) != commit)
             if following > last and not is_due:
@@ -100,6 +100,9 @@ class Leading:
                 state.matches[member],
                 self._started_at.setdefault(member, LogIndex(following - 1)),
             )
+            if is_heartbeat and (base < following - 1 or state.matches[member] == last):
+                self._send_heartbeat(member)
+                is_due = state.matches[member] < last
             while following <= last and (
                 journal.bytes_between(base, LogIndex(following - 1)) < self._window_bytes
             ):
@@ -115,6 +118,20 @@ class Leading:
                 state.host.send(member, self._encode(following, []))
             announced[member] = commit
         return behind
+
+    def _send_heartbeat(self, member: MemberId) -> None:
+        """Send a heartbeat that does not depend on the entries in flight.
+
+        It follows the last entry that `member` has acknowledged, and commits up to that at most.
+        """
+        state = self._state
+        match = state.matches[member]
+        term = state.journal.term_at(match)
+        if term is None:
+            state.send(member, Contact(state.term))
+        else:
+            heartbeat = Append(state.term, state.commit_index, HEARTBEAT_SEQUENCE, match, term, [])
+            state.send(member, heartbeat)
 
     def on_ack(self, sender: MemberId, ack: Ack) -> None:
         """If successful: move the member's next index and match index up."""

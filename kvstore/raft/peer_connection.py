@@ -8,12 +8,14 @@ from kvstore.base.clock import Clock
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import KIB
+from kvstore.raft.peer_http import HttpExchange
 from kvstore.raft.peer_session import (
     BothWays,
     Channel,
     Greeted,
     Message,
     PeerSession,
+    PeerSilent,
     Refusal,
     Refused,
     RoundTrip,
@@ -71,6 +73,10 @@ class ConnectionOwner(Protocol):
         """The other side has sent something that is no message."""
         ...
 
+    def http_exchange(self) -> HttpExchange:
+        """Return the handler for an accepted connection that speaks HTTP."""
+        ...
+
     def flush(self) -> None:
         """Write what was queued on other connections meanwhile."""
         ...
@@ -107,6 +113,13 @@ class Connection(asyncio.Protocol):
         """Whether anything that still arrives is dropped."""
         self.ended = asyncio.Event()
         """Set together with `is_over`; others can wait for it."""
+        self.greeted = asyncio.Event()
+        """Set by the owner, once it has accepted the other side's hello."""
+        self.partner: Connection | None = None
+        """A link's half has its priority connection here, and vice versa. They end together."""
+        self.end_reason = ""
+        """Why it is over, for the log."""
+        self._http: HttpExchange | None = None
         self.bytes_received = 0
         self.bytes_sent = 0
         self._transport: asyncio.Transport | None = None
@@ -130,7 +143,7 @@ class Connection(asyncio.Protocol):
         certificate = transport.get_extra_info("peercert")
         self._is_named = is_plain or bool(certificate)
         if self.is_outgoing and not self._owner.believes(certificate):
-            self.abort()
+            self.abort("its certificate is revoked")
             return
         if self.is_outgoing or is_plain:
             self.flush()
@@ -147,6 +160,8 @@ class Connection(asyncio.Protocol):
             self._early.append(data)  # decrypted together with the end of the handshake
             return
         session = self.session
+        if session.peer is None and self._serve_http(data):
+            return
         try:
             for event in session.receive_data(data, self._monotonic()):
                 if isinstance(event, Message):
@@ -174,7 +189,7 @@ class Connection(asyncio.Protocol):
         if self._transport is None:
             return  # never connected, or told before
         self._transport = None
-        self._end()
+        self._end(str(exc or "") or "the peer closed the connection")
         self._owner.closed(self)
 
     def admitted(self) -> None:
@@ -225,29 +240,65 @@ class Connection(asyncio.Protocol):
             self.abort()
 
     def waits_for(self, member: MemberId) -> bool:
-        """Whether it was dialled to `member`, whose hello is still missing."""
-        return self.dialled == member and self.session.peer is None and not self.is_over
+        """Whether it was dialled to `member` for a new link, and the hello is still missing."""
+        session = self.session
+        is_waiting = session.peer is None and not session.is_priority and not self.is_over
+        return self.dialled == member and is_waiting
 
-    def abort(self) -> None:
+    def pair_with(self, priority: "Connection") -> bool:
+        """Adopt a greeted priority connection; False if it does not belong to this one."""
+        if (
+            self.is_over
+            or self.partner is not None
+            or self.is_outgoing != priority.is_outgoing
+            or self.session.peer_incarnation != priority.session.peer_incarnation
+            or (self.is_proven and not priority.is_proven)
+        ):
+            return False
+        self.partner, priority.partner = priority, self
+        return True
+
+    def abort(self, reason: str = "this member closed the connection") -> None:
         """Close at once; nothing more is delivered."""
-        self._end()
+        self._end(reason)
         if self._transport is not None:
             self._transport.abort()
 
-    def _end(self) -> None:
+    def _end(self, reason: str) -> None:
+        if self.is_over:
+            return
         self.is_over = True
+        self.end_reason = reason
         self.ended.set()
+        if self.partner is not None:
+            self.partner.abort(reason)
+
+    def _serve_http(self, data: bytes) -> bool:
+        """Return whether the other side speaks HTTP; respond once its request is complete."""
+        if self._http is None:
+            # A member's first byte is the length of a hello or a question, which is no letter.
+            if self.is_outgoing or self.bytes_received > len(data) or not data[:1].isupper():
+                return False
+            self._http = self._owner.http_exchange()
+        response = self._http.receive(data)
+        if response and self._transport is not None:
+            self._end("an HTTP request was served")
+            self._transport.write(response)
+            self._transport.close()
+        return True
 
     def _give_up(self, problem: ProtocolError) -> None:
         """Send the session's last messages, and close."""
         peer = self.session.peer or self.dialled
         if peer is not None:
             self._owner.broke_off(peer)
-        logger.warning(
-            "closing peer connection",
-            extra={"peer": peer, "reason": str(problem)},
-        )
-        self._end()
+        # A silent member is logged by its link: once, not at each attempt to reach it.
+        if peer is None or not isinstance(problem, PeerSilent):
+            logger.warning(
+                "closing peer connection",
+                extra={"peer": peer and f"{peer:x}", "reason": str(problem)},
+            )
+        self._end(str(problem))
         if self._transport is not None:
             if self._is_admitted:
                 self._transport.write(self.session.data_to_send())

@@ -15,6 +15,9 @@ from kvstore.base.ids import LogIndex, Term
 from kvstore.raft.consensus import Entry, EntryKind
 from kvstore.raft.membership import decode_membership
 
+HEARTBEAT_SEQUENCE: Final = 0
+"""Marks an empty append that follows an acknowledged entry, and so fits whenever it arrives."""
+
 
 class Append(NamedTuple):
     """Entries that follow (`previous_index`, `previous_term`), or none: a heartbeat (Raft §5.3)."""
@@ -22,14 +25,14 @@ class Append(NamedTuple):
     term: Term
     commit: LogIndex
     sequence: int
-    """Grows with each round of sending; a `Reject` echoes it."""
+    """Grows with each round of sending; a `Reject` echoes it. Or `HEARTBEAT_SEQUENCE`."""
     previous_index: LogIndex
     previous_term: Term
     entries: Sequence[Entry]
 
 
 class Contact(NamedTuple):
-    """The leader is alive, but its log no longer reaches back to the end of the receiver's."""
+    """The leader is alive, but its log has no entry that the receiver is known to have."""
 
     term: Term
 
@@ -138,6 +141,8 @@ PeerMessage = (
 
 _APPEND_KIND: Final = 1
 _APPEND: Final = Struct("<BQQQQQI")
+_SEQUENCE_OFFSET: Final = Struct("<BQQ").size
+_HEARTBEAT_SEQUENCE_BYTES: Final = Struct("<Q").pack(HEARTBEAT_SEQUENCE)
 _ENTRY: Final = Struct("<QQBI")
 _unpack_append: Final[Callable[[bytes], tuple[int, Term, LogIndex, int, LogIndex, Term, int]]] = (
     _APPEND.unpack_from
@@ -192,6 +197,15 @@ def _encode_append(append: Append) -> bytes:
         parts.append(_ENTRY.pack(entry.index, entry.term, entry.kind, len(data)))
         parts.append(data)
     return b"".join(parts)
+
+
+def may_overtake(data: bytes) -> bool:
+    """Whether an encoded message may arrive before entries that were sent earlier.
+
+    Raft is safe in any order. But an append that arrives before its predecessor is rejected, and
+    all entries in flight are sent again.
+    """
+    return data[0] != _APPEND_KIND or data.startswith(_HEARTBEAT_SEQUENCE_BYTES, _SEQUENCE_OFFSET)
 
 
 def decode(data: bytes) -> PeerMessage:

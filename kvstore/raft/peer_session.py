@@ -9,13 +9,19 @@ cut into frames:
     | length | crc32c  | channel| flags | payload, `length` bytes ...   (little-endian)
 
 The CRC covers channel, flags and payload. Flag 1: the message goes on in the channel's next frame.
-Frames of different channels may alternate: a long message delays the others by a frame at most.
+Frames of different channels may alternate, so a long message does not hold up the other channels.
+
+Bytes in a socket cannot be overtaken, though, and on a slow network that can take seconds. So the
+member that dialled opens a second, *priority* connection for the messages that `has_priority`
+selects. It begins with a hello of another kind, and can carry messages both ways. Flag 1 on the
+first connection's hello says that a member supports this; older members ignore the flag.
 """
 
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import IntEnum
+from math import inf
 from struct import Struct, error
 from typing import Final, NamedTuple
 
@@ -24,6 +30,7 @@ import google_crc32c
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import KIB, MIB, Limits
+from kvstore.raft.peer_message import may_overtake
 
 PROTOCOL_VERSION: Final = 1
 
@@ -38,6 +45,15 @@ class Channel(IntEnum):
     CLUSTER = 4
     HASH = 5
     CONTROL = 255
+
+
+def has_priority(channel: Channel, payload: bytes) -> bool:
+    """Whether a message must not wait for entries, forwarded batches or snapshots.
+
+    These are heartbeats, acknowledgements, votes, read index rounds and lease renewals. All are
+    short, and none relies on the order of messages.
+    """
+    return may_overtake(payload) if channel is Channel.RAFT else channel is Channel.LEASE
 
 
 class Refusal(IntEnum):
@@ -128,6 +144,9 @@ QUESTION: Final = Struct("<B8sH").pack(_QUESTION_KIND, _MAGIC, PROTOCOL_VERSION)
 _BOTH_WAYS: Final = bytes([7])
 _KNOWS_BOTH_WAYS: Final = 1 << 63
 """Set in the hello's incarnation, which leaves this bit free: the member knows `_BOTH_WAYS`."""
+_PRIORITY_HELLO_KIND: Final = 8
+_KNOWS_PRIORITY: Final = _MORE
+"""The flag of a hello's frame: the member accepts a priority connection."""
 
 _MESSAGE_BYTES_MAX: Final = 64 * MIB
 """Larger than any entry or batch can be; a peer cannot make us hold more per channel."""
@@ -162,6 +181,7 @@ class PeerSession:
         identity: PeerIdentity,
         *,
         dialled: MemberId | None,
+        is_priority: bool = False,
         removed: frozenset[MemberId] = frozenset(),
         birth_of: Callable[[MemberId], int] = lambda member: 0,
         describe: Callable[[], bytes] = bytes,
@@ -197,8 +217,12 @@ class PeerSession:
         """The other side, once greeted."""
         self._sends = dialled is not None
         """Whether this side sends messages."""
-        self._takes = dialled is None
+        self._takes = dialled is None or is_priority
         """Whether the other side does."""
+        self.is_priority = is_priority
+        """Whether this is a priority connection; an accepted one learns that from the hello."""
+        self.peer_incarnation = 0
+        self.peer_knows_priority = False
         self._peer_knows_both_ways = False
         self._received = bytearray()
         """The beginning of a frame."""
@@ -207,6 +231,7 @@ class PeerSession:
         self._partial: dict[Channel, list[bytes]] = {}
         self._heard_at = now
         self._pinged_at = now
+        self._ponged_at = now
         self._unanswered: deque[float] = deque()
         """When each ping that is not answered yet was sent."""
         if dialled is not None:
@@ -309,10 +334,7 @@ class PeerSession:
 
     def next_deadline(self) -> float:
         """When `handle_deadline` is due."""
-        silence = self._heard_at + _SILENCE_S
-        if not self._sends:
-            return silence
-        return min(silence, self._pinged_at + _PING_INTERVAL_S)
+        return min(self._heard_at + _SILENCE_S, self._ping_due_at())
 
     def handle_deadline(self, now: float) -> None:
         """Ping a peer, or give it up.
@@ -322,10 +344,20 @@ class PeerSession:
         """
         if now - self._heard_at >= _SILENCE_S:
             raise PeerSilent(f"nothing heard for {_SILENCE_S:.0f} s")
-        if self._sends and now - self._pinged_at >= _PING_INTERVAL_S:
+        if now >= self._ping_due_at():
             self._pinged_at = now
             self._unanswered.append(now)
             self._send_control(_PING)
+
+    def _ping_due_at(self) -> float:
+        if self._sends:
+            return self._pinged_at + _PING_INTERVAL_S
+        # Bytes arrive, but no ping: it is queued behind a long message. Without a sign of life from
+        # this side, the sender would close a connection that is only slow.
+        last_sent_at = max(self._pinged_at, self._ponged_at)
+        if self.peer is not None and self._heard_at > last_sent_at:
+            return last_sent_at + 2 * _PING_INTERVAL_S
+        return inf
 
     # --- frames ---------------------------------------------------------------------------------
 
@@ -340,7 +372,7 @@ class PeerSession:
 
     def _take_frame(self, channel: Channel, payload: bytes, flags: int) -> Event | None:
         if channel is Channel.CONTROL:
-            return self._take_control(payload)
+            return self._take_control(payload, flags)
         if self.peer is None:
             raise ProtocolError("a message before the hello")
         if not self._takes:
@@ -360,11 +392,12 @@ class PeerSession:
 
     # --- control --------------------------------------------------------------------------------
 
-    def _take_control(self, payload: bytes) -> Event | None:
+    def _take_control(self, payload: bytes, flags: int) -> Event | None:
         kind = payload[0] if payload else 0
         try:
-            if kind == _HELLO_KIND:
-                return self._take_hello(*_HELLO.unpack(payload)[1:])
+            if kind in {_HELLO_KIND, _PRIORITY_HELLO_KIND}:
+                self.peer_knows_priority = flags == _KNOWS_PRIORITY
+                return self._take_hello(*_HELLO.unpack(payload))
             if kind == _REFUSE_KIND:
                 return Refused(Refusal(_REFUSE.unpack(payload)[1]))
         except (error, ValueError) as problem:
@@ -375,6 +408,7 @@ class PeerSession:
         if self.peer is None:
             raise ProtocolError("control before the hello")
         if payload == _PING:
+            self._ponged_at = self._heard_at
             self._send_control(_PONG)
             return None
         if payload == _PONG:
@@ -388,6 +422,7 @@ class PeerSession:
 
     def _take_hello(  # noqa: PLR0913, PLR0917 - the fields of the message
         self,
+        kind: int,
         magic: bytes,
         version: int,
         cluster_id: int,
@@ -420,24 +455,25 @@ class PeerSession:
             self._refuse(Refusal.WRONG_MEMBER, text)
         self.peer = peer
         self._peer_knows_both_ways = bool(incarnation & _KNOWS_BOTH_WAYS)
+        self.peer_incarnation = incarnation & ~_KNOWS_BOTH_WAYS
         if self._dialled is None:
+            self.is_priority = kind == _PRIORITY_HELLO_KIND
             self._say_hello(peer)
-        return Greeted(peer, incarnation & ~_KNOWS_BOTH_WAYS)
+        return Greeted(peer, self.peer_incarnation)
 
     def _say_hello(self, peer: MemberId) -> None:
         mine = self._identity
-        self._send_control(
-            _HELLO.pack(
-                _HELLO_KIND,
-                _MAGIC,
-                PROTOCOL_VERSION,
-                mine.cluster_id,
-                mine.member_id,
-                mine.incarnation | _KNOWS_BOTH_WAYS,
-                mine.birth,
-                peer,
-            )
+        hello = _HELLO.pack(
+            _PRIORITY_HELLO_KIND if self.is_priority else _HELLO_KIND,
+            _MAGIC,
+            PROTOCOL_VERSION,
+            mine.cluster_id,
+            mine.member_id,
+            mine.incarnation | _KNOWS_BOTH_WAYS,
+            mine.birth,
+            peer,
         )
+        self.control.append(_frame(Channel.CONTROL, _KNOWS_PRIORITY, hello))
 
     def _refuse(self, reason: Refusal, text: str) -> None:
         self._send_control(_REFUSE.pack(_REFUSE_KIND, reason))

@@ -3,6 +3,9 @@
 Each member dials every other, and sends on the connection that it dialled. If this member has wrong
 URLs of another, that one can still dial this one. Messages then go both ways on its connection, so
 that the cluster keeps its quorum, and can correct the URLs.
+
+Heartbeats and other short messages use a priority connection beside that one (`peer_session`).
+While there is none, as with a member of an older version, all messages share one connection.
 """
 
 import asyncio
@@ -20,6 +23,7 @@ from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.raft.peer_address import PeerAddress
 from kvstore.raft.peer_connection import Connection, News, PeerInbox
+from kvstore.raft.peer_http import Documents, HttpExchange
 from kvstore.raft.peer_link import Link
 from kvstore.raft.peer_session import (
     BothWays,
@@ -29,6 +33,7 @@ from kvstore.raft.peer_session import (
     PeerSession,
     Refused,
     RoundTrip,
+    has_priority,
 )
 from kvstore.raft.peer_sockets import Certificate, ListeningPort, PeerTls, dial, listen
 
@@ -71,6 +76,8 @@ class PeerTransport:
         """Returns the birth that a member has published; with another one it is refused."""
         self.describe: Callable[[], bytes] = bytes
         """Returns the answer to a member that wants to join (`peer_discovery`)."""
+        self.documents: Documents = {}
+        """What HTTP clients can get from the peer port."""
         self._entropy = entropy
         self._tls = tls
         self._links: dict[MemberId, Link] = {}
@@ -84,6 +91,8 @@ class PeerTransport:
         """How long members took to answer pings."""
         self.broken_links: Counter[MemberId] = Counter()
         """How often a member fell silent or broke the protocol."""
+        self.failed_dials: Counter[MemberId] = Counter()
+        """How many attempts to connect to a member have failed."""
         self._unwritten: list[Connection] = []
         """Connections with something queued since the last flush."""
 
@@ -114,6 +123,8 @@ class PeerTransport:
             self._tasks = None
             for server in servers:
                 server.close()
+            for link in self._links.values():
+                link.close()
             for connection in list(self._connections):
                 connection.abort()
 
@@ -146,6 +157,8 @@ class PeerTransport:
         outgoing = link.outgoing if link is not None else None
         if outgoing is None:
             return False
+        if outgoing.partner is not None and has_priority(channel, payload):
+            outgoing = outgoing.partner
         if outgoing not in self._unwritten:
             self._unwritten.append(outgoing)
         if channel not in _FLUSHED:
@@ -190,9 +203,12 @@ class PeerTransport:
     def happened(self, connection: Connection, news: News) -> None:
         """Bring the links up to date with what a connection has heard."""
         match news:
+            case Greeted() if connection.session.is_priority:
+                self._link(news.member).take_priority(connection)
             case Greeted():
                 link = self._link(news.member)
                 link.take(connection)
+                connection.greeted.set()
                 if link.outgoing is None and not self._is_greeting(news.member):
                     self._dial_now(news.member)  # it runs: no need to wait for the next attempt
             case BothWays():
@@ -200,11 +216,17 @@ class PeerTransport:
                 self._link(connection.dialled).take_both_ways(connection)
             case RoundTrip():
                 assert connection.session.peer is not None
-                self._round_trips_of(connection.session.peer).observe(news.took_s)
+                # Beside a priority connection, the pings of the other one measure its queue.
+                if connection.session.is_priority or connection.partner is None:
+                    self._round_trips_of(connection.session.peer).observe(news.took_s)
             case Refused():
                 if connection.dialled is not None:
                     self._inbox.peer_refused(connection.dialled, news.reason)
-                connection.abort()
+                connection.abort(f"the peer refuses this member: {news.reason.name}")
+
+    def http_exchange(self) -> HttpExchange:
+        """Return the handler for an accepted connection that speaks HTTP."""
+        return HttpExchange(self.documents)
 
     def broke_off(self, member: MemberId) -> None:
         """Count that `member` fell silent or broke the protocol."""
@@ -237,11 +259,12 @@ class PeerTransport:
 
     # --- links ----------------------------------------------------------------------------------
 
-    def _connection(self, *, dialled: MemberId | None) -> Connection:
+    def _connection(self, *, dialled: MemberId | None, is_priority: bool = False) -> Connection:
         now = self._clock.monotonic()
         session = PeerSession(
             self._identity,
             dialled=dialled,
+            is_priority=is_priority,
             removed=self._removed,
             birth_of=self.birth_of,
             describe=self.describe,
@@ -275,38 +298,66 @@ class PeerTransport:
         """Keep a connection to `member`, trying its current URLs one by one."""
         link = self._link(member)
         wait_s, attempt = _RETRY_MIN_S, 0
-        told = ""
+        reason = ""
         while urls := self._addresses[member]:
-            url = urls[attempt % len(urls)]
+            url = link.url = urls[attempt % len(urls)]
             attempt += 1
             connection = self._connection(dialled=member)
             limit_s = _DIAL_TIMEOUT_S if link.incoming is None else _DIAL_TIMEOUT_REACHED_S
-            try:
-                async with asyncio.timeout(limit_s):
-                    await dial(PeerAddress.of(url), self._tls, connection)
-            except (OSError, ValueError, TimeoutError) as problem:
-                # A problem with certificates stays until somebody mends it: one warning is enough.
-                is_news = isinstance(problem, ssl.SSLError) and str(problem) != told
-                told = str(problem)
-                logger.log(
-                    logging.WARNING if is_news else logging.DEBUG,
-                    "cannot reach peer",
-                    extra={"peer": f"{member:x}", "url": url, "error": told},
-                )
-            else:
-                await connection.until_over()
-            if connection.session.peer is None and (accepted := link.go_both_ways()) is not None:
-                logger.warning(
-                    "cannot reach a peer that reaches this member: are its peer URLs right? "
-                    "The connection that it has made is used both ways",
-                    extra={"peer": f"{member:x}", "urls": list(urls), "error": told},
-                )
-                connection = accepted
-                await connection.until_over()
+            problem = await self._connect(connection, url, limit_s)
+            if problem is None:
+                await self._keep(connection, url)
+            if connection.session.peer is None:
+                before, reason = reason, str(problem or connection.end_reason)
+                self.failed_dials[member] += 1
+                # A problem with certificates needs an operator, whatever began the outage.
+                is_news = isinstance(problem, ssl.SSLError) and reason != before
+                link.dial_failed(reason, is_news=is_news)
+                if (accepted := link.go_both_ways()) is not None:
+                    logger.warning(
+                        "cannot reach a peer that reaches this member: are its peer URLs right? "
+                        "The connection that it has made is used both ways",
+                        extra={"peer": f"{member:x}", "urls": list(urls), "error": reason},
+                    )
+                    connection = accepted
+                    await connection.until_over()
             if connection.session.peer is not None:
                 wait_s = _RETRY_MIN_S
-            await asyncio.sleep(wait_s * (0.5 + self._entropy.fraction()))
-            wait_s = min(2 * wait_s, _RETRY_MAX_S)
+            wait_s = await self._back_off(wait_s)
+
+    async def _connect(self, connection: Connection, url: str, limit_s: float) -> Exception | None:
+        """Give `connection` a socket to `url`; return why that failed, or None."""
+        try:
+            async with asyncio.timeout(limit_s):
+                await dial(PeerAddress.of(url), self._tls, connection)
+        except TimeoutError:
+            return TimeoutError(f"no connection within {limit_s:.0f} s")
+        except (OSError, ValueError) as problem:
+            return problem
+        return None
+
+    async def _keep(self, connection: Connection, url: str) -> None:
+        """Wait for the end of a dialled connection; meanwhile give it a priority connection."""
+        assert self._tasks is not None
+        dialling = self._tasks.create_task(self._dial_priority(connection, url))
+        try:
+            await connection.until_over()
+        finally:
+            dialling.cancel()
+
+    async def _dial_priority(self, first: Connection, url: str) -> None:
+        await first.greeted.wait()
+        wait_s = _RETRY_MIN_S
+        while first.session.peer_knows_priority and not first.is_over:
+            connection = self._connection(dialled=first.dialled, is_priority=True)
+            if await self._connect(connection, url, _DIAL_TIMEOUT_S) is None:
+                await connection.until_over()
+            wait_s = await self._back_off(wait_s)
+
+    async def _back_off(self, wait_s: float) -> float:
+        """Sleep for about `wait_s`; return how long to sleep after the next failure."""
+        await asyncio.sleep(wait_s * (0.5 + self._entropy.fraction()))
+        return min(2 * wait_s, _RETRY_MAX_S)
 
     async def _judge(
         self, connection: Connection, tls: PeerTls, certificate: Certificate | None, ip: str

@@ -23,7 +23,7 @@ FULL_ROUNDS = 5
 SMALL_ROUNDS = 1
 INSTALLED = ("applied snapshot", "installed a snapshot")
 """etcd's words and ours, in the log of a member that took a snapshot."""
-GIVEN_UP = ("lost TCP streaming connection", "closing peer connection")
+GIVEN_UP = ("lost TCP streaming connection", "lost connection to peer")
 """The same of a member that hears nothing from another for 5 s."""
 
 

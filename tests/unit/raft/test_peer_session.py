@@ -267,3 +267,34 @@ def test_a_member_whose_birth_is_the_published_one_or_not_known_yet_is_greeted(
     )
 
     assert pump(coming, knowing) == [Greeted(ONE, 101)]
+
+
+def test_a_connection_is_kept_while_its_pings_wait_behind_a_long_message() -> None:
+    one, two = connected()
+    one.send(Channel.RAFT, b"r" * 3000)
+    in_socket, events = b"", []
+    for second in range(1, 32):
+        one.handle_deadline(second)
+        two.handle_deadline(second)
+        in_socket += one.data_to_send()
+        events += two.receive_data(in_socket[:100], second)
+        in_socket = in_socket[100:]
+        if response := two.data_to_send():
+            one.receive_data(response, second)
+    assert events[0] == Message(Channel.RAFT, b"r" * 3000)
+
+
+def test_only_a_flag_that_older_members_ignore_offers_a_priority_connection() -> None:
+    hello = dialler().data_to_send()
+    new, old = acceptor(), acceptor()
+    assert new.receive_data(hello, now=0.0) == [Greeted(ONE, 101)]
+    assert old.receive_data(control_frame(hello[FRAME.size :]), now=0.0) == [Greeted(ONE, 101)]
+    assert (new.peer_knows_priority, old.peer_knows_priority) == (True, False)
+
+
+def test_a_priority_connection_is_checked_like_any_other() -> None:
+    foreign = PeerSession(
+        identity(1, cluster=8), dialled=TWO, is_priority=True, limits=LIMITS, now=0.0
+    )
+    with pytest.raises(PeerRefused, match="belongs to cluster 8"):
+        pump(foreign, acceptor())

@@ -2,9 +2,10 @@
 
 import asyncio
 import contextlib
+import logging
 import socket
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,9 +14,10 @@ import uvloop
 
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
-from kvstore.base.ids import ClusterId, MemberId
+from kvstore.base.ids import ClusterId, LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.base.urls import urls
+from kvstore.raft import peer_message as wire
 from kvstore.raft.peer_connection import Connection, News
 from kvstore.raft.peer_session import Channel, Greeted, PeerIdentity, Refusal
 from kvstore.raft.peer_sockets import PeerTls
@@ -341,3 +343,95 @@ def test_a_dial_that_is_cut_short_leaves_no_connection_behind(
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(link())
+
+
+async def until(is_true: Callable[[], object]) -> None:
+    async with asyncio.timeout(10):
+        while not is_true():  # noqa: ASYNC110 - the transport has no event for these
+            await asyncio.sleep(0.001)
+
+
+async def linked_with_priority(one: Member, two: Member) -> None:
+    assert await one.next() == ("up", TWO)
+    assert await two.next() == ("up", ONE)
+    links = one.transport._links[TWO], two.transport._links[ONE]
+    halves = [half for link in links for half in (link.outgoing, link.incoming)]
+    await until(lambda: all(half is not None and half.partner for half in halves))
+
+
+ENTRIES = wire.encode(wire.Append(Term(1), LogIndex(1), 1, LogIndex(1), Term(1), []))
+"""A message that has to keep its place among the appends."""
+URGENT = [
+    (Channel.RAFT, wire.encode(message))
+    for message in (
+        wire.Append(Term(1), LogIndex(1), wire.HEARTBEAT_SEQUENCE, LogIndex(1), Term(1), []),
+        wire.Ack(Term(1), LogIndex(1)),
+        wire.ReadPing(Term(1), 1),
+        wire.ReadPong(Term(1), 1),
+    )
+] + [(Channel.LEASE, b"renew")]
+
+
+@pytest.mark.parametrize("can_dial", [True, False])
+@pytest.mark.parametrize("bulk", [Channel.RAFT, Channel.FORWARD, Channel.SNAPSHOT])
+async def test_heartbeats_and_read_rounds_overtake_what_is_stuck_in_a_socket(
+    bulk: Channel, *, can_dial: bool
+) -> None:
+    one, two = pair()
+    if not can_dial:
+        one.transport.set_peers(moved_to(free_base_port(1)))
+    async with one.running(), two.running():
+        await linked_with_priority(one, two)
+        incoming = two.transport._links[ONE].incoming
+        assert incoming is not None
+        assert incoming._transport is not None
+        incoming._transport.pause_reading()
+        for channel, payload in [(bulk, ENTRIES), *URGENT]:
+            assert one.transport.send(TWO, channel, payload)
+            one.transport.flush()
+        assert [await two.next() for _ in URGENT] == [(ONE, *message) for message in URGENT]
+        incoming._transport.resume_reading()
+        assert await two.next() == (ONE, bulk, ENTRIES)
+
+
+@pytest.mark.parametrize("is_priority", [True, False])
+async def test_a_link_and_its_priority_connections_end_together(*, is_priority: bool) -> None:
+    one, two = pair()
+    async with one.running(), two.running():
+        await linked_with_priority(one, two)
+        connections = list(two.transport._connections)
+        assert len(connections) == 4
+        next(each for each in connections if each.session.is_priority == is_priority).abort()
+        assert await two.next() == ("down", ONE)
+        assert all(each.is_over for each in connections)
+        assert await two.next() == ("up", ONE)
+
+
+async def test_an_outage_is_logged_once_and_its_end_once(caplog: pytest.LogCaptureFixture) -> None:
+    one, two = pair()
+    caplog.set_level(logging.INFO, "kvstore.raft")
+
+    def lines() -> list[tuple[str, str, str]]:
+        about_two = [each for each in caplog.records if vars(each).get("peer") == "2"]
+        assert all(vars(each)["error"] for each in about_two if each.levelname == "WARNING")
+        return [(each.levelname, each.message, vars(each)["url"]) for each in about_two]
+
+    async with one.running():
+        await until(lambda: one.transport.failed_dials[TWO] >= 2)
+        async with two.running():
+            assert await one.next() == ("up", TWO)
+        failed = one.transport.failed_dials[TWO]
+        await until(lambda: one.transport.failed_dials[TWO] >= failed + 2)
+        assert await one.next() == ("down", TWO)
+        again = Member(2, int(two.url.rsplit(":", 1)[1]))
+        again.transport.set_peers({ONE: (one.url,)})
+        async with again.running():
+            assert await one.next() == ("up", TWO)
+            one.transport.set_peers({})  # on purpose: no outage
+            assert await one.next() == ("down", TWO)
+    assert lines() == [
+        ("WARNING", "cannot reach peer", two.url),
+        ("INFO", "connected to peer", two.url),
+        ("WARNING", "lost connection to peer", two.url),
+        ("INFO", "connected to peer", two.url),
+    ]

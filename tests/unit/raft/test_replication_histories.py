@@ -276,3 +276,49 @@ def test_f20_a_large_entry_travels_whole() -> None:
     lab.put(1, "x" * 3_000_000)
     lab.settle(periods=2)
     assert [len(command) for command in lab[3].commands] == [3_000_000]
+
+
+def let_only_overtaking_messages_through(lab: Lab, *, periods: int) -> None:
+    """Let heartbeat intervals pass, while the entries of member 1 are stuck on their way."""
+    for _ in range(periods):
+        lab.pass_time(0.11)
+        lab.turn(1)
+        for follower in (2, 3):
+            queue = lab.queue(1, follower)
+            for message in [one for one in queue if wire.may_overtake(one)]:
+                queue.remove(message)
+                lab[follower].engine.receive(ONE, message)
+            lab.turn(follower)
+            assert all(isinstance(wire.decode(one), wire.Ack) for one in lab.queue(follower, 1))
+            lab.flow(follower, 1)
+
+
+def test_heartbeats_that_overtake_entries_keep_the_leader_and_nothing_is_sent_twice() -> None:
+    lab = led()
+    term = lab[1].engine.term
+    lab.put(1, "slow")
+    let_only_overtaking_messages_through(lab, periods=30)
+    assert [(lab[each].engine.leader, lab[each].engine.term) for each in lab.ids] == [
+        (ONE, term)
+    ] * 3
+    assert entries_under_way(lab, 1, 2) == 1
+    lab.settle()
+    assert lab[2].commands == [b"slow"]
+
+
+def test_a_new_leader_is_heard_before_any_follower_has_acknowledged_an_entry() -> None:
+    lab = Lab(3)
+    lab.elect(1)
+    let_only_overtaking_messages_through(lab, periods=30)
+    assert [lab[each].engine.leader for each in lab.ids] == [ONE] * 3
+
+
+def test_a_heartbeat_that_overtakes_entries_commits_those_that_have_arrived() -> None:
+    lab = led()
+    lab.put(1, "first")
+    lab.put(1, "second")
+    lab.flow(1, 2, count=1)
+    lab.flow(2, 1)
+    assert lab[2].commands == []
+    let_only_overtaking_messages_through(lab, periods=1)
+    assert lab[2].commands == [b"first"]
