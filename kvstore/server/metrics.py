@@ -175,8 +175,8 @@ class MemberCollector(Collector):
             ("etcd_network_active_peers", "Members that are linked.", member.links.is_linked),
         ):
             peers = GaugeMetricFamily(name, help_text, labels=("Local", "Remote"))
-            for other in filter(is_counted, others):
-                peers.add_metric((f"{member.id:x}", f"{other:x}"), 1.0)
+            for other in others:
+                peers.add_metric((f"{member.id:x}", f"{other:x}"), float(is_counted(other)))
             yield peers
 
 

@@ -29,9 +29,12 @@ class PeerCollector(Collector):
             ("Local", "Remote"),
             [((own, *labels), count) for labels, count in _by_member(meters.lost_links)],
         )
+        # Nothing is sent to a member that is down, but etcd's alert etcdMembersDown needs this
+        # count to rise meanwhile.
+        unsent = meters.dropped_messages + transport.failed_dials
         for direction, label, help_text, failures in (
             ("received", "From", "Links that members broke.", transport.broken_links),
-            ("sent", "To", "Messages that found no room.", meters.dropped_messages),
+            ("sent", "To", "Dropped messages, and failed attempts to connect.", unsent),
         ):
             yield counters(
                 f"etcd_network_peer_{direction}_bytes_total",

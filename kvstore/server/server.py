@@ -52,6 +52,7 @@ from kvstore.server.joining import joined
 from kvstore.server.listener import Listener
 from kvstore.server.listening import ListeningSockets, Reserved
 from kvstore.server.names import answer_of
+from kvstore.server.peer_documents import peer_documents
 from kvstore.server.rpc_tallies import rpc_tallies
 from kvstore.server.runtime import LoopScheduler, ThreadWorker
 from kvstore.server.service_manager import tell_service_manager
@@ -197,6 +198,7 @@ class Server:
         if identity.member_id in self._member.roster.applied.removed:
             raise MemberRemoved("this member was removed from the cluster")
         self._transport.describe = self._description
+        self._transport.documents = peer_documents(self._member)
         self._birth = identity.birth
         self._transport.birth_of = self._birth_of
         self._closers += [

@@ -1,0 +1,30 @@
+"""`/version` and `/members` of the peer port, in etcd's JSON."""
+
+from functools import partial
+
+from kvstore.base.version import ETCD_VERSION, STORAGE_VERSION
+from kvstore.member import Member
+from kvstore.raft.peer_http import Documents
+from kvstore.rpc.cluster import members
+
+
+def peer_documents(member: Member) -> Documents:
+    """Return what `member` serves by HTTP on its peer port."""
+    return {"/version": _versions, "/members": partial(_members, member)}
+
+
+def _versions() -> object:
+    return {"etcdserver": ETCD_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION}
+
+
+def _members(member: Member) -> object:
+    found = []
+    for one in members(member):
+        optional = {
+            "isLearner": one.isLearner,
+            "name": one.name,
+            "clientURLs": list(one.clientURLs),
+        }
+        present = {name: value for name, value in optional.items() if value}
+        found.append({"id": one.ID, "peerURLs": list(one.peerURLs), **present})
+    return found
