@@ -14,6 +14,7 @@ import h11
 
 from kvstore.base.errors import Code
 from kvstore.client.endpoints import Endpoint, Rotation
+from kvstore.member.guarded import request_failed
 from kvstore.rpc.call import HttpRequest, HttpResponse, Respond
 from kvstore.rpc.gateway_routes import ROUTES
 
@@ -55,11 +56,21 @@ class Relay:
             names = json.dumps([endpoint.name for endpoint in endpoints]).encode()
             respond(HttpResponse(status=200, body=names, content_type="application/json"))
         elif request.path in ROUTES or request.path == _METRICS:
-            one = chosen.isdecimal() and int(chosen) < len(endpoints)
-            rotation = Rotation([endpoints[int(chosen)]]) if one else self._rotation
-            self._tasks.create_task(self._pass_on(request, respond, rotation))
+            one = [endpoint for number, endpoint in enumerate(endpoints) if str(number) == chosen]
+            rotation = Rotation(one) if one else self._rotation
+            self._tasks.create_task(self._serve(request, respond, rotation))
         else:
             respond(_problem(404, Code.NOT_FOUND, "Not Found"))
+
+    async def _serve(self, request: HttpRequest, respond: Respond, rotation: Rotation) -> None:
+        try:
+            await self._pass_on(request, respond, rotation)
+        except h11.LocalProtocolError as problem:
+            text = f"this request is not valid in HTTP/1.1: {problem}"
+            respond(_problem(400, Code.INVALID_ARGUMENT, text))
+        except Exception as cause:  # it would end the task group, and with it the program
+            failure = request_failed(cause)
+            respond(_problem(500, failure.code, failure.message))
 
     async def _pass_on(self, request: HttpRequest, respond: Respond, rotation: Rotation) -> None:
         reason = ""
@@ -110,7 +121,12 @@ async def _exchange(
         ("content-length", str(len(request.body))),
         ("connection", "close"),
     ]
-    head = h11.Request(method=request.method, target=request.path, headers=headers)
+    head = h11.Request(
+        # The wire has decoded these as latin-1; h11 would take text as ASCII.
+        method=request.method.encode("latin-1"),
+        target=request.path,
+        headers=[(name, value.encode("latin-1")) for name, value in headers],
+    )
     for event in (head, h11.Data(data=request.body), h11.EndOfMessage()):
         writer.write(connection.send(event) or b"")
     answer = _events(connection, reader)
@@ -150,6 +166,8 @@ async def _copy(
     hang_up: Callable[[], None],
 ) -> None:
     """Copy a stream until the cluster ends it, or until the browser leaves it."""
+    if not respond.is_open:
+        return
     browser = _Browser(hang_up)
     body = respond.begin(head, browser)
     try:

@@ -6,6 +6,8 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+import pytest
+
 from kvstore.client.endpoints import Endpoint
 from kvstore.console.relay import Relay
 from kvstore.rpc.call import HttpRequest, HttpResponse
@@ -19,15 +21,16 @@ class Cluster:
 
     def __init__(self) -> None:
         self.requests: list[bytes] = []
+        self.expects_requests = True
         self.has_lost_a_client = asyncio.Event()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        head = await reader.readuntil(b"\r\n\r\n")
+        head = await reader.readuntil(b"\r\n\r\n") if self.expects_requests else b""
         self.requests.append(head)
         if b"/v3/watch" in head:
             writer.write(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n")
             writer.write(b"%x\r\n%s\r\n" % (len(EVENT), EVENT))
-        else:
+        elif head:
             writer.write(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 2\r\n\r\n{}")
         while await reader.read(1000):
             pass
@@ -112,3 +115,20 @@ async def test_only_the_api_is_passed_on() -> None:
     async with relayed() as (cluster, relay):
         assert ask(relay, "/debug/vars").status == 404
         assert cluster.requests == []
+
+
+async def test_a_header_that_is_not_ascii_is_passed_on_as_it_came() -> None:
+    async with relayed() as (cluster, relay):
+        headers = {"accept": "é".encode().decode("latin-1"), "kvstore-endpoint": "9" * 5000}
+        await ask(relay, "/metrics", **headers).answered.wait()
+        assert "accept: é".encode() in cluster.requests[0]
+
+
+@pytest.mark.parametrize(("accept", "status"), [("a\0b", 400), ("\N{SNOWMAN}", 500)])
+async def test_a_request_that_cannot_be_passed_on_fails_alone(accept: str, status: int) -> None:
+    async with relayed() as (cluster, relay):
+        cluster.expects_requests = False
+        browser = ask(relay, "/metrics", accept=accept)
+        await browser.answered.wait()
+        await cluster.has_lost_a_client.wait()
+    assert browser.status == status
