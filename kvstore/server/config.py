@@ -451,8 +451,14 @@ def _auto_compaction(values: flags.FlagValues) -> AutoCompactionConfig:
 
 
 def _limits(values: flags.FlagValues) -> Limits:
+    request_bytes_max = values.integer("max-request-bytes")
+    # One large request or response must not fill a queue alone, and get small ones refused.
+    queue_bytes_min = 4 * request_bytes_max
+    defaults = Limits()
     return Limits(
-        request_bytes_max=values.integer("max-request-bytes"),
+        request_bytes_max=request_bytes_max,
+        forwarded_bytes_max=max(defaults.forwarded_bytes_max, queue_bytes_min),
+        connection_unsent_bytes_max=max(defaults.connection_unsent_bytes_max, queue_bytes_min),
         request_overhead_bytes=512 * KIB,
         txn_ops_max=values.integer("max-txn-ops"),
         concurrent_streams_max=values.integer_above_0("max-concurrent-streams"),
