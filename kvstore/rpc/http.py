@@ -3,10 +3,12 @@
 Texts, headers and the order of checks are etcd's: scripts look for them.
 """
 
+import html
 import json
+import posixpath
 from collections.abc import Callable, Mapping
 from functools import partial
-from urllib.parse import parse_qs
+from urllib.parse import parse_qs, quote
 
 from kvstore.base.errors import RpcError
 from kvstore.base.version import ETCD_VERSION, STORAGE_VERSION
@@ -63,14 +65,19 @@ class HttpRoutes:
 
     def handle(self, request: HttpRequest, respond: Respond) -> None:
         """Answer one request of a client, now or later."""
-        if self._gateway is not None and request.path.startswith(("/v3/", "/v3beta/")):
+        if (redirect := _redirect(request)) is not None:
+            respond(redirect)
+        elif self._gateway is not None and request.path.startswith(("/v3/", "/v3beta/")):
             run_step(partial(self._gateway, request, respond), lambda _: respond(_FAILED))
         else:
             self._dispatch(self._routes, request, respond)
 
     def handle_probe(self, request: HttpRequest, respond: Respond) -> None:
         """Answer one request on a port that serves metrics and health only."""
-        self._dispatch(self._probes, request, respond)
+        if (redirect := _redirect(request)) is not None:
+            respond(redirect)
+        else:
+            self._dispatch(self._probes, request, respond)
 
     @staticmethod
     def refuse(_: HttpRequest, respond: Respond) -> None:
@@ -156,6 +163,32 @@ class HttpRoutes:
         )
         body = f"{{\n{lines}\n}}\n".encode()
         respond(HttpResponse(status=200, body=body, content_type="application/json; charset=utf-8"))
+
+
+def _redirect(request: HttpRequest) -> HttpResponse | None:
+    """Redirect a path with `//`, `.` or `..` to its clean form, as Go's router does.
+
+    A base URL that ends with a slash makes such paths. 307 keeps the method and the body.
+    """
+    path = request.path
+    if not path.startswith("/"):
+        return None
+    clean = posixpath.normpath("/" + path.lstrip("/"))
+    if path.endswith("/") and clean != "/":
+        clean += "/"
+    if clean == path:
+        return None
+    # Quoted, because browsers read `/\name` as another host.
+    location = quote(clean, safe="/%:@$&+,;=", encoding="latin-1")
+    if request.query:
+        location += f"?{request.query}"
+    link = f'<a href="{html.escape(location)}">Temporary Redirect</a>.\n\n'
+    return HttpResponse(
+        status=307,
+        body=link.encode() if request.method == "GET" else b"",
+        content_type="text/html; charset=utf-8",
+        headers={"location": location},
+    )
 
 
 def _health_response(problem: str) -> HttpResponse:
