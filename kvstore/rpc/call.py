@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
-from kvstore.wire.plain import Body, BodyEvents
+from kvstore.wire.plain import Body, BodyEvents, Upgrade
 
 
 class UnaryCall(Protocol):
@@ -185,6 +185,8 @@ class HttpRequest:
     """The common name of the client's verified certificate; empty without one."""
     is_secure: bool = False
     """Whether it came over TLS."""
+    upgrade: Upgrade | None = None
+    """Set if the request asks for a websocket."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,9 @@ from kvstore.rpc.call import (
 from kvstore.wire.plain import Body, BodyEvents
 
 _EVERYBODY = "*"
+_FOREIGN_WEBSOCKET = HttpResponse(
+    status=403, body=b"This origin may not open a websocket. Name it in --cors.\n"
+)
 
 
 class CrossOrigin:
@@ -26,13 +29,23 @@ class CrossOrigin:
         """Answer a browser's preflight (OPTIONS) here, and pass other requests on."""
         origin = _EVERYBODY if _EVERYBODY in self._origins else request.headers.get("origin", "")
         if origin not in self._origins:
-            self._handle(request, respond)
+            # Browsers do not apply CORS to websockets: the server has to refuse them.
+            if request.upgrade is not None and _is_foreign(origin, request):
+                respond(_FOREIGN_WEBSOCKET)
+            else:
+                self._handle(request, respond)
             return
         allowing = _Allowing(respond, origin)
         if request.method == "OPTIONS":
             allowing(HttpResponse(status=200))
         else:
             self._handle(request, allowing)
+
+
+def _is_foreign(origin: str, request: HttpRequest) -> bool:
+    """Programs send no origin, or that of the server itself."""
+    host = request.headers.get("host", "")
+    return bool(origin) and origin.partition("://")[2].lower() != host.lower()
 
 
 class _Allowing:

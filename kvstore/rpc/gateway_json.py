@@ -45,6 +45,7 @@ def _no_number(name: str) -> NoReturn:
 _DECODER = json.JSONDecoder(
     object_pairs_hook=_Object, parse_int=_Number, parse_float=_Number, parse_constant=_no_number
 )
+_ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 
 
 def read_message(text: str, position: int, message: Message) -> int:
@@ -65,8 +66,17 @@ def read_message(text: str, position: int, message: Message) -> int:
 
 def json_of(message: Message) -> str:
     """Return a message in proto3's JSON, with the proto's names and without a space."""
-    shown = json_format.MessageToDict(message, preserving_proto_field_name=True)
-    return json.dumps(shown, separators=(",", ":"), ensure_ascii=False)
+    return json_text(dict_of(message))
+
+
+def dict_of(message: Message) -> dict[str, object]:
+    """Return the fields of a message that are set, as values of proto3's JSON."""
+    return json_format.MessageToDict(message, preserving_proto_field_name=True)
+
+
+def json_text(value: object) -> str:
+    """Return JSON without spaces."""
+    return _ENCODER.encode(value)
 
 
 @lru_cache(None)

@@ -84,6 +84,8 @@ class GatewayRoute(NamedTuple):
     request: type[Message]
     reply: type[Message]
     is_stream: bool
+    has_request_stream: bool
+    """Whether the client may send more than one request."""
 
 
 def _routes() -> dict[str, GatewayRoute]:
@@ -107,6 +109,7 @@ def _route(service: str, method: MethodDescriptor) -> GatewayRoute:
         GetMessageClass(method.input_type),
         GetMessageClass(method.output_type),
         method.server_streaming,
+        method.client_streaming,
     )
 
 

@@ -231,6 +231,7 @@ class Listener:
                 body=request.body,
                 client_name=request.client_name,
                 is_secure=request.is_secure,
+                upgrade=request.upgrade,
             ),
             _HttpExchange(respond, self.clock),
         )
@@ -266,6 +267,8 @@ class Pause(Enum):
     """It has many answers to read, and does not read them."""
     GIVES_UP_TOO_MUCH = "gives up too much"
     """It opens streams and resets them, faster than it may; read again at the next tick."""
+    INPUT_WAITS = "input waits"
+    """Pipelined HTTP/1.1 requests or websocket messages have arrived and are not served yet."""
 
 
 class Connection(asyncio.Protocol):
@@ -319,6 +322,7 @@ class Connection(asyncio.Protocol):
                 self._pause_reading(Pause.READS_NOTHING)
         elif self._http1 is not None:
             self._http1.receive(data, self._clock.monotonic())
+            self._pace(self._http1)
         else:
             self._choose_protocol(self._first_bytes + data)
 
@@ -379,6 +383,9 @@ class Connection(asyncio.Protocol):
                 transport.write(b"".join(pieces))
         if is_closing:
             transport.close()
+        elif (http1 := self._http1) is not None:
+            http1.flushed()
+            self._pace(http1)
 
     def tick(self, now: float) -> None:
         """Judge every timeout of this connection."""
@@ -496,6 +503,15 @@ class Connection(asyncio.Protocol):
     def _open_plain(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
         self._speaks_grpc = False
         return self._listener.open_plain(sender, stream, head)
+
+    def _pace(self, http1: Http1Connection) -> None:
+        """Read the socket only while `http1` keeps up; HTTP/1.1 has no other flow control."""
+        if self._transport is None or self._transport.is_closing():
+            return
+        if http1.wants_input:
+            self._read_again(Pause.INPUT_WAITS)
+        else:
+            self._pause_reading(Pause.INPUT_WAITS)
 
     def _pause_reading(self, why: "Pause") -> None:
         assert self._transport is not None

@@ -230,6 +230,7 @@ class Server:
             services.methods,
             services.access,
             self._tallies,
+            member.scheduler,
             trusts_certificates=config.auth.trusts_certificates,
             message_bytes_max=config.limits.request_bytes_max
             + config.limits.request_overhead_bytes,

@@ -1,16 +1,31 @@
 """HTTP/1.1 on the client port, without I/O: one request at a time, by the `h11` library.
 
 For `/health`, `/metrics`, `/version` and the JSON gateway. A client may send its next request
-before the answer to the last; it is read once that answer has gone.
+before the answer to the last; it is read once that answer has gone. A request may turn the
+connection into a websocket.
 """
 
 from collections.abc import Callable, Mapping
+from functools import partial
+from http import HTTPStatus
 
 import h11
 
-from kvstore.wire.plain import TOO_LARGE, BodyEvents, PlainRequest, PlainResponse, ServePlain
+from kvstore.wire.plain import (
+    TOO_LARGE,
+    BodyEvents,
+    PlainRequest,
+    PlainResponse,
+    ServePlain,
+    WebSocket,
+    WebSocketEvents,
+)
+from kvstore.wire.websocket import WebSocketConnection, acceptance, handshake_refusal, is_handshake
 
 _ERROR_HEADERS = [("content-type", "text/plain; charset=utf-8"), ("connection", "close")]
+_REASONS = {status.value: status.phrase for status in HTTPStatus} | {499: "Client Closed Request"}
+_UNSENT_BYTES_MAX = 1 << 20
+"""With more unsent than this, no further request is served."""
 
 _METHODS = (b"GET", b"HEAD", b"POST", b"PUT", b"DELETE", b"OPTIONS", b"PATCH", b"CONNECT", b"TRACE")
 
@@ -49,6 +64,12 @@ class Http1Connection:
         self._body_bytes_max = body_bytes_max
         self._wake = wake
         self._out: list[bytes] = []
+        self.unsent_bytes = 0
+        """Bytes that wait for the socket."""
+        self._unread_bytes = 0
+        """Received since the parser last ran out of input: requests that wait for their turn."""
+        self._unread_bytes_max = header_bytes_max
+        self._websocket: WebSocketConnection | None = None
         self._request: h11.Request | None = None
         self._body = bytearray()
         self._quiet_since: float | None = None
@@ -65,8 +86,20 @@ class Http1Connection:
 
     @property
     def is_idle(self) -> bool:
-        """Whether no request is being served."""
-        return not self._is_serving
+        """Whether no request is being served, and no response waits for the socket."""
+        return not self._is_serving and not self._out
+
+    @property
+    def is_congested(self) -> bool:
+        """Whether the client has to read before more of its input is processed."""
+        return self.unsent_bytes > _UNSENT_BYTES_MAX
+
+    @property
+    def wants_input(self) -> bool:
+        """Whether the socket should be read; changes by `receive`, or before a flush ends."""
+        if self._websocket is not None:
+            return not self._websocket.has_backlog
+        return self._unread_bytes <= self._unread_bytes_max
 
     def receive(self, data: bytes, now: float) -> None:
         """Take the bytes that arrived at `now`; `b""` is the peer's end.
@@ -76,57 +109,81 @@ class Http1Connection:
         self._quiet_since = now
         if self.is_closing:
             return
-        if not data and self._exchange is not None and self._exchange.is_streamed:
+        is_streamed = self._exchange is not None and self._exchange.is_streamed
+        if not data and (is_streamed or self._websocket is not None):
             self.lost()
-            return
-        self._http.receive_data(data)
-        self._read()
+        elif self._websocket is not None:
+            self._websocket.receive(data)
+        else:
+            self._unread_bytes += len(data)
+            self._http.receive_data(data)
+            self._read()
 
     def tick(self, now: float, *, stalled_timeout_s: float, idle_timeout_s: float) -> None:
         """Close a connection that has been silent for too long; called every second."""
-        if self._is_serving:
+        if self._websocket is not None:
+            self._websocket.tick(now, stalled_timeout_s=stalled_timeout_s)
+        elif self._is_serving:
             self._quiet_since = None
         elif self._quiet_since is None:
             self._quiet_since = now
         elif now - self._quiet_since >= (
             idle_timeout_s if self._request is None else stalled_timeout_s
         ):
-            self._close()
+            self.close()
 
     def begin_shutdown(self) -> None:
         """Finish the request at work, then close."""
         self._is_draining = True
-        if not self._is_serving:
-            self._close()
-
-    @property
-    def unsent_bytes(self) -> int:
-        """Bytes that wait for the socket."""
-        return sum(map(len, self._out))
+        if self._websocket is not None:
+            self._websocket.shut_down()
+        elif not self._is_serving:
+            self.close()
 
     def set_writable(self, *, is_writable: bool) -> None:
         """Hear from the socket whether it takes more."""
         self.is_writable = is_writable
         if is_writable:
             self._wake()
-            if self._exchange is not None:
-                self._exchange.drained()
 
     def lost(self) -> None:
         """The connection is gone."""
         self.is_closing = True
         self._is_serving = False
+        self.take()
         exchange, self._exchange = self._exchange, None
         if exchange is not None:
             exchange.lost()
+        websocket, self._websocket = self._websocket, None
+        if websocket is not None:
+            websocket.lost()
 
     def take(self) -> bytes:
-        """Return the bytes to write now."""
-        if not self.is_writable:
+        """Return the bytes to write now: all that are left if the connection closes."""
+        if not self.is_writable and not self.is_closing:
             return b""
         data = b"".join(self._out)
         self._out.clear()
+        self.unsent_bytes = 0
         return data
+
+    def flushed(self) -> None:
+        """Continue what waited for the socket; to be called after what `take` gave is written."""
+        if self._out or self.is_closing:
+            return
+        if self._websocket is not None:
+            self._websocket.flushed()
+        elif self._exchange is not None:
+            self._exchange.drained()
+        else:
+            self._read()
+
+    def put(self, data: bytes) -> None:
+        """Queue bytes, possibly none, and ask for a flush."""
+        if data:
+            self._out.append(data)
+            self.unsent_bytes += len(data)
+        self._wake()
 
     def _read(self) -> None:
         if self._is_reading:
@@ -134,8 +191,11 @@ class Http1Connection:
         self._is_reading = True
         try:
             while not self._is_serving and not self.is_closing:
+                if self.is_congested and self._request is None:
+                    return
                 event = self._http.next_event()
                 if event is h11.NEED_DATA or event is h11.PAUSED:
+                    self._unread_bytes = 0
                     return
                 self._take_event(event)
         except h11.RemoteProtocolError as error:
@@ -148,7 +208,7 @@ class Http1Connection:
             self.is_ready = True
             self._request = event
             if self._http.they_are_waiting_for_100_continue:
-                self._send(h11.InformationalResponse(status_code=100, headers=[]))
+                self._send(_head(100, []))
         elif isinstance(event, h11.Data):
             self._body += event.data
             if len(self._body) > self._body_bytes_max:
@@ -160,20 +220,44 @@ class Http1Connection:
                 text = value.decode("latin-1")
                 key = name.decode("latin-1")
                 headers[key] = f"{headers[key]},{text}" if key in headers else text
+            method = self._request.method.decode("latin-1")
             request = PlainRequest(
-                self._request.method.decode("latin-1"),
+                method,
                 self._request.target.decode("latin-1"),
                 headers,
                 bytes(self._body),
                 self._client_name,
                 self._is_secure,
+                partial(self._upgrade, method, headers) if is_handshake(headers) else None,
             )
             self._body.clear()
             self._is_serving = True
             self._exchange = _Exchange(self)
             self._serve(request, self._exchange)
         elif isinstance(event, h11.ConnectionClosed):
-            self._close()
+            self.close()
+
+    def _upgrade(
+        self,
+        method: str,
+        request_headers: Mapping[str, str],
+        headers: Mapping[str, str],
+        events: WebSocketEvents,
+    ) -> WebSocket | None:
+        """The `Upgrade` of the request that is being served."""
+        exchange = self._exchange
+        assert exchange is not None
+        if (refusal := handshake_refusal(method, request_headers)) is not None:
+            exchange(refusal)
+            return None
+        exchange.lost()  # no HTTP response can follow
+        self._exchange = None
+        self._send(_head(101, [*acceptance(request_headers).items(), *headers.items()]))
+        received, _ = self._http.trailing_data
+        self._websocket = WebSocketConnection(
+            self, events, received, message_bytes_max=self._body_bytes_max
+        )
+        return self._websocket
 
     def respond(self, response: PlainResponse) -> None:
         """Send a whole response to the request that is being served."""
@@ -185,7 +269,7 @@ class Http1Connection:
     def begin(self, status: int, headers: Mapping[str, str]) -> None:
         """Send the head of a response whose body follows, in chunks."""
         if not self.is_closing:
-            self._send(h11.Response(status_code=status, headers=list(headers.items())))
+            self._send(_head(status, list(headers.items())))
 
     def write(self, data: bytes) -> None:
         """Send a part of that body."""
@@ -205,44 +289,49 @@ class Http1Connection:
         if self.is_closing:
             return
         if self._is_draining:
-            self._close()
+            self.close()
             return
         if self._http.our_state is h11.DONE and self._http.their_state is h11.DONE:
             self._http.start_next_cycle()
             self._read()
         else:
-            self._close()
+            self.close()
 
     def _answer(self, response: PlainResponse, *, must_close: bool) -> None:
         headers = [*response.headers.items(), ("content-length", str(len(response.body)))]
         if must_close:
             headers.append(("connection", "close"))
-        self._send(h11.Response(status_code=response.status, headers=headers))
+        self._send(_head(response.status, headers))
         if response.body and not (self._request and self._request.method == b"HEAD"):
             self._send(h11.Data(data=response.body))
         self._send(h11.EndOfMessage())
         if must_close:
-            self._close()
+            self.close()
 
     def _refuse(self, status: int) -> None:
         """Answer an unreadable request, unless another answer has begun; then close."""
         if self._http.our_state in {h11.IDLE, h11.SEND_RESPONSE}:
             headers = [*_ERROR_HEADERS, ("content-length", "0")]
-            self._send(h11.Response(status_code=status, headers=headers))
+            self._send(_head(status, headers))
             self._send(h11.EndOfMessage())
-        self._close()
+        self.close()
 
     def _send(
         self, event: h11.InformationalResponse | h11.Response | h11.Data | h11.EndOfMessage
     ) -> None:
-        data = self._http.send(event)
-        if data:
-            self._out.append(data)
-            self._wake()
+        if data := self._http.send(event):
+            self.put(data)
 
-    def _close(self) -> None:
+    def close(self) -> None:
+        """Close the socket, after everything queued."""
         self.is_closing = True
         self._wake()
+
+
+def _head(status: int, headers: list[tuple[str, str]]) -> h11.InformationalResponse | h11.Response:
+    """Return a response's head with its reason phrase: some health checks look for `200 OK`."""
+    kind = h11.InformationalResponse if status < HTTPStatus.OK else h11.Response
+    return kind(status_code=status, headers=headers, reason=_REASONS.get(status, ""))
 
 
 class _Exchange:

@@ -15,6 +15,8 @@ class PlainRequest(NamedTuple):
     """The common name of the client's verified certificate; empty without one."""
     is_secure: bool = False
     """Whether it came over TLS."""
+    upgrade: "Upgrade | None" = None
+    """Set if the request asks for a websocket; a handler may ignore that and respond as usual."""
 
 
 class PlainResponse(NamedTuple):
@@ -52,6 +54,46 @@ class Body(Protocol):
     def end(self) -> None:
         """End the response, after everything queued."""
         ...
+
+
+class WebSocketEvents(BodyEvents, Protocol):
+    """Events for the handler of a websocket; none follows `closed`, or its own `close`."""
+
+    def message_received(self, message: bytes) -> None:
+        """A whole message of the client, text or binary."""
+        ...
+
+
+class WebSocket(Protocol):
+    """An open websocket."""
+
+    @property
+    def unsent_bytes(self) -> int:
+        """Bytes that the socket has not taken yet."""
+        ...
+
+    def send(self, text: bytes) -> None:
+        """Queue a text message in UTF-8; never waits."""
+        ...
+
+    def close(self) -> None:
+        """Close normally, after everything queued."""
+        ...
+
+    def pause_reading(self) -> None:
+        """Deliver no further message."""
+        ...
+
+    def resume_reading(self) -> None:
+        """Deliver messages again; none during this call."""
+        ...
+
+
+Upgrade = Callable[[Mapping[str, str], WebSocketEvents], WebSocket | None]
+"""Accepts a websocket, with further response headers, in place of `Respond`.
+
+Returns None if the handshake is not valid; it has been refused then.
+"""
 
 
 class Respond(Protocol):

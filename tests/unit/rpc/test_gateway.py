@@ -20,6 +20,7 @@ from kvstore.rpc.gateway import Gateway
 from kvstore.wire.grpc.tallies import SlowCalls, Tallies, Tally
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.plain import Body, BodyEvents
+from tests.support.manual_scheduler import ManualScheduler
 
 PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 
@@ -54,6 +55,7 @@ class World:
 
     def __init__(self) -> None:
         self.now = 0.0
+        self.scheduler = ManualScheduler()
         self.slow: list[tuple[str, float, str]] = []
         self.calls: list[UnaryCall] = []
         self.streams: list[StreamCall] = []
@@ -70,6 +72,7 @@ class World:
             methods,
             access,  # type: ignore[arg-type]
             self.tallies,
+            self.scheduler,
             trusts_certificates=False,
             message_bytes_max=100,
         )

@@ -213,8 +213,9 @@ def test_what_the_socket_does_not_take_is_kept_and_told_when_it_drains() -> None
 
     server.connection.set_writable(is_writable=True)
 
-    assert teller.heard == ["drained"]
     assert b"x" * 100 in server.connection.take()
+    server.connection.flushed()
+    assert teller.heard == ["drained"]
     assert body.unsent_bytes == 0
 
 
@@ -258,3 +259,35 @@ def test_a_client_that_leaves_before_its_answer_is_seen_to_be_gone() -> None:
     server.connection.lost()
 
     assert not server.responds[0].is_open
+
+
+def test_the_status_line_has_its_reason_phrase() -> None:
+    assert Server().send(GET).startswith(b"HTTP/1.1 200 OK\r\n")
+    assert Server().send(b"GET / HTTP/1.1\r\n\r\n").startswith(b"HTTP/1.1 400 Bad Request\r\n")
+
+
+def test_a_connection_that_closes_behind_a_full_socket_loses_no_bytes() -> None:
+    server = Server(answers_at_once=False)
+    server.send(GET.replace(b"X: 1", b"Connection: close"))
+    body = server.responds[0].begin(200, {}, Teller())
+    server.connection.set_writable(is_writable=False)
+    body.write(b"last")
+    body.end()
+
+    assert server.connection.is_closing
+    assert server.connection.take().endswith(b"last\r\n0\r\n\r\n")
+
+
+def test_pipelined_requests_get_back_pressure_from_a_client_that_does_not_read() -> None:
+    server = Server(answers_at_once=False)
+    server.connection.set_writable(is_writable=False)
+    server.send(GET)
+    server.send(GET * 100)
+    server.responds[0](PlainResponse(200, {}, bytes(2 << 20)))
+    assert (len(server.requests), server.connection.wants_input) == (1, False)
+
+    server.answers_at_once = True
+    server.connection.set_writable(is_writable=True)
+    server.connection.take()
+    server.connection.flushed()
+    assert (len(server.requests), server.connection.wants_input) == (101, True)

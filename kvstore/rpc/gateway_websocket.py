@@ -1,0 +1,102 @@
+"""The JSON gateway over a websocket: a message for each request, and for each line of output.
+
+Tokens are found where etcd's gateway looks for them, since browsers cannot set headers here.
+"""
+
+from collections.abc import Callable, Mapping
+
+from kvstore.rpc.call import HttpResponse
+from kvstore.wire.plain import Body, BodyEvents, Upgrade, WebSocket
+
+_BEARER = "Bearer"
+_TOKEN_COOKIE = "token"  # noqa: S105 - the cookie's name
+
+
+def with_token(headers: Mapping[str, str]) -> Mapping[str, str]:
+    """Return a handshake's headers, with the token of a cookie or subprotocol as authorization."""
+    for cookie in headers.get("cookie", "").split(";"):
+        name, _, value = cookie.strip().partition("=")
+        if name == _TOKEN_COOKIE:
+            return {**headers, "authorization": value.strip('"')}
+    _, found, token = headers.get("sec-websocket-protocol", "").partition(f"{_BEARER},")
+    return {**headers, "authorization": token.strip()} if found else headers
+
+
+class WebSocketExchange:
+    """A websocket as one HTTP exchange: a `Respond`, and the `Body` of its response."""
+
+    def __init__(self) -> None:
+        self.is_open = False
+        self.received: Callable[[bytes], None] = lambda _: None
+        """Gets each message of the client."""
+        self.events: BodyEvents | None = None
+        self._socket: WebSocket | None = None
+        self._line: list[bytes] = []
+
+    def accept(self, upgrade: Upgrade, headers: Mapping[str, str]) -> WebSocket | None:
+        """Complete the handshake that came with `headers`; None if it was refused."""
+        has_token = headers.get("sec-websocket-protocol", "").startswith(_BEARER)
+        self._socket = upgrade({"Sec-WebSocket-Protocol": _BEARER} if has_token else {}, self)
+        self.is_open = self._socket is not None
+        return self._socket
+
+    # --- the response; there is no place for its status and headers
+
+    def __call__(self, response: HttpResponse) -> None:
+        """Send the body, and close."""
+        self.write(response.body)
+        self.end()
+
+    def begin(self, head: HttpResponse, events: BodyEvents) -> Body:
+        """Begin a body that follows in pieces."""
+        del head
+        self.events = events
+        return self
+
+    @property
+    def unsent_bytes(self) -> int:
+        """Bytes of whole lines that the socket has not taken yet."""
+        return 0 if self._socket is None else self._socket.unsent_bytes
+
+    def write(self, data: bytes) -> None:
+        """Send the lines that `data` completes."""
+        if self._socket is None:
+            return
+        *complete, rest = data.split(b"\n")
+        for end in complete:
+            parts, self._line = self._line, []
+            if line := b"".join([*parts, end]):
+                self._socket.send(line)
+        self._line.append(rest)
+
+    def end(self) -> None:
+        """Send the last line, and close."""
+        self.write(b"\n")
+        if self._socket is not None:
+            self._socket.close()
+        self._release()
+
+    # --- events of the websocket
+
+    def message_received(self, message: bytes) -> None:
+        """Pass on a message; blank ones hold no request."""
+        if message.strip():
+            self.received(message)
+
+    def drained(self) -> None:
+        """Pass on that the client has caught up."""
+        if self.events is not None:
+            self.events.drained()
+
+    def closed(self) -> None:
+        """Pass on that the client has gone."""
+        events = self.events
+        self._release()
+        if events is not None:
+            events.closed()
+
+    def _release(self) -> None:
+        self.is_open = False
+        self.received = lambda _: None
+        self.events = self._socket = None
+        self._line.clear()
