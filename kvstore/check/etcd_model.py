@@ -5,6 +5,7 @@ operations of unknown outcome may have made one.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import zip_longest
 
 from kvstore.check.components import components
 from kvstore.check.history import FOREVER, History, Operation, Outcome
@@ -115,7 +116,35 @@ def _required(operation: Operation) -> Call[Keyspace]:
             return None
         return applied.keyspace
 
-    return Call(operation.index, operation.invoked, operation.completed, step)
+    return Call(
+        operation.index,
+        operation.invoked,
+        operation.completed,
+        step,
+        is_read_only=_is_read_only(kind, arguments, result),
+    )
+
+
+def _is_read_only(kind: object, arguments: Fields, result: Fields) -> bool:
+    """Whether the request and its recorded result rule out that it changed anything."""
+    if kind == "delete":
+        return result.get("deleted") == 0
+    if kind != "txn":
+        return kind == "get"
+    succeeded = result.get("succeeded")
+    if not isinstance(succeeded, bool):
+        return all(_is_read_only(kind, arguments, {"succeeded": each}) for each in (True, False))
+    requests = items(arguments, "success" if succeeded else "failure")
+    responses = result.get("responses")
+    return all(
+        isinstance(request, Mapping)
+        and _is_read_only(
+            request.get("kind"), request, response if isinstance(response, Mapping) else {}
+        )
+        for request, response in zip_longest(
+            requests, responses if isinstance(responses, Sequence) else ()
+        )
+    )
 
 
 def _is_about_values_only(operation: Operation) -> bool:

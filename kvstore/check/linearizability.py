@@ -8,8 +8,8 @@ A configuration is the set of operations placed so far, and the state they lead 
 be any operation that was invoked before the first of the unplaced ones returned. Three rules keep
 the search small without missing an order:
 
-* An operation that does not change the state, and whose result fits, is placed at once: every order
-  that has it later would also work with it now.
+* A read-only operation whose result fits is placed at once: every order that has it later would
+  also work with it now. A write of the current value is not read-only: later it may change it.
 * Operations of unknown outcome never have to be placed: as few as possible come before a known one.
 * A configuration is not entered if one with the same state, the same known operations and a subset
   of the unknown ones was entered before: that one could do all that this one can.
@@ -41,6 +41,8 @@ class Call(Generic[State]):
     state it was given, or an equal one, if it changes nothing."""
     text: str = ""
     """Describes something that the store does by itself; empty for an operation."""
+    is_read_only: bool = False
+    """It changes none of the states in which it can have had its result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +166,7 @@ class Search(Generic[State]):
                 if after is None:
                     continue
                 move = ((*calls, call), self._place(current, place, after))
-                if after == current.state:
+                if call.is_read_only:
                     yield move
                     is_settled = True
                     break

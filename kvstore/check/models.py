@@ -33,9 +33,7 @@ class RegisterModel:
     def parts(self, operations: Sequence[Operation]) -> list[Part[Boxed]]:
         """Cut by key."""
         return [
-            Part(
-                _named("register", key), (None,), tuple(_call(o, _register_step(o)) for o in group)
-            )
+            Part(_named("register", key), (None,), tuple(map(_register_call, group)))
             for key, group in components(operations, lambda o: (key_of(o),))
         ]
 
@@ -49,6 +47,12 @@ def _argument(operation: Operation, name: str) -> object:
     if name not in operation.arguments:
         raise MalformedHistory(f"operation {operation.index}: a {operation.kind} needs {name!r}")
     return frozen(operation.arguments[name])
+
+
+def _register_call(operation: Operation) -> Call[Boxed]:
+    step = _register_step(operation)
+    is_failed_cas = operation.kind == "cas" and operation.result is False
+    return _call(operation, step, is_read_only=operation.kind == "read" or is_failed_cas)
 
 
 def _register_step(operation: Operation) -> Callable[[Boxed], Boxed | None]:
@@ -88,7 +92,7 @@ class ListAppendModel:
             Part(
                 _named("list", key),
                 PersistentMap(),
-                tuple(_call(o, _lists_step(o, micro[o.index])) for o in group),
+                tuple(_lists_call(o, micro[o.index]) for o in group),
             )
             for key, group in groups
         ]
@@ -98,9 +102,7 @@ class ListAppendModel:
         return ", ".join(f"{key}: {list(values)}" for key, values in sorted(state.items()))
 
 
-def _lists_step(
-    operation: Operation, micro: Sequence[MicroOperation]
-) -> Callable[[Lists], Lists | None]:
+def _lists_call(operation: Operation, micro: Sequence[MicroOperation]) -> Call[Lists]:
     is_known = operation.outcome is Outcome.OK
 
     def step(state: Lists) -> Lists | None:
@@ -113,7 +115,7 @@ def _lists_step(
                 state = state.with_item(part.key, (*values, part.value))
         return state
 
-    return step
+    return _call(operation, step, is_read_only=all(part.is_read for part in micro))
 
 
 class MutexModel:
@@ -145,8 +147,12 @@ def _mutex_step(operation: Operation) -> Callable[[Holder], Holder | None]:
             raise MalformedHistory(f"operation {operation.index}: a mutex has no {other!r}")
 
 
-def _call(operation: Operation, step: Callable[[State], State | None]) -> Call[State]:
-    return Call(operation.index, operation.invoked, operation.completed, step)
+def _call(
+    operation: Operation, step: Callable[[State], State | None], *, is_read_only: bool = False
+) -> Call[State]:
+    return Call(
+        operation.index, operation.invoked, operation.completed, step, is_read_only=is_read_only
+    )
 
 
 def _named(kind: str, key: str) -> str:

@@ -1,62 +1,41 @@
 """The search against an oracle that tries every order: small histories, possible and impossible."""
 
-from collections.abc import Iterator
+from collections.abc import Callable
 from dataclasses import replace
-from itertools import permutations
 from random import Random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore.check import Budget, History, Operation, Outcome, Verdict
+from kvstore.check import FOREVER, Budget, History, Operation, Outcome, Verdict
 from kvstore.check.etcd_model import EtcdModel
-from kvstore.check.linearizability import Model, Search, linearizable
+from kvstore.check.json_value import Fields, Json
+from kvstore.check.linearizability import Call, Model, Search, linearizable
 from kvstore.check.models import ListAppendModel, MutexModel, RegisterModel
 from kvstore.check.report import check
 from kvstore.check.revisions import check_revisions
 from kvstore.check.shrink import shrunk
 from tests.conftest import FULL
-from tests.unit.check.worlds import history, ok
+from tests.unit.check.worlds import Shape, history, ok, simulate
 
 EXAMPLES = 2000 if FULL else 150
-
-
-def orders(operations: list[Operation]) -> Iterator[tuple[Operation, ...]]:
-    """Yield every order of every subset that leaves out unknown operations only."""
-    for size in range(len(operations) + 1):
-        for order in permutations(operations, size):
-            left_out = [o for o in operations if o not in order]
-            if any(o.outcome is Outcome.OK for o in left_out):
-                continue
-            places = {o.index: place for place, o in enumerate(order)}
-            if all(
-                places[a.index] < places[b.index]
-                for a in order
-                for b in order
-                if a.completed < b.invoked
-            ):
-                yield order
 
 
 def has_an_order(model: Model[object], tried: History) -> bool:
     """Say by brute force whether an order explains the whole history."""
     operations = [o for o in tried.operations if o.outcome is not Outcome.REFUSED]
-    steps, states = {}, []
-    for part in model.parts(operations):
-        states.append(part.initial)
-        place = len(states) - 1
-        for call in part.calls:
-            steps[call.index] = (place, call.step)
-    for order in orders(operations):
-        now: list[object] = list(states)
-        for operation in order:
-            place, step = steps[operation.index]
-            now[place] = step(now[place])
-            if now[place] is None:
-                break
-        else:
-            return True
-    return False
+    return all(can_continue(part.initial, part.calls) for part in model.parts(operations))
+
+
+def can_continue(state: object, unplaced: tuple[Call[object], ...]) -> bool:
+    """Try every call that may come next, with no cache and no short cut."""
+    first_return = min((call.completed for call in unplaced), default=FOREVER)
+    return first_return == FOREVER or any(
+        can_continue(after, unplaced[:place] + unplaced[place + 1 :])
+        for place, call in enumerate(unplaced)
+        if call.invoked <= first_return and (after := call.step(state)) is not None
+    )
 
 
 def spans(random: Random) -> tuple[float, float]:
@@ -135,6 +114,63 @@ def random_store(random: Random) -> History:
     return history(*found)
 
 
+OVERLAPPING = Shape(clients=3, operations=9, keys=1, unknown=0.1, refused=0.0)
+
+
+def register_with_two_values(random: Random) -> tuple[Model[object], History]:
+    """What a correct register did."""
+    value: Json = None
+
+    def request(_client: str) -> tuple[str, Fields]:
+        old, new = random.randrange(2), random.randrange(2)
+        return random.choice(
+            [("read", {}), ("write", {"value": new}), ("cas", {"old": old, "new": new})]
+        )
+
+    def apply(kind: str, arguments: Fields) -> Json:
+        nonlocal value
+        if kind == "read":
+            return value
+        fits = kind == "write" or value == arguments["old"]
+        value = arguments.get("value", arguments.get("new")) if fits else value
+        return random.choice([fits, None]) if kind == "cas" else None
+
+    return RegisterModel(), History(operations=simulate(random, OVERLAPPING, request, apply))
+
+
+def store_with_two_values(random: Random) -> tuple[Model[object], History]:
+    """What a correct store did, recorded without revisions and with only some results of writes."""
+    keys: dict[str, Json] = {}
+
+    def simple() -> Fields:
+        put = {"kind": "put", "value": random.choice("01")}
+        return {"key": "k", **random.choice([put, {"kind": "get"}, {"kind": "delete"}])}
+
+    def request(_client: str) -> tuple[str, Fields]:
+        compare = {"key": "k", "target": "value", "value": random.choice("01")}
+        txn = {"kind": "txn", "compare": [compare], "success": [simple()], "failure": [simple()]}
+        chosen = txn if random.random() < 0.3 else simple()
+        return chosen["kind"], chosen
+
+    def apply(kind: str, arguments: Fields) -> Json:
+        result: dict[str, Json] = {}
+        if kind == "get":
+            return {"kvs": [{"key": key, "value": value} for key, value in keys.items()]}
+        if kind == "put":
+            keys["k"] = arguments["value"]
+        elif kind == "delete":
+            result = {"deleted": len(keys)}
+            keys.clear()
+        else:
+            succeeded = keys.get("k") == arguments["compare"][0]["value"]
+            (inner,) = arguments["success" if succeeded else "failure"]
+            result = {"succeeded": succeeded, "responses": [apply(inner["kind"], inner)]}
+        return {name: field for name, field in result.items() if random.random() < 0.5}
+
+    found = History(operations=simulate(random, OVERLAPPING, request, apply))
+    return EtcdModel(found), found
+
+
 many = settings(max_examples=EXAMPLES, deadline=None)
 seeds = given(seed=st.integers(min_value=0, max_value=2**32))
 
@@ -168,6 +204,24 @@ def test_mutexes_are_judged_as_by_trying_every_order(seed: int) -> None:
 def test_the_store_is_judged_as_by_trying_every_order(seed: int) -> None:
     tried = random_store(Random(seed))
     same_verdict(EtcdModel(tried), tried)
+
+
+@pytest.mark.parametrize("world", [register_with_two_values, store_with_two_values])
+@settings(max_examples=EXAMPLES // 15, deadline=None)
+@seeds
+def test_repeated_values_are_judged_as_by_trying_every_order(
+    world: Callable[[Random], tuple[Model[object], History]], seed: int
+) -> None:
+    random = Random(seed)
+    for _ in range(50):  # few histories need a write of the current value to be placed late
+        model, correct = world(random)
+        assert check(correct).verdict is Verdict.HOLDS, correct
+
+        operations = list(correct.operations)
+        moved = random.choice(operations)
+        invoked = random.choice(operations).invoked
+        operations[moved.index] = replace(moved, invoked=invoked, returned=invoked + 0.01)
+        same_verdict(model, replace(correct, operations=tuple(operations)))
 
 
 @many

@@ -4,6 +4,7 @@ import pytest
 
 from kvstore.base.clock import SystemClock
 from kvstore.check import FOREVER, Budget, History, Verdict, check
+from kvstore.check.json_value import Json
 from kvstore.check.linearizability import linearizable
 from kvstore.check.models import RegisterModel
 from tests.unit.check.worlds import history, ok, refused, unknown
@@ -200,3 +201,46 @@ def test_lists_are_searched_on_request() -> None:
         transaction("b", 2, ["r", "x", [1]], ["r", "y", []]),
     )
     assert check(skewed, models=["list-append"]).verdict is Verdict.VIOLATED
+
+
+def test_a_write_of_the_current_value_may_take_effect_after_a_concurrent_one() -> None:
+    tried = history(
+        ok("a", "write", (0, 1), value=0),
+        ok("a", "write", (2, 5), value=0),
+        ok("b", "write", (3, 4), value=1),
+        ok("a", "read", (6, 7), 0),
+    )
+    assert check(tried).verdict is Verdict.HOLDS
+
+
+def test_a_delete_of_a_missing_key_may_take_effect_after_a_concurrent_put() -> None:
+    tried = history(
+        ok("a", "delete", (0, 3), {}, key="k"),
+        ok("b", "put", (1, 2), {}, key="k", value="v"),
+        ok("a", "get", (4, 5), {"kvs": [], "count": 0}, key="k"),
+    )
+    assert check(tried).verdict is Verdict.HOLDS
+
+
+@pytest.mark.parametrize(
+    ("kind", "result", "arguments"),
+    [
+        ("read", None, {}),
+        ("cas", False, {"old": 1, "new": 2}),
+        ("get", {"kvs": []}, {}),
+        ("delete", {"deleted": 0}, {}),
+        ("txn", {"succeeded": True}, {"failure": [{"kind": "put", "key": "k"}]}),
+    ],
+)
+def test_concurrent_read_only_operations_are_not_tried_in_every_order(
+    kind: str, result: Json, arguments: dict[str, Json]
+) -> None:
+    concurrent = [ok(f"c{n}", kind, (0, 1), result, key="k", **arguments) for n in range(30)]
+    if kind in {"read", "cas"}:
+        impossible = ok("a", "read", (2, 3), "never written", key="k")
+    else:
+        impossible = ok("a", "get", (2, 3), {"count": 1}, key="k")
+
+    report = check(history(*concurrent, impossible), budget=Budget(steps=2000))
+
+    assert report.verdict is Verdict.VIOLATED
