@@ -10,7 +10,7 @@
 
 Each worker is a thread with its own client, so the operations of two workers overlap. When an
 example ends, its whole history is judged. A violation fails the test with the checker's report,
-which names the files with the history and its timeline.
+which names the files with the history and its timeline. A test in which no call succeeds fails too.
 
 Real processes do not behave the same twice, so Hypothesis cannot shrink an example. Instead, the
 report shows the smallest failing part.
@@ -19,6 +19,7 @@ report shows the smallest failing part.
 import tempfile
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import ClassVar, TypeVar
@@ -27,7 +28,7 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
 from kvstore.base.clock import SystemClock
-from kvstore.base.errors import KvstoreError, RpcError
+from kvstore.base.errors import KvstoreError, RequestRefused, RpcError, Unavailable
 from kvstore.check import (
     Budget,
     History,
@@ -39,7 +40,7 @@ from kvstore.check import (
     timeline,
     write_history,
 )
-from kvstore.client import EVERYTHING, Client, Timing
+from kvstore.client import EVERYTHING, Client, Timing, Tls
 from kvstore.testing.cluster import Cluster
 from kvstore.testing.recording import RecordingClient, SharedRecorder
 from kvstore.testing.waiting import wait_until
@@ -58,6 +59,8 @@ SETTINGS = settings(
 """The default settings of `run_consistency_test`."""
 _WRITES = frozenset({"put", "delete", "txn", "revoke", "grant"})
 _SEARCH_S = 60.0
+_CONNECT_TIMEOUTS = 3
+"""The first contact with endpoints may take this many of a worker's timeouts."""
 
 
 class NotConsistent(AssertionError):
@@ -124,7 +127,7 @@ class ConsistencyTest(RuleBasedStateMachine):
 
     def _worker(self, name: str) -> "_Worker":
         if name not in self._workers:
-            client = Client(self._session.endpoints, timing=Timing(timeout_s=self.timeout_s))
+            client = self._session.new_client(timing=Timing(timeout_s=self.timeout_s))
             recording = RecordingClient(
                 client, self.recorder, name, has_revisions=self.cluster is not None
             )
@@ -163,13 +166,56 @@ class Session:
 
     _numbers = count(1)
 
-    def __init__(self, target: Target, name: str) -> None:
+    def __init__(
+        self, target: Target, name: str, new_client: Callable[..., Client] | None = None
+    ) -> None:
         self.cluster = target if isinstance(target, Cluster) else None
         self.endpoints = target.endpoints if isinstance(target, Cluster) else target
+        self.new_client = new_client or (
+            target.client if isinstance(target, Cluster) else partial(Client, target)
+        )
+        """Returns a worker's client; takes `timing`."""
         self.name = f"{name}-{SystemClock().unix():.0f}-{next(self._numbers)}"
         self.examples = 0
         self._open: tuple[Operation, ...] = ()
         self._violation: NotConsistent | None = None
+        self._has_evidence = False
+        self._last_error = ""
+
+    def require_connection(self, timeout_s: float) -> None:
+        """Fail now if no endpoint responds: otherwise each call of each example would time out.
+
+        Raises:
+            NothingJudged: none does.
+        """
+        with self.new_client(timing=Timing(timeout_s=timeout_s)) as client:
+            try:
+                client.get(self.name, serializable=True)
+            except Unavailable as error:
+                raise NothingJudged(
+                    f"nothing was judged: no response from {self.endpoints}: {error}. "
+                    "Check that the store runs there, and pass `tls=` if it uses TLS."
+                ) from error
+            except RequestRefused:
+                return  # it responds, and the workers may have rights to other keys
+
+    def require_evidence(self) -> None:
+        """Fail if no example had a successful call: such histories hold on any store.
+
+        Raises:
+            NothingJudged: none had.
+        """
+        if self._has_evidence:
+            return
+        if not self._last_error:
+            raise NothingJudged(
+                "nothing was judged: no call was recorded. "
+                "Rules make their calls with `self.begin` or `self.do`."
+            )
+        raise NothingJudged(
+            f"nothing was judged: no call succeeded; the last error was: {self._last_error}. "
+            "If the store has users, pass `user=` and `password=` of one who may use these keys."
+        )
 
     def new_recorder(self) -> SharedRecorder:
         """Return the recorder of the next example; empties the store if nobody else uses it."""
@@ -189,6 +235,10 @@ class Session:
             NotConsistent: it is impossible. Later examples raise it, too, since Hypothesis tries a
                 failed one again.
         """
+        self._has_evidence |= any(watch.responses for watch in history.watches)
+        for operation in history.operations:
+            self._has_evidence |= operation.outcome is Outcome.OK
+            self._last_error = operation.error or self._last_error
         if self._violation is None:
             self._open = tuple(
                 operation
@@ -230,20 +280,42 @@ class NotDecided(KvstoreError):
     """The checker could not tell whether the history is possible; the text is its report."""
 
 
-def run_consistency_test(
-    test: type[ConsistencyTest], target: Target, *, settings: settings = SETTINGS
+class NothingJudged(NotDecided):
+    """No call of the test succeeded, so there was nothing to check."""
+
+
+def run_consistency_test(  # noqa: PLR0913  each a keyword, with a default
+    test: type[ConsistencyTest],
+    target: Target,
+    *,
+    settings: settings = SETTINGS,
+    tls: Tls | None = None,
+    user: str | None = None,
+    password: str = "",
+    token: str | None = None,
 ) -> None:
     """Run a test on a cluster that nobody else uses, or on the endpoints of any etcd.
+
+    Workers connect with `tls`, `user`, `password` and `token` as a `Client` does. Without any of
+    them, they log in as the user of a `Cluster` that has one.
 
     Raises:
         NotConsistent: an example's history is impossible.
         NotDecided: whether it is could not be told.
+        NothingJudged: no call of any example succeeded.
     """
-    session = Session(target, test.__name__)
+    new_client = None
+    if tls or user or token:
+        endpoints = target.endpoints if isinstance(target, Cluster) else target
+        new_client = partial(Client, endpoints, tls=tls, user=user, password=password, token=token)
+    session = Session(target, test.__name__, new_client)
+    if session.cluster is None:
+        session.require_connection(_CONNECT_TIMEOUTS * test.timeout_s)
     run_state_machine_as_test(
         lambda: test(session),  # type: ignore[arg-type]  # any factory will do, Hypothesis says
         settings=settings,
     )
+    session.require_evidence()
 
 
 def _kept(report: Report, name: str) -> str:
