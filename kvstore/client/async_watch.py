@@ -16,6 +16,7 @@ from kvstore.client.watching import (
     PROGRESS_REQUEST,
     REQUIRE_LEADER,
     WATCH_METHOD,
+    UnreadEvents,
     WatchOptions,
     WatchProgress,
 )
@@ -41,6 +42,7 @@ class AsyncWatch:
         self._connection = connection
         self._reconnection = Reconnection(connection.rotation, can_log_in=connection.can_log_in)
         self._progress = WatchProgress(keys, options, self._reconnection)
+        self._unread = UnreadEvents()
         self._open_timeout_s = open_timeout_s
         self._is_closed = False
         self._stream: AsyncStream | None = None
@@ -74,14 +76,20 @@ class AsyncWatch:
             self._stream.send(PROGRESS_REQUEST.SerializeToString())
 
     async def __aiter__(self) -> AsyncIterator[Event]:
-        """Yield changes, waiting for each."""
+        """Yield changes, waiting for each; after a `break`, the next loop continues there."""
         async for batch in self.batches():
-            for event in batch.events:
+            for event in self._unread.events(batch):
                 yield event
 
     async def batches(self) -> AsyncIterator[WatchBatch]:
-        """Yield whole revisions and, without events, progress notifications."""
+        """Yield whole revisions and, without events, progress notifications.
+
+        If a loop over events stopped within a batch, the rest of that batch comes first.
+        """
         while not self._is_closed:
+            if (rest := self._unread.take()) is not None:
+                yield rest
+                continue
             if self._stream is None:
                 await self._open(None)
                 continue

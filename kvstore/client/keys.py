@@ -1,5 +1,7 @@
 """The arguments for keys: one key, or a range of keys."""
 
+from typing import Any
+
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
 
 Text = str | bytes
@@ -12,8 +14,28 @@ EVERYTHING = KeyRange(b"", None)
 
 
 def encoded(text: Text) -> bytes:
-    """Return the bytes that stand for `text` on the wire."""
-    return text.encode() if isinstance(text, str) else bytes(text)
+    """Return the bytes that stand for `text` on the wire.
+
+    Raises:
+        TypeError: it is neither text nor bytes-like.
+    """
+    if isinstance(text, str):
+        return text.encode()
+    if hasattr(text, "__bytes__") or _is_buffer(text):
+        return bytes(text)
+    # bytes() would take a number for a length, and a list or a dict for the bytes in it.
+    raise TypeError(
+        f"keys and values are str or bytes, not {type(text).__name__}: "
+        "convert it first, for example with str() or json.dumps()"
+    )
+
+
+def _is_buffer(value: Any) -> bool:
+    try:
+        with memoryview(value) as view:
+            return view.ndim > 0  # NumPy's numbers are buffers without a dimension
+    except TypeError:
+        return False
 
 
 def prefix(text: Text) -> KeyRange:

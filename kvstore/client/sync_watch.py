@@ -19,6 +19,7 @@ from kvstore.client.watching import (
     PROGRESS_REQUEST,
     REQUIRE_LEADER,
     WATCH_METHOD,
+    UnreadEvents,
     WatchOptions,
     WatchProgress,
 )
@@ -47,6 +48,7 @@ class Watch:
         self._connection = connection
         self._reconnection = Reconnection(connection.rotation, can_log_in=connection.can_log_in)
         self._progress = WatchProgress(keys, options, self._reconnection)
+        self._unread = UnreadEvents()
         self._open_timeout_s = open_timeout_s
         self._is_closed = False
         self._requests: _Requests = queue.SimpleQueue()
@@ -80,13 +82,19 @@ class Watch:
         self._requests.put(PROGRESS_REQUEST)
 
     def __iter__(self) -> Iterator[Event]:
-        """Yield changes, waiting for each."""
+        """Yield changes, waiting for each; after a `break`, the next loop continues there."""
         for batch in self.batches():
-            yield from batch.events
+            yield from self._unread.events(batch)
 
     def batches(self) -> Iterator[WatchBatch]:
-        """Yield whole revisions and, without events, progress notifications."""
+        """Yield whole revisions and, without events, progress notifications.
+
+        If a loop over events stopped within a batch, the rest of that batch comes first.
+        """
         while not self._is_closed:
+            if (rest := self._unread.take()) is not None:
+                yield rest
+                continue
             if self._stream is None:
                 self._open(None)
                 continue

@@ -4,7 +4,9 @@ Whatever happens to endpoints, events come in the order of revisions, none twice
 those of one revision come together.
 """
 
-from dataclasses import dataclass
+from collections import deque
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 
 from kvstore.base.errors import Code, Compacted, InvalidAuthToken, PermissionDenied
 from kvstore.client import decoding
@@ -93,6 +95,28 @@ class WatchProgress:
         last = events[-1].kv.mod_revision
         self.next_revision = last + 1
         return WatchBatch(decoding.header(response.header), last, events)
+
+
+class UnreadEvents:
+    """The rest of the batch that a loop over events was reading; it outlives that loop."""
+
+    def __init__(self) -> None:
+        self._batch: WatchBatch | None = None
+        self._events: deque[Event] = deque()
+
+    def events(self, batch: WatchBatch) -> Iterator[Event]:
+        """Yield the events of `batch`, and keep those that the caller does not ask for."""
+        self._batch, self._events = batch, deque(batch.events)
+        while self._events:
+            yield self._events.popleft()
+
+    def take(self) -> WatchBatch | None:
+        """Remove the unread events and return them as a batch; None if there are none."""
+        if self._batch is None or not self._events:
+            return None
+        rest = replace(self._batch, events=tuple(self._events))
+        self._events.clear()
+        return rest
 
 
 PROGRESS_REQUEST = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest())

@@ -222,6 +222,33 @@ def test_a_watch_sees_everything_after_it_was_entered(etcd: ClusterProcess) -> N
         assert list(batches) == []
 
 
+def test_a_loop_over_a_watch_continues_where_the_last_one_stopped(etcd: ClusterProcess) -> None:
+    with Client(etcd.endpoints, timing=PATIENT) as client, client.watch(prefix("j/")) as watch:
+        revision = client.txn(success=[Put(f"j/{n}", "") for n in range(4)]).header.revision
+        for key in ("j/4", "j/5", "j/6"):
+            client.put(key, "")
+
+        assert [next(iter(watch)).kv.key for _ in range(2)] == [b"j/0", b"j/1"]
+        rest = next(watch.batches())
+        assert [event.kv.key for event in rest.events] == [b"j/2", b"j/3"]
+        assert rest.revision == revision
+        assert next(iter(watch)).kv.key == b"j/4"
+
+
+async def test_a_loop_over_an_async_watch_continues_where_the_last_one_stopped(
+    async_client: AsyncClient,
+) -> None:
+    async with async_client.watch(prefix("j/")) as watch:
+        await async_client.txn(success=[Put(f"j/{n}", "") for n in range(4)])
+        for key in ("j/4", "j/5", "j/6"):
+            await async_client.put(key, "")
+
+        assert [(await anext(aiter(watch))).kv.key for _ in range(2)] == [b"j/0", b"j/1"]
+        rest = await anext(watch.batches())
+        assert [event.kv.key for event in rest.events] == [b"j/2", b"j/3"]
+        assert (await anext(aiter(watch))).kv.key == b"j/4"
+
+
 def test_a_watch_that_begins_in_compacted_history_is_told_where_history_begins(
     etcd: ClusterProcess,
 ) -> None:

@@ -1,10 +1,16 @@
 """Keys, comparisons and leases, as values."""
 
+from array import array
+from ctypes import c_int
+from pathlib import PurePosixPath
+from typing import Any
+
 import pytest
 
-from kvstore.client import EVERYTHING, Value, Version, between, from_key, prefix
+from kvstore.client import EVERYTHING, Put, Value, Version, between, from_key, prefix
 from kvstore.client.keys import Keys, on_the_wire
 from kvstore.client.leasing import Renewal
+from kvstore.client.operations import put_request
 from kvstore.wire.pb import rpc_pb2
 
 
@@ -23,6 +29,25 @@ from kvstore.wire.pb import rpc_pb2
 )
 def test_ranges_follow_etcds_conventions(keys: Keys, wire: tuple[bytes, bytes]) -> None:
     assert on_the_wire(keys) == wire
+
+
+@pytest.mark.parametrize("wrong", [5, 0, True, 1.5, None, {}, [], [65], (65,), c_int(5)], ids=repr)
+def test_keys_and_values_that_are_neither_text_nor_bytes_are_refused(wrong: Any) -> None:
+    for use in (
+        lambda: put_request(Put("k", wrong)),
+        lambda: put_request(Put(wrong, "v")),
+        lambda: Value("k") == wrong,
+        lambda: prefix(wrong),
+    ):
+        with pytest.raises(TypeError, match=f"str or bytes, not {type(wrong).__name__}: convert"):
+            use()
+
+
+@pytest.mark.parametrize(
+    "value", [b"ab", bytearray(b"ab"), memoryview(b"ab"), array("B", b"ab"), PurePosixPath("ab")]
+)
+def test_bytes_like_values_are_sent_as_their_bytes(value: Any) -> None:
+    assert put_request(Put("k", value)).value == b"ab"
 
 
 def test_a_comparison_is_a_message_and_never_a_truth_value() -> None:
