@@ -149,7 +149,9 @@ _KNOWS_PRIORITY: Final = _MORE
 """The flag of a hello's frame: the member accepts a priority connection."""
 
 _MESSAGE_BYTES_MAX: Final = 64 * MIB
-"""Larger than any entry or batch can be; a peer cannot make us hold more per channel."""
+"""A peer cannot make us hold more per channel, except on those that carry requests."""
+_ENTRY_MESSAGE_BYTES_MAX: Final = 512 * MIB
+"""For those, as in etcd: another member's --max-request-bytes may be higher than this one's."""
 _PING_INTERVAL_S: Final = 1.0
 _SILENCE_S: Final = 5.0
 _WRITE_BYTES: Final = 512 * KIB
@@ -199,6 +201,9 @@ class PeerSession:
         self._dialled = dialled
         self._removed = removed
         self._frame_bytes_max = limits.peer_frame_bytes_max
+        self._entry_message_bytes_max = max(
+            _ENTRY_MESSAGE_BYTES_MAX, limits.request_bytes_max + limits.entry_bytes_max + MIB
+        )
         # A raft message that finds no room is dropped: Raft notices, and sends it again. The other
         # channels refuse, and their senders handle that.
         self._queues = {
@@ -383,8 +388,10 @@ class PeerSession:
         if partial is None:
             partial = self._partial[channel] = []
         partial.append(payload)
-        if len(partial) * self._frame_bytes_max > _MESSAGE_BYTES_MAX:
-            raise ProtocolError(f"message of more than {_MESSAGE_BYTES_MAX} bytes")
+        carries_requests = channel is Channel.RAFT or channel is Channel.FORWARD
+        bytes_max = self._entry_message_bytes_max if carries_requests else _MESSAGE_BYTES_MAX
+        if len(partial) * self._frame_bytes_max > bytes_max:
+            raise ProtocolError(f"message of more than {bytes_max} bytes")
         if flags == _MORE:
             return None
         del self._partial[channel]

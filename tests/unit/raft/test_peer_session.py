@@ -6,7 +6,7 @@ import pytest
 
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import ClusterId, MemberId
-from kvstore.base.limits import Limits
+from kvstore.base.limits import MIB, Limits
 from kvstore.raft.peer_session import (
     FRAME,
     BothWays,
@@ -298,3 +298,24 @@ def test_a_priority_connection_is_checked_like_any_other() -> None:
     )
     with pytest.raises(PeerRefused, match="belongs to cluster 8"):
         pump(foreign, acceptor())
+
+
+@pytest.mark.parametrize(
+    ("channel", "request_mib", "limit_mib"),
+    [(Channel.HASH, 1, 64), (Channel.RAFT, 1, 512), (Channel.FORWARD, 600, 605)],
+)
+def test_the_longest_message_has_space_for_the_largest_request(
+    channel: Channel, request_mib: int, limit_mib: int
+) -> None:
+    """The receiver counts each frame as a full one, so short frames are enough to try it."""
+    one = PeerSession(identity(1), dialled=TWO, limits=Limits(peer_frame_bytes_max=1), now=0.0)
+    limits = Limits(peer_frame_bytes_max=MIB, request_bytes_max=request_mib * MIB)
+    two = PeerSession(identity(2), dialled=None, limits=limits, now=0.0)
+    pump(one, two)
+    two.data_to_send()
+    one.peer = TWO
+    one.send(channel, bytes(limit_mib))
+    assert pump(one, two) == [Message(channel, bytes(limit_mib))]
+    one.send(channel, bytes(limit_mib + 1))
+    with pytest.raises(ProtocolError, match="message of more than"):
+        pump(one, two)
