@@ -13,7 +13,7 @@ from kvstore.backend.backend import Backend
 from kvstore.backend.memory_backend import MemoryBackend, MemoryCheckpoint
 from kvstore.base.errors import MemberFailed, StorageFull
 from kvstore.base.ids import MemberId
-from kvstore.raft.peer_session import Channel
+from kvstore.raft.peer_session import Channel, has_priority
 from tests.support.sim_network import SimNetwork
 from tests.support.world import World
 
@@ -214,7 +214,8 @@ class SimLinks:
         if self.loss and self._world.dice.random() < self.loss:
             self.dropped += 1
             return False
-        return self._network.send(self._me, member, bytes((channel,)) + payload)
+        message, is_urgent = bytes((channel,)) + payload, has_priority(channel, payload)
+        return self._network.send(self._me, member, message, has_priority=is_urgent)
 
     def flush(self) -> None:
         """Nothing: what is sent is under way at once."""

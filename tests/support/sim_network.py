@@ -4,6 +4,9 @@ A link between two nodes is up or not, and has an epoch that grows with each con
 is a FIFO, as TCP's is. When a link breaks, part of what was under way may still arrive later, even
 during the next epoch, as what lies in an old socket's buffer does: it is marked stale.
 
+Messages with priority have a FIFO of their own in each direction, as they have a connection. If the
+sender's bandwidth is limited, a message takes time by its length, and holds up those in its FIFO.
+
 `unordered` repeats and reorders messages besides, which nothing but a datagram network does.
 """
 
@@ -34,15 +37,23 @@ class _Direction:
     queue: deque[tuple[float, int, bytes]] = field(default_factory=deque)
     last_due: float = 0.0
     stalled_until: float = 0.0
+    busy_until: float = 0.0
+    """When the last byte so far has left a sender whose bandwidth is limited."""
     is_pumping: bool = False
 
 
 Pair = tuple[MemberId, MemberId]
+_Lane = tuple[MemberId, MemberId, bool]
+"""Sender, receiver, and whether this is the FIFO with priority."""
 
 
 def pair_of(one: MemberId, two: MemberId) -> Pair:
     """Return the link between two nodes."""
     return (one, two) if one < two else (two, one)
+
+
+def _lanes(sender: MemberId, receiver: MemberId) -> tuple[_Lane, _Lane]:
+    return (sender, receiver, False), (sender, receiver, True)
 
 
 class SimNetwork:
@@ -64,7 +75,8 @@ class SimNetwork:
         self._pairs = 0
         self._up: dict[Pair, int] = {}
         self._cut: set[Pair] = set()
-        self._directions: dict[Pair, _Direction] = {}
+        self._directions: dict[_Lane, _Direction] = {}
+        self._bytes_per_s: dict[MemberId, float | None] = {}
         self._epoch = 0
         self.can_connect: Callable[[MemberId, MemberId], bool] = lambda one, two: True
         """Whether two nodes that are alive and not cut find each other."""
@@ -98,7 +110,7 @@ class SimNetwork:
         if self._up.pop(pair, None) is None:
             return
         dice, now = self._world.dice, self._world.now
-        for direction_of in ((one, two), (two, one)):
+        for direction_of in (*_lanes(one, two), *_lanes(two, one)):
             direction = self._direction(direction_of)
             if not loses_all and direction.queue and dice.random() < self._leftovers:
                 lag = dice.random() * dice.choice((0.0, 0.1, 1.0))
@@ -117,26 +129,35 @@ class SimNetwork:
         self.break_link(one, two, loses_all=loses_all)
 
     def heal(self) -> None:
-        """Allow all links again, and let nothing be stalled."""
+        """Allow all links again, and let nothing be stalled or slow."""
         self._cut.clear()
+        self._bytes_per_s.clear()
         for direction in self._directions.values():
             direction.stalled_until = 0.0
 
     def stall(self, sender: MemberId, receiver: MemberId, until: float) -> None:
         """Hold up one direction: the other still flows, and nothing is lost."""
-        direction = self._direction((sender, receiver))
-        direction.stalled_until = max(direction.stalled_until, until)
+        for lane in _lanes(sender, receiver):
+            direction = self._direction(lane)
+            direction.stalled_until = max(direction.stalled_until, until)
+
+    def limit_bandwidth(self, sender: MemberId, bytes_per_s: float | None) -> None:
+        """Limit each of a node's connections for what it sends from now on; None lifts that."""
+        self._bytes_per_s[sender] = bytes_per_s
 
     def drop_node(self, node: MemberId) -> None:
         """A node has died: its links end, and nothing on its way to it survives."""
         for peer in sorted(self._endpoints):
             if peer != node:
-                self._directions[peer, node] = _Direction()
+                for lane in _lanes(peer, node):
+                    self._directions[lane] = _Direction()
                 self.break_link(node, peer)
 
     # --- messages
 
-    def send(self, sender: MemberId, receiver: MemberId, message: bytes) -> bool:
+    def send(
+        self, sender: MemberId, receiver: MemberId, message: bytes, *, has_priority: bool = False
+    ) -> bool:
         """Send over the link, if it is up."""
         epoch = self._up.get(pair_of(sender, receiver))
         if epoch is None:
@@ -144,18 +165,22 @@ class SimNetwork:
         self.messages_sent += 1
         world, dice = self._world, self._world.dice
         delay = dice.uniform(*self._delay_s)
-        direction = self._direction((sender, receiver))
+        lane = (sender, receiver, has_priority)
+        direction = self._direction(lane)
+        if bytes_per_s := self._bytes_per_s.get(sender):
+            direction.busy_until = max(direction.busy_until, world.now) + len(message) / bytes_per_s
+            delay += direction.busy_until - world.now
         if self._unordered:
             for _ in range(2 if dice.random() < 0.05 else 1):
                 late = 1 if dice.random() < 0.97 else dice.choice((3, 10, 50))
                 due = max(world.now + delay * late, direction.stalled_until)
-                world.at(due, self._hand, (sender, receiver), epoch, message)
+                world.at(due, self._hand, lane, epoch, message)
             return True
         due = direction.last_due = max(direction.last_due, world.now + delay)
         direction.queue.append((due, epoch, message))
         if not direction.is_pumping:
             direction.is_pumping = True
-            world.at(due, self._pump, (sender, receiver), direction)
+            world.at(due, self._pump, lane, direction)
         return True
 
     def send_aside(
@@ -164,7 +189,7 @@ class SimNetwork:
         """Send something long, which does not hold up the rest."""
         epoch = self._up.get(pair_of(sender, receiver))
         if epoch is not None:
-            self._world.after(delay_s, self._hand, (sender, receiver), epoch, message)
+            self._world.after(delay_s, self._hand, (sender, receiver, False), epoch, message)
 
     # --- inside
 
@@ -177,13 +202,13 @@ class SimNetwork:
         self._endpoints[one].link_up(two)
         self._endpoints[two].link_up(one)
 
-    def _direction(self, direction: Pair) -> _Direction:
+    def _direction(self, direction: _Lane) -> _Direction:
         found = self._directions.get(direction)
         if found is None:
             found = self._directions[direction] = _Direction()
         return found
 
-    def _pump(self, between: Pair, direction: _Direction) -> None:
+    def _pump(self, between: _Lane, direction: _Direction) -> None:
         if direction is not self._directions.get(between) or not direction.queue:
             direction.is_pumping = False
             return
@@ -201,8 +226,8 @@ class SimNetwork:
             direction.is_pumping = False
         self._hand(between, epoch, message)
 
-    def _hand(self, between: Pair, epoch: int, message: bytes) -> None:
-        sender, receiver = between
+    def _hand(self, between: _Lane, epoch: int, message: bytes) -> None:
+        sender, receiver, _ = between
         endpoint = self._endpoints[receiver]
         if not endpoint.is_alive:
             return

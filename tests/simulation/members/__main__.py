@@ -33,6 +33,8 @@ PROBES = (
     "fault: partial_partition",
     "fault: one_way",
     "fault: break",
+    "fault: slow_link",
+    "large put over a slow link",
     "fault: old_leader",
     "fault: stalled_leader",
     "fault: sleeping_leader",

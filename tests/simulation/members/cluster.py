@@ -25,6 +25,7 @@ from tests.simulation.members.operator import Operator
 from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.profile import Profile
 from tests.simulation.members.records import Fate, Operation, Records
+from tests.simulation.members.slow_links import SlowLinks
 from tests.simulation.members.watchers import WatchClient
 from tests.simulation.outcome import Outcome, Violation, run
 from tests.support.sim_network import SimNetwork
@@ -89,6 +90,7 @@ class Cluster:
         self._recorder = Recorder(wire, self.records, self)
         self._addresses = Addresses(self._recorder)
         self._network.can_connect = self._addresses.can_connect
+        self._slow_links = SlowLinks(seed, self._recorder, self._network)
         self._faults: dict[str, Callable[[], None]] = {
             "kill": self._kill,
             "power_cut": self._cut_power,
@@ -366,12 +368,17 @@ class Cluster:
                 self._fail_to_converge("no agreement")
             self.world.run(self.world.now + 0.5)
         self._serve_a_last_time()
+        self._wait_until_quiet(end)
+        self._slow_links.check_large_writes(self._leaders[0])
+        self._wait_until_quiet(self.world.now + _CONVERGENCE_S)
+        self._check_equality()
+        self.oracle.note("converged")
+
+    def _wait_until_quiet(self, end: float) -> None:
         while not (self._is_calm() and self._no_lease_is_left() and self._all_is_watched()):
             if self.world.now > end:
                 self._fail_to_converge("not quiet in the end")
             self.world.run(self.world.now + 0.5)
-        self._check_equality()
-        self.oracle.note("converged")
 
     def _fail_to_converge(self, why: str) -> None:
         states = "; ".join(map(_describe, self.machines.values()))

@@ -1,0 +1,90 @@
+"""Links with a bandwidth, in a share of the seeds: as a fault, and as a check of a healthy cluster.
+
+All is drawn from a random stream of its own, so the other seeds keep their histories.
+"""
+
+from random import Random
+
+from kvstore.base.ids import MemberId
+from kvstore.base.limits import KIB
+from kvstore.wire.pb import rpc_pb2
+from tests.simulation.members.clients import Recorder
+from tests.simulation.members.machine import Machine
+from tests.simulation.members.records import Fate, Operation, Request
+from tests.support.sim_network import SimNetwork
+
+_SHARE_OF_SEEDS = 1 / 3
+_MEAN_PAUSE_S = 15.0
+_VALUE_BYTES = 32 * KIB
+_TRANSFER_ELECTIONS = 1.5
+"""How many election timeouts a large value takes from one member to another."""
+
+
+class SlowLinks:
+    """The slow links of one run."""
+
+    def __init__(self, seed: int, recorder: Recorder, network: SimNetwork) -> None:
+        self._random = Random(f"slow links {seed}")
+        self._recorder = recorder
+        self._cluster = recorder.cluster
+        self._world = recorder.world
+        self._network = network
+        self._is_enabled = self._random.random() < _SHARE_OF_SEEDS
+        if self._is_enabled:
+            self._schedule_fault()
+
+    def check_large_writes(self, leader: Machine) -> None:
+        """In a healthy cluster, values that are slow to arrive cause no election, and stop no read.
+
+        One is put at the leader, which must succeed. Another is forwarded by a follower at the same
+        time, ahead of its acknowledgements; with two transfers, that one may time out.
+        """
+        member, oracle = leader.node.member, self._cluster.oracle
+        followers = sorted(member.roster.applied.voters - {leader.id})
+        if not self._is_enabled or not followers:
+            return
+        election_s, term = self._cluster.profile.timing.election_s, member.consensus.term
+        transfer_s = _TRANSFER_ELECTIONS * election_s
+        for each in self._cluster.machines:
+            self._network.limit_bandwidth(each, _VALUE_BYTES / transfer_s)
+        puts = self._ask(leader.id, _large_put(leader.id))
+        self._ask(followers[0], _large_put(followers[0]))
+        self._world.run(self._world.now + transfer_s / 10)
+        reads = self._ask(leader.id, rpc_pb2.RangeRequest(key=b"k/0"))
+        self._world.run(self._world.now + 2 * transfer_s + 2 * election_s)
+        self._network.heal()
+
+        if member.consensus.term != term or not member.is_leader:
+            oracle.fail("slow_link_keeps_leader", f"{leader.id} has lost term {term}")
+        if [each.fate for each in (*puts, *reads)] != [Fate.OK, Fate.OK]:
+            oracle.fail("slow_link_serves", "; ".join(map(str, (*puts, *reads))) or "no response")
+        if reads[0].returned >= puts[0].invoked + transfer_s:
+            oracle.fail("slow_link_serves", "a read has waited for a large put")
+        oracle.note("large put over a slow link")
+
+    def _ask(self, member: MemberId, request: Request) -> list[Operation]:
+        """Send a request; the returned list gets its operation when that has ended."""
+        ended: list[Operation] = []
+        self._recorder.ask("large", request, ended.append, member=member)
+        return ended
+
+    def _schedule_fault(self) -> None:
+        self._world.after(self._random.expovariate(1 / _MEAN_PAUSE_S), self._fault)
+
+    def _fault(self) -> None:
+        if self._cluster.is_quiet:
+            return
+        self._schedule_fault()
+        victim = self._random.choice(sorted(self._cluster.machines))
+        self._world.log("fault: slow_link of", victim)
+        self._cluster.oracle.note("fault: slow_link")
+        self._network.limit_bandwidth(victim, self._random.choice((1, 4, 16)) * KIB)
+        self._world.after(self._random.uniform(1.0, 8.0), self._end_fault, victim)
+
+    def _end_fault(self, victim: MemberId) -> None:
+        if not self._cluster.is_quiet:
+            self._network.limit_bandwidth(victim, None)
+
+
+def _large_put(member: MemberId) -> rpc_pb2.PutRequest:
+    return rpc_pb2.PutRequest(key=b"k/0", value=(b"large.%d" % member).ljust(_VALUE_BYTES, b"."))
