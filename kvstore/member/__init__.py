@@ -6,7 +6,7 @@ Nothing here waits, and nothing knows sockets or threads, so a simulation runs t
 * **The turn:** `member` does the work that has arrived, turn by turn; `agenda` says what is due.
   `syncing` makes the log durable, `applying` brings committed entries into the keyspace, and
   `keyspace` is the one way to read it. `guarded` decides whether an exception ends a request or the
-  member.
+  member. `stalls` makes a leader resign whose sync hangs.
 * **Writes:** `proposals` holds requests until they are answered. `proposing` appends them to the
   log, for which `proposed_room` reserves the disk, or sends them to the leader by `forwarding`.
   `pacing` leaves pauses between entries among many reads, and `announcements` tells followers the

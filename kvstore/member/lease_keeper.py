@@ -203,8 +203,9 @@ class LeaseKeeper:
         def answered(answer: TimeToLive | RpcError) -> None:
             error, found = 0, _GONE
             if isinstance(answer, RpcError):
-                known = (i for i, kind in enumerate(_ERRORS, 1) if isinstance(answer, kind))
-                error = next(known, 1)
+                error = next(
+                    (i for i, kind in enumerate(_ERRORS, 1) if isinstance(answer, kind)), 1
+                )
             else:
                 found = answer
             message = _RESPONSE.pack(_RESPONSE_KIND, number, error, *found)

@@ -37,6 +37,7 @@ from kvstore.member.proposing import Proposing
 from kvstore.member.publishing import Publishing
 from kvstore.member.reads import Read, Reads
 from kvstore.member.roster import Roster, stored_membership
+from kvstore.member.stalls import StallDetector
 from kvstore.member.syncing import Syncing
 from kvstore.mvcc.fast.plan import Plan
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
@@ -140,6 +141,7 @@ class Member(ConsensusHost):
             lacks_room=self._proposing.hand_over,
             failed=self.stop,
         )
+        self.stalls = StallDetector(self.consensus)
         self.receivers: dict[int, Receive] = {
             Channel.RAFT: self._receive_raft,
             Channel.FORWARD: self._proposing.receive,
@@ -341,6 +343,8 @@ class Member(ConsensusHost):
     def tick(self) -> None:
         """Do the work that is due at this time; called a few times per heartbeat."""
         self._proposing.try_again()
+        if self._failure is None:
+            self.stalls.check(self._monotonic(), self._syncing.started_at)
         self.turn()
         self._apply_rest()
         if not self._applying.is_under_way or self._applying.is_disk_full:

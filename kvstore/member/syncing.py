@@ -40,6 +40,8 @@ class Syncing:
         """Whether the sync under way waits for room on the disk."""
         self.is_stopped = False
         """Whether the member has stopped: no end of a sync is reported then."""
+        self.started_at: float | None = None
+        """When the log's thread got its present job; None if it has none."""
         self._wal = wal
         self._worker = worker
         self._clock = clock
@@ -56,9 +58,14 @@ class Syncing:
         job = self._wal.begin_sync()
         if job is not None:
             self.is_under_way = True
-            self._worker.submit(partial(_timed, job, self._clock), partial(self._ended, job))
+            self._submit(job)
+
+    def _submit(self, job: SyncJob) -> None:
+        self.started_at = self._clock.monotonic()
+        self._worker.submit(partial(_timed, job, self._clock), partial(self._ended, job))
 
     def _ended(self, job: SyncJob, result: float | BaseException) -> None:
+        self.started_at = None
         if self.is_stopped:
             return
         if isinstance(result, StorageFull):
@@ -78,8 +85,7 @@ class Syncing:
             logger.error("disk full: the log waits for space", extra={"why": str(problem)})
         self.is_disk_full = True
         self._lacks_room()
-        again = partial(_timed, job, self._clock), partial(self._ended, job)
-        self._scheduler.later(_FULL_DISK_RETRY_S, lambda: self._worker.submit(*again))
+        self._scheduler.later(_FULL_DISK_RETRY_S, partial(self._submit, job))
 
 
 def _timed(job: SyncJob, clock: Clock) -> float:

@@ -72,6 +72,9 @@ class Journal:
         """Who got this member's vote in `term`."""
         self.durable_index: LogIndex = self.last_index
         """The last index that a power cut cannot take back."""
+        self.is_stalled = False
+        """Whether a sync hangs. Changes that would wait for it on the loop are refused meanwhile,
+        as on a full disk."""
 
     @staticmethod
     def begin_new(wal: WriteAheadLog, membership: Membership, *, generation: int) -> Recovered:
@@ -194,7 +197,7 @@ class Journal:
         """
         if (term, vote) == (self.term, self.vote):
             return
-        self._wal.make_room(0)
+        self._make_room(0)
         self._wal.append_hard_state(term, vote or 0)
         self._wal.sync()
         self.term, self.vote = term, vote
@@ -231,7 +234,7 @@ class Journal:
             StorageFull: the log has no room for that; nothing was changed.
         """
         encoded = encode_membership(membership)
-        self._wal.make_room(_STATE_BYTES + len(encoded))
+        self._make_room(_STATE_BYTES + len(encoded))
         self._wal.append_reset(index, term, encoded, generation)
         self._begin(index, term, membership)
         self._sync_promise()
@@ -243,7 +246,7 @@ class Journal:
         Raises:
             StorageFull: the log has no room for that; nothing was changed.
         """
-        self._wal.make_room(_STATE_BYTES + len(encode_membership(self._memberships[0][1])))
+        self._make_room(_STATE_BYTES + len(encode_membership(self._memberships[0][1])))
         self._wal.append_generation(generation)
         self._sync_promise()
         self.note_durable()
@@ -265,6 +268,11 @@ class Journal:
             )
 
     # --- state ----------------------------------------------------------------------------------
+
+    def _make_room(self, data_bytes: int) -> None:
+        if self.is_stalled:
+            raise StorageFull("the log cannot be written: an earlier sync has not returned")
+        self._wal.make_room(data_bytes)
 
     def _sync_promise(self) -> None:
         """Sync records that cannot be taken back; there was room for them a moment ago."""

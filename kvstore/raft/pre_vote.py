@@ -72,6 +72,7 @@ class PreVotes:
             and is_up_to_date
             and not state.is_leader
             and not follows_another
+            and not journal.is_stalled  # it could not save the vote
         )
         state.send(sender, PreVote(state.term, request.term, granted))
 

@@ -221,7 +221,7 @@ class Raft(State):
 
     def _may_campaign(self) -> bool:
         """Whether this member would be elected; asks the others if that is not known."""
-        if not self._may_lead():
+        if not self._may_lead() or self.journal.is_stalled:
             return False
         if self.is_told_to_campaign or not self.other_voters or self._pre_votes.take_win():
             return True
@@ -265,6 +265,10 @@ class Raft(State):
         """
         return self._leading.append(EntryKind.COMMAND, command)
 
+    def propose_noop(self) -> LogIndex:
+        """Append an entry that changes nothing; see `propose`."""
+        return self._leading.append(EntryKind.NOOP, b"")
+
     def propose_membership(self, membership: Membership) -> LogIndex:
         """Append a membership that differs by at most one voter, in force at once (thesis §4.1).
 
@@ -306,6 +310,16 @@ class Raft(State):
             raise NotLeader
         if target != self.me:
             self._transfer.begin(target)
+
+    def resign(self) -> None:
+        """Stop leading at once. A voter that has the whole log is told to campaign now."""
+        self._enter()
+        if any(member in self.linked for member in self.other_voters):
+            self._transfer.begin(None)
+            self._transfer.advance()
+        self.step_down()
+        self.election_at = self.now + self.election_timeout()
+        self._report()
 
     @property
     def is_transferring(self) -> bool:

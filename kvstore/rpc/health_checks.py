@@ -82,7 +82,10 @@ class HealthChecks:
         def confirmed(error: RpcError | None) -> None:
             tell("" if error is None else error.message)
 
-        self._member.read(confirmed)
+        if problem := self._member.stalls.problem:
+            tell(problem)
+        else:
+            self._member.read(confirmed)
 
     def _non_learner(self, tell: Callable[[str], None]) -> None:
         tell("not supported for learner" if self._member.is_learner else "")
