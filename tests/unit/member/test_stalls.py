@@ -128,5 +128,6 @@ def test_disks_that_are_all_slow_cause_no_election_and_no_extra_entry(members: i
         assert [type(answer) for answer in answers] == [bytes]
 
     assert consensus.term == term
-    entries = leader.journal.batch(first, MIB, upto=consensus.last_index)
-    assert {entry.kind for entry in entries} == {EntryKind.COMMAND}
+    if members > 1:  # a single member has trimmed these entries, and has nobody to probe
+        entries = leader.journal.batch(first, MIB, upto=consensus.last_index)
+        assert {entry.kind for entry in entries} == {EntryKind.COMMAND}
