@@ -95,7 +95,7 @@ class TlsDirectory:
             hosts = []
         else:
             hosts = [str(name.value) for name in found.value]
-        return Names(str(common[0].value) if common else "", hosts)
+        return Names(str(common[-1].value) if common else "", hosts)
 
     def revoke(self, name: str, *, now: datetime, days: int) -> int:
         """List a certificate as revoked; return how many are.

@@ -155,7 +155,7 @@ def _impersonated_groups(name: str, groups: list[str]) -> tuple[str, ...]:
 
 
 def certificate_user(request: web.BaseRequest) -> User | None:
-    """Return the user in a verified client certificate: CN is the name, each O a group."""
+    """Return the user in a verified client certificate: the last CN is the name, each O a group."""
     transport = request.transport
     if transport is None:
         return None
@@ -172,7 +172,7 @@ def certificate_user(request: web.BaseRequest) -> User | None:
     der = tls.getpeercert(binary_form=True) if tls is not None else None
     if der:
         extra[CREDENTIAL_ID] = (f"X509SHA256={hashlib.sha256(der).hexdigest()}",)
-    return User(names[0], tuple(dict.fromkeys([*groups, AUTHENTICATED])), extra=extra)
+    return User(names[-1], tuple(dict.fromkeys([*groups, AUTHENTICATED])), extra=extra)
 
 
 def _account_user(account: Account) -> User:
