@@ -7,18 +7,51 @@ outdated list still counts; the log warns of it.
 
 import datetime
 import logging
+import re
+from collections.abc import Iterable
 from pathlib import Path
+from typing import Self
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
 logger = logging.getLogger(__name__)
 
-_PEM = b"-----BEGIN X509 CRL-----"
+_PEM = re.compile(rb"-----BEGIN X509 CRL-----.*?(?:-----END X509 CRL-----|\Z)", re.DOTALL)
 
 
-def revoked_serials(file: str, authorities: str, *, now: datetime.datetime) -> frozenset[int]:
-    """Return the serial numbers that a list in PEM or, as etcd's own are, in DER names.
+class Revoked(frozenset[int]):
+    """The serial numbers of revoked certificates.
+
+    A leaf certificate is revoked if its number is among them, as in etcd.
+    """
+
+    _with_issuer: frozenset[tuple[x509.Name, int]]
+
+    @classmethod
+    def of(cls, lists: Iterable[x509.CertificateRevocationList]) -> Self:
+        """Return all that these lists revoke."""
+        entries = frozenset((crl.issuer, one.serial_number) for crl in lists for one in crl)
+        revoked = cls(serial for _, serial in entries)
+        revoked._with_issuer = entries
+        return revoked
+
+    def includes_ca(self, der: bytes) -> bool:
+        """Whether the issuer of this CA certificate, whose number is listed, has revoked it.
+
+        Many CAs count from the same number. Going by the number alone, revoking one client could
+        lock out all clients of a CA, or of the root.
+        """
+        try:
+            ca = x509.load_der_x509_certificate(der)
+            issuer, subject = ca.issuer, ca.subject
+        except (ValueError, x509.InvalidVersion):
+            return True  # its issuer cannot be compared, so the number decides
+        return issuer != subject and (issuer, ca.serial_number) in self._with_issuer
+
+
+def revoked_serials(file: str, authorities: str, *, now: datetime.datetime) -> Revoked:
+    """Return what a file revokes: lists in PEM or, as etcd's own are, one in DER.
 
     Raises:
         OSError: a file cannot be read.
@@ -26,18 +59,26 @@ def revoked_serials(file: str, authorities: str, *, now: datetime.datetime) -> f
     """
     content = Path(file).read_bytes()
     try:
-        found = (x509.load_pem_x509_crl if _PEM in content else x509.load_der_x509_crl)(content)
+        lists = [x509.load_pem_x509_crl(block) for block in _PEM.findall(content)]
+        lists = lists or [x509.load_der_x509_crl(content)]
         trusted = x509.load_pem_x509_certificates(Path(authorities).read_bytes())
-        if not any(_has_signed(each, found) for each in trusted):
+        signed = [found for found in lists if any(_has_signed(each, found) for each in trusted)]
+        if not signed:
             raise ValueError(f"none of the authorities in {authorities} has signed it")  # noqa: TRY301 - one text for every reason
     except ValueError as problem:
         raise ValueError(f"{file}: {problem}") from problem
-    if found.next_update_utc is not None and found.next_update_utc < now:
-        logger.warning(
-            "the revocation list is out of date: newer revocations are not known",
-            extra={"file": file, "since": found.next_update_utc.isoformat()},
-        )
-    return frozenset(one.serial_number for one in found)
+    for found in lists:
+        if found not in signed:
+            logger.warning(
+                "a revocation list is ignored: no trusted CA has signed it",
+                extra={"file": file, "issuer": found.issuer.rfc4514_string()},
+            )
+        elif found.next_update_utc is not None and found.next_update_utc < now:
+            logger.warning(
+                "the revocation list is out of date: newer revocations are not known",
+                extra={"file": file, "since": found.next_update_utc.isoformat()},
+            )
+    return Revoked.of(signed)
 
 
 def _has_signed(authority: x509.Certificate, found: x509.CertificateRevocationList) -> bool:

@@ -2,18 +2,23 @@
 
 Certificates, authorities and revocations change while a member runs; each connection is accepted
 with the newest (`Reloading`). No session is resumed, so every client is checked anew. The names in
-a certificate are checked after its chain, before a byte is read.
+a certificate are checked after its chain (`verification`), before a byte is read.
 """
 
 import datetime
 import logging
 import ssl
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kvstore.base.certificate_files import identify_by_files
 from kvstore.base.trust import trust
+from kvstore.server.verification import VerifyingContext
+
+if TYPE_CHECKING:
+    from kvstore.server.revocations import Revoked
 
 logger = logging.getLogger(__name__)
 
@@ -31,6 +36,9 @@ _CIPHERS_1_2 = {
     "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA": "ECDHE-ECDSA-AES256-SHA",
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA": "ECDHE-RSA-AES128-SHA",
     "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA": "ECDHE-RSA-AES256-SHA",
+    "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256": "ECDHE-ECDSA-AES128-SHA256",
+    "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256": "ECDHE-RSA-AES128-SHA256",
+    "TLS_RSA_WITH_AES_128_CBC_SHA256": "AES128-SHA256",
     "TLS_RSA_WITH_AES_128_GCM_SHA256": "AES128-GCM-SHA256",
     "TLS_RSA_WITH_AES_256_GCM_SHA384": "AES256-GCM-SHA384",
     "TLS_RSA_WITH_AES_128_CBC_SHA": "AES128-SHA",
@@ -41,6 +49,16 @@ _CIPHERS_1_3 = frozenset(
     ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256")
 )
 """Always on in TLS 1.3, in Go as in OpenSSL."""
+_CIPHERS_BROKEN = frozenset(
+    (
+        "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
+        "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
+        "TLS_RSA_WITH_RC4_128_SHA",
+        "TLS_ECDHE_RSA_WITH_RC4_128_SHA",
+        "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA",
+    )
+)
+"""Go knows them and OpenSSL is built without them: they may be listed, and are never offered."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,13 +117,23 @@ class TlsRules:
     version_max: str = ""
     """Empty: the newest."""
 
+    @property
+    def unavailable_suites(self) -> list[str]:
+        """The listed cipher suites that are never offered."""
+        return [name for name in self.cipher_suites if name in _CIPHERS_BROKEN]
+
     def problems(self) -> list[str]:
         """Return all problems, in etcd's words."""
         found = [
             f'unexpected TLS cipher suite "{name}"'
             for name in self.cipher_suites
-            if name not in _CIPHERS_1_2 and name not in _CIPHERS_1_3
+            if name not in {*_CIPHERS_1_2, *_CIPHERS_1_3, *_CIPHERS_BROKEN}
         ]
+        if self.unavailable_suites and _CIPHERS_1_2.keys().isdisjoint(self.cipher_suites):
+            found.append(
+                "--cipher-suites has only 3DES and RC4 for TLS 1.2, which are not available: "
+                "add a suite with AES or CHACHA20"
+            )
         found += [
             f'unexpected TLS version "{text}", must be one of: TLS1.2, TLS1.3'
             for text in filter(None, (self.version_min, self.version_max))
@@ -120,13 +148,16 @@ class TlsRules:
         return found
 
 
-def server_context(files: TlsFiles, rules: TlsRules) -> ssl.SSLContext:
+def server_context(
+    files: TlsFiles, rules: TlsRules, revoked: "Revoked | None" = None
+) -> VerifyingContext:
     """Return a context for accepting connections, made of the present files.
 
     Raises:
         OSError, ssl.SSLError: a file cannot be read, or does not fit.
     """
     context = _listening_context(files, rules)
+    context.revoked = revoked
     identify_by_files(context, files.certificate, files.key)
     if files.verifies_clients:
         trust(context, file=files.trusted_ca, purpose=ssl.Purpose.CLIENT_AUTH)
@@ -134,13 +165,16 @@ def server_context(files: TlsFiles, rules: TlsRules) -> ssl.SSLContext:
     return context
 
 
-def client_context(files: TlsFiles, rules: TlsRules) -> ssl.SSLContext:
+def client_context(
+    files: TlsFiles, rules: TlsRules, revoked: "Revoked | None" = None
+) -> VerifyingContext:
     """Return a context for dialling, made of the present files.
 
     Raises:
         OSError, ssl.SSLError: a file cannot be read, or does not fit.
     """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = VerifyingContext.new(ssl.PROTOCOL_TLS_CLIENT)
+    context.revoked = revoked
     if files.client_certificate:
         identify_by_files(context, files.client_certificate, files.client_key)
     else:
@@ -154,13 +188,48 @@ def client_context(files: TlsFiles, rules: TlsRules) -> ssl.SSLContext:
     return context
 
 
+def own_certificate_problem(files: TlsFiles, rules: TlsRules, *, as_client: bool) -> str:
+    """Return why a member with the same CAs would refuse our certificate; empty if it would not.
+
+    The two shake hands in memory. Host names are not checked.
+
+    Raises:
+        OSError, ValueError: a file cannot be read, or does not fit.
+    """
+    unverifying, revoked = replace(files, is_automatic=True), revocations(files)
+    server = server_context(files if as_client else unverifying, rules, revoked)
+    client = client_context(unverifying if as_client else files, rules, revoked)
+    client.check_hostname = False
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    waiting = [
+        client.wrap_bio(to_client, to_server),
+        server.wrap_bio(to_server, to_client, server_side=True),
+    ]
+    while waiting:
+        side = waiting.pop(0)
+        try:
+            side.do_handshake()
+        except ssl.SSLWantReadError:
+            waiting.append(side)
+        except ssl.SSLError as refusal:
+            if refusal.reason == "NO_SHARED_CIPHER":
+                return (
+                    f"{refusal}: --cipher-suites must fit the key, and with TLS 1.2 an ECDSA "
+                    "certificate needs keyUsage digitalSignature"
+                )
+            return str(refusal)
+    return ""
+
+
 def name_of(certificate: Mapping[str, object] | None) -> str:
-    """Return the common name in a certificate as `ssl` describes it; empty without one."""
-    if certificate is None:
-        return ""
-    subject = certificate.get("subject", ())
+    """Return the common name in a certificate as `ssl` describes it; empty without one.
+
+    Of several it is the last, as in Go: the most specific one in a directory's name.
+    """
+    subject = () if certificate is None else certificate.get("subject", ())
     assert isinstance(subject, tuple)
-    return next((value for names in subject for kind, value in names if kind == "commonName"), "")
+    names = [value for part in subject for kind, value in part if kind == "commonName"]
+    return names[-1] if names else ""
 
 
 def hosts_of(certificate: Mapping[str, object] | None) -> dict[str, list[str]]:
@@ -186,14 +255,14 @@ def is_allowed(files: TlsFiles, certificate: Mapping[str, object] | None) -> boo
     )
 
 
-def revocations(files: TlsFiles) -> frozenset[int]:
-    """Return the serial numbers of revoked certificates, from the present list.
+def revocations(files: TlsFiles) -> "Revoked | None":
+    """Return the serial numbers of revoked certificates, from the present list; None without one.
 
     Raises:
         OSError, ValueError: a file cannot be read, or does not fit.
     """
     if not files.crl:
-        return frozenset()
+        return None
     if not files.trusted_ca:
         raise ValueError(f"{files.crl}: a revocation list needs a file of trusted authorities")
     from kvstore.server.revocations import revoked_serials  # noqa: PLC0415 - slow to load
@@ -209,8 +278,7 @@ class Reloading:
         """Raises as `server_context` and `revocations`: at the start the files must be right."""
         self._files = files
         self._rules = rules
-        self._newest = server_context(files, rules)
-        self._revoked = revocations(files)
+        self._newest = server_context(files, rules, revocations(files))
         self._seen = _stamps(files)
         self._listening = self._new_listening()
 
@@ -229,8 +297,7 @@ class Reloading:
             return
         self._seen = stamps
         try:
-            newest = server_context(self._files, self._rules)
-            self._revoked = revocations(self._files)
+            newest = server_context(self._files, self._rules, revocations(self._files))
         except (OSError, ValueError) as problem:
             logger.exception(
                 "the new certificates cannot be used; the former ones stay in use",
@@ -240,11 +307,9 @@ class Reloading:
         self._newest = newest
         logger.info("uses new certificates", extra={"file": self._files.certificate})
 
-    def is_revoked(self, certificate: Mapping[str, object] | None) -> bool:
-        """Whether a certificate, as `ssl` describes it, is revoked."""
-        if not certificate or not self._revoked:
-            return False
-        return int(str(certificate["serialNumber"]), 16) in self._revoked
+    def dialling_context(self) -> ssl.SSLContext:
+        """Return a context for dialling, made of the present files and the newest revocations."""
+        return client_context(self._files, self._rules, self._newest.revoked)
 
     def _new_listening(self) -> ssl.SSLContext:
         """Return a context without certificates, which hands each handshake over to the newest."""
@@ -256,9 +321,9 @@ class Reloading:
         handshake.context = self._newest
 
 
-def _listening_context(files: TlsFiles, rules: TlsRules) -> ssl.SSLContext:
+def _listening_context(files: TlsFiles, rules: TlsRules) -> VerifyingContext:
     """Return a context without certificates; its other settings hold after a handover, too."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context = VerifyingContext.new(ssl.PROTOCOL_TLS_SERVER)
     if files.verifies_clients:
         context.verify_mode = ssl.CERT_REQUIRED
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN

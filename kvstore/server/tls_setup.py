@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import datetime
+import logging
 import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
@@ -22,10 +23,12 @@ from kvstore.server.tls import (
     Reloading,
     TlsFiles,
     TlsRules,
-    client_context,
     hosts_of,
     is_allowed,
+    own_certificate_problem,
 )
+
+logger = logging.getLogger(__name__)
 
 _LOOK_INTERVAL_S = 1.0
 """Between two looks at whether the files have changed."""
@@ -71,10 +74,7 @@ class MemberTls:
 
     def admits_client(self, certificate: Mapping[str, object] | None) -> bool:
         """Whether a client with this certificate may connect."""
-        assert self._clients is not None
-        return not self._clients.is_revoked(certificate) and is_allowed(
-            self._client_files, certificate
-        )
+        return is_allowed(self._client_files, certificate)
 
     def tick(self) -> None:
         """Look now and then whether there are newer certificates."""
@@ -103,13 +103,30 @@ async def make_tls(listening: Listening, data_dir: Path, clock: Clock) -> Member
     accepting = Reloading(peer_files, rules) if peer_files.is_given else None
     peers = None
     if accepting is not None:
+        _check_own_certificate(peer_files, rules)
         peers = PeerTls(
             listen=partial(_listen_to_peers, accepting.context),
-            client=lambda: client_context(peer_files, rules),
-            is_revoked=accepting.is_revoked,
+            client=accepting.dialling_context,
+            is_revoked=lambda _: False,  # a revoked certificate fails the handshake
             objection=lambda certificate, ip: objection_to_peer(peer_files, certificate, ip),
         )
     return MemberTls(clock, client_files, clients, accepting, peers)
+
+
+def _check_own_certificate(files: TlsFiles, rules: TlsRules) -> None:
+    """Log why peers would refuse this member: otherwise only their logs would say it.
+
+    The member starts anyway. It may be alone, or its peers may trust other CAs than it does.
+    """
+    for file, as_client in (
+        (files.certificate, False),
+        (files.client_certificate or files.certificate, True),
+    ):
+        if problem := own_certificate_problem(files, rules, as_client=as_client):
+            logger.error(
+                "peers with the same trusted CAs will refuse this member's certificate",
+                extra={"file": file, "role": "client" if as_client else "server", "error": problem},
+            )
 
 
 def _listen_to_peers(

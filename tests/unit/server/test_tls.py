@@ -13,6 +13,7 @@ from kvstore.server.tls import (
     TlsRules,
     client_context,
     is_allowed,
+    name_of,
     revocations,
     server_context,
 )
@@ -47,6 +48,13 @@ def test_a_name_is_allowed_if_one_of_the_list_is_its(
     assert is_allowed(files, CERTIFICATE) == allowed
 
 
+def test_of_several_common_names_the_last_one_counts() -> None:
+    certificate = {"subject": ((("commonName", "root"),), (("commonName", "alice"),))}
+
+    assert name_of(certificate) == "alice"
+    assert not is_allowed(TlsFiles(allowed_names=("root",)), certificate)
+
+
 def test_without_a_certificate_no_name_is_right() -> None:
     assert is_allowed(TlsFiles(), None)
     assert not is_allowed(TlsFiles(allowed_names=("alice",)), None)
@@ -57,6 +65,7 @@ def test_without_a_certificate_no_name_is_right() -> None:
     ("rules", "problem"),
     [
         (TlsRules(cipher_suites=("TLS_NO_SUCH",)), 'unexpected TLS cipher suite "TLS_NO_SUCH"'),
+        (TlsRules(cipher_suites=("TLS_RSA_WITH_3DES_EDE_CBC_SHA",)), "only 3DES and RC4"),
         (TlsRules(version_min="TLS1.1"), 'unexpected TLS version "TLS1.1"'),
         (TlsRules(version_min="TLS1.3", version_max="TLS1.2"), "is greater than"),
         (
@@ -71,18 +80,29 @@ def test_rules_that_cannot_be_kept_are_told(rules: TlsRules, problem: str) -> No
     assert problem in found
 
 
-def test_a_cipher_suite_in_gos_words_is_the_one_that_is_agreed(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("suites", "expected"),
+    [
+        (("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",), "ECDHE-ECDSA-AES256-GCM-SHA384"),
+        (
+            ("TLS_ECDHE_ECDSA_WITH_RC4_128_SHA", "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256"),
+            "ECDHE-ECDSA-AES128-SHA256",
+        ),
+    ],
+)
+def test_a_cipher_suite_in_gos_words_is_the_one_that_is_agreed(
+    tmp_path: Path, suites: tuple[str, ...], expected: str
+) -> None:
     made = Made(tmp_path)
     certificate, key = made.pair("member")
     files = TlsFiles(certificate=certificate, key=key, trusted_ca=made.path("ca"))
-    rules = TlsRules(
-        cipher_suites=("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",), version_max="TLS1.2"
-    )
+    rules = TlsRules(cipher_suites=suites, version_max="TLS1.2")
+    assert not rules.problems()
 
     agreed = handshake(server_context(files, rules), client_context(files, TlsRules())).cipher()
 
     assert agreed is not None
-    assert agreed[0] == "ECDHE-ECDSA-AES256-GCM-SHA384"
+    assert agreed[0] == expected
 
 
 @pytest.mark.parametrize("host", ["db.elsewhere", "10.9.9.9"])

@@ -1,0 +1,168 @@
+"""Which certificate chains a member accepts, when it listens and when it dials."""
+
+import ssl
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from cryptography import x509
+
+from kvstore.base.clock import SystemClock
+from kvstore.server import openssl
+from kvstore.server.tls import Reloading, TlsFiles, TlsRules, client_context
+from kvstore.server.tls_setup import make_tls
+from tests.support.certificate_chains import (
+    ANY_USAGE,
+    CA,
+    CLIENT_ONLY,
+    ENCIPHERMENT_ONLY,
+    NETSCAPE_SERVER,
+    SERVER_ONLY,
+    Issued,
+    issue,
+)
+from tests.support.handshake import handshake
+
+ROOT = issue("root", None, CA, serial=1)
+MIDDLE = issue("middle", ROOT, CA, serial=2)
+ROLES = pytest.mark.parametrize("role", ["client", "server"])
+needs_openssl_functions = pytest.mark.skipif(
+    not openssl.new_context(ssl.SSLContext, ssl.PROTOCOL_TLS_SERVER)[1],
+    reason="this Python hides SSL_CTX_set_purpose",
+)
+
+
+def refusal(
+    directory: Path, other: Issued, role: str, trusted: Sequence[Issued] = (ROOT,), crl: bytes = b""
+) -> str:
+    """Return why a member refuses the other side in this role; empty if it accepts it."""
+    own = Reloading(issue("own", ROOT).files(directory / "own", trusted, crl), TlsRules())
+    theirs = Reloading(other.files(directory / "other", [ROOT]), TlsRules())
+    server, client = (own, theirs) if role == "client" else (theirs, own)
+    try:
+        handshake(server.context(), client.dialling_context())
+    except ssl.SSLError as error:
+        return str(error)
+    return ""
+
+
+@needs_openssl_functions
+@ROLES
+@pytest.mark.parametrize("extension", [ENCIPHERMENT_ONLY, ANY_USAGE, NETSCAPE_SERVER])
+def test_usages_that_go_accepts_are_accepted(
+    tmp_path: Path, role: str, extension: x509.ExtensionType
+) -> None:
+    assert not refusal(tmp_path, issue("other", ROOT, extension), role)
+
+
+@pytest.mark.parametrize(("role", "usage"), [("client", SERVER_ONLY), ("server", CLIENT_ONLY)])
+def test_an_extended_key_usage_that_is_missing_anywhere_in_the_chain_is_named(
+    tmp_path: Path, role: str, usage: x509.ExtensionType
+) -> None:
+    missing = f"extendedKeyUsage {role}Auth"
+    assert missing in refusal(tmp_path, issue("other", ROOT, usage), role)
+    assert missing in refusal(tmp_path, issue("other", issue("narrow", ROOT, CA, usage)), role)
+
+
+@ROLES
+@pytest.mark.parametrize(
+    "issuer",
+    [
+        issue("no CA", ROOT),
+        issue("no CA", ROOT, x509.BasicConstraints(ca=False, path_length=None)),
+        issue("may not sign", ROOT, CA, ENCIPHERMENT_ONLY),
+        issue("too deep", issue("last", ROOT, x509.BasicConstraints(True, path_length=0)), CA),
+        issue("root", None, CA),
+    ],
+)
+def test_a_chain_still_has_to_lead_through_cas_to_a_trusted_one(
+    tmp_path: Path, role: str, issuer: Issued
+) -> None:
+    assert "verify failed" in refusal(tmp_path, issue("other", issuer, ANY_USAGE), role)
+
+
+def test_where_python_hides_the_functions_openssl_decides_and_the_usage_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(openssl, "_library", lambda: None)
+
+    assert not refusal(tmp_path, issue("other", ROOT), "client")
+    assert "clientAuth" in refusal(tmp_path, issue("other", ROOT, SERVER_ONLY), "client")
+    other = issue("other", ROOT, ENCIPHERMENT_ONLY)
+    assert "keyUsage digitalSignature" in refusal(tmp_path, other, "client")
+
+
+def test_what_only_go_can_verify_is_refused_with_advice(tmp_path: Path) -> None:
+    assert "same subject as its CA" in refusal(tmp_path, issue("root", ROOT), "client")
+    first, second = issue("twice", None, CA), issue("twice", None, CA)
+    found = [
+        refusal(tmp_path, issue("other", ca), "client", [ROOT, first, second])
+        for ca in (first, second)
+    ]
+    assert "authorityKeyIdentifier" in "".join(found)
+
+
+@ROLES
+def test_who_has_a_revoked_ca_in_its_chain_is_refused(tmp_path: Path, role: str) -> None:
+    other, crl = issue("other", MIDDLE), ROOT.revoking(MIDDLE)
+    assert not refusal(tmp_path, other, role, crl=ROOT.revoking())
+
+    assert "middle (serial 02) is revoked" in refusal(tmp_path, other, role, crl=crl)
+    unsent = replace(other, chain=other.pem)
+    assert "is revoked" in refusal(tmp_path, unsent, role, [ROOT, MIDDLE], crl)
+    lower = issue("lower", MIDDLE, CA)
+    assert "is revoked" in refusal(tmp_path, issue("other", lower), role, [ROOT, lower], crl)
+
+
+def test_a_revoked_leaf_with_the_serial_of_a_ca_does_not_revoke_that_ca(tmp_path: Path) -> None:
+    like_root, like_middle = issue("a", ROOT, serial=1), issue("b", MIDDLE, serial=2)
+    trusted, crl = [ROOT, MIDDLE], ROOT.revoking(like_root) + MIDDLE.revoking(like_middle)
+
+    assert not refusal(tmp_path, issue("other", ROOT), "client", trusted, crl)
+    assert not refusal(tmp_path, issue("other", MIDDLE), "client", trusted, crl)
+    assert "is revoked" in refusal(tmp_path, like_root, "client", trusted, crl)
+    assert "is revoked" in refusal(tmp_path, like_middle, "client", trusted, crl)
+
+
+def test_a_session_that_is_resumed_on_a_connection_accepted_earlier_is_refused(
+    tmp_path: Path,
+) -> None:
+    files = issue("own", ROOT).files(tmp_path, [ROOT])
+    shared = Reloading(files, TlsRules(version_max="TLS1.2")).context()
+    client = client_context(replace(files, is_automatic=True), TlsRules())
+    session = handshake(shared, client).session
+
+    with pytest.raises(ssl.SSLError, match="resumed"):
+        handshake(shared, client, session=session)
+
+
+def test_no_blocking_socket_gets_past_the_checks(tmp_path: Path) -> None:
+    context = client_context(issue("own", ROOT).files(tmp_path, [ROOT]), TlsRules())
+    with pytest.raises(TypeError, match="asyncio"):
+        context.wrap_socket(None)
+
+
+@pytest.mark.parametrize(
+    ("usages", "roles"), [((), []), ((SERVER_ONLY,), ["client"]), ((CLIENT_ONLY,), ["server"])]
+)
+async def test_a_member_logs_at_the_start_why_peers_will_refuse_its_certificate(
+    tmp_path: Path,
+    caplog: pytest.LogCaptureFixture,
+    usages: tuple[x509.ExtensionType, ...],
+    roles: list[str],
+) -> None:
+    listening = SimpleNamespace(
+        served_urls=(),
+        peer_urls=(),
+        client_tls=TlsFiles(),
+        peer_tls=issue("own", ROOT, *usages).files(tmp_path, [ROOT]),
+        tls_rules=TlsRules(),
+        self_signed_years=1,
+    )
+
+    await make_tls(listening, tmp_path, SystemClock())
+
+    assert [record.role for record in caplog.records] == roles
+    assert all(f"{record.role}Auth" in record.error for record in caplog.records)
