@@ -221,6 +221,28 @@ def test_a_token_counts_with_and_without_its_scheme(ours: Http) -> None:
         ours.headers.clear()
 
 
+@pytest.mark.parametrize(
+    ("method", "path", "location"),
+    [
+        ("GET", "//health?serializable=true", "/health?serializable=true"),
+        ("POST", "//v3/kv/range", "/v3/kv/range"),
+        ("GET", "/v3/.././version/", "/version/"),
+        ("GET", "//\\other.example", "/%5Cother.example"),
+    ],
+)
+def test_a_path_that_is_not_clean_is_redirected(
+    ours: Http, method: str, path: str, location: str
+) -> None:
+    connection = http.client.HTTPConnection(ours.endpoint, timeout=20)
+    connection.request(method, path)
+    answer = connection.getresponse()
+    answer.read()
+    connection.close()
+
+    assert (answer.status, answer.reason) == (307, "Temporary Redirect")
+    assert answer.getheader("Location") == location
+
+
 def test_what_is_no_post_or_no_path_is_refused_in_json(ours: Http) -> None:
     method = ours.send("GET", "/v3/kv/range")
     path = ours.send("POST", "/v3/nothing", "{}")

@@ -17,11 +17,13 @@ from kvstore.rpc.call import (
     UnaryMethod,
 )
 from kvstore.rpc.gateway import Gateway
+from kvstore.rpc.gateway_json import json_of
 from kvstore.wire.grpc.tallies import SlowCalls, Tallies, Tally
-from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.pb import kv_pb2, rpc_pb2
 from kvstore.wire.plain import Body, BodyEvents
 from tests.support.manual_scheduler import ManualScheduler
 
+RANGE = "/etcdserverpb.KV/Range"
 PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 
 
@@ -65,6 +67,7 @@ class World:
         )
         methods: dict[str, Method] = {
             PUT: UnaryMethod(lambda call, _: self.calls.append(call)),
+            RANGE: UnaryMethod(lambda call, _: self.calls.append(call)),
             WATCH: StreamMethod(self.open),
         }
         access = SimpleNamespace(is_on=False)
@@ -151,3 +154,72 @@ def test_a_request_is_as_long_as_its_protobuf(world: World) -> None:
         429,
         {"code": 8, "message": "grpc: received message larger than max (101 vs. 100)"},
     )
+
+
+KVS = [kv_pb2.KeyValue(key=b"%d" % number, version=1) for number in range(5000)]
+
+
+@pytest.mark.parametrize("is_streamed", [False, True])
+def test_a_long_list_is_encoded_in_slices(world: World, is_streamed: bool) -> None:
+    answer, response = world.post("/v3/kv/range", "{}"), rpc_pb2.RangeResponse(kvs=KVS)
+    raw = response.SerializeToString()
+    if is_streamed:
+        body = world.calls[0].begin(len(raw), Source())
+        body.write(raw)
+        body.end()
+    else:
+        world.calls[0].reply(raw)
+    while world.scheduler.iterate():
+        assert answer.lines[-1].count(b'"key"') < 1500
+
+    assert (answer.status, answer.is_open) == (200, False)
+    assert b"".join(answer.lines).decode() == json_of(response)
+    assert len(answer.lines) >= 4
+
+
+class Source:
+    """What writes a long response."""
+
+    is_closed = False
+
+    def drained(self) -> None:
+        pass
+
+    def closed(self) -> None:
+        self.is_closed = True
+
+
+@pytest.mark.parametrize("leaves_early", [False, True])
+def test_the_source_of_a_list_hears_that_the_client_left(world: World, leaves_early: bool) -> None:
+    answer, source = world.post("/v3/kv/range", "{}"), Source()
+    answer.is_open = not leaves_early
+    world.calls[0].begin(1_000_000, source)
+    if answer.events is not None:
+        answer.events.closed()
+    world.scheduler.settle()
+    assert source.is_closed
+
+
+def test_a_list_that_fails_halfway_is_no_valid_json(world: World) -> None:
+    answer, raw = world.post("/v3/kv/range", "{}"), rpc_pb2.RangeResponse(kvs=KVS)
+    world.calls[0].begin(2 * raw.ByteSize(), Source()).write(raw.SerializeToString())
+    world.scheduler.settle()
+    world.calls[0].fail(Code.INTERNAL, "broken")
+
+    assert (answer.is_open, answer.lines[-1]) == (False, b'\n{"code":13,"message":"broken"}\n')
+    with pytest.raises(json.JSONDecodeError):
+        json.loads(b"".join(answer.lines))
+
+
+def test_many_requests_in_a_body_are_delivered_in_slices_and_can_be_paused(world: World) -> None:
+    answer = world.post("/v3/watch", "{}" * 1000 + "nonsense")
+    tally, (stream,) = world.tally(WATCH), world.streams
+    stream.send(b"")
+    stream.pause_reading()
+    world.scheduler.settle()
+    assert tally.received == 256
+
+    stream.resume_reading()
+    world.scheduler.settle()
+    result, error = map(json.loads, b"".join(answer.lines).splitlines())
+    assert (tally.received, result, error["error"]["code"]) == (1000, {"result": {}}, 3)

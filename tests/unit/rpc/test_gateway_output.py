@@ -1,0 +1,100 @@
+"""JSON that is written in slices equals JSON that is written whole."""
+
+from collections.abc import Callable
+
+import pytest
+from google.protobuf.message import Message
+
+from kvstore.base.errors import RpcError
+from kvstore.rpc.gateway_json import json_of
+from kvstore.rpc.gateway_output import SLICE_BYTES, JsonWriter
+from kvstore.wire.pb import kv_pb2, rpc_pb2
+from tests.support.manual_scheduler import ManualScheduler
+
+HEADER = rpc_pb2.ResponseHeader(revision=7, member_id=2**64 - 1)
+
+
+class Client:
+    """The body of a response."""
+
+    def __init__(self) -> None:
+        self.unsent_bytes = 0
+        self.pieces: list[bytes] = []
+        self.has_ended = False
+
+    def write(self, data: bytes) -> None:
+        self.pieces.append(data)
+
+    def end(self) -> None:
+        self.has_ended = True
+
+
+def fail(error: RpcError) -> None:
+    raise error
+
+
+def writer_of(
+    drained: Callable[[], None] = lambda: None,
+) -> tuple[JsonWriter, Client, ManualScheduler]:
+    client, scheduler = Client(), ManualScheduler()
+    return JsonWriter(client, scheduler, drained, fail), client, scheduler
+
+
+def listing(*value_sizes: int) -> rpc_pb2.RangeResponse:
+    kvs = [
+        kv_pb2.KeyValue(key=b"%d" % number, value=b"\xfb" * size, lease=-1)
+        for number, size in enumerate(value_sizes)
+    ]
+    return rpc_pb2.RangeResponse(header=HEADER, kvs=kvs, more=True, count=len(kvs))
+
+
+def transaction(*responses: rpc_pb2.ResponseOp) -> rpc_pb2.TxnResponse:
+    return rpc_pb2.TxnResponse(header=HEADER, succeeded=True, responses=responses)
+
+
+MIXED = rpc_pb2.ResponseOp(response_range=listing(*[1] * 600, 200_001, 20_000, 0))
+EMPTY = rpc_pb2.ResponseOp(response_put=rpc_pb2.PutResponse())
+MESSAGES = {
+    "empty": rpc_pb2.PutResponse(),
+    "values around a slice": listing(*range(SLICE_BYTES - 45, SLICE_BYTES + 20)),
+    "nested": transaction(EMPTY, MIXED, rpc_pb2.ResponseOp(response_txn=transaction(MIXED, EMPTY))),
+    "bytes in a list": rpc_pb2.LeaseTimeToLiveResponse(TTL=-1, keys=[b"a", b"b" * 9000, b"", b"c"]),
+    "long strings": rpc_pb2.AuthUserListResponse(users=["a", 'é"\n' * 5000, "b"]),
+    "events": rpc_pb2.WatchResponse(
+        watch_id=3, events=[kv_pb2.Event(type="DELETE", kv=kv) for kv in listing(9000, 1).kvs]
+    ),
+}
+
+
+@pytest.mark.parametrize("piece_bytes", [997, 1 << 30])
+@pytest.mark.parametrize("message", MESSAGES.values(), ids=MESSAGES)
+def test_the_json_is_the_same_however_the_message_is_cut(
+    message: Message, piece_bytes: int
+) -> None:
+    writer, client, scheduler = writer_of()
+    raw = message.SerializeToString()
+    writer.message(type(message), len(raw))
+    for start in range(0, len(raw), piece_bytes):
+        writer.write(raw[start : start + piece_bytes])
+        scheduler.iterate()
+    writer.end()
+    scheduler.settle()
+    assert (b"".join(client.pieces).decode(), client.has_ended) == (json_of(message), True)
+
+
+def test_a_client_that_does_not_read_stops_the_encoding_and_its_source() -> None:
+    drained: list[int] = []
+    writer, client, scheduler = writer_of(lambda: drained.append(writer.unsent_bytes))
+    raw = listing(3 << 20).SerializeToString()
+    client.unsent_bytes = 2 << 20
+    writer.message(rpc_pb2.RangeResponse, len(raw))
+    writer.write(raw)
+    scheduler.settle()
+    assert (client.pieces, writer.unsent_bytes, drained) == ([], len(raw) + (2 << 20), [])
+
+    client.unsent_bytes = 0
+    writer.proceed()
+    scheduler.settle()
+    assert len(drained) == 1
+    assert drained[0] <= 1 << 20
+    assert max(map(len, client.pieces)) < 600_000
