@@ -212,7 +212,7 @@ def own_certificate_problem(files: TlsFiles, rules: TlsRules, *, as_client: bool
         except ssl.SSLWantReadError:
             waiting.append(side)
         except ssl.SSLError as refusal:
-            if refusal.reason == "NO_SHARED_CIPHER":
+            if "NO_SHARED_CIPHER" in str(refusal):
                 return (
                     f"{refusal}: --cipher-suites must fit the key, and with TLS 1.2 an ECDSA "
                     "certificate needs keyUsage digitalSignature"
