@@ -27,6 +27,7 @@ from kvstore.ctl.session import Session
 from kvstore.ctl.settings import Settings, settings_from
 from kvstore.local.ports import owner, taken_ports
 from kvstore.server.open_files import raise_limit
+from kvstore.server.tls import TlsFiles, TlsRules, own_certificate_problem
 
 _SYNCS = 200
 _WRITE_BYTES = 4096
@@ -51,7 +52,10 @@ _MARKS = {Grade.OK: "ok  ", Grade.NOTE: "note", Grade.BAD: "BAD "}
     multiple=True,
     help="A port that is to be free.",
 )
-@click.option("--no-members", is_flag=True, help="Look at this machine only.")
+@click.option("--peer-cert-file", help="A member's peer certificate: would peers accept it?")
+@click.option("--peer-key-file", help="Its key.")
+@click.option("--peer-trusted-ca-file", help="The CAs that peers trust.")
+@click.option("--no-members", is_flag=True, help="Look at this machine and the given files only.")
 @click.option("--json", "as_json", is_flag=True, help="Print the findings as JSON.")
 def doctor(
     data_dir: Path | None,
@@ -66,12 +70,21 @@ def doctor(
     Exit status 1 if something is bad.
     """
     found = _of_machine(data_dir, ports)
-    if not no_members:
+    peer = [flags.pop(f"peer_{name}_file") or "" for name in ("cert", "key", "trusted_ca")]
+    if any(peer):
+        if not all(peer):
+            raise click.UsageError(
+                "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file go together"
+            )
+        found += _of_files(*peer, roles=("client", "server"))
+    if no_members:
+        found += _of_files(flags["cert"] or "", flags["key"] or "", flags["cacert"] or "")
+    else:
         try:
             settings = settings_from({name: text for name, text in flags.items() if text})
         except Stop as stop:
             raise click.ClickException(stop.message) from stop
-        found += _of_files(settings)
+        found += _of_files(settings.certificate_file, settings.key_file, settings.ca_file)
         found += findings.members([_seen(Session(settings), name) for name in settings.endpoints])
     if as_json:
         shown = [{**asdict(one), "grade": one.grade.value} for one in found]
@@ -145,23 +158,50 @@ def _clock_is_kept() -> bool | None:
 # --- files and members
 
 
-def _of_files(settings: Settings) -> list[Finding]:
-    """Judge the certificates that clients use."""
+def _of_files(
+    certificate: str, key: str, ca: str, roles: Sequence[str] = ("client",)
+) -> list[Finding]:
+    """Check that the certificates are valid, and that a member would accept one in these roles."""
     found = []
-    for path in filter(None, (settings.ca_file, settings.certificate_file)):
+    is_complete = bool(certificate and ca)
+    for path in filter(None, (ca, certificate)):
         try:
             found.append(findings.certificate(path, _days_left(Path(path).read_bytes())))
         except (OSError, ValueError) as error:
             fix = "Name a PEM file that this user may read"
             text = f"{path} cannot be read: {error}"
             found.append(Finding("certificates", Grade.BAD, text, fix))
-    return found
+            is_complete = False
+    if not is_complete:
+        return found
+    if "server" not in roles and not _names_issuer(ca, certificate):
+        # --cacert verifies members; they may trust other CAs for clients.
+        text = f"{certificate} is not from a CA in {ca}, so it was not verified"
+        return [*found, Finding("certificates", Grade.NOTE, text)]
+    files = TlsFiles(certificate=certificate, key=key, trusted_ca=ca)
+    return found + [findings.acceptance(certificate, role, _refusal(files, role)) for role in roles]
+
+
+def _names_issuer(ca: str, certificate: str) -> bool:
+    from cryptography import x509
+
+    trusted, chain = (
+        x509.load_pem_x509_certificates(Path(path).read_bytes()) for path in (ca, certificate)
+    )
+    return not {one.subject for one in trusted}.isdisjoint(one.issuer for one in chain)
+
+
+def _refusal(files: TlsFiles, role: str) -> str:
+    try:
+        return own_certificate_problem(files, TlsRules(), as_client=role == "client")
+    except OSError as error:
+        return str(error)
 
 
 def _days_left(pem: bytes) -> float:
     from cryptography import x509
 
-    certificate = x509.load_pem_x509_certificate(pem)
+    certificate = x509.load_pem_x509_certificates(pem)[0]
     left = certificate.not_valid_after_utc - datetime.datetime.now(datetime.UTC)
     return left.total_seconds() / 86400
 

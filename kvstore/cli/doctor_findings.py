@@ -114,6 +114,15 @@ def certificate(name: str, days: float) -> Finding:
     return Finding("certificates", Grade.BAD, f"{name} ended {-days:.0f} days ago", fix)
 
 
+def acceptance(name: str, role: str, refusal: str) -> Finding:
+    """Grade a trial handshake with a certificate; `refusal` is empty if it succeeded."""
+    if not refusal:
+        return Finding("certificates", Grade.OK, f"members accept {name} as a {role} certificate")
+    text = f"members refuse {name} as a {role} certificate: {refusal}"
+    fix = "Have it issued again without that fault, or make a new one with `kvstore tls`"
+    return Finding("certificates", Grade.BAD, text, fix)
+
+
 def members(seen: Sequence[MemberSeen]) -> list[Finding]:
     """Judge each member alone, then compare them."""
     found = []

@@ -2,13 +2,16 @@
 
 import json
 from collections.abc import Sequence
+from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 from kvstore.cli import doctor_findings as findings
 from kvstore.cli.doctor import doctor
 from kvstore.cli.doctor_findings import Finding, Grade, MemberSeen
+from tests.support.certificate_chains import CA, SERVER_ONLY, issue
 
 FAST, SLOW = [0.001] * 200, [0.001] * 190 + [0.05] * 10
 GOOD = MemberSeen(endpoint="a:1", raft_index=9, used_bytes=1, quota_bytes=10)
@@ -71,6 +74,27 @@ def test_it_measures_this_machine_and_says_so_in_json() -> None:
     found = json.loads(ended.stdout)
     assert [one["check"] for one in found] == ["disk", "loop", "clock", "files"]
     assert ended.exit_code == any(one["grade"] == "bad" for one in found)
+
+
+@pytest.mark.slow
+def test_certificates_that_members_would_refuse_are_found_before_any_runs(tmp_path: Path) -> None:
+    root = issue("root", None, CA)
+    peer = issue("peer", root, SERVER_ONLY).files(tmp_path / "peer", [root])
+    short_key = rsa.generate_private_key(65537, 1024)
+    client = issue("client", root, key=short_key).files(tmp_path / "client", [root])
+    flags = [
+        *(f"--peer-cert-file={peer.certificate}", f"--peer-key-file={peer.key}"),
+        *(f"--peer-trusted-ca-file={peer.trusted_ca}", f"--cacert={client.trusted_ca}"),
+        *(f"--cert={client.certificate}", f"--key={client.key}"),
+    ]
+
+    ended = CliRunner().invoke(doctor, ["--no-members", *flags])
+
+    assert ended.exit_code == 1
+    of_peer, of_client = (line for line in ended.output.splitlines() if "BAD  cert" in line)
+    assert "lacks extendedKeyUsage clientAuth" in of_peer
+    assert "key too small" in of_client
+    assert f"members accept {peer.certificate} as a server certificate" in ended.output
 
 
 @pytest.mark.slow
