@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kvstore.auth.passwords import COST_DEFAULT, COST_MAX, COST_MIN
+from kvstore.auth.passwords import COST_DEFAULT
 from kvstore.auth.problems import TTL_DEFAULT_S, JwtProblem
 from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
@@ -32,8 +32,6 @@ class AuthSettings:
     def problems(self) -> list[str]:
         """Read the key files, and return all problems."""
         found = []
-        if not COST_MIN <= self.bcrypt_cost <= COST_MAX:
-            found.append(f"--bcrypt-cost must be from {COST_MIN} to {COST_MAX}")
         if self.token_ttl_s <= 0:
             found.append("--auth-token-ttl must be above 0")
         try:

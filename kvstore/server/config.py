@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, fields, is_dataclass
 from pathlib import Path
 from typing import Literal
 
+from kvstore.auth.passwords import COST_DEFAULT, COST_MAX, COST_MIN
 from kvstore.base.go_values import duration_s
 from kvstore.base.limits import GIB, KIB, MIB, Limits
 from kvstore.base.urls import Url, cluster_urls, url_texts
@@ -410,7 +411,7 @@ def _config(
         ),
         limits=_limits(values),
         log=LogConfig(
-            level=values.text("log-level"),
+            level=_log_level(values.text("log-level")),
             outputs=tuple(values.text("log-outputs").split(",")),
             rotation=Rotation.of(values.text("log-rotation-config-json"))
             if values.boolean("enable-log-rotation")
@@ -421,7 +422,7 @@ def _config(
         auth=AuthSettings(
             token=values.text("auth-token"),
             token_ttl_s=float(values.integer_above_0("auth-token-ttl")),
-            bcrypt_cost=values.integer_above_0("bcrypt-cost"),
+            bcrypt_cost=_bcrypt_cost(values),
             trusts_certificates=values.boolean("client-cert-auth"),
         ),
         watch_progress_interval_s=values.duration_s("watch-progress-notify-interval")
@@ -440,6 +441,17 @@ def _config(
         defragments_above_bytes=values.integer("bootstrap-defrag-threshold-megabytes") * MIB,
         notes=notes,
     )
+
+
+def _log_level(text: str) -> str:
+    """Return a level as zap reads it: in any case, and with a longer name for `warn`."""
+    return "warn" if text.lower() == "warning" else text.lower()
+
+
+def _bcrypt_cost(values: flags.FlagValues) -> int:
+    """Return the cost; the default for one that bcrypt does not have, as etcd does."""
+    cost = values.integer("bcrypt-cost")
+    return cost if COST_MIN <= cost <= COST_MAX else COST_DEFAULT
 
 
 def _auto_compaction(values: flags.FlagValues) -> AutoCompactionConfig:
@@ -481,6 +493,16 @@ def _notes(values: flags.FlagValues, environment: Mapping[str, str]) -> tuple[st
     meaningless = [
         f"--{flag.name}={text} has no effect on this server"
         for flag, text in values.given(flags.Use.NOTED)
+    ]
+    if values.text("logger") == "capnslog":
+        meaningless.append("--logger=capnslog has no effect: the log has the format of zap")
+    if values.integer_above_0("bcrypt-cost") != _bcrypt_cost(values):
+        meaningless.append(
+            f"--bcrypt-cost is not from {COST_MIN} to {COST_MAX}: {COST_DEFAULT} is used"
+        )
+    meaningless += [
+        f"the cipher suite {name} is insecure, and is not offered"
+        for name in TlsRules(cipher_suites=values.names("cipher-suites")).unavailable_suites
     ]
     older = values.set_by(flags.Use.OLDER)
     if older:

@@ -55,34 +55,34 @@ def retention(text: str) -> float:
     return float(natural(text)) if text.isdecimal() else duration_s(text)
 
 
-def _compaction_mode(text: str) -> str:
-    if text not in {"periodic", "revision"}:
-        raise ValueError(f'unknown auto-compaction-mode "{text}"')
-    return text
+def _one_of(*values: str, refusal: str = 'invalid value "{}"') -> Callable[[str], str]:
+    def check(text: str) -> str:
+        if text not in values:
+            raise ValueError(refusal.format(text))
+        return text
+
+    return check
 
 
-def _metrics(text: str) -> str:
-    if text not in {"basic", "extensive"}:
-        raise ValueError(f'invalid value "{text}"')
-    return text
+_compaction_mode = _one_of("periodic", "revision", refusal='unknown auto-compaction-mode "{}"')
+_metrics = _one_of("basic", "extensive")
+_v2_deprecation = _one_of(
+    "not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"
+)
+_proxy = _one_of("off", refusal="the proxy of etcd's version 2 does not exist here")
+_cluster_state = _one_of("new", "existing", refusal="invalid value")
 
-
-def _v2_deprecation(text: str) -> str:
-    if text not in {"not-yet", "write-only", "write-only-drop-data", "gone"}:
-        raise ValueError(f'invalid value "{text}"')
-    return text
-
-
-def _proxy(text: str) -> str:
-    if text != "off":
-        raise ValueError("the proxy of etcd's version 2 does not exist here")
-    return text
-
-
-def _cluster_state(text: str) -> str:
-    if text not in ("new", "existing"):
-        raise ValueError("invalid value")
-    return text
+_EMPTY_MEANS_DEFAULT = (
+    *("auth-token", "auto-compaction-mode", "auto-compaction-retention", "metrics"),
+    *("log-format", "log-level", "log-rotation-config-json", "tls-min-version"),
+)
+"""Templates leave values empty, and for these flags etcd starts all the same."""
+_OF_ETCD_0_4 = (
+    *("cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force"),
+    *("max-result-buffer", "max-retry-attempts", "peer-election-timeout"),
+    *("peer-heartbeat-interval", "retry-interval", "snapshot", "v", "vv"),
+)
+"""Every later version accepts and ignores them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -351,7 +351,7 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         Flag("bcrypt-cost", "10", "Rounds of password hashing, as a power of two.", natural),
     ),
     "Logging": (
-        Flag("logger", "zap", "Only 'zap' exists."),
+        Flag("logger", "zap", "'zap'; 'capnslog' of etcd 3.4 is accepted without effect."),
         Flag("log-level", "info", "debug, info, warn, error, panic or fatal."),
         Flag(
             "log-outputs",
@@ -420,6 +420,7 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         _older("proxy-dial-timeout", "1000", natural),
         _older("proxy-write-timeout", "5000", natural),
         _older("proxy-read-timeout", "0", natural),
+        *(_older(name, "") for name in _OF_ETCD_0_4),
     ),
 }
 """Every flag once, by the title under which the usage has it."""
@@ -555,6 +556,8 @@ def _from_arguments(arguments: Sequence[str]) -> dict[str, str]:
         if named.setdefault(flag.name, name) != name:
             both = f"both --{named[flag.name]} and --{name} flags are set. "
             raise FlagError(f"{both}Use only --{flag.name}")
+        if not value and name in _EMPTY_MEANS_DEFAULT:
+            value = flag.default
         check_value(flag, name, value)
         given[flag.name] = value
     return given

@@ -74,7 +74,7 @@ class LogConfig:
     def problems(self) -> list[str]:
         """Return all problems."""
         found = []
-        if self.logger != "zap":
+        if self.logger not in ("zap", "capnslog"):
             found.append(f'unknown logger option "{self.logger}"')
         if self.level not in LOG_LEVELS:
             found.append(f'unrecognized level: "{self.level}"')

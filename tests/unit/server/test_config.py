@@ -107,6 +107,48 @@ def test_a_single_mistake_is_told_in_the_words_of_etcd(arguments: list[str], tex
     assert problems(*arguments) == [text]
 
 
+@pytest.mark.parametrize(
+    "argument",
+    [
+        "--auth-token=",
+        "--auto-compaction-mode=",
+        "--auto-compaction-retention=",
+        "--log-format=",
+        "--log-level=",
+        "--log-level=INFO",
+        "--log-rotation-config-json=",
+        "--metrics=",
+        "--tls-min-version=",
+    ],
+)
+def test_other_spellings_of_a_default_that_etcd_accepts_mean_that_default(argument: str) -> None:
+    assert load([argument], {}) == load([], {})
+
+
+@pytest.mark.parametrize(
+    ("argument", "note"),
+    [
+        ("--logger=capnslog", "capnslog"),
+        ("--bcrypt-cost=99", "10 is used"),
+        ("--v2-deprecation=write-only-skip-check", "v2-deprecation"),
+        ("--peer-election-timeout=1000", "peer-election-timeout"),
+        (
+            "--cipher-suites=TLS_RSA_WITH_3DES_EDE_CBC_SHA,TLS_RSA_WITH_AES_128_CBC_SHA256",
+            "TLS_RSA_WITH_3DES_EDE_CBC_SHA is insecure",
+        ),
+    ],
+)
+def test_what_starts_etcd_and_has_no_effect_here_is_noted(argument: str, note: str) -> None:
+    config = load([argument], {})
+    (found,) = config.notes
+    assert note in found
+    assert config.auth.bcrypt_cost == 10
+
+
+def test_warning_is_the_level_warn() -> None:
+    assert load(["--log-level=warning"], {}).log.level == "warn"
+
+
 def test_everything_wrong_is_told_at_once() -> None:
     found = problems(
         "--election-timeout=60000", "--logger=foo", "--log-format=x", "--max-txn-ops=0"
