@@ -5,28 +5,22 @@ come as one JSON object a line, `{"result":{...}}`, as they happen; the body of 
 several requests. Every path can also be opened as a websocket, which carries the same lines.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from functools import partial
-from itertools import chain, islice
-
-from google.protobuf.message import Message
 
 from kvstore.base.errors import Code, RpcError
 from kvstore.member.ports import Scheduler
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import HttpRequest, HttpResponse, Method, Respond, UnaryMethod
 from kvstore.rpc.gateway_calls import (
-    REQUESTS_PER_STEP,
     CallContext,
     JsonStreamCall,
     JsonUnaryCall,
     error_response,
 )
-from kvstore.rpc.gateway_json import SPACE, read_message
+from kvstore.rpc.gateway_input import RequestParser
 from kvstore.rpc.gateway_routes import ROUTES, GatewayRoute
 from kvstore.rpc.gateway_websocket import WebSocketExchange, with_token
-from kvstore.rpc.local_calls import CallFailed
-from kvstore.rpc.steps import run_step
 from kvstore.wire.grpc.tallies import UNKNOWN, Tallies
 from kvstore.wire.plain import Upgrade
 
@@ -54,7 +48,7 @@ class Gateway:
         message_bytes_max: int = 2**31 - 1,
     ) -> None:
         """`message_bytes_max` limits a request in its protobuf form."""
-        self._message_bytes_max = message_bytes_max
+        self._parser = RequestParser(scheduler, message_bytes_max)
         self._methods = methods
         self._access = access
         self._tallies = tallies
@@ -86,20 +80,20 @@ class Gateway:
         self, route: GatewayRoute, headers: Mapping[str, str], body: bytes, respond: Respond
     ) -> None:
         """Serve a call whose requests are all in `body`."""
-        requests = self._requests(route, body)
-        try:
-            # Errors among these get an HTTP status; later ones end the stream that has begun.
-            first = list(islice(requests, REQUESTS_PER_STEP))
-        except RpcError as refusal:
-            respond(error_response(refusal.code, refusal.message))
-            return
-        method, context = self._methods[route.method], self._context(route, headers, respond)
-        if isinstance(method, UnaryMethod):
-            method.handle(JsonUnaryCall(context), first[0])
-        else:
-            call = JsonStreamCall(context)
-            call.open(method)
-            call.receive(chain(first, requests), are_last=True)
+
+        def parsed(requests: list[bytes] | RpcError) -> None:
+            if isinstance(requests, RpcError):
+                respond(error_response(requests.code, requests.message))
+                return
+            method, context = self._methods[route.method], self._context(route, headers, respond)
+            if isinstance(method, UnaryMethod):
+                method.handle(JsonUnaryCall(context), requests[0])
+            else:
+                call = JsonStreamCall(context)
+                call.open(method)
+                call.receive(requests, then=call.half_close)
+
+        self._parser.parse(route, body, parsed, lambda: respond.is_open)
 
     def _serve_websocket(
         self, route: GatewayRoute, headers: Mapping[str, str], upgrade: Upgrade
@@ -113,16 +107,18 @@ class Gateway:
 
             def serve_first(body: bytes) -> None:
                 exchange.received = lambda _: None
-                run_step(
-                    partial(self._serve, route, headers, body, exchange),
-                    lambda error: exchange(error_response(error.code, error.message)),
-                )
+                self._serve(route, headers, body, exchange)
 
             exchange.received = serve_first
             return
-        call = JsonStreamCall(self._context(route, headers, exchange), socket)
-        exchange.events = call
-        exchange.received = lambda body: call.receive(self._requests(route, body), are_last=False)
+        call = JsonStreamCall(self._context(route, headers, exchange))
+
+        def receive(body: bytes) -> None:
+            socket.pause_reading()  # until the handler has taken the requests of this message
+            parsed = partial(call.receive, then=socket.resume_reading)
+            self._parser.parse(route, body, parsed, lambda: call.is_open)
+
+        exchange.events, exchange.received = call, receive
         call.open(method)
 
     def _context(
@@ -130,49 +126,6 @@ class Gateway:
     ) -> CallContext:
         tally = self._tallies.of(route.method, UNKNOWN, is_stream=route.is_stream)
         return CallContext(route, _metadata(headers), respond, tally, self._scheduler)
-
-    def _requests(self, route: GatewayRoute, body: bytes) -> Iterator[bytes]:
-        """Yield the requests in a body as protobuf, each parsed when it is asked for.
-
-        Raises:
-            CallFailed: one is not the JSON of this rpc's request, or is too large.
-        """
-        try:
-            for message in _messages(route, body):
-                raw, most = message.SerializeToString(), self._message_bytes_max
-                if len(raw) > most:
-                    text = f"grpc: received message larger than max ({len(raw)} vs. {most})"
-                    raise CallFailed(Code.RESOURCE_EXHAUSTED, text)
-                yield raw
-        except ValueError as problem:
-            raise CallFailed(Code.INVALID_ARGUMENT, str(problem)) from problem
-
-
-def _messages(route: GatewayRoute, body: bytes) -> Iterator[Message]:
-    """Yield the requests in a body: one, or as many as there are for a stream.
-
-    Raises:
-        ValueError: the body is not the JSON of this rpc's requests.
-    """
-    try:
-        text = body.decode().strip(SPACE)
-    except UnicodeDecodeError as problem:
-        raise ValueError(f"proto: invalid UTF-8: {problem}") from problem
-    if not text:
-        yield route.request()
-        return
-    position = 0
-    while position < len(text):
-        message = route.request()
-        try:
-            position = read_message(text, position, message)
-        except ValueError as problem:
-            raise ValueError(f"proto: {problem}") from problem
-        yield message
-        if not route.is_stream:
-            return  # as in etcd, text after the first object is ignored
-        while position < len(text) and text[position] in SPACE:
-            position += 1
 
 
 def _metadata(headers: Mapping[str, str]) -> Mapping[str, str]:

@@ -1,6 +1,7 @@
 """The calls that the JSON gateway hands to the services, and their responses in JSON."""
 
-from collections.abc import Iterator, Mapping
+from collections import deque
+from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from kvstore.base.errors import Code, RpcError
@@ -9,11 +10,11 @@ from kvstore.rpc.call import HttpResponse, Respond, StreamHandler, StreamMethod,
 from kvstore.rpc.gateway_json import json_of, json_text
 from kvstore.rpc.gateway_output import SLICE_BYTES, JsonWriter
 from kvstore.rpc.gateway_routes import GatewayRoute
-from kvstore.rpc.steps import run_step, step_soon
+from kvstore.rpc.steps import step_soon
 from kvstore.wire.grpc.tallies import Tally
-from kvstore.wire.plain import Body, BodyEvents, WebSocket
+from kvstore.wire.plain import Body, BodyEvents
 
-REQUESTS_PER_STEP: Final = 256
+_REQUESTS_PER_STEP: Final = 256
 _STATUS = {
     Code.OK: 200,
     Code.CANCELLED: 499,
@@ -160,30 +161,35 @@ class JsonStreamCall:
 
     client_name = ""
 
-    def __init__(self, context: CallContext, socket: WebSocket | None = None) -> None:
-        """`socket` is where further requests come from; it is paused while some wait here."""
+    def __init__(self, context: CallContext) -> None:
         self.metadata = context.metadata
         self.is_open = True
         self._context = context
-        self._socket = socket
         self._started = _begin(context.tally)
         self._writer: JsonWriter | None = None
         self._handler: StreamHandler | None = None
-        self._requests: Iterator[bytes] | None = None
+        self._requests: deque[bytes] = deque()
         """Those that have arrived and are not delivered yet."""
-        self._are_last = False
+        self._delivered: Callable[[], None] | None = None
         self._is_paused = False
 
     def open(self, method: StreamMethod) -> None:
         """Start the handler."""
         self._handler = method.open(self)
 
-    def receive(self, requests: Iterator[bytes], *, are_last: bool) -> None:
-        """Deliver requests, in slices; an `RpcError` from the iterator ends the stream."""
-        if self.is_open and not self._are_last:
-            assert self._requests is None, "the socket is paused while requests wait"
-            self._requests, self._are_last = requests, are_last
-            run_step(self._deliver, self._refuse)
+    def receive(self, requests: list[bytes] | RpcError, then: Callable[[], None]) -> None:
+        """Deliver requests in slices and call `then`; an error ends the stream instead."""
+        if isinstance(requests, RpcError):
+            self._refuse(requests)
+        elif self.is_open:
+            self._requests.extend(requests)
+            self._delivered = then
+            self._deliver()
+
+    def half_close(self) -> None:
+        """Tell the handler that no further request comes."""
+        assert self._handler is not None
+        self._handler.half_closed()
 
     # --- calls of the handler
 
@@ -245,27 +251,18 @@ class JsonStreamCall:
     # --- inside
 
     def _deliver(self) -> None:
-        handler = self._handler
-        assert handler is not None
-        for _ in range(REQUESTS_PER_STEP):
-            if self._requests is None:
+        assert self._handler is not None
+        for _ in range(_REQUESTS_PER_STEP):
+            if not self._requests:
+                delivered, self._delivered = self._delivered, None
+                if delivered is not None:
+                    delivered()
                 return
             if self._is_paused:
-                break
-            request = next(self._requests, None)
-            if request is None:
-                self._requests = None
-                if self._socket is not None:
-                    self._socket.resume_reading()
-                if self._are_last:
-                    handler.half_closed()
                 return
             self._context.tally.received += 1
-            handler.message_received(request)
-        else:
-            self._deliver_soon()
-        if self._socket is not None and self._requests is not None:
-            self._socket.pause_reading()
+            self._handler.message_received(self._requests.popleft())
+        self._deliver_soon()
 
     def _deliver_soon(self) -> None:
         step_soon(self._context.scheduler, self._deliver, self._refuse)
@@ -287,7 +284,8 @@ class JsonStreamCall:
 
     def _end(self, code: int) -> None:
         self.is_open = False
-        self._requests = None
+        self._requests.clear()
+        self._delivered = None
         tally = self._context.tally
         tally.ended[code] += 1
         if tally.clock is not None:

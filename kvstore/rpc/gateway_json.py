@@ -4,10 +4,10 @@ Python's own reader accepts more: it drops characters that are not base64 from a
 last of several values of a field. Here both are refused, before they store or delete anything.
 """
 
-import base64
+import binascii
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from decimal import Decimal, InvalidOperation
 from functools import lru_cache
 from typing import NoReturn
@@ -48,15 +48,23 @@ _DECODER = json.JSONDecoder(
 _ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 
 
-def read_message(text: str, position: int, message: Message) -> int:
+def work_of(size: int) -> int:
+    """Return the work for a value of `size` bytes, in units of one short field."""
+    return 1 + size // 1024
+
+
+def read_message(text: str, position: int, message: Message) -> Generator[int, None, int]:
     """Fill `message` from the object that begins at `position`; return where it ends.
+
+    Yields the work done, wherever the caller may pause.
 
     Raises:
         ValueError: it is not JSON, or does not fit the message.
     """
     try:
         content, end = _DECODER.raw_decode(text, position)
-        _fill(message, content)
+        yield work_of(end - position)
+        yield from _fill(message, content)
     except RecursionError as problem:
         raise ValueError("exceeded max recursion depth") from problem
     except json.JSONDecodeError as problem:
@@ -86,13 +94,14 @@ def _fields(message: Descriptor) -> dict[str, FieldDescriptor]:
     return by_proto_name | {field.json_name: field for field in message.fields}
 
 
-def _fill(message: Message, content: object, depth: int = 1) -> None:
+def _fill(message: Message, content: object, depth: int = 1) -> Iterator[int]:
     if depth > _DEPTH_MAX:
         raise ValueError("exceeded max recursion depth")
     if type(content) is not _Object:
         raise ValueError(f"unexpected token {_shown(content)}, an object is expected")
     for field, value in _given(message, content):
-        _set(message, field, value, depth)
+        yield from _set(message, field, value, depth)
+        yield work_of(len(value) if type(value) is str else 0)
 
 
 def _given(message: Message, content: _Object) -> Iterator[tuple[FieldDescriptor, object]]:
@@ -116,20 +125,21 @@ def _given(message: Message, content: _Object) -> Iterator[tuple[FieldDescriptor
         yield field, value
 
 
-def _set(message: Message, field: FieldDescriptor, value: object, depth: int) -> None:
+def _set(message: Message, field: FieldDescriptor, value: object, depth: int) -> Iterator[int]:
     if field.is_repeated:
         if type(value) is not list:
             raise ValueError(f"unexpected token {_shown(value)}, a list is expected")
         values = getattr(message, field.name)
         for item in value:
             if field.message_type is not None:
-                _fill(values.add(), item, depth + 1)
+                yield from _fill(values.add(), item, depth + 1)
             elif (one := _scalar(field, item)) is not None:
                 values.append(one)
+            yield 1
     elif field.message_type is not None:
         part = getattr(message, field.name)
         part.SetInParent()
-        _fill(part, value, depth + 1)
+        yield from _fill(part, value, depth + 1)
     elif (one := _scalar(field, value)) is not None:
         setattr(message, field.name, one)
 
@@ -152,20 +162,22 @@ def _bytes(_: FieldDescriptor, value: object) -> bytes:
         if "+" in text or "/" in text:
             raise ValueError("it mixes two alphabets")
         text = text.replace("-", "+").replace("_", "/")
-    text = text.replace("\r", "").replace("\n", "")
+    if "\r" in text or "\n" in text:  # searching is much quicker than replacing nothing
+        text = text.replace("\r", "").replace("\n", "")
     if not is_padded:
         if "=" in text:
             raise ValueError("its padding is too short")
         text += "=" * (-len(text) % 4)
-    if text.count("=") > _PADDING_MAX:
+    if text.endswith("=" * (_PADDING_MAX + 1)):
         raise ValueError("its padding is too long")
-    return base64.b64decode(text, validate=True)
+    return binascii.a2b_base64(text, strict_mode=True)
 
 
 def _text(_: FieldDescriptor, value: object) -> str:
     if type(value) is not str:
         raise ValueError("it is no text")
-    value.encode()  # refuses half of a surrogate pair
+    if not value.isascii():
+        value.encode()  # refuses half of a surrogate pair
     return value
 
 

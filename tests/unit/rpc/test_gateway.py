@@ -212,14 +212,25 @@ def test_a_list_that_fails_halfway_is_no_valid_json(world: World) -> None:
 
 
 def test_many_requests_in_a_body_are_delivered_in_slices_and_can_be_paused(world: World) -> None:
-    answer = world.post("/v3/watch", "{}" * 1000 + "nonsense")
-    tally, (stream,) = world.tally(WATCH), world.streams
-    stream.send(b"")
-    stream.pause_reading()
+    world.post("/v3/watch", "{}" * 1000)
+    world.streams[0].pause_reading()
     world.scheduler.settle()
-    assert tally.received == 256
+    assert world.tally(WATCH).received == 256
 
-    stream.resume_reading()
+    world.streams[0].resume_reading()
     world.scheduler.settle()
-    result, error = map(json.loads, b"".join(answer.lines).splitlines())
-    assert (tally.received, result, error["error"]["code"]) == (1000, {"result": {}}, 3)
+    assert world.tally(WATCH).received == 1000
+
+
+def test_long_bodies_are_parsed_in_slices_and_short_ones_overtake_them(world: World) -> None:
+    long = json.dumps({"create_request": {"filters": [0] * 10_000 + [[]]}})
+    abandoned, refused = world.post("/v3/watch", long), world.post("/v3/watch", long)
+    abandoned.is_open = False
+    world.post("/v3/kv/put", "{}")
+    assert len(world.calls) == 1
+
+    iterations = 0
+    while world.scheduler.iterate():
+        iterations += 1
+    assert (abandoned.status, refused.status) == (0, 400)
+    assert 5 < iterations < 10

@@ -2,6 +2,7 @@
 
 import base64
 import json
+from collections.abc import Iterator
 
 import pytest
 from google.protobuf.json_format import MessageToJson
@@ -15,7 +16,11 @@ from kvstore.wire.pb import rpc_pb2
 
 
 def read(text: str, message: Message) -> Message:
-    assert read_message(text, 0, message) == len(text)
+    def whole() -> Iterator[int]:
+        end = yield from read_message(text, 0, message)
+        assert end == len(text)
+
+    assert all(work > 0 for work in whole())
     return message
 
 
