@@ -3,12 +3,17 @@
 import os
 import signal
 from collections.abc import Iterator
+from contextlib import ExitStack, chdir
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 from hypothesis import settings
 
 from tests.support.cluster_process import KVSTORED, Program
 from tests.support.etcd_process import etcd_program
+from tests.support.isolation import isolate_environment
+from tests.support.readme import ROOT
 
 settings.register_profile("any machine", deadline=None)
 settings.load_profile("any machine")  # how fast an example ran says nothing on a shared machine
@@ -22,11 +27,22 @@ FULL = os.environ.get("KVSTORE_FULL") == "1"
 """Whether the tests run with the counts of the acceptance list in place of small ones."""
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Isolate the environment before collection: modules may read it when they are imported."""
+    cleanup = ExitStack()
+    config.add_cleanup(cleanup.close)
+    home = cleanup.enter_context(TemporaryDirectory(prefix="kvstore-home-"))
+    isolate_environment(cleanup.enter_context(pytest.MonkeyPatch.context()), Path(home))
+
+
 @pytest.fixture(scope="session", autouse=True)
-def own_configuration(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Let programs keep what they remember of their user in a folder of the tests."""
-    with pytest.MonkeyPatch.context() as changed:
-        changed.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("configuration")))
+def own_working_directory() -> Iterator[None]:
+    """Leave the clone, where `make cluster` keeps its `.kvstore`.
+
+    The new directory is on the clone's file system: some tests need a disk, and /tmp may be memory.
+    """
+    (ROOT / "build").mkdir(exist_ok=True)
+    with TemporaryDirectory(prefix="tests-", dir=ROOT / "build") as directory, chdir(directory):
         yield
 
 

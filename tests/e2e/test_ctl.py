@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.cluster_process import ClusterProcess
 from tests.support.etcd_process import etcd_program, real_etcd
+from tests.support.readme import ROOT
 
 ETCDCTL = Path(sys.executable).parent / "etcdctl"
 OURS = (sys.executable, "-m", "kvstore.cli.control")
@@ -46,7 +47,7 @@ def run(
         capture_output=True,
         check=False,
         timeout=60,
-        env={"ETCDCTL_ENDPOINTS": etcd.endpoints[0], "PYTHONPATH": str(Path.cwd()), "PATH": ""},
+        env={"ETCDCTL_ENDPOINTS": etcd.endpoints[0], "PYTHONPATH": str(ROOT), "PATH": ""},
     )
     complaints = [line for line in done.stderr.splitlines() if line.startswith(b"Error: ")]
     return done.stdout, complaints, done.returncode
@@ -227,7 +228,7 @@ def watched(
         [*command, *arguments],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
-        env={"ETCDCTL_ENDPOINTS": etcd.endpoints[0], "PYTHONPATH": str(Path.cwd())},
+        env={"ETCDCTL_ENDPOINTS": etcd.endpoints[0], "PYTHONPATH": str(ROOT)},
     )
     with process:
         assert process.stdout is not None

@@ -10,6 +10,7 @@ import pytest
 from kvstore.client import Client
 from tests.support.cluster_process import KVSTORED, ClusterProcess
 from tests.support.commands import ctl
+from tests.support.readme import ROOT
 from tests.support.terminal import Terminal
 
 pytestmark = [pytest.mark.slow]
@@ -111,7 +112,7 @@ def test_a_value_is_edited_unless_somebody_was_quicker(
 
     put = " ".join([*CTL, "--endpoints", endpoint, "put", "edit/me", "quick"])
     script = editor(tmp_path, put, 'echo mine > "$1"')
-    environment = {"VISUAL": script, "PYTHONPATH": str(Path.cwd()), "TMPDIR": str(tmp_path)}
+    environment = {"VISUAL": script, "PYTHONPATH": str(ROOT), "TMPDIR": str(tmp_path)}
     with at_terminal(endpoint, "edit", "edit/me", **environment) as person:
         assert person.ended() == 1
     assert "somebody changed edit/me meanwhile" in person.text

@@ -6,6 +6,7 @@ import subprocess
 import pytest
 
 from kvstore_kube.testing import KubeCluster
+from tests.support.readme import ROOT
 
 JARS = os.environ.get("KVSTORE_FABRIC8", "")
 
@@ -19,7 +20,7 @@ def test_an_operator_in_java_watches_and_reconciles() -> None:
     with KubeCluster() as cluster:
         kubeconfig = cluster.kubeconfig(namespace=cluster.create_namespace())
         done = subprocess.run(
-            ["java", "-cp", f"{JARS}/*", "tools/interop/fabric8/Operator.java"],
+            ["java", "-cp", f"{JARS}/*", ROOT / "tools/interop/fabric8/Operator.java"],
             check=False,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

@@ -23,10 +23,11 @@ from kvstore_kube.kube_api.yaml_text import load_yaml
 from tests.support.kube_nodes import local, processes, until
 from tests.support.kube_process import Answer, KubeClient
 from tests.support.ports import free_base_port
+from tests.support.readme import ROOT
 
 PROGRAMS = Path(os.environ.get("KVSTORE_OPERATORS", ""))
 JARS = os.environ.get("KVSTORE_FABRIC8", "")
-SOURCE = Path("tools/interop/operators")
+SOURCE = ROOT / "tools/interop/operators"
 pytestmark = [
     pytest.mark.skipif(not PROGRAMS.name, reason="run by tools/interop/operators.sh"),
     pytest.mark.timeout(1200),

@@ -27,6 +27,7 @@ from tests.simulation.members.calls import Answer
 from tests.simulation.members.machine import Machine
 from tests.support.keyspace import EVERYTHING
 from tests.support.power_cut_keyspaces import PowerCutKeyspaces, small_data_files
+from tests.support.readme import ROOT
 from tests.support.sim_member_lab import MemberLab
 
 CUTS_PER_WORLD = 12
@@ -186,7 +187,7 @@ def test_a_power_cut_at_any_moment_loses_nothing_acknowledged(
 def test_without_the_pin_the_same_images_show_that_it_is_needed() -> None:
     """The control: what it opens may be broken in any way, so it runs in processes of its own."""
     # Not compiled, wherever servers are: the keyspace is a subclass.
-    environment = {**os.environ, "PYTHONPATH": str(Path.cwd())}
+    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     outcomes = [
         subprocess.run(
             [sys.executable, "-m", "tests.property.test_power_cut_cluster", "--control", str(seed)],

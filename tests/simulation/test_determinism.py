@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.isolation import user_home
+
 ROOT = Path(__file__).resolve().parents[2]
 _VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 _ENGINES = "tests.simulation.cluster"
@@ -39,7 +41,7 @@ def another_python() -> Path | None:
     """Return an interpreter of another version than this one, if the machine has one."""
     here = f"{sys.version_info.major}.{sys.version_info.minor}"
     for version in reversed(_VERSIONS):
-        installed = sorted(Path.home().glob(f".pyenv/versions/{version}.*/bin/python"))
+        installed = sorted(user_home().glob(f".pyenv/versions/{version}.*/bin/python"))
         on_path = shutil.which(f"python{version}", path=os.environ.get("PATH"))
         candidates = [*map(str, installed), *([on_path] if on_path else [])]
         for candidate in candidates:
@@ -80,7 +82,9 @@ def test_a_seed_gives_the_same_trace_on_another_version_of_python(tmp_path: Path
     subprocess.run([str(other), "-m", "venv", str(tmp_path)], check=True)
     python = tmp_path / "bin" / "python"
     subprocess.run(
-        [str(python), "-m", "pip", "install", "--quiet", "--editable", str(ROOT)], check=True
+        [str(python), "-m", "pip", "install", "--quiet", "--editable", str(ROOT)],
+        env={**os.environ, "HOME": str(user_home())},  # pip's configuration names the index
+        check=True,
     )
     for simulation in (_ENGINES, _MEMBERS):
         assert traces(simulation, python, "0") == traces(simulation, Path(sys.executable), "0")

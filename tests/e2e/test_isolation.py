@@ -1,0 +1,56 @@
+"""No test sees the clusters, contexts or variables of whoever runs it."""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from kvstore.ctl.contexts import Contexts
+from kvstore.ctl.settings import PROFILE_DEFAULT, settings_from
+from kvstore.server import flags
+from kvstore_kube.launcher.own_kubeconfig import default_path
+
+USERS = "users-cluster.invalid:2379"
+
+
+def test_programs_find_no_settings() -> None:
+    assert USERS not in settings_from({}).endpoints
+    assert "of-the-user" not in Contexts().names()
+    assert flags.read([], os.environ).text("name") == "default"
+    assert not default_path().exists() or USERS not in default_path().read_text()
+    assert not [value for value in os.environ.values() if USERS in value]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_variables", [False, True])
+def test_they_find_none_in_a_run_by_a_user_who_has_all_kinds(
+    tmp_path: Path, has_variables: bool
+) -> None:
+    profile, kubeconfig = tmp_path / PROFILE_DEFAULT, tmp_path / ".kube" / "config"
+    for file in (profile, kubeconfig):
+        file.parent.mkdir(parents=True)
+        file.write_text(json.dumps({"endpoints": USERS}))
+    configuration = {"XDG_CONFIG_HOME": str(tmp_path / ".config")}
+    Contexts(configuration).add("of-the-user", {"endpoints": USERS})
+    variables = configuration | {
+        "KVSTORECTL_PROFILE": str(profile),
+        "ETCDCTL_ENDPOINTS": USERS,
+        "ETCD_NAME": "of-the-user",
+        "KUBECONFIG": str(kubeconfig),
+        "KUBERNETES_SERVICE_HOST": USERS,
+    }
+    test = f"{__file__}::{test_programs_find_no_settings.__name__}"
+
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", test],
+        cwd=tmp_path,
+        env={**os.environ, "HOME": str(tmp_path), **(variables if has_variables else {})},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode == 0, done.stdout + done.stderr
