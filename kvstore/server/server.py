@@ -18,6 +18,7 @@ from pathlib import Path
 
 from kvstore.apply import Outcome, Reply, attributes_operation
 from kvstore.apply.command import OperationKind
+from kvstore.apply.deep_txn import TXN_DEPTH_MAX
 from kvstore.backend.directory_lock import lock_directory
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
@@ -486,7 +487,10 @@ class Server:
         """Tell the cluster this member's name and addresses; once it knows, the member is ready."""
         config = self._member.config
         attributes = raft_pb2.MemberAttributes(
-            name=config.name, client_urls=config.client_urls, birth=self._birth
+            name=config.name,
+            client_urls=config.client_urls,
+            birth=self._birth,
+            txn_depth_max=TXN_DEPTH_MAX,
         )
         payload = attributes_operation(self._member.id, attributes)
 

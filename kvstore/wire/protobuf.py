@@ -131,16 +131,18 @@ def message_field(number: int, data: bytes) -> bytes:
     return encode_varint(number << 3 | 2) + encode_varint(len(data)) + data
 
 
-def fields(data: bytes) -> list[RawField]:
+def fields(data: bytes, count_max: int | None = None) -> list[RawField]:
     """Split a message into its fields, in the order in which they came.
 
     Raises:
-        MalformedProtobuf: the bytes are no message, or use groups.
+        MalformedProtobuf: the bytes are no message, use groups, or have over `count_max` fields.
     """
     found = []
     position = 0
     end = len(data)
     while position < end:
+        if len(found) == count_max:
+            raise MalformedProtobuf("too many fields")
         key, position = decode_varint(data, position)
         number, wire_type = key >> 3, key & 7
         if number == 0:

@@ -1,0 +1,80 @@
+"""Decodes transactions that nest deeper than the protobuf library does, as deep as etcd allows.
+
+The library stops at 100 messages, which is 49 transactions. Members of earlier releases would stop
+at a deeper one in the log, so each member publishes the depth that it can apply.
+"""
+
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from kvstore.base.errors import TooManyOperations
+from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.protobuf import MalformedProtobuf, RawField, fields
+
+TXN_DEPTH_MAX: Final = 128
+"""Transactions inside each other, without the outermost. etcd's default allows no more."""
+_FIELDS_MAX: Final = 8192
+"""Bounds the work of decoding by hand, which takes one step: two for each operation."""
+
+_COMPARE, _SUCCESS, _FAILURE = 1, 2, 3
+_REQUEST_TXN: Final = 4
+
+
+def decode_txn(raw: bytes) -> rpc_pb2.TxnRequest:
+    """Decode a TxnRequest of the log, which its proposer has checked."""
+    try:
+        return rpc_pb2.TxnRequest.FromString(raw)
+    except DecodeError:
+        return decode_deep_txn(raw)
+
+
+def decode_deep_txn(raw: bytes) -> rpc_pb2.TxnRequest:
+    """Decode a TxnRequest level by level.
+
+    Raises:
+        DecodeError: it is malformed, or has too many fields.
+        TooManyOperations: it nests deeper than `TXN_DEPTH_MAX`.
+    """
+    request = rpc_pb2.TxnRequest()
+    pending = [(request, raw, 0)]
+    reader = _FieldReader()
+    while pending:
+        txn, data, depth = pending.pop()
+        if depth > TXN_DEPTH_MAX:
+            raise TooManyOperations
+        for number, _, value in reader.fields(data):
+            if not isinstance(value, bytes):
+                continue  # an unknown field
+            if number == _COMPARE:
+                txn.compare.add().MergeFromString(value)
+            elif number in {_SUCCESS, _FAILURE}:
+                operation = (txn.success if number == _SUCCESS else txn.failure).add()
+                nested = _nested_txn(reader.fields(value))
+                if nested is None:
+                    operation.MergeFromString(value)
+                else:
+                    operation.request_txn.SetInParent()
+                    pending.append((operation.request_txn, nested, depth + 1))
+    return request
+
+
+def _nested_txn(operation: list[RawField]) -> bytes | None:
+    if len(operation) == 1:
+        number, _, value = operation[0]
+        if number == _REQUEST_TXN and isinstance(value, bytes):
+            return value
+    return None
+
+
+class _FieldReader:
+    def __init__(self) -> None:
+        self._spare = _FIELDS_MAX
+
+    def fields(self, data: bytes) -> list[RawField]:
+        try:
+            found = fields(data, self._spare)
+        except MalformedProtobuf as error:
+            raise DecodeError(str(error)) from error
+        self._spare -= len(found)
+        return found
