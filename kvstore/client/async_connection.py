@@ -63,9 +63,10 @@ class AsyncConnection(Identity):
         if attempts.needs_token:
             attempts.needs_token = False
             self.forget_token(attempts.metadata)
-        attempts.metadata = await self.metadata(attempts.endpoint)
+        attempts.metadata = await self.metadata(attempts.endpoint, attempts.extra_metadata)
         remaining_s = attempts.remaining_s(self.clock.monotonic())
-        return await self.send(call, attempts.endpoint, remaining_s, attempts.metadata)
+        metadata = attempts.metadata + attempts.extra_metadata
+        return await self.send(call, attempts.endpoint, remaining_s, metadata)
 
     async def send(
         self,
@@ -88,7 +89,7 @@ class AsyncConnection(Identity):
         )
         return call.reply_type.FromString(reply)
 
-    async def metadata(self, endpoint: Endpoint) -> Metadata:
+    async def metadata(self, endpoint: Endpoint, for_login: Metadata = ()) -> Metadata:
         """Return what identifies us; logs in first if it must, in `timing.timeout_s` at most.
 
         Raises:
@@ -103,16 +104,16 @@ class AsyncConnection(Identity):
             is_alone = await asyncio.wait_for(self._logging_in.acquire(), self.timing.timeout_s)
         left_s = self.timing.timeout_s - (self.clock.monotonic() - began)
         try:
-            return self._token or await self._log_in(endpoint, max(left_s, 0.001))
+            return self._token or await self._log_in(endpoint, max(left_s, 0.001), for_login)
         finally:
             if is_alone:
                 self._logging_in.release()
 
-    async def _log_in(self, endpoint: Endpoint, timeout_s: float) -> Metadata:
+    async def _log_in(self, endpoint: Endpoint, timeout_s: float, metadata: Metadata) -> Metadata:
         assert self._credentials is not None
         call = calls.authenticate(*self._credentials)
         try:
-            token = call.decode(await self.send(call, endpoint, timeout_s))
+            token = call.decode(await self.send(call, endpoint, timeout_s, metadata))
         except Unanswered as failure:
             if not authentication_is_off(failure.text):
                 raise

@@ -31,6 +31,8 @@ PAUSE_S_MIN = 0.025
 PAUSE_S_MAX = 1.0
 TOKEN_RENEWALS_MAX = 8
 """How often in a row a stream logs in again: a change of users or roles can outdate a new token."""
+_TRIES_OTHERS: Metadata = (("client-api-version", "3.7.0"),)
+"""As etcd's Go client sends it. A member that is not ready then refuses the call as never sent."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,6 +142,8 @@ class Attempts:
         self.needs_token = False
         self.metadata: Metadata = ()
         """The headers of the last attempt."""
+        self.extra_metadata: Metadata = _TRIES_OTHERS if len(rotation.endpoints) > 1 else ()
+        """Headers for every attempt, and for the login before it."""
         self._effect = effect
         self._rotation = rotation
         self._deadline = now + timeout_s

@@ -76,11 +76,12 @@ class Exchanges(Identity, ABC):
         if attempts.needs_token:
             attempts.needs_token = False
             self.forget_token(attempts.metadata)
-        attempts.metadata = self.metadata(attempts.endpoint)
+        attempts.metadata = self.metadata(attempts.endpoint, attempts.extra_metadata)
         remaining_s = attempts.remaining_s(self.clock.monotonic())
-        return self.send(call, attempts.endpoint, remaining_s, attempts.metadata)
+        metadata = attempts.metadata + attempts.extra_metadata
+        return self.send(call, attempts.endpoint, remaining_s, metadata)
 
-    def metadata(self, endpoint: Endpoint) -> Metadata:
+    def metadata(self, endpoint: Endpoint, for_login: Metadata = ()) -> Metadata:
         """Return what identifies us; logs in first if it must, in `timing.timeout_s` at most.
 
         Raises:
@@ -93,16 +94,16 @@ class Exchanges(Identity, ABC):
         is_alone = self._logging_in.acquire(timeout=self.timing.timeout_s)
         left_s = self.timing.timeout_s - (self.clock.monotonic() - began)
         try:
-            return self._token or self._log_in(endpoint, max(left_s, 0.001))
+            return self._token or self._log_in(endpoint, max(left_s, 0.001), for_login)
         finally:
             if is_alone:
                 self._logging_in.release()
 
-    def _log_in(self, endpoint: Endpoint, timeout_s: float) -> Metadata:
+    def _log_in(self, endpoint: Endpoint, timeout_s: float, metadata: Metadata) -> Metadata:
         assert self._credentials is not None
         call = calls.authenticate(*self._credentials)
         try:
-            token = call.decode(self.send(call, endpoint, timeout_s))
+            token = call.decode(self.send(call, endpoint, timeout_s, metadata))
         except Unanswered as failure:
             if not authentication_is_off(failure.text):
                 raise

@@ -3,10 +3,11 @@
 A service checks its request in etcd's order, asks the member, and answers in etcd's words. It never
 waits: a handler returns at once, keeps the call, and answers it from a callback in a later turn.
 
-**A call passes** `wire/grpc/dispatch.py`, which finds its method; `pipeline.py`, with the checks
-that all rpcs share; `access.py`, which tells who calls and what they may do; and the service's
-handler. A write then goes through the log by `AccessControl.propose` or `Member.propose`. A read
-waits in `Member.read`, and then opens a view of `member.keyspace`. `header.py` begins each answer.
+**A call passes** `wire/grpc/dispatch.py`, which finds its method; `readiness.py`, which sends
+clients on while the member catches up; `pipeline.py`, with the checks that all rpcs share;
+`access.py`, which tells who calls and what they may do; and the service's handler. A write then
+goes through the log by `AccessControl.propose` or `Member.propose`. A read waits in `Member.read`,
+and then opens a view of `member.keyspace`. `header.py` begins each answer.
 
 **A new rpc** gets its messages in `proto/` (then `make proto`), a handler in its service's file, a
 line in `methods()` there that says what its caller needs (`needs`), and its path in

@@ -195,7 +195,7 @@ class AccessControl:
                 self.require(call, needs)
             except RpcError as refusal:
                 call.finish(refusal.code, refusal.message)
-                return _NOBODY
+                return IGNORED_STREAM
             return open_(call)
 
         return opened
@@ -224,7 +224,7 @@ class _Nobody:
         pass
 
 
-_NOBODY: Final = _Nobody()
+IGNORED_STREAM: Final = _Nobody()
 _MESSAGES_HELD_MAX: Final = 64
 
 
@@ -284,5 +284,5 @@ class _UnknownCaller:
 
     def _refuse(self, error: RpcError) -> None:
         self._held.clear()
-        self._handler = _NOBODY
+        self._handler = IGNORED_STREAM
         self._call.finish(error.code, error.message)

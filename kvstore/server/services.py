@@ -25,6 +25,7 @@ from kvstore.rpc.member_leases import MemberLeases
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.quota import Quota
 from kvstore.rpc.range_stream import RangeStreamService
+from kvstore.rpc.readiness import Readiness
 from kvstore.rpc.recipes import Recipes
 from kvstore.rpc.revisions import RevisionsService
 from kvstore.rpc.snapshot import SnapshotService
@@ -91,14 +92,21 @@ class Services:
             **health_methods(),
         }
         self._recipes = Recipes(LocalCalls(methods, member.scheduler))
-        self.methods: Mapping[str, Method] = {
+        routes = {
             **methods,
             **LockService(self._recipes, pipeline).methods(),
             **ElectionService(self._recipes, pipeline, self.gate).methods(),
         }
+        self._readiness = Readiness(
+            member, is_receiving_snapshot=lambda: node.is_receiving_snapshot
+        )
+        self.methods: Mapping[str, Method] = {
+            path: self._readiness.guarded(path, method) for path, method in routes.items()
+        }
 
     def tick(self) -> None:
         """End streams without a leader, forget tokens that have expired; a few times a second."""
+        self._readiness.tick()
         self.gate.tick()
         self._recipes.tick()
         self._tokens.tick(self._member.keyspace.tables.auth)

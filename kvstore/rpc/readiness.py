@@ -1,0 +1,165 @@
+"""Sends clients to other members while this one has not joined its cluster and caught up.
+
+etcd accepts no connection until then, so it cannot even be backed up without a quorum. Here each
+request is judged instead. etcd's Go client retries any request, even a write, at its next endpoint
+if it fails with one particular text: the one that means that it was never sent. That is true here,
+since the request is refused before any handler sees it. Other clients might not retry, so their
+requests wait for the cluster as usual.
+"""
+
+import logging
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from kvstore.base.errors import Code, RpcError
+from kvstore.member import Member
+from kvstore.rpc import kv_checks
+from kvstore.rpc.access import IGNORED_STREAM
+from kvstore.rpc.call import (
+    Method,
+    StreamCall,
+    StreamHandler,
+    StreamMethod,
+    UnaryCall,
+    UnaryCalls,
+    UnaryMethod,
+)
+from kvstore.wire.pb import rpc_pb2
+
+logger = logging.getLogger(__name__)
+
+NOT_READY: Final = "there is no connection available"
+"""Clients compare the whole text, so it cannot name the cause: the log does."""
+_RETRYING_CLIENT: Final = "client-api-version"
+"""Metadata of etcd's Go client, and of our own if it has several endpoints."""
+_CLIENT_ATTEMPTS: Final = 100
+"""The Go client gives up after so many. Each refusal is delayed by that fraction of the request
+timeout, so a client with this endpoint alone waits for an election as long as any other client."""
+
+_ABOUT_THIS_MEMBER: Final = (
+    "/grpc.health.",
+    "/etcdserverpb.Maintenance/Status",
+    "/etcdserverpb.Maintenance/Hash",
+    "/etcdserverpb.Maintenance/Defragment",
+    "/etcdserverpb.Maintenance/MoveLeader",
+)
+"""Prefixes of the unary methods that no other member could serve in its place."""
+_REOPENED_STREAMS: Final = ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive")
+"""The Go client would not retry the others: backups, streamed ranges, `Observe`."""
+
+
+def _is_serializable_txn(raw: bytes) -> bool:
+    request = rpc_pb2.TxnRequest.FromString(raw)
+    return kv_checks.is_read_only(request) and kv_checks.is_serializable(request)
+
+
+_IS_LOCAL_READ: Final[Mapping[str, Callable[[bytes], bool]]] = {
+    "/etcdserverpb.KV/Range": lambda raw: rpc_pb2.RangeRequest.FromString(raw).serializable,
+    "/etcdserverpb.KV/Txn": _is_serializable_txn,
+    "/etcdserverpb.Cluster/MemberList": lambda raw: (
+        not rpc_pb2.MemberListRequest.FromString(raw).linearizable
+    ),
+    "/etcdserverpb.Lease/LeaseLeases": lambda _: True,
+    "/kvstorepb.Revisions/Times": lambda _: True,
+}
+"""Whether a request needs no quorum, for the methods that have such requests."""
+
+
+class Readiness:
+    """Knows whether a member is ready, and refuses the requests that another one serves better.
+
+    A member is ready once a linearizable read has succeeded. That proves a leader, a quorum and an
+    up-to-date keyspace, and unlike a write it also succeeds on a full disk.
+    """
+
+    def __init__(self, member: Member, *, is_receiving_snapshot: Callable[[], bool]) -> None:
+        self._member = member
+        self._is_receiving_snapshot = is_receiving_snapshot
+        self._delay_s = member.config.request_timeout_s / _CLIENT_ATTEMPTS
+        self._is_ready = False
+        self._is_probing = False
+        self._has_logged = False
+
+    def tick(self) -> None:
+        """Notice that the member cannot serve any more, and find out whether it can again."""
+        if self._is_receiving_snapshot() or self._member.stalls.problem:
+            self._is_ready = False
+        if not self._is_ready and not self._is_probing:
+            self._is_probing = True
+            self._member.read(self._probed)
+
+    def guarded(self, path: str, method: Method) -> Method:
+        """Return `method` behind the check for readiness."""
+        if isinstance(method, StreamMethod):
+            if path not in _REOPENED_STREAMS:
+                return method
+            return StreamMethod(partial(self._open, method))
+        if path.startswith(_ABOUT_THIS_MEMBER):
+            return method
+        handle, handle_each = method.handle, method.handle_each
+
+        def checked(call: UnaryCall, raw: bytes) -> None:
+            if self._is_ready or not self._refuses(path, call, raw):
+                handle(call, raw)
+            else:
+                self._member.scheduler.later(
+                    self._delay_s, partial(self._decide, method, call, raw)
+                )
+
+        def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
+            assert handle_each is not None
+            if self._is_ready or _RETRYING_CLIENT not in calls.metadata:
+                handle_each(calls, messages)
+                return
+            for index, raw in enumerate(messages):
+                checked(calls.one(index), raw)
+
+        return UnaryMethod(checked, checked_each if handle_each else None, method.only_reads)
+
+    def _probed(self, error: RpcError | None) -> None:
+        self._is_probing = False
+        if error is None:
+            self._is_ready, self._has_logged = True, False
+
+    def _refuses(self, path: str, call: UnaryCall, raw: bytes) -> bool:
+        if _RETRYING_CLIENT not in call.metadata:
+            return False
+        is_local_read = _IS_LOCAL_READ.get(path)
+        # While there is a leader, other members have newer data; this one may have none at all.
+        if is_local_read is None or self._member.consensus.leader is not None:
+            return True
+        try:
+            return not is_local_read(raw)
+        except DecodeError:
+            return False  # the handler reports it
+
+    def _decide(self, method: UnaryMethod, call: UnaryCall, raw: bytes) -> None:
+        if not call.is_open:
+            return
+        if self._is_ready:
+            method.handle(call, raw)
+        else:
+            self._log_refusal()
+            call.fail(Code.UNAVAILABLE, NOT_READY)
+
+    def _open(self, method: StreamMethod, call: StreamCall) -> StreamHandler:
+        if self._is_ready or _RETRYING_CLIENT not in call.metadata:
+            return method.open(call)
+        self._log_refusal()
+        call.finish(Code.UNAVAILABLE, NOT_READY)
+        return IGNORED_STREAM
+
+    def _log_refusal(self) -> None:
+        if self._has_logged:
+            return
+        self._has_logged = True
+        if self._is_receiving_snapshot():
+            why = "receiving a snapshot"
+        elif self._member.consensus.leader is None:
+            why = self._member.stalls.problem or "no leader is known: check the links to the peers"
+        else:
+            why = "catching up with the leader"
+        logger.warning("not ready: clients are sent to other members", extra={"why": why})
