@@ -36,7 +36,7 @@ from kvstore_kube.apiserver.endpoints.component_statuses import ComponentStatuse
 from kvstore_kube.apiserver.endpoints.documents import Documents
 from kvstore_kube.apiserver.endpoints.objects_api import Asked
 from kvstore_kube.apiserver.endpoints.reviews import Reviews
-from kvstore_kube.apiserver.endpoints.routes import RequestInfo, read
+from kvstore_kube.apiserver.endpoints.routes import RequestInfo, check_route, read
 from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.flow_control.dispatching import FlowControl
 from kvstore_kube.apiserver.proxy.aggregation import Aggregation, publish_authorities
@@ -238,6 +238,7 @@ class ApiServer:
             if resources.has_version(info.group, info.version):
                 raise resource_not_found()
             return await self._answer_of_another(request, info, user)
+        check_route(info, resource)
         asked = Asked(
             http=request,
             info=info,

@@ -292,3 +292,37 @@ def test_a_token_of_the_file_makes_its_user_and_any_other_is_refused(tmp_path: P
             with pytest.raises(ApiException) as caught:
                 client.CoreV1Api(api).list_secret_for_all_namespaces()
             assert caught.value.status == code
+
+
+def test_rights_in_a_namespace_do_not_reach_cluster_wide_resources(
+    kube_cluster: KubeCluster, kube_namespace: str, person: NewPerson
+) -> None:
+    tenant, inside = person("tenant", []), f"namespaces/{kube_namespace}"
+    binding = {
+        "metadata": {"name": "tenant"},
+        "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"kind": "User", "name": "tenant"}],
+    }
+    kube_cluster.request("POST", f"{RBAC}/{inside}/rolebindings", binding)
+    other = f"{kube_namespace}-other"
+    kube_cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": other}})
+    webhooks = f"/apis/admissionregistration.k8s.io/v1/{inside}/mutatingwebhookconfigurations"
+    review = {"spec": {"user": "ann", "resourceAttributes": {"verb": "get"}}}
+
+    for method, path, body in (
+        ("DELETE", f"/api/v1/{inside}/namespaces/{other}", None),
+        ("GET", f"/api/v1/{inside}/namespaces/{other}/status", None),
+        ("GET", f"/api/v1/{inside}/namespaces", None),
+        ("GET", f"/api/v1/{inside}/nodes", None),
+        ("GET", f"/api/v1/watch/{inside}/nodes?timeoutSeconds=1", None),
+        ("GET", f"/api/v1/{inside}/componentstatuses", None),
+        ("POST", webhooks, {"metadata": {"name": "tenant"}}),
+        ("DELETE", f"{RBAC}/{inside}/clusterrolebindings/tenant", None),
+        ("POST", f"/apis/authorization.k8s.io/v1/{inside}/subjectaccessreviews", review),
+    ):
+        tenant.failed(HTTPStatus.NOT_FOUND, method, path, body)
+
+    assert kube_cluster.request("GET", f"/api/v1/namespaces/{other}")["status"]["phase"] == "Active"
+    assert tenant.ask("GET", f"/api/v1/{inside}")["metadata"]["name"] == kube_namespace
+    assert tenant.ask("GET", f"/api/v1/{inside}/pods")["items"] == []
+    tenant.refused("GET", "/api/v1/nodes")

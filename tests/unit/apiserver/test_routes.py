@@ -1,6 +1,8 @@
 import pytest
 
-from kvstore_kube.apiserver.endpoints.routes import RequestInfo, read
+from kvstore_kube.apiserver.endpoints.routes import RequestInfo, check_route, read
+from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.errors import ApiError
 
 
 def said(method: str, path: str, **query: str) -> tuple[str, str, str, str, str, str]:
@@ -54,3 +56,40 @@ def test_what_is_no_resource_is_a_path(path: str) -> None:
 def test_the_path_of_a_proxied_request_is_kept() -> None:
     info = read("GET", "/api/v1/namespaces/a/services/b/proxy/x/y", {})
     assert (info.subresource, info.rest) == ("proxy", ("x", "y"))
+
+
+def status_of(method: str, path: str) -> int:
+    info = read(method, f"/api/v1/{path}", {})
+    try:
+        check_route(info, BY_PLURAL["", "v1", info.resource])
+    except ApiError as error:
+        return error.code
+    return 200
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status"),
+    [
+        ("GET", "secrets", 200),
+        ("GET", "watch/secrets", 200),
+        ("DELETE", "namespaces/a/secrets", 200),
+        ("GET", "namespaces/a", 200),
+        ("PUT", "namespaces/a/finalize", 200),
+        ("GET", "nodes/n/proxy/x/y", 200),
+        ("GET", "namespaces/a/pods/p/proxy/x%2Fy", 200),
+        ("GET", "namespaces/a/nodes", 404),
+        ("GET", "namespaces/a/nodes/n/proxy/x", 404),
+        ("GET", "namespaces/a/namespaces/a", 404),
+        ("GET", "secrets/s", 404),
+        ("GET", "watch/secrets/s", 404),
+        ("GET", "secrets/a%2Fs", 404),
+        ("GET", "namespaces/a/secrets/b%2Fs", 404),
+        ("GET", "namespaces/a%2Fb/secrets", 404),
+        ("GET", "namespaces/a/pods/p/status/surplus", 404),
+        ("DELETE", "secrets", 405),
+        ("POST", "secrets", 405),
+        ("POST", "bindings", 405),
+    ],
+)
+def test_a_path_must_fit_the_scope_of_its_resource(method: str, path: str, status: int) -> None:
+    assert status_of(method, path) == status

@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from urllib.parse import unquote
 
-from kvstore_kube.kube_api.errors import ApiError
+from kvstore_kube.kube_api.errors import ApiError, method_not_allowed, resource_not_found
 from kvstore_kube.kube_api.field_selectors import METADATA_NAME, parse_field_selector
+from kvstore_kube.kube_api.resource import Resource
 
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 _NAMESPACE_SUBRESOURCES = frozenset({"status", "finalize"})
@@ -26,6 +27,8 @@ class RequestInfo:
     resource: str = ""
     subresource: str = ""
     namespace: str = ""
+    is_in_namespace: bool = False
+    """Whether the resource follows `namespaces/NAME/`; not so for a namespace's own path."""
     name: str = ""
     selected_name: str = ""
     """The only name that the field selector of a list or watch allows."""
@@ -50,6 +53,7 @@ def read(method: str, raw_path: str, query: Mapping[str, str]) -> RequestInfo:
     is_watch = rest[0] == "watch" and len(rest) > 1
     if is_watch:
         rest = rest[1:]
+    length = len(rest)
     namespace, rest = _namespace_and_rest(rest)
     resource, name, subresource, *more = [*rest, "", "", ""]
     verb = _verb(method, query, has_name=bool(name), is_watch=is_watch)
@@ -61,10 +65,31 @@ def read(method: str, raw_path: str, query: Mapping[str, str]) -> RequestInfo:
         resource=resource,
         subresource=subresource,
         namespace=namespace,
+        is_in_namespace=len(rest) < length,
         name=name,
         selected_name=_selected_name(query) if verb in {"list", "watch"} else "",
         rest=tuple(more[:-3] if len(rest) > 3 else ()),  # noqa: PLR2004
     )
+
+
+def check_route(info: RequestInfo, resource: Resource) -> None:
+    """Refuse a path that the resource does not have.
+
+    Authorization goes by the namespace in the path. If that could differ from the scope of the
+    object, rights in one namespace would reach cluster-wide resources.
+
+    Raises:
+        ApiError: 404; 405 for a write to the collection of all namespaces.
+    """
+    has_surplus = bool(info.rest) and info.subresource != "proxy"
+    if has_surplus or "/" in info.name or "/" in info.namespace:
+        raise resource_not_found()
+    if info.is_in_namespace == resource.is_namespaced:
+        return
+    if info.is_in_namespace or info.name:
+        raise resource_not_found()
+    if info.verb not in {"list", "watch"}:
+        raise resource_not_found() if resource.is_custom else method_not_allowed()
 
 
 def _namespace_and_rest(rest: list[str]) -> tuple[str, list[str]]:
