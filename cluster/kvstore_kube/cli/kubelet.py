@@ -22,7 +22,11 @@ from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.node import NodeConfig, NodeKeeper
 from kvstore_kube.kubelet.pod_networks import PodNetworks
 from kvstore_kube.kubelet.preparation import ClusterDns, NodePreparation
-from kvstore_kube.kubelet.process_runtime import ProcessRuntime, can_mount
+from kvstore_kube.kubelet.process_runtime import (
+    ProcessRuntime,
+    can_mount,
+    can_mount_in_user_namespace,
+)
 from kvstore_kube.kubelet.server import KubeletServer, ServingFiles
 
 
@@ -115,6 +119,7 @@ def kubelet(  # noqa: PLR0913 - a flag each
             node,
             services=informers.store(SERVICES),
             can_mount=can_mount(),
+            has_user_namespaces=can_mount_in_user_namespace(),
             dns=ClusterDns(cluster_dns, cluster_domain),
             networks=PodNetworks(address) if pod_networks else None,
         )

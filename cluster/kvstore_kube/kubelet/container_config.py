@@ -46,6 +46,7 @@ class PodFacts:
     mounts: Mapping[str, str] = field(default_factory=dict)
     """The path of each of its volumes, by name."""
     can_mount: bool = True
+    """Whether the kubelet is privileged; otherwise volumes need a user namespace."""
     files: Mapping[str, str] = field(default_factory=dict)
     """Files that its processes see instead of the machine's, by path."""
 
@@ -88,11 +89,12 @@ def container_config(
         image=string_at(container, "image"),
         mounts=_mounts(container, facts, env),
         read_only=[
-            string_at(mount, "mountPath")
+            _mount_path(mount)
             for mount in list_at(container, "volumeMounts")
-            if facts.can_mount and mount.get("readOnly") is True
+            if mount.get("readOnly") is True
         ],
-        own_directories=image.volumes if facts.can_mount else (),
+        own_directories=image.volumes,
+        has_user_namespace=not facts.can_mount,
         has_fixed_root=facts.can_mount and security.get("readOnlyRootFilesystem") is True,
         gains_nothing=security.get("allowPrivilegeEscalation") is False,
         capabilities=capabilities_of(container) if facts.can_mount else None,
@@ -110,8 +112,6 @@ def container_config(
 
 
 def _mounts(container: JsonObject, facts: PodFacts, env: Mapping[str, str]) -> dict[str, str]:
-    if not facts.can_mount:
-        return {}
     found = dict(facts.files)
     for mount in list_at(container, "volumeMounts"):
         name = string_at(mount, "name")
@@ -121,8 +121,14 @@ def _mounts(container: JsonObject, facts: PodFacts, env: Mapping[str, str]) -> d
         sub = string_at(mount, "subPath") or _sub_path(string_at(mount, "subPathExpr"), env)
         if ".." in sub.split("/") or sub.startswith("/"):
             raise CannotStart("CreateContainerConfigError", f'subPath "{sub}" leaves the volume')
-        found[string_at(mount, "mountPath")] = f"{source}/{sub}" if sub else source
+        found[_mount_path(mount)] = f"{source}/{sub}" if sub else source
     return found
+
+
+def _mount_path(mount: JsonObject) -> str:
+    """Return where a volume is mounted; a relative path begins at the root, as in Kubernetes."""
+    path = string_at(mount, "mountPath")
+    return path if path.startswith("/") else f"/{path}"
 
 
 def _sub_path(text: str, env: Mapping[str, str]) -> str:

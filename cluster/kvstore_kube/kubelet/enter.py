@@ -1,8 +1,8 @@
 """Runs a command beside a container, with its files and network: `enter.py PID CONFIG ARGV`.
 
 CONFIG is the container's configuration file. The kubelet uses this script for `kubectl exec`, exec
-probes and hooks. The command gets this script's environment. If the input is a terminal, it becomes
-the session's.
+probes and hooks. Only the command gets the container's environment, after rights are dropped. If
+the input is a terminal, it becomes the session's.
 """
 
 import ctypes
@@ -20,6 +20,7 @@ from kvstore_kube.kubelet.rights import take_rights
 _CLONE_NEWNS = 0x00020000
 _CLONE_NEWUTS = 0x04000000
 _CLONE_NEWIPC = 0x08000000
+_CLONE_NEWUSER = 0x10000000
 _CLONE_NEWNET = 0x40000000
 
 
@@ -30,22 +31,25 @@ def main(pid: str, config_file: str, argv: list[str]) -> None:
     if group := config.get("control_group", ""):
         with open(f"{group}/cgroup.procs", "w") as file:
             file.write("0")
-    _enter_namespaces(pid)
+    _enter_namespaces(pid, has_user_namespace=config.get("has_user_namespace", False))
+    environment = config["env"]
     if os.isatty(0):
+        environment = {"TERM": "xterm", **environment}
         fcntl.ioctl(0, termios.TIOCSCTTY, 0)
     take_rights(config)
     os.chdir(config["working_directory"])
     try:
-        os.execvp(argv[0], argv)  # noqa: S606 - that is its job
+        os.execvpe(argv[0], argv, environment)  # noqa: S606 - that is its job
     except FileNotFoundError:
         os.write(2, f'exec: "{argv[0]}": executable file not found in $PATH\n'.encode())
         os._exit(127)
 
 
-def _enter_namespaces(pid: str) -> None:
+def _enter_namespaces(pid: str, *, has_user_namespace: bool) -> None:
     """Enter the container's network, host name, memory and files, where it has its own."""
     libc = ctypes.CDLL(None, use_errno=True)
     for kind, flag in (
+        *([("user", _CLONE_NEWUSER)] if has_user_namespace else []),  # it owns the others
         ("net", _CLONE_NEWNET),
         ("uts", _CLONE_NEWUTS),
         ("ipc", _CLONE_NEWIPC),

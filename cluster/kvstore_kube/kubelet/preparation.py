@@ -82,6 +82,7 @@ class NodePreparation:
         *,
         services: Store,
         can_mount: bool,
+        has_user_namespaces: bool = False,
         dns: ClusterDns | None = None,
         networks: PodNetworks | None = None,
     ) -> None:
@@ -93,6 +94,7 @@ class NodePreparation:
         self._services = services
         self._allocatable = object_at(node, "status", "allocatable")
         self._can_mount = can_mount
+        self._has_user_namespaces = has_user_namespaces
         self._dns = dns or ClusterDns()
         self._networks = networks
         self._prepared: dict[str, tuple[PodFacts, LoadedSources]] = {}
@@ -185,6 +187,8 @@ class NodePreparation:
         facts, sources = self._prepared[uid]
         facts = replace(facts, pod=pod)  # its annotations may have changed since
         config = container_config(container, self._images.find(image), facts, sources)
+        if not self._can_mount and not self._has_user_namespaces:
+            config = volumes.without_mounts(config)
         for source in config.mounts.values():
             volumes.make_sub_path(source, facts.mounts.values())
         return replace(config, network=str(self.namespace(uid) or ""))

@@ -35,6 +35,7 @@ from kvstore_kube.kubelet.runtime import (
     Phase,
     Run,
 )
+from kvstore_kube.kubelet.view import unshare_mounts
 from kvstore_kube.kubelet.volumes import leave_memory
 
 _LAST_WORDS = "termination-log"
@@ -164,7 +165,7 @@ class ProcessRuntime:
             stdin=stdin,
             stdout=stdout,
             stderr=stderr,
-            env={"TERM": "xterm", **config["env"]} if os.isatty(stdin) else config["env"],
+            env={},  # it starts with the kubelet's rights, and the loader obeys LD_PRELOAD
             start_new_session=True,
         )
 
@@ -298,6 +299,19 @@ def can_mount() -> bool:
     pid = os.fork()
     if pid == 0:
         os._exit(0 if ctypes.CDLL(None).unshare(_CLONE_NEWNS) == 0 else 1)
+    return os.waitpid(pid, 0)[1] == 0
+
+
+def can_mount_in_user_namespace() -> bool:
+    """Whether the kernel lets this process mount without privileges; many machines forbid it."""
+    pid = os.fork()
+    if pid == 0:
+        code = 1
+        try:
+            unshare_mounts(in_user_namespace=True)
+            code = 0
+        finally:
+            os._exit(code)
     return os.waitpid(pid, 0)[1] == 0
 
 

@@ -61,6 +61,8 @@ class ContainerConfig:
     """The paths among these that are read-only."""
     own_directories: Sequence[str] = ()
     """Where it has an empty directory of its own, unless something is mounted there."""
+    has_user_namespace: bool = False
+    """Whether its mounts are made in a user namespace, because the kubelet has no privileges."""
     has_fixed_root: bool = False
     """Whether it can write only to its volumes, /dev, /proc and /sys."""
     gains_nothing: bool = False

@@ -160,7 +160,7 @@ def _take_view(config: dict[str, Any], directory: str) -> None:
     if config["hostname"]:
         take_name(config["hostname"])
     if config["mounts"]:
-        view = View(f"{directory}/view")
+        view = View(f"{directory}/view", in_user_namespace=config.get("has_user_namespace", False))
         view.mount(config["mounts"], config["read_only"])
         view.make_room(config["working_directory"], is_directory=True)
         if config["has_fixed_root"]:

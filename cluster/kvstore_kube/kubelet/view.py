@@ -17,6 +17,7 @@ from collections.abc import Iterable, Mapping
 _CLONE_NEWNS = 0x00020000
 _CLONE_NEWUTS = 0x04000000
 _CLONE_NEWIPC = 0x08000000
+_CLONE_NEWUSER = 0x10000000
 _CLONE_NEWNET = 0x40000000
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _MS_BIND = 4096
@@ -26,6 +27,8 @@ _MS_UNBINDABLE = 1 << 17
 _MS_PRIVATE = 1 << 18
 _MS_BIND_READ_ONLY = _MS_BIND | 32 | 1
 _MOUNT_OPTIONS = {b"nosuid": 2, b"nodev": 4, b"noexec": 8, b"noatime": 1024, b"relatime": 1 << 21}
+_LOCKED_OPTIONS = os.ST_NOSUID | os.ST_NODEV | os.ST_NOEXEC
+"""A remount in a user namespace has to repeat these; mount(2) has the same numbers for them."""
 _KERNEL = ("/dev", "/proc", "/sys")
 
 
@@ -53,16 +56,35 @@ def take_settings(settings: Mapping[str, str]) -> None:
             file.write(value)
 
 
+def unshare_mounts(*, in_user_namespace: bool) -> None:
+    """Give this process mounts of its own.
+
+    In a new user namespace that takes no privileges; user and group keep their numbers there.
+    """
+    if in_user_namespace:
+        user, group = os.geteuid(), os.getegid()
+        _check(_LIBC.unshare(_CLONE_NEWUSER))
+        for name, text in (
+            ("setgroups", "deny"),
+            ("uid_map", f"{user} {user} 1"),
+            ("gid_map", f"{group} {group} 1"),
+        ):
+            with open(f"/proc/self/{name}", "w") as file:
+                file.write(text)
+    _check(_LIBC.unshare(_CLONE_NEWNS))
+    _mount("none", "/", _MS_REC | _MS_PRIVATE)
+
+
 class View:
     """Changes the files that this process and its children see."""
 
-    def __init__(self, drafts: str) -> None:
+    def __init__(self, drafts: str, *, in_user_namespace: bool = False) -> None:
         """Keep private directories in `drafts`, which may be missing."""
         self._aside = 0
         self._owned: set[str] = set()
         self._volumes: set[str] = set()
-        _check(_LIBC.unshare(_CLONE_NEWNS))
-        _mount("none", "/", _MS_REC | _MS_PRIVATE)
+        self._in_user_namespace = in_user_namespace
+        unshare_mounts(in_user_namespace=in_user_namespace)
         os.makedirs(drafts, exist_ok=True)
         # With a descriptor, it is found even if a volume hides it.
         self._drafts = f"/proc/self/fd/{os.open(drafts, os.O_RDONLY)}"
@@ -78,7 +100,8 @@ class View:
             _mount("none", place, _MS_PRIVATE)
             self._volumes.add(os.path.realpath(place))
             if target in read_only:
-                _mount("none", place, _MS_BIND_READ_ONLY)
+                kept = os.statvfs(place).f_flag & _LOCKED_OPTIONS
+                _mount("none", place, _MS_BIND_READ_ONLY | kept)
 
     def make_room(self, place: str, *, is_directory: bool) -> None:
         """Make sure that there is a directory, or a file, at a path."""
@@ -136,8 +159,9 @@ class View:
         _mount(draft, draft, _MS_BIND)
         _mount("none", draft, _MS_UNBINDABLE)  # it may be inside a directory that is mounted again
         facts = os.stat(directory)
-        os.chown(draft, facts.st_uid, facts.st_gid)
-        os.chmod(draft, stat.S_IMODE(facts.st_mode))
+        if not self._in_user_namespace:  # no other user exists there, and ours has to clean up
+            os.chown(draft, facts.st_uid, facts.st_gid)
+            os.chmod(draft, stat.S_IMODE(facts.st_mode))
         with os.scandir(directory) as entries:
             for entry in entries:
                 if entry.name != without:

@@ -9,7 +9,7 @@ import ctypes
 import os
 import shutil
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from kvstore_kube.kube_api.objects import (
@@ -22,7 +22,7 @@ from kvstore_kube.kube_api.objects import (
 )
 from kvstore_kube.kube_api.quantity import parse_quantity
 from kvstore_kube.kubelet.container_config import PodFacts, Sources, field_value, resource_value
-from kvstore_kube.kubelet.runtime import CannotStart
+from kvstore_kube.kubelet.runtime import CannotStart, ContainerConfig
 
 _MODE = 0o644
 _DATA = "..data"
@@ -120,6 +120,25 @@ def leave_memory(pod_directory: Path) -> None:
     for place in pod_directory.glob("volumes/*"):
         if not place.is_symlink() and place.is_mount():
             _LIBC.umount2(os.fsencode(place), _MNT_DETACH)
+
+
+def without_mounts(config: ContainerConfig) -> ContainerConfig:
+    """Return the configuration for a node that cannot mount: mount paths show the machine's files.
+
+    Raises:
+        CannotStart: the container could change such files, and take them for its volume.
+    """
+    for path in (*config.mounts, *config.own_directories):
+        source = config.mounts.get(path)
+        is_the_volume = source is not None and Path(source).resolve() == Path(path).resolve()
+        is_protected = path in config.read_only and not os.access(path, os.W_OK)
+        if os.path.lexists(path) and not is_the_volume and not is_protected:
+            raise CannotStart(
+                "CreateContainerConfigError",
+                f'mount path "{path}" exists on this machine, and this kubelet cannot mount a '
+                "volume over it: run it as root, allow user namespaces, or choose another path",
+            )
+    return replace(config, mounts={}, read_only=(), own_directories=(), has_user_namespace=False)
 
 
 def make_sub_path(path: str, places: Iterable[str]) -> None:

@@ -204,3 +204,10 @@ def test_an_image_of_the_node_is_its_configuration_and_unknown_ones_are_not_pull
         with pytest.raises(CannotStart) as caught:
             images.find(name)
         assert caught.value.reason == expected
+
+
+def test_without_privileges_volumes_are_mounted_in_a_user_namespace() -> None:
+    one = {"volumeMounts": [{"name": "v", "mountPath": "relative", "readOnly": True}]}
+    found = container_config(one, IMAGE, facts(mounts={"v": "/vol"}, can_mount=False), Sources())
+    assert (found.mounts, found.read_only) == ({"/relative": "/vol"}, ["/relative"])
+    assert found.has_user_namespace

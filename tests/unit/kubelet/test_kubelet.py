@@ -446,3 +446,31 @@ async def test_a_pod_with_a_setting_that_others_would_feel_is_refused(tmp_path: 
     async with machine.running():
         await machine.until(lambda: machine.status("greedy").get("phase") == "Failed")
     assert machine.status("greedy")["reason"] == "SysctlForbidden"
+
+
+async def test_a_node_that_cannot_mount_refuses_a_volume_at_a_path_of_the_machine(
+    tmp_path: Path,
+) -> None:
+    machine = Machine(tmp_path)
+    work = tmp_path / "work"
+    work.mkdir()
+    for name, volume, path in (
+        ("over-a-folder", {"emptyDir": {}}, work),
+        ("elsewhere", {"emptyDir": {}}, tmp_path / "missing"),
+        ("same-folder", {"hostPath": {"path": str(work)}}, work),
+    ):
+        one = placed(name)
+        one["spec"]["volumes"] = [{"name": "v", **volume}]
+        one["spec"]["containers"][0]["volumeMounts"] = [{"name": "v", "mountPath": str(path)}]
+        machine.api.put(PODS, one)
+
+    def outcome() -> str:
+        return json.dumps(machine.status("over-a-folder"))
+
+    async with machine.running():
+        await machine.until(lambda: "Running" in outcome() or "ConfigError" in outcome())
+    await machine.until_running("elsewhere", "same-folder")
+
+    waiting = machine.status("over-a-folder")["containerStatuses"][0]["state"]["waiting"]
+    assert f'mount path "{work}" exists on this machine' in waiting["message"]
+    assert len(machine.runtime.started) == 2

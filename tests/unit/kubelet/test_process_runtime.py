@@ -2,6 +2,8 @@
 
 import asyncio
 import os
+import platform
+import re
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -13,7 +15,11 @@ import pytest
 
 from kvstore_kube.kubelet import process_runtime, shim
 from kvstore_kube.kubelet.logs import LogOptions, lines
-from kvstore_kube.kubelet.process_runtime import ProcessRuntime, can_mount
+from kvstore_kube.kubelet.process_runtime import (
+    ProcessRuntime,
+    can_mount,
+    can_mount_in_user_namespace,
+)
 from kvstore_kube.kubelet.runtime import (
     Channel,
     ContainerConfig,
@@ -50,7 +56,7 @@ class Running:
         self.runtime = ProcessRuntime(directory)
 
     async def start(self, *argv: str, directory: str = "/", **config: Any) -> None:
-        env = {"PATH": "/usr/bin:/bin"}
+        env = {"PATH": "/usr/bin:/bin", **config.pop("env", {})}
         self.runtime.start(CONTAINER, ContainerConfig(list(argv), env, directory, **config))
         await _until(lambda: self.runtime.runs("uid")[0].phase is not Phase.STARTING)
 
@@ -209,6 +215,43 @@ async def test_a_container_and_its_commands_are_who_and_where_the_pod_says(
     assert said[Channel.STDOUT].decode().split("\n") == ["1234", "5 67", "web-0", "refused", ""]
     runs = running.runtime.runs("uid")
     assert runs[0].phase is Phase.RUNNING
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="LD_DEBUG is glibc's")
+async def test_a_containers_variables_reach_its_commands_and_not_the_program_that_starts_them(
+    running: Running,
+) -> None:
+    await running.start("sleep", "60", env={"LD_DEBUG": "libs"})  # the loader names each program
+
+    said, _ = await whole(await running.command("env"))
+
+    assert sorted(said[Channel.STDOUT].split()) == [b"LD_DEBUG=libs", b"PATH=/usr/bin:/bin"]
+    assert re.findall(rb"initialize program: (.*)", said[Channel.STDERR]) == [b"env"]
+
+
+async def test_in_a_user_namespace_volumes_hide_the_machines_files(
+    running: Running, tmp_path: Path
+) -> None:
+    if not can_mount_in_user_namespace():
+        pytest.skip("this machine does not allow mounts in user namespaces")
+    work, new, volume = tmp_path / "work", tmp_path / "new" / "settings", tmp_path / "volume"
+    for folder in (work, volume):
+        folder.mkdir()
+    (work / "notes").touch()
+    await running.start(
+        *("sh", "-c", f"rm -f {work}/*; touch {work}/first; exec sleep 60"),
+        mounts={str(work): str(volume), str(new): str(volume)},
+        read_only=[str(new)],
+        has_user_namespace=True,
+    )
+    await _until((volume / "first").exists)
+
+    code = f"id -u; touch {work}/second; ls {new}; touch {new}/third 2>/dev/null || echo refused"
+    said, _ = await whole(await running.command("sh", "-c", code))
+
+    assert said[Channel.STDOUT].decode().split() == [str(os.getuid()), "first", "second", "refused"]
+    assert [file.name for file in work.iterdir()] == ["notes"]
+    assert not new.parent.exists()
 
 
 async def test_a_last_line_without_an_end_is_kept(running: Running) -> None:
