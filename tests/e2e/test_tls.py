@@ -35,8 +35,6 @@ pytestmark = pytest.mark.slow
 
 HTTP_REQUEST = b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 RANGE = "/etcdserverpb.KV/Range"
-NOT_A_PEER = "closing peer connection"
-"""What a member says of a peer that it has listened to and not understood."""
 K1 = rpc_pb2.RangeRequest(key=b"k1")
 
 
@@ -124,8 +122,6 @@ def test_who_does_not_belong_is_told_nothing_and_the_operator_of_it(
     wait_until(
         lambda: member.process.log().count(rejected) > before.count(rejected), "no word in the log"
     )
-    # Nor is the request looked at: it is none that a peer would send.
-    assert member.process.log().count(NOT_A_PEER) == before.count(NOT_A_PEER)
 
 
 @pytest.mark.parametrize("port", ["client", "peer"])
@@ -136,8 +132,7 @@ def test_who_speaks_in_the_clear_is_told_nothing(member: Member, port: str) -> N
 
 def test_who_belongs_is_served_by_http_and_grpc_on_one_port(member: Member) -> None:
     assert member.heard("client", "client").startswith(b"HTTP/1.1 200")
-    member.heard("peer", "client")
-    member.process.wait_for_log(NOT_A_PEER)
+    assert member.heard("peer", "client").startswith(b"HTTP/1.1 200")
     rpc = member.rpc()
     assert rpc.call(RANGE, K1).code == "OK"
     rpc.close()
