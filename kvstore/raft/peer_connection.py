@@ -61,10 +61,6 @@ class ConnectionOwner(Protocol):
         """It has a socket."""
         ...
 
-    def believes(self, certificate: Certificate | None) -> bool:
-        """Whether a member that was dialled may show this certificate."""
-        ...
-
     def judge(self, connection: "Connection", certificate: Certificate | None, ip: str) -> None:
         """Admit an accepted connection, or abort it."""
         ...
@@ -142,9 +138,6 @@ class Connection(asyncio.Protocol):
         self._owner.opened(self)
         certificate = transport.get_extra_info("peercert")
         self._is_named = is_plain or bool(certificate)
-        if self.is_outgoing and not self._owner.believes(certificate):
-            self.abort("its certificate is revoked")
-            return
         if self.is_outgoing or is_plain:
             self.flush()
             return

@@ -30,8 +30,6 @@ class PeerTls:
     """Accepts connections on listening sockets, which it takes over."""
     client: Callable[[], ssl.SSLContext]
     """Returns a context for dialling, with the newest certificates."""
-    is_revoked: Callable[[Certificate | None], bool]
-    """Whether a verified certificate is revoked; asked for dialled and accepted connections."""
     objection: Callable[[Certificate | None, str], Awaitable[str]]
     """Returns why the owner of a certificate may not connect from an address; empty if it may."""
 

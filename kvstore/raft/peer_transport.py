@@ -187,13 +187,6 @@ class PeerTransport:
         if self._tasks is not None and self._tls is not None:
             self._tasks.create_task(self._judge(connection, self._tls, certificate, ip))
 
-    def believes(self, certificate: Certificate | None) -> bool:
-        """Whether a member that was dialled may show this certificate."""
-        if self._tls is None or not self._tls.is_revoked(certificate):
-            return True
-        logger.warning("a peer shows a certificate that is revoked")
-        return False
-
     # --- for the connections --------------------------------------------------------------------
 
     def opened(self, connection: Connection) -> None:
@@ -362,9 +355,7 @@ class PeerTransport:
     async def _judge(
         self, connection: Connection, tls: PeerTls, certificate: Certificate | None, ip: str
     ) -> None:
-        why = "the certificate is revoked"
-        if not tls.is_revoked(certificate):
-            why = await tls.objection(certificate, ip)
+        why = await tls.objection(certificate, ip)
         if not why:
             connection.admitted()
             return

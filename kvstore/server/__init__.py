@@ -10,7 +10,7 @@ the rest.
   loop and threads; `interpreter`, `staying_awake`, `open_files` and `service_manager` deal with the
   system. `discovery`, `discovery_by_dns`, `joining` and `names` find the other members.
 * **Ports:** `listening` binds them, `port` accepts, `listener` serves clients. `tls_setup`, `tls`,
-  `certificates` and `revocations` protect them.
+  `verification` with `openssl`, `certificates` and `revocations` protect them.
 * **For operators:** `logs`; `metrics` with the other `metric*` modules; `rpc_tallies`; `variables`.
 * **Backups:** `restore`, and `etcd_backup` with `bolt_file` for those of etcd. `data_directory`
   keeps a member from starting on etcd's data, or on an unfinished restore.
