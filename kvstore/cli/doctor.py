@@ -76,7 +76,8 @@ def doctor(
             raise click.UsageError(
                 "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file go together"
             )
-        found += _of_files(*peer, roles=("client", "server"))
+        certificate, key, ca = peer
+        found += _of_files(certificate, key, ca, ("client", "server"))
     if no_members:
         found += _of_files(flags["cert"] or "", flags["key"] or "", flags["cacert"] or "")
     else:

@@ -33,9 +33,14 @@ _newest = threading.local()
 """`address`: the SSL_CTX that this thread created last."""
 
 
-@ctypes.CFUNCTYPE(None, _POINTER, _POINTER, _POINTER, _INT, _LONG, _POINTER)
-def _on_new_context(address: int, *_: object) -> None:
+def _note_address(address: int, *_: object) -> None:
     _newest.address = address
+
+
+_on_new_context = ctypes.CFUNCTYPE(None, _POINTER, _POINTER, _POINTER, _INT, _LONG, _POINTER)(
+    _note_address
+)
+"""OpenSSL calls it for as long as the process lives."""
 
 
 @cache
