@@ -22,10 +22,14 @@ from kvstore.backend.backend import KEY_BYTES_MAX, Backend, ReadTxn
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import ClusterId, LogIndex, Term
+from kvstore.base.limits import GIB
 from kvstore.mvcc import meta as keyspace_meta
 from kvstore.mvcc.long_values import HEADS, abridged, head_bytes_max, items_of_format_1
 
 FORMAT_VERSION = 1
+VALUE_BYTES_MAX = 2 * GIB
+"""No protobuf message is longer. A stored value may exceed this member's own request limit: the
+member that accepted it, or the etcd from which it was imported, may have had a higher one."""
 
 _HEAD_CHUNK, _ITEMS_CHUNK, _END_CHUNK = 1, 2, 3
 _CHUNK = Struct("<BI")
@@ -115,7 +119,7 @@ class SnapshotBuilder:
         backend: Backend,
         cluster_id: ClusterId | None,
         *,
-        value_bytes_max: int,
+        value_bytes_max: int = VALUE_BYTES_MAX,
         keyspace_format: int = schema.FORMAT_VERSION,
     ) -> None:
         """Take an empty backend; refuse values above `value_bytes_max` before they are kept.
@@ -133,8 +137,10 @@ class SnapshotBuilder:
         self._missing: list[tuple[Tree, int]] = []
         """The trees still to come, in order, each with the number of its items, never 0."""
         self._last_key = b""
-        self._rest = b""
+        self._rest = bytearray()
         """The first part of an item that the next chunk continues."""
+        self._wanted_bytes = 0
+        """The length of that item, once its head has come."""
         self._items = 0
         self._item_bytes = 0
         self._is_complete = False
@@ -197,8 +203,14 @@ class SnapshotBuilder:
 
     def _add_items(self, body: bytes) -> None:
         self._item_bytes += len(body)
-        items, self._rest = self._parse(self._rest + body)
-        self._backend.reserve(len(self._rest) + len(body), len(Tree))
+        self._rest += body
+        if len(self._rest) < self._wanted_bytes:
+            return  # a long value is copied once, and not with each of its chunks
+        data = bytes(self._rest)
+        self._wanted_bytes = 0
+        items, rest = self._parse(data)
+        self._rest = bytearray(rest)
+        self._backend.reserve(len(data), len(Tree))
         txn = self._backend.begin_write()
         try:
             for tree, key, value in items:
@@ -228,6 +240,7 @@ class SnapshotBuilder:
             value_from = key_from + key_bytes
             end = value_from + value_bytes
             if end > len(data):
+                self._wanted_bytes = end - offset
                 break
             key = data[key_from:value_from]
             found.append((self._next_tree(key), key, data[value_from:end]))

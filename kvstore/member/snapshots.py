@@ -292,11 +292,9 @@ class Snapshots:
         generation = self.next_generation()
         self._keyspaces.remove(generation)
         backend = self._keyspaces.open(generation)
-        limits = config.limits
         builder = SnapshotBuilder(
             backend,
             config.cluster_id,
-            value_bytes_max=limits.request_bytes_max + limits.request_overhead_bytes,
             keyspace_format=self._member.machine.store.format_version,
         )
         logger.info("receiving a snapshot", extra={"from": f"{sender:x}"})

@@ -45,7 +45,6 @@ logger = logging.getLogger(__name__)
 GENERATION = 1
 """The generation of the keyspace in a new directory."""
 _BIRTH_BITS = 63
-_VALUE_BYTES_MAX = 64 * MIB
 _LOST_AND_FOUND = "lost+found"
 """The root of a new ext4 file system has it, and counts as empty."""
 
@@ -262,7 +261,7 @@ def fill_keyspace(
     if is_bolt_file(path):
         head = fill_from_etcd(path, backend, progress)
     else:
-        builder = SnapshotBuilder(backend, None, value_bytes_max=_VALUE_BYTES_MAX)
+        builder = SnapshotBuilder(backend, None)
         for chunk in chunks_of(path):
             builder.add(chunk)
             progress(len(chunk))
@@ -342,7 +341,7 @@ def summary(path: Path, progress: Progress) -> Summary:
         found = summary_of_etcd(path, progress)
         return Summary(found.hash, found.revision, found.keys, found.bytes, found.version)
     backend = _SummaryBackend()
-    builder = SnapshotBuilder(backend, None, value_bytes_max=_VALUE_BYTES_MAX)
+    builder = SnapshotBuilder(backend, None)
     for chunk in chunks_of(path):
         builder.add(chunk)
         progress(len(chunk))

@@ -102,6 +102,24 @@ def test_a_snapshot_shows_one_moment_while_writes_go_on() -> None:
     assert contents(build(chunks)[1]) == before
 
 
+def test_a_long_value_is_stored_in_one_step_with_space_reserved_for_all_of_it() -> None:
+    reserved: list[int] = []
+
+    class Recording(MemoryBackend):
+        def reserve(self, data_bytes: int, *arguments: int, **named: int) -> None:
+            reserved.append(data_bytes)
+
+    source = filled({Tree.AUTH: {b"long": bytes(100_000)}})
+    backend = Recording()
+    builder = SnapshotBuilder(backend, CLUSTER)
+    for chunk in stream(source):
+        builder.add(chunk)
+
+    assert contents(backend) == contents(source)
+    assert len(reserved) <= 3
+    assert max(reserved) >= 100_000
+
+
 def test_a_real_keyspace_is_built_and_opens_again(tmp_path: Path) -> None:
     source = filled(SAMPLE)
     backend = LmdbBackend(tmp_path / "keyspace.2", quota_bytes=GIB)

@@ -1,5 +1,6 @@
 import pytest
 
+from kvstore.apply.command import OperationKind
 from kvstore.base.errors import Code, ProposalConnectionLost
 from kvstore.base.limits import Limits
 from kvstore.wire.pb import rpc_pb2
@@ -57,6 +58,26 @@ def test_a_member_that_lags_beyond_the_log_is_brought_up_by_a_snapshot() -> None
     assert lab.value(follower, b"k%d" % (KEYS - 1)) == b"v" * 100
     lab.put(follower, b"after", b"2")
     assert lab.value(lab.leader(), b"after") == b"2"
+
+
+@pytest.mark.parametrize("by_snapshot", [True, False], ids=["snapshot", "log"])
+def test_a_member_takes_a_value_above_its_own_request_limit(*, by_snapshot: bool) -> None:
+    lab, follower = lab_with_one_left_behind()
+    if not by_snapshot:
+        lab.heal()
+        lab.elapse(3.0)
+    limits = follower.node.member.config.limits
+    value = b"v" * (limits.entry_bytes_max + limits.request_bytes_max)
+    put = rpc_pb2.PutRequest(key=b"long", value=value).SerializeToString()
+    other = next(each for each in lab.machines if each is not follower and not each.leads)
+    other.node.member.propose(OperationKind.PUT, put, lambda _: None)  # as with a higher limit
+    lab.elapse(1.0)
+
+    lab.heal()
+    lab.elapse(3.0)
+
+    assert snapshots_of(lab) == 1
+    assert lab.value(follower, b"long") == value
 
 
 def test_the_log_waits_for_the_member_that_a_keyspace_travels_to() -> None:
