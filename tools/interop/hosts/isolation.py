@@ -1,0 +1,64 @@
+"""Runs a function in mount, network and process namespaces of its own.
+
+The kernel removes the function's links, mounts and processes when it ends, however it ends, and
+none of its networks has a route to anywhere else.
+"""
+
+import importlib
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+# If `unshare` is killed, the function gets SIGTERM, so that it can thaw what it has frozen.
+_UNSHARE = ("unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "--kill-child=TERM")
+
+
+class RunFailed(Exception):
+    """The function ended without a result; it has printed why."""
+
+
+@contextmanager
+def isolated(function: Callable[..., Any], *arguments: Any) -> Iterator[Callable[[], Any]]:
+    """Start a function of a module; yield what waits for its result.
+
+    Arguments and result travel as JSON. Leaving the block ends a function that still runs.
+    """
+    call = json.dumps([function.__module__, function.__name__, arguments])
+    command = [*_UNSHARE, sys.executable, "-m", __name__, call]
+    # In a session of its own: a Ctrl-C must not interrupt its cleaning up.
+    with subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True) as process:
+
+        def result() -> Any:
+            output, _ = process.communicate()
+            if process.returncode:
+                raise RunFailed(f"exit status {process.returncode}, see above")
+            return json.loads(output)
+
+        try:
+            yield result
+        finally:
+            if process.poll() is None:
+                process.kill()
+                process.communicate()  # its output closes when the function has cleaned up
+
+
+def require_isolation() -> None:
+    """Refuse to go on in the machine's own namespaces."""
+    if os.getpid() != 1:
+        raise RuntimeError("this changes mounts and links: call it through `isolated`")
+
+
+def exit_on_sigterm() -> None:
+    """Let SIGTERM unwind the stack, as Ctrl-C does."""
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+
+
+if __name__ == "__main__":
+    exit_on_sigterm()
+    module, name, values = json.loads(sys.argv[1])
+    print(json.dumps(getattr(importlib.import_module(module), name)(*values)))
