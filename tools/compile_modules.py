@@ -27,12 +27,12 @@ STAMP = "made-of"
 C_FOLDER = f"c-{sysconfig.get_config_var('SOABI')}-mypy-{metadata.version('mypy')}"
 """The C and its objects, which serve one Python and one mypy."""
 MODULES = {
-    "apply": "alarms command meta operations reply requests room state_machine txn",
+    "apply": "alarms command demand meta operations reply requests state_machine txn",
     "apply/fast": "operations planning replies short",
-    "backend": "lmdb_backend lmdb_txn",
+    "backend": "budget file_space footprint lmdb_backend lmdb_txn",
     "base": "histogram",
     "lease": "expiry_queue lessor",
-    "member": "agenda announcements applying forwarding guarded keyspace lease_keeper member"
+    "member": "admission agenda announcements applying forwarding guarded keyspace lease_keeper member"
     " node pacing proposals proposed_room proposing publishing reads roster syncing",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "plain_put plan recent_reads",

@@ -1,7 +1,7 @@
 """The replicated state machine: takes entries, makes answers and events, equal on every member.
 
-* **Entries:** `command` has their bytes. `state_machine` applies them, a turn in one transaction,
-  for which `room` reserves the disk. `permits` checks permissions.
+* **Entries:** `command` has their bytes. `state_machine` applies them, a turn in one transaction.
+  `permits` checks permissions.
 * **Requests on keys:** `operations` carries them out, and `txn` whole transactions. `requests`
   decodes them, and `plain_txn` knows the form of older members. `reply` makes the answers. Fast
   paths are in `fast`.

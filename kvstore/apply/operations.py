@@ -1,12 +1,10 @@
 """Carries out requests on the keyspace, and on the leases of its keys, in a turn's transaction."""
 
 from collections.abc import Generator, Iterator
-from typing import Final
 
 from kvstore.apply.reply import Reply, delete_range_body, put_body, range_body
 from kvstore.apply.requests import PutRequest, decode_put
-from kvstore.apply.room import Room
-from kvstore.backend.backend import SLICE, WriteTxn
+from kvstore.backend.backend import WriteTxn
 from kvstore.base.errors import KeyNotFound, LeaseNotFound
 from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
@@ -14,30 +12,13 @@ from kvstore.lease import Lessor
 from kvstore.mvcc import KeyspaceWriter, Previous, RangeQuery, decode_key_value
 from kvstore.wire.pb import rpc_pb2
 
-_SLICE_KEYS_MAX: Final = 2 * SLICE
-"""The most keys that one slice deletes."""
-_DELETED_BYTES_MAX: Final = 2048
-"""A longer record lies on pages of its own, which are freed and not copied."""
-_TOMBSTONE_BYTES: Final = 64
-"""Written twice for each delete, beside the key."""
-
-_DETACHED_PER_CHANGE: Final = 4
-"""Detaching a key from its lease changes one tree, and a change counts for several."""
-
 
 class Operations:
     """Changes of one turn in `txn`: `writer` makes those of keys, `lessor` those of leases."""
 
-    __slots__ = ("lessor", "room", "txn", "writer")
+    __slots__ = ("lessor", "txn", "writer")
 
-    def __init__(
-        self,
-        txn: WriteTxn,
-        writer: KeyspaceWriter,
-        lessor: Lessor,
-        room: Room,
-    ) -> None:
-        self.room = room
+    def __init__(self, txn: WriteTxn, writer: KeyspaceWriter, lessor: Lessor) -> None:
         self.txn = txn
         self.writer = writer
         self.lessor = lessor
@@ -88,7 +69,6 @@ class Operations:
             kept = self.writer.get(key)
             if kept is not None and request.ignore_value:
                 value = decode_key_value(kept.key_value).value
-                self.room.expect(len(value), 0)
             if kept is not None and request.ignore_lease:
                 lease = kept.lease
         previous = self.writer.put(key, value, lease)
@@ -115,24 +95,10 @@ class Operations:
 
     def delete(self, keys: KeyRange) -> Iterator[list[Previous]]:
         """Delete the live keys of `keys`, and detach leases; yield the last versions in slices."""
-        room = self.room
-        if keys.is_single:
-            room.expect(0, 1)
-        else:
-            room.expect(
-                _SLICE_KEYS_MAX * _DELETED_BYTES_MAX, _SLICE_KEYS_MAX // _DETACHED_PER_CHANGE
-            )
         for some in self.writer.delete_slices(keys):
-            leased = size = 0
             for version in some:
-                size += min(len(version.key_value), _DELETED_BYTES_MAX) + 2 * len(version.key)
                 if version.lease:
-                    leased += 1
                     self.lessor.detach(self.txn, LeaseId(version.lease), version.key)
-            if not keys.is_single:
-                # Neighbours share the pages that are copied; their entries in LEASE_KEYS may not.
-                size += len(some) * _TOMBSTONE_BYTES
-                room.expect(size, leased // _DETACHED_PER_CHANGE + 1)
             yield some
 
     def range_body(self, query: RangeQuery) -> bytes:

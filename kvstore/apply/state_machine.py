@@ -20,7 +20,6 @@ from kvstore.apply.operations import Operations
 from kvstore.apply.permits import check_operation
 from kvstore.apply.plain_txn import without_map
 from kvstore.apply.reply import Outcome, Reply
-from kvstore.apply.room import Room
 from kvstore.apply.txn import apply_txn
 from kvstore.auth import ANONYMOUS, AuthStore
 from kvstore.backend.backend import Backend, WriteTxn
@@ -77,32 +76,42 @@ class StateMachine:
         assert copy.applied == self.applied, f"copy at {copy.applied}, not {self.applied}"
         self.backend, self.store = copy.backend, copy.store
 
-    def begin_turn(self, entry_bytes: int, operations: int, *, is_short: bool = False) -> "Turn":
-        """Open the transaction of one turn, for entries with these numbers of bytes and operations.
+    def begin_turn(
+        self,
+        entry_bytes: int,
+        changes: int,
+        *,
+        is_short: bool = False,
+        is_awaited: Callable[[BatchId], bool] = lambda _: True,
+    ) -> "Turn":
+        """Open the transaction of one turn, for entries of so many bytes and changes of keys.
 
-        `is_short`: it is applied and committed before anybody reads.
+        `is_short`: it is applied and committed before anybody reads, and `changes` is an upper
+        bound. Other turns may do more, and call `Backend.reserve_written` before they commit.
+        `is_awaited`: whether a client of this process waits for the responses of a batch.
 
         Raises:
             StorageFull: the disk cannot hold the changes; nothing was written.
         """
-        room = Room(self.backend.reserve, entry_bytes, operations, can_wait=not is_short)
-        return Turn(self, room, is_short=is_short)
+        self.backend.reserve(entry_bytes, changes, is_promised=True)
+        return Turn(self, is_short=is_short, is_awaited=is_awaited)
 
 
 class Turn:
     """The entries that one backend transaction applies.
 
     `apply` is a generator: long deletes yield between slices, so that other things can be done in
-    between, as long as they only read. While `room.is_lacking`, the turn takes no step and does not
-    commit.
+    between, as long as they only read.
     """
 
-    def __init__(self, machine: StateMachine, room: Room, *, is_short: bool) -> None:
-        self.room = room
+    def __init__(
+        self, machine: StateMachine, *, is_short: bool, is_awaited: Callable[[BatchId], bool]
+    ) -> None:
+        self._is_awaited = is_awaited
         self._machine = machine
         self._txn = machine.backend.begin_write(is_short=is_short)
         self._writer = machine.store.begin(self._txn)
-        self._operations = Operations(self._txn, self._writer, machine.lessor, room)
+        self._operations = Operations(self._txn, self._writer, machine.lessor)
         self._fast = (
             FastOperations(self._operations, machine.alarms, machine.auth)
             if machine.has_fast_paths

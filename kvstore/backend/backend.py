@@ -163,17 +163,59 @@ class Backend(Protocol):
         """
         ...
 
-    def reserve(self, upcoming_bytes: int, changes: int, *, is_promised: bool = False) -> None:
-        """Make sure that a transaction cannot run out of disk.
+    def reserve(
+        self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
+    ) -> None:
+        """Make sure that the next transaction cannot run out of disk.
 
-        The transaction makes `changes` of single keys, or of one key in several trees, and writes
-        `upcoming_bytes`; appended records count by their bytes alone. `is_promised`: the
-        transaction applies committed entries, and may take the space that is kept back from all
-        others.
+        The transaction makes `changes` of single keys, each in several trees, and writes
+        `upcoming_bytes`; appended records count by their bytes alone. It also deletes `removals`
+        records of the history, with their keys. `is_promised`: it applies committed entries or
+        frees space, and may take the space that is kept back from all others.
 
         Raises:
             StorageFull: the filesystem refused; nothing was written.
+            CheckpointPending: it is promised, and should wait for the pages of a checkpoint.
         """
+        ...
+
+    def reserve_written(self) -> None:
+        """Make sure that the open transaction, as it is now, can be committed.
+
+        For transactions that are not short, and whose size was not known before. It may be
+        repeated: the changes stay in memory until the disk has space for them.
+
+        Raises:
+            StorageFull: the filesystem refused.
+        """
+        ...
+
+    def has_space(
+        self, upcoming_bytes: int, changes: int, deletes: int, *, frees_space: bool = False
+    ) -> bool:
+        """Whether what `reserve` describes and `deletes` of keys fit, after a checkpoint at most.
+
+        `frees_space`: it adds no data, and may take half of the space that is kept back.
+        """
+        ...
+
+    @property
+    def spare_bytes(self) -> int:
+        """By how much the trees can grow on the disk; free pages do not count."""
+        ...
+
+    def release_unused(self) -> None:
+        """Return to the filesystem what was reserved and, since the last call, not needed."""
+        ...
+
+    @property
+    def replaced_bytes(self) -> int:
+        """Bytes of pages that were replaced since the last checkpoint began, which pins them."""
+        ...
+
+    @property
+    def needs_checkpoint(self) -> bool:
+        """Whether `replaced_bytes` is large beside the data, or beside the space that is left."""
         ...
 
     def begin_checkpoint(self) -> Checkpoint:

@@ -82,6 +82,11 @@ class Checkpointer:
             (directory / UNFINISHED_FILE).unlink(missing_ok=True)
             _sync_directory(directory)
 
+    @property
+    def is_under_way(self) -> bool:
+        """Whether a checkpoint has begun, and the one before is still pinned."""
+        return self._under_way is not None
+
     def begin(self) -> "PinnedCheckpoint":
         """Pin the last commit; call it between two write transactions."""
         assert self._under_way is None, "one checkpoint at a time"

@@ -20,7 +20,6 @@ from struct import Struct
 from typing import BinaryIO, Final
 
 from kvstore.base import system_calls
-from kvstore.base.errors import StorageFull
 from kvstore.base.full_disk import refusing_full
 from kvstore.base.limits import MIB
 from kvstore.base.write_back import c_library, write_back
@@ -144,15 +143,15 @@ def own_bytes(descriptor: int) -> int:
             return own
 
 
-def require_free(descriptor: int, size: int) -> None:
-    """Check that `size` bytes could be written now, without taking them.
+def allocated_bytes(descriptor: int) -> int:
+    """Return how many bytes a file's blocks have, those beyond its end included."""
+    return os.fstat(descriptor).st_blocks * _BLOCK_BYTES
 
-    Raises:
-        StorageFull: the filesystem has less.
-    """
+
+def free_bytes(descriptor: int) -> int:
+    """Return how many bytes could be written now to the filesystem of a file."""
     status = os.fstatvfs(descriptor)
-    if status.f_bavail * status.f_frsize < size:
-        raise StorageFull(f"{size} bytes wanted, {status.f_bavail * status.f_frsize} free")
+    return status.f_bavail * status.f_frsize
 
 
 def _raise(number: int) -> None:
@@ -218,7 +217,7 @@ def remove_in_steps(path: Path) -> None:
     until that is done: 170 ms for 512 MiB at once, 10 ms in steps.
     """
     with path.open("r+b") as file:
-        size = os.fstat(file.fileno()).st_blocks * _BLOCK_BYTES  # the rest is a hole
+        size = allocated_bytes(file.fileno())  # the rest is a hole
         while size > _FREED_BYTES:
             size -= _FREED_BYTES
             os.ftruncate(file.fileno(), size)

@@ -118,8 +118,8 @@ def free_pages(descriptor: int, meta: Meta) -> set[int]:
     return free
 
 
-def free_lists(descriptor: int, meta: Meta) -> Iterator[FreeList]:
-    """Yield the lists of free pages, in the order in which the engine uses them.
+def free_lists(descriptor: int, meta: Meta, *, newest_first: bool = False) -> Iterator[FreeList]:
+    """Yield the lists of free pages, in the order in which the engine uses them or in reverse.
 
     They are in a tree of their own: by transaction, a count and the numbers of pages.
 
@@ -133,6 +133,8 @@ def free_lists(descriptor: int, meta: Meta) -> Iterator[FreeList]:
         _, _, flags, end, _ = _PAGE_HEAD.unpack_from(page)
         count = (end - _PAGE_HEAD.size) // 2
         places = struct.unpack_from(f"<{count}H", page, _PAGE_HEAD.size)
+        if newest_first:
+            places = places[::-1]
         if flags & _BRANCH_FLAG:
             for place in reversed(places):
                 low, middle, high, _ = _NODE.unpack_from(page, place)
@@ -147,6 +149,25 @@ def free_lists(descriptor: int, meta: Meta) -> Iterator[FreeList]:
                 (number,) = _NUMBER.unpack_from(page, start)
                 offset = number * meta.page_bytes + _PAGE_HEAD.size
             yield FreeList(txn_id, (low | high << 16) // _NUMBER.size - 1, offset + _NUMBER.size)
+
+
+def freed_pages(descriptor: int, meta: Meta) -> int:
+    """Return how many pages the commit of `meta` has replaced or removed."""
+    newest = next(free_lists(descriptor, meta, newest_first=True), None)
+    return newest.pages if newest is not None and newest.txn_id == meta.txn_id else 0
+
+
+def reusable_pages(descriptor: int, meta: Meta, oldest_reader: int) -> int:
+    """Return how many free pages the transaction after `meta` can take.
+
+    `oldest_reader`: the id of the oldest commit that anybody reads when that transaction begins.
+    """
+    pages = 0
+    for freed in free_lists(descriptor, meta):
+        if freed.txn_id >= min(oldest_reader, meta.txn_id):
+            break
+        pages += freed.pages
+    return pages
 
 
 def _read(descriptor: int, offset: int, size: int) -> bytes:

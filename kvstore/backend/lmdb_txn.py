@@ -8,6 +8,7 @@ from typing import Final
 import lmdb
 
 from kvstore.backend.backend import SLICE
+from kvstore.backend.footprint import Tally
 from kvstore.backend.schema import Tree
 
 _FIRST_SLICE: Final = 16
@@ -149,14 +150,22 @@ class LmdbReadTxn(_LmdbReader):
 class LmdbWriteTxn(_LmdbReader):
     """The one write transaction; `LmdbBackend` decides when the engine's transaction ends."""
 
-    __slots__ = ("_ended", "_put", "changes", "is_aborted")
+    __slots__ = ("_ended", "_page_bytes", "_put", "_tallies", "changes", "is_aborted")
 
     def __init__(
-        self, txn: "lmdb.Transaction[bytes]", trees: Trees, ended: Callable[[], None]
+        self,
+        txn: "lmdb.Transaction[bytes]",
+        trees: Trees,
+        *,
+        tallies: dict[Tree, Tally],
+        page_bytes: int,
+        ended: Callable[[], None],
     ) -> None:
-        """`ended` is called at the end, and then looks at `is_aborted`."""
+        """Changes are added to `tallies`. `ended` is called at the end, and reads `is_aborted`."""
         super().__init__(txn, trees)
         self._put = txn.put
+        self._tallies = tallies
+        self._page_bytes = page_bytes
         self._ended = ended
         self.is_aborted = False
         self.changes = 0
@@ -165,30 +174,39 @@ class LmdbWriteTxn(_LmdbReader):
     def put(self, tree: Tree, key: bytes, value: bytes) -> None:
         """Set `key`."""
         self.changes += 1
+        tally = self._tally(tree)
+        tally.puts += 1
+        tally.add(key, value)
         self._put(key, value, db=self._trees[tree])
 
     def put_many(self, tree: Tree, items: Collection[tuple[bytes, bytes]]) -> None:
         """Set each key."""
         self.changes += len(items)
+        tally = self._tally(tree)
+        tally.puts += len(items)
+        tally.add_all(items)
         self._txn.cursor(self._trees[tree]).putmulti(items, dupdata=False)
 
     def cursor(self, tree: Tree) -> "LmdbCursor":
         """Return a cursor in `tree`."""
-        return LmdbCursor(self, self._txn.cursor(self._trees[tree]))
+        return LmdbCursor(self, self._tally(tree), self._txn.cursor(self._trees[tree]))
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
         """Set `key`, the highest of `tree`."""
+        self._tally(tree).add(key, value)
         appended = self._put(key, value, append=True, db=self._trees[tree])
         assert appended, f"append below the last key of {tree.name}"
 
     def append_many(self, tree: Tree, items: list[tuple[bytes, bytes]]) -> None:
         """Set each key, all above the highest of `tree`."""
+        self._tally(tree).add_all(items)
         _, appended = self._txn.cursor(self._trees[tree]).putmulti(items, append=True)
         assert appended == len(items), f"append below the last key of {tree.name}"
 
     def delete(self, tree: Tree, key: bytes) -> bool:
         """Remove `key`."""
         self.changes += 1
+        self._tally(tree).deletes += 1
         return self._txn.delete(key, db=self._trees[tree])
 
     def commit(self) -> None:
@@ -205,13 +223,20 @@ class LmdbWriteTxn(_LmdbReader):
         self.is_aborted = True
         self._ended()
 
+    def _tally(self, tree: Tree) -> Tally:
+        tallies = self._tallies
+        if tree not in tallies:
+            tallies[tree] = Tally(self._page_bytes)
+        return tallies[tree]
+
 
 class LmdbCursor:
     """The engine's cursor, whose changes count for its transaction."""
 
-    __slots__ = ("_get", "_owner", "_put")
+    __slots__ = ("_get", "_owner", "_put", "_tally")
 
-    def __init__(self, owner: LmdbWriteTxn, cursor: "lmdb.Cursor[bytes]") -> None:
+    def __init__(self, owner: LmdbWriteTxn, tally: Tally, cursor: "lmdb.Cursor[bytes]") -> None:
+        self._tally = tally
         self._owner = owner
         self._get = cursor.get
         self._put = cursor.put
@@ -223,4 +248,6 @@ class LmdbCursor:
     def put(self, key: bytes, value: bytes) -> None:
         """Set `key`."""
         self._owner.changes += 1
+        self._tally.puts += 1
+        self._tally.add(key, value)
         self._put(key, value)

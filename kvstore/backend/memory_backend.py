@@ -5,6 +5,7 @@ that every reader keeps the leaves that it began with. `crash` is for simulation
 commits since the last checkpoint that was made durable.
 """
 
+import sys
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator
 
@@ -304,8 +305,37 @@ class MemoryBackend:
         self._check_whole()
         self.committed = self._trees
 
-    def reserve(self, upcoming_bytes: int, changes: int, *, is_promised: bool = False) -> None:
+    def reserve(
+        self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
+    ) -> None:
         """Memory is not a disk: nothing to reserve."""
+
+    def reserve_written(self) -> None:
+        """Nothing to reserve."""
+
+    def has_space(
+        self, upcoming_bytes: int, changes: int, deletes: int, *, frees_space: bool = False
+    ) -> bool:
+        """Whether there is any to spare."""
+        return self.spare_bytes > 0
+
+    @property
+    def spare_bytes(self) -> int:
+        """More than any request needs."""
+        return sys.maxsize
+
+    def release_unused(self) -> None:
+        """Nothing was reserved."""
+
+    @property
+    def replaced_bytes(self) -> int:
+        """Always 0: a checkpoint pins nothing."""
+        return 0
+
+    @property
+    def needs_checkpoint(self) -> bool:
+        """Never."""
+        return False
 
     def begin_checkpoint(self) -> MemoryCheckpoint:
         """Pin the last commit."""

@@ -495,3 +495,7 @@ class MemberRemoved(MemberFailed):
 
 class StorageFull(KvstoreError):
     """The filesystem cannot give the space that the next write needs; nothing was written."""
+
+
+class CheckpointPending(StorageFull):
+    """The write has to wait for the space that the next checkpoint releases."""

@@ -5,12 +5,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from kvstore.apply import AppliedTurn, StateMachine, Turn, meta
-from kvstore.apply.command import count_operations
+from kvstore.apply.command import BatchId, count_operations
 from kvstore.apply.fast.short import KnownPlans, ShortEntry, read_short
-from kvstore.apply.room import Room
+from kvstore.backend.backend import Backend
 from kvstore.base import fast_paths
 from kvstore.base.clock import Clock
-from kvstore.base.errors import StorageFull
+from kvstore.base.errors import CheckpointPending, StorageFull
 from kvstore.base.ids import LogIndex
 from kvstore.base.limits import MIB
 from kvstore.member.meters import SLOW_APPLY_S, Meters
@@ -21,6 +21,7 @@ from kvstore.raft.membership import decode_membership
 logger = logging.getLogger(__name__)
 
 _SHORT_OPERATIONS_MAX: Final = 1024
+_SHORT_CHANGES_MAX: Final = 4096
 _SHORT_BYTES_MAX: Final = 1 * MIB
 """Bounds on entries that may be applied without a pause: some milliseconds' work."""
 
@@ -41,6 +42,7 @@ class Applying:
         scheduler: Scheduler,
         meters: Meters,
         known_plans: KnownPlans,
+        is_awaited: Callable[[BatchId], bool],
         applied: Callable[[AppliedTurn, Membership | None], None],
         ended: Callable[[], None],
     ) -> None:
@@ -58,6 +60,8 @@ class Applying:
         self._scheduler = scheduler
         self._meters = meters
         self._known_plans = known_plans
+        self._is_awaited = is_awaited
+        self._is_logged = False
         self._applied = applied
         self._ended = ended
 
@@ -72,14 +76,16 @@ class Applying:
         is_small = operations <= _SHORT_OPERATIONS_MAX and size <= _SHORT_BYTES_MAX
         is_fast = is_small and self._has_fast_paths
         read = _read_short(entries, self._known_plans) if is_fast else None
-        # No reader comes between the changes of one step, so it can share a transaction.
-        is_one_step = read is not None
         try:
-            turn = machine.begin_turn(size, operations, is_short=is_one_step)
-        except StorageFull:
-            self._note_full_disk()
+            # No reader comes between the changes of one step, so it can share a transaction.
+            turn = None if read is None else self._begin_short(machine, size, read)
+            is_one_step = turn is not None
+            if turn is None:
+                turn = machine.begin_turn(size, operations, is_awaited=self._is_awaited)
+        except StorageFull as problem:
+            self._note_full_disk(problem)
             return False
-        self.is_disk_full = False
+        self.is_disk_full = self._is_logged = False
         self.is_under_way = True
         steps = self._steps(turn, entries, read or {})
         if is_one_step:
@@ -87,58 +93,81 @@ class Applying:
                 pass
             self.is_under_way = False
         else:
-            self._go_on(steps, turn.room)
+            self._go_on(steps, machine.backend)
         return True
 
-    def _go_on(self, steps: Iterator[None], room: Room) -> None:
+    def _begin_short(
+        self, machine: StateMachine, size: int, read: Mapping[LogIndex, ShortEntry]
+    ) -> Turn | None:
+        """Begin a turn that cannot pause; None if its worst case takes too much time or space."""
+        changes = sum([entry.changes for entry in read.values()])
+        if changes > _SHORT_CHANGES_MAX:
+            return None
+        try:
+            return machine.begin_turn(size, changes, is_short=True, is_awaited=self._is_awaited)
+        except StorageFull:
+            return None
+
+    def _go_on(self, steps: Iterator[bool], backend: Backend) -> None:
         """Apply for one slice; the rest follows in the next iteration of the loop."""
         deadline = self._clock.monotonic() + self._slice_s
-        for _ in steps:
-            if room.is_lacking:
-                self._note_full_disk()
-                self._scheduler.later(_FULL_DISK_RETRY_S, lambda: self._try_again(steps, room))
+        for is_last in steps:
+            if not is_last and self._clock.monotonic() < deadline:
+                continue
+            # Also between slices: LMDB writes pages early once a transaction has very many.
+            if not self._reserve_written(steps, backend):
                 return
-            if self._clock.monotonic() >= deadline:
-                self._scheduler.soon(lambda: self._next_slice(steps, room))
+            if not is_last:
+                self._scheduler.soon(lambda: self._next_slice(steps, backend))
                 return
         self.is_under_way = False
 
-    def _next_slice(self, steps: Iterator[None], room: Room) -> None:
-        self._go_on(steps, room)
+    def _next_slice(self, steps: Iterator[bool], backend: Backend) -> None:
+        self._go_on(steps, backend)
         if not self.is_under_way:
             self._ended()
 
-    def _try_again(self, steps: Iterator[None], room: Room) -> None:
-        """Go on with a turn that waits for room on the disk, if there is some."""
-        room.try_again()
-        if room.is_lacking:
-            self._scheduler.later(_FULL_DISK_RETRY_S, lambda: self._try_again(steps, room))
-            return
-        self.is_disk_full = False
-        self._next_slice(steps, room)
+    def _reserve_written(self, steps: Iterator[bool], backend: Backend) -> bool:
+        """Whether the disk can hold the turn so far; if not, the turn goes on once it can."""
+        try:
+            backend.reserve_written()
+        except StorageFull as problem:
+            self._note_full_disk(problem)
+            self._scheduler.later(_FULL_DISK_RETRY_S, lambda: self._try_again(steps, backend))
+            return False
+        self.is_disk_full = self._is_logged = False
+        return True
 
-    def _note_full_disk(self) -> None:
-        if not self.is_disk_full:
-            logger.error("disk full: nothing is applied until space is free")
+    def _try_again(self, steps: Iterator[bool], backend: Backend) -> None:
+        if self._reserve_written(steps, backend):
+            self._next_slice(steps, backend)
+
+    def _note_full_disk(self, problem: StorageFull) -> None:
         self.is_disk_full = True
+        if not self._is_logged and not isinstance(problem, CheckpointPending):
+            self._is_logged = True
+            logger.error(
+                "disk full: nothing is applied until space is free", extra={"why": str(problem)}
+            )
 
     def _steps(
         self, turn: Turn, entries: Sequence[Entry], read: Mapping[LogIndex, ShortEntry]
-    ) -> Iterator[None]:
+    ) -> Iterator[bool]:
+        """Yield False between the steps, and True once when only the commit is left."""
         membership = None
         clock, meters = self._clock.monotonic, self._meters
         started = clock()
         for entry in entries:
             if entry.kind is EntryKind.COMMAND:
-                yield from turn.apply(entry.index, entry.term, entry.data, read.get(entry.index))
+                for _ in turn.apply(entry.index, entry.term, entry.data, read.get(entry.index)):
+                    yield False
                 continue
             if entry.kind is EntryKind.MEMBERSHIP:
                 membership = decode_membership(entry.data)
                 meta.set_membership(turn.txn, entry.data)
                 turn.forget(membership.removed)
             turn.skip(entry.index, entry.term)
-        while turn.room.is_lacking:
-            yield
+        yield True
         committing = clock()
         applied = turn.commit()
         now = clock()

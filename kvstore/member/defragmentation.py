@@ -169,7 +169,9 @@ class Defragmentation:
         entries = self._journal.batch(since, _ENTRIES_BYTES, upto=upto)
         size = sum(len(entry.data) for entry in entries)
         commands = [entry.data for entry in entries if entry.kind is EntryKind.COMMAND]
-        turn = copy.begin_turn(size, sum(map(count_operations, commands)))
+        turn = copy.begin_turn(
+            size, sum(map(count_operations, commands)), is_awaited=lambda _: False
+        )
         for entry in entries:
             if entry.kind is EntryKind.COMMAND:
                 yield from turn.apply(entry.index, entry.term, entry.data)
@@ -179,6 +181,11 @@ class Defragmentation:
                     turn.forget(decode_membership(entry.data).removed)
                 turn.skip(entry.index, entry.term)
             yield
+        try:
+            copy.backend.reserve_written()
+        except StorageFull:
+            turn.txn.abort()
+            raise
         turn.commit()
 
     # --- the switch

@@ -7,10 +7,9 @@ and no step holds the loop for longer than a slice.
 import logging
 from collections.abc import Callable
 
-from kvstore.backend.backend import WriteTxn
-from kvstore.base.errors import StorageFull
+from kvstore.base.errors import CheckpointPending, StorageFull
 from kvstore.base.ids import LogIndex
-from kvstore.base.limits import KIB
+from kvstore.base.limits import KIB, MIB
 from kvstore.member.member import Member
 from kvstore.member.ports import Worker
 from kvstore.mvcc import Removal
@@ -27,6 +26,9 @@ _PAUSE_S = 1.0
 """After this time without a write a burst counts as ended."""
 _WORTH_SAVING_BYTES = 256 * KIB
 """A start applies less than this much of the log in some hundredths of a second."""
+_WORTH_RELEASING_BYTES = MIB
+"""Of pages that were replaced without an entry, by the removal of compacted versions."""
+_RELEASE_INTERVAL_S = 1.0
 
 
 class Housekeeping:
@@ -50,6 +52,7 @@ class Housekeeping:
         self._is_disk_full = False
         """Whether there was no room for a checkpoint, or for a segment of the log."""
         self._upkeep_not_before = 0.0
+        self._release_not_before = self._checkpointed_at + _RELEASE_INTERVAL_S
         self._is_trim_due = False
         self._removal: Removal | None = None
         self._removal_due = False
@@ -80,7 +83,11 @@ class Housekeeping:
             self._member.machine.backend.commit_shared()
         if self._is_trim_due:
             self._trim()
-        if self._member.clock.monotonic() < self._upkeep_not_before:
+        now = self._member.clock.monotonic()
+        if now >= self._release_not_before:
+            self._release_not_before = now + _RELEASE_INTERVAL_S
+            self._member.machine.backend.release_unused()
+        if now < self._upkeep_not_before:
             return
         job = self._wal.begin_upkeep()
         if job is not None:
@@ -99,7 +106,12 @@ class Housekeeping:
         if applied != self._last_seen_index:
             self._last_seen_index = applied
             self._pause_ends_at = now + _PAUSE_S
-        if self._is_checkpointing or applied <= self._checkpointed_index:
+        if self._is_checkpointing:
+            return False
+        backend = self._member.machine.backend
+        if backend.needs_checkpoint:
+            return True
+        if applied <= self._checkpointed_index and backend.replaced_bytes < _WORTH_RELEASING_BYTES:
             return False
         written = self._wal.position - self._checkpointed_position
         return (
@@ -207,22 +219,20 @@ class Housekeeping:
         self._removal_due = False
         if self._removal is None:
             return
-        if self._member.is_applying:
+        if self._member.is_applying or self._member.machine.backend.needs_checkpoint:
             self._member.scheduler.later(_AGAIN_S, self._look_for_removal)
-            return
-        backend = self._member.machine.backend
-        try:
-            backend.reserve(0, self._limits.compaction_batch)
-        except StorageFull:
-            self._member.scheduler.later(_FULL_DISK_RETRY_S, self._look_for_removal)
             return
         clock, meters = self._member.clock, self._member.meters
         started = clock.monotonic()
         if self._removing_since is None:
             self._removing_since = started
-        txn = backend.begin_write(is_short=True)
-        is_done = self._remove_for_a_slice(self._removal, txn)
-        txn.commit()
+        try:
+            is_done = self._remove_for_a_slice(self._removal)
+        except StorageFull as problem:
+            self._member.keyspace.changed()
+            delay_s = _AGAIN_S if isinstance(problem, CheckpointPending) else _FULL_DISK_RETRY_S
+            self._member.scheduler.later(delay_s, self._look_for_removal)
+            return
         self._member.keyspace.changed()
         now = clock.monotonic()
         meters.removal_slices_ms.observe(1000 * (now - started))
@@ -237,13 +247,22 @@ class Housekeeping:
             self._removal_due = True
             self._member.scheduler.soon(self._remove_slice)
 
-    def _remove_for_a_slice(self, removal: Removal, txn: WriteTxn) -> bool:
-        """Remove at most a batch of records, for no longer than a slice; return if all are gone."""
-        clock = self._member.clock
+    def _remove_for_a_slice(self, removal: Removal) -> bool:
+        """Remove at most a batch of records, for no longer than a slice; return if all are gone.
+
+        Raises:
+            StorageFull: there is no space for the next step; those before it are done.
+        """
+        clock, backend = self._member.clock, self._member.machine.backend
         deadline = clock.monotonic() + self._limits.slice_s
         for _ in range(0, self._limits.compaction_batch, _REMOVED_PER_STEP):
+            # Promised: this is the remedy for a full disk.
+            backend.reserve(0, 0, removals=_REMOVED_PER_STEP, is_promised=True)
+            txn = backend.begin_write(is_short=True)
+            is_done = removal.step(txn, _REMOVED_PER_STEP)
+            txn.commit()
             self._member.meters.removal_records += _REMOVED_PER_STEP
-            if removal.step(txn, _REMOVED_PER_STEP):
+            if is_done:
                 return True
             if clock.monotonic() >= deadline:
                 return False

@@ -23,6 +23,7 @@ from kvstore.base.errors import (
     TooManyRequests,
 )
 from kvstore.base.ids import MemberId, Term
+from kvstore.member.admission import Admission
 from kvstore.member.agenda import Agenda
 from kvstore.member.announcements import Announcements
 from kvstore.member.applying import Applying
@@ -103,6 +104,7 @@ class Member(ConsensusHost):
             scheduler=self.scheduler,
             meters=self.meters,
             known_plans=self._proposals.plans_of,
+            is_awaited=self._proposals.is_own,
             applied=self._applied,
             ended=self.schedule_turn,
         )
@@ -131,6 +133,7 @@ class Member(ConsensusHost):
             links=links,
             wal=wal,
         )
+        self._admission = Admission(clock, transfer_leadership=self._proposing.hand_over)
         self._syncing = Syncing(
             wal,
             GuardedWorker(log_worker, self),
@@ -247,6 +250,7 @@ class Member(ConsensusHost):
                 raise TooManyRequests  # noqa: TRY301 - all refusals are answered below
             if self._syncing.is_disk_full:
                 raise SpaceExceeded  # noqa: TRY301
+            done = self._admission.admit(self.keyspace.machine.backend, kind, payloads, plans, done)
             deadline = self._monotonic() + self._request_timeout_s
             self._proposals.add(
                 kind,
@@ -343,6 +347,7 @@ class Member(ConsensusHost):
     def tick(self) -> None:
         """Do the work that is due at this time; called a few times per heartbeat."""
         self._proposing.try_again()
+        self._admission.tick()
         if self._failure is None:
             self.stalls.check(self._monotonic(), self._syncing.started_at)
         self.turn()

@@ -5,10 +5,11 @@ from typing import Final
 
 from kvstore.apply import StateMachine
 from kvstore.apply.command import count_operations
+from kvstore.base.errors import StorageFull
 from kvstore.base.ids import LogIndex
 from kvstore.wal import WriteAheadLog
 
-_SPARE_CHANGES: Final = 1024
+_SPARE_CHANGES: Final = 128
 """Room beyond what an entry seems to need: deletes and transactions can make more changes."""
 
 
@@ -36,10 +37,17 @@ class ProposedRoom:
             self._bytes -= size
             self._operations -= operations
         operations = count_operations(entry)
-        changes = self._operations + operations + _SPARE_CHANGES
+        changes = self._operations + operations
         if self._wal.is_full:
             self._wal.require_room(len(entry))
-        machine.backend.reserve(self._bytes + len(entry), changes)
+        size, backend = self._bytes + len(entry), machine.backend
+        try:
+            backend.reserve(size, changes + _SPARE_CHANGES)
+        except StorageFull:
+            # The members that took these requests have refused puts first: deletes and
+            # compactions must get through, and a checkpoint may be about to release space.
+            if not backend.has_space(size, changes, 0, frees_space=True):
+                raise
         return operations
 
     def add(self, index: LogIndex, size: int, operations: int) -> None:

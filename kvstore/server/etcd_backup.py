@@ -24,8 +24,9 @@ from kvstore.apply import meta
 from kvstore.apply.backup_file import Progress
 from kvstore.apply.snapshot import CorruptSnapshot, SnapshotHead
 from kvstore.auth.store import AuthStore
-from kvstore.backend.backend import KEY_BYTES_MAX, Backend, WriteTxn
+from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.schema import FORMAT_VERSION, REVISIONS
+from kvstore.base.errors import StorageFull
 from kvstore.base.ids import ClusterId, LeaseId, LogIndex, Term
 from kvstore.base.limits import MIB
 from kvstore.lease.lease_keys import attach, store_lease
@@ -54,7 +55,6 @@ _COMPACTIONS = (b"finishedCompactRev", b"scheduledCompactRev")
 _TTL_FIELD = 2
 _MAIN_MAX, _SUB_MAX = 1 << 63, 1 << 32
 _BATCH_BYTES = 4 * MIB
-_CHANGES_PER_RECORD = 2
 _HEAD_BYTES_MAX = head_bytes_max(FORMAT_VERSION)
 
 
@@ -125,12 +125,11 @@ def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHead:
     revision = FRESH_REVISION
     for batch in _batches(_records(file)):
         size = sum(record.bytes for record in batch)
-        backend.reserve(2 * size, _CHANGES_PER_RECORD * len(batch))
         txn = backend.begin_write()
         for record in batch:
             if record.kv.key:
                 _add(txn, record)
-        txn.commit()
+        _commit(backend, txn)
         progress(size)
         revision = batch[-1].revision.main
     single = dict(file.items(b"meta"))
@@ -146,7 +145,6 @@ def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHead:
     )
     leases = {_lease_id(key): _ttl_s(value) for key, value in file.items(b"lease")}
     held = _held_keys(backend, leases)
-    backend.reserve(MIB + sum(KEY_BYTES_MAX + len(key) for _, key in held), len(leases) + len(held))
     txn = backend.begin_write()
     for lease_id, ttl_s in leases.items():
         store_lease(txn, lease_id, ttl_s)
@@ -159,8 +157,26 @@ def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHead:
     if compacted != NEVER_COMPACTED:
         # Compacted versions are removed once more, by our own rules.
         keyspace_meta.put(txn, keyspace_meta.COMPACT_REVISION, compacted)
-    txn.commit()
+    _commit(backend, txn)
     return head
+
+
+def _commit(backend: Backend, txn: WriteTxn) -> None:
+    """Commit a batch, and let later ones reuse the pages that it has replaced.
+
+    Raises:
+        StorageFull: the disk cannot hold it.
+    """
+    try:
+        backend.reserve_written()
+    except StorageFull:
+        txn.abort()
+        raise
+    txn.commit()
+    if backend.needs_checkpoint:
+        checkpoint = backend.begin_checkpoint()
+        checkpoint.make_durable()
+        checkpoint.finish()
 
 
 def _records(file: BoltFile) -> Iterator[_Record]:

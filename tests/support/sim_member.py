@@ -69,9 +69,18 @@ class SimBackend(MemoryBackend):
         self.is_full = False
         self.syncs_fail = False
 
-    def reserve(self, upcoming_bytes: int, changes: int, *, is_promised: bool = False) -> None:
+    def reserve(
+        self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
+    ) -> None:
+        self.reserve_written()
+
+    def reserve_written(self) -> None:
         if self.is_full:
             raise StorageFull("the simulated disk is full")
+
+    @property
+    def spare_bytes(self) -> int:
+        return 0 if self.is_full else super().spare_bytes
 
     def begin_checkpoint(self) -> MemoryCheckpoint:
         return _SimCheckpoint(self, super().begin_checkpoint())

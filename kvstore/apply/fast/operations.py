@@ -106,7 +106,6 @@ class FastOperations:
 
     def _carry_out(self, kind: int, plans: list[Plan]) -> PlanReplies:
         on = self._on
-        on.room.expect(0, sum([plan.longest for plan in plans]))
         done = on.writer.carry_out(plans, on.lessor.exists)
         for key, before, now in done.leases:
             if before:

@@ -26,6 +26,8 @@ _ALWAYS: Final = frozenset(
             OperationKind.LEASE_REVOKE,
             OperationKind.LEASE_EXPIRE,
             OperationKind.AS_USER,
+            # Of an earlier release's members only; the number of its steps is not at hand.
+            OperationKind.PLAIN_TXN,
         }
     }
 )
@@ -37,6 +39,8 @@ class ShortEntry(NamedTuple):
     batches: list[Batch]
     plans: list[Plan | None]
     """The plan of each operation of the kind `TXN`, if it has one."""
+    changes: int
+    """The most keys that it changes."""
 
 
 KnownPlans = Callable[[BatchId], list[Plan] | None]
@@ -45,50 +49,56 @@ KnownPlans = Callable[[BatchId], list[Plan] | None]
 
 def read_short(entry: bytes, known: KnownPlans = lambda _: None) -> ShortEntry | None:
     """Read an entry with few operations; None if it is not short."""
-    read = ShortEntry(list(decode_entry(entry)), [])
-    for batch in read.batches:
+    batches = list(decode_entry(entry))
+    plans: list[Plan | None] = []
+    changes = 0
+    for batch in batches:
         txns: list[bytes] = []
         for kind, payloads in batch.operations:
             if kind == OperationKind.TXN:
                 txns += payloads
-            elif kind not in _ALWAYS and not _are_short(kind, payloads):
-                return None
+            elif kind in _ALWAYS or (kind == OperationKind.PUT and are_plain_puts(payloads)):
+                changes += len(payloads)
+            else:
+                for payload in payloads:
+                    if (steps := _short_steps(kind, payload)) is None:
+                        return None
+                    changes += steps
         if not txns:
             continue
-        plans = known(batch.id)
-        if plans is not None:
-            assert len(plans) == len(txns), "plans of other transactions"
-            read.plans.extend(plans)
-            continue
-        for payload in txns:
-            plan = plan_txn(payload)
-            if plan is None and not _is_short_txn(payload):
+        known_plans = known(batch.id)
+        assert known_plans is None or len(known_plans) == len(txns), "plans of other transactions"
+        for index, payload in enumerate(txns):
+            plan = plan_txn(payload) if known_plans is None else known_plans[index]
+            if (steps := _short_txn_steps(payload, plan)) is None:
                 return None
-            read.plans.append(plan)
-    return read
+            changes += steps
+            plans.append(plan)
+    return ShortEntry(batches, plans, changes)
 
 
-def _are_short(kind: int, payloads: list[bytes]) -> bool:
-    if kind == OperationKind.PUT and are_plain_puts(payloads):
-        return True
-    return all(_is_short(kind, payload) for payload in payloads)
-
-
-def _is_short(kind: int, payload: bytes) -> bool:
+def _short_steps(kind: int, payload: bytes) -> int | None:
+    """Return the most keys that an operation changes; None if it is not short."""
     if kind == OperationKind.AS_USER:
         _, kind, payload = decode_as_user(payload)
     if kind == OperationKind.DELETE_RANGE:
-        return not rpc_pb2.DeleteRangeRequest.FromString(payload).range_end
+        return None if rpc_pb2.DeleteRangeRequest.FromString(payload).range_end else 1
     if kind == OperationKind.TXN:
-        return plan_txn(payload) is not None or _is_short_txn(payload)
+        return _short_txn_steps(payload, plan_txn(payload))
     if kind == OperationKind.PUT:
-        return not rpc_pb2.PutRequest.FromString(payload).ignore_value
-    return kind in _ALWAYS
+        return None if rpc_pb2.PutRequest.FromString(payload).ignore_value else 1
+    return 1 if kind in _ALWAYS else None
 
 
-def _is_short_txn(payload: bytes) -> bool:
-    """Whether neither branch deletes a range, copies a value, or nests."""
+def _short_txn_steps(payload: bytes, plan: Plan | None) -> int | None:
+    if plan is not None:
+        return plan.longest
     request = rpc_pb2.TxnRequest.FromString(payload)
+    return max(len(request.success), len(request.failure)) if _is_short_txn(request) else None
+
+
+def _is_short_txn(request: rpc_pb2.TxnRequest) -> bool:
+    """Whether neither branch deletes a range, copies a value, or nests."""
     return not any(
         operation.request_delete_range.range_end
         or operation.request_put.ignore_value

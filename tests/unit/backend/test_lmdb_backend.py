@@ -182,14 +182,14 @@ def test_the_table_of_readers_takes_nothing_of_the_disk(tmp_path: Path) -> None:
 def test_where_nothing_can_be_allocated_that_is_said_and_what_is_free_decides(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.can_allocate", lambda descriptor: False)
+    monkeypatch.setattr("kvstore.backend.file_space.can_allocate", lambda descriptor: False)
     with caplog.at_level(logging.WARNING):
         backend = LmdbKeyspaces(tmp_path, Limits(reserve_bytes=0)).open(1)
     assert [record.message for record in caplog.records] == [
         "the filesystem cannot allocate ahead: should it fill up, this member may stop"
     ]
     backend.reserve(MIB, 1)
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.require_free", _refuse)
+    monkeypatch.setattr("kvstore.backend.file_space.free_bytes", lambda descriptor: 0)
     with pytest.raises(StorageFull):
         backend.reserve(MIB, 1)
     backend.close()
@@ -198,12 +198,12 @@ def test_where_nothing_can_be_allocated_that_is_said_and_what_is_free_decides(
 def test_blocks_that_a_copy_shares_do_not_count_on_a_full_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.can_share", lambda descriptor: True)
+    monkeypatch.setattr("kvstore.backend.file_space.can_share", lambda descriptor: True)
     backend = filled(tmp_path)
     backend.reserve(MIB, 1)
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.require_free", _refuse)
+    monkeypatch.setattr("kvstore.backend.file_space.free_bytes", lambda descriptor: 0)
     backend.reserve(MIB, 1)  # they are its own
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.own_bytes", lambda descriptor: 0)
+    monkeypatch.setattr("kvstore.backend.file_space.own_bytes", lambda descriptor: 0)
     with pytest.raises(StorageFull):
         backend.reserve(MIB, 1)
     backend.close()
@@ -245,9 +245,9 @@ def test_a_new_page_comes_into_memory_alone(tmp_path: Path) -> None:
 def test_where_memory_is_short_new_blocks_are_in_it_before_they_are_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.usable_memory_bytes", lambda: 4 * GIB)
+    monkeypatch.setattr("kvstore.backend.file_space.usable_memory_bytes", lambda: 4 * GIB)
     backend = filled(tmp_path)
-    backend.reserve(16 * MIB, 1)
+    backend.reserve(32 * MIB, 1)
     backend.reserve(64 * MIB, 1)
     with (tmp_path / DATA_FILE).open("rb") as file:
         size = os.fstat(file.fileno()).st_size
@@ -266,12 +266,12 @@ def test_new_blocks_are_read_only_where_memory_is_short(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, memory_bytes: int, *, are_read: bool
 ) -> None:
     read_from: list[int] = []
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.usable_memory_bytes", lambda: memory_bytes)
+    monkeypatch.setattr("kvstore.backend.file_space.usable_memory_bytes", lambda: memory_bytes)
     monkeypatch.setattr(
-        "kvstore.backend.lmdb_backend.fetch", lambda *_, start=0: read_from.append(start)
+        "kvstore.backend.file_space.fetch", lambda *_, start=0: read_from.append(start)
     )
     backend = filled(tmp_path)
-    backend.reserve(16 * MIB, 1)
+    backend.reserve(32 * MIB, 1)
     backend.reserve(64 * MIB, 1)
     backend.close()  # which waits for the thread that reads
     assert any(read_from) == are_read

@@ -112,5 +112,5 @@ def test_long_values_reach_all_pages_in_a_row(filled: Filled) -> None:
 
 def test_pins_leave_room_for_readers(filled: Filled) -> None:
     filled.put(300)
-    filled.put(60_000, keys=1)
+    filled.put(20_000, keys=1)
     assert len(filled.pins) == 256 + 1, "and the checkpoint's"

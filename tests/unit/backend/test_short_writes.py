@@ -1,9 +1,7 @@
 """Short write transactions share one of the engine: who sees them, and when they are committed."""
 
-from collections.abc import Iterable, Iterator
-from itertools import cycle, islice
+from collections.abc import Iterator
 from pathlib import Path
-from random import Random
 from threading import Thread
 
 import pytest
@@ -117,77 +115,6 @@ def test_many_share_a_commit_but_not_too_many(tmp_path: Path) -> None:
     backend.close()
 
 
-KEYS = [b"%08d" % number for number in range(100_000)]
-TOGETHER, APART = KEYS[:100], Random(0).sample(KEYS, len(KEYS))
-BOUND = 2000
-"""A put counts for four pages, so this is reached after 500."""
-
-
-@pytest.fixture
-def filled(tmp_path: Path) -> Iterator[LmdbBackend]:
-    backend = open_at(tmp_path)
-    backend.reserve(400 * len(KEYS), 0)
-    txn = backend.begin_write()
-    txn.append_many(Tree.KEYS, [(key, bytes(400)) for key in KEYS])
-    txn.commit()
-    backend.shared_pages_max = BOUND
-    yield backend
-    backend.close()
-
-
-def puts_of_commits(backend: LmdbBackend, keys: Iterable[bytes], commits: int) -> list[int]:
-    """Put keys until there were so many commits; return how many puts each had."""
-    counts, last = [0], commits_of(backend)
-    for key in cycle(keys):
-        put(backend, key, bytes(400))
-        counts[-1] += 1
-        if commits_of(backend) != last:
-            if len(counts) == commits:
-                break
-            last = commits_of(backend)
-            counts.append(0)
-    return counts
-
-
-def about(*counts: int) -> object:
-    return pytest.approx(list(counts), rel=0.1)
-
-
-def test_more_writes_share_a_commit_if_their_keys_lie_together(filled: LmdbBackend) -> None:
-    assert puts_of_commits(filled, TOGETHER, 3) == about(500, 1500, 1500)
-
-
-def test_keys_that_lie_apart_have_the_usual_bound_after_one_commit(filled: LmdbBackend) -> None:
-    puts_of_commits(filled, TOGETHER, 1)
-    assert puts_of_commits(filled, APART, 3) == about(1500, 500, 500)
-
-
-def test_new_pages_count_as_written(filled: LmdbBackend) -> None:
-    before = commits_of(filled)
-    for number in range(1000):  # each takes five pages, and counts for twenty
-        put(filled, b"new %04d" % number, bytes(16_385))
-    assert commits_of(filled) - before >= 9
-
-
-def test_a_small_commit_brings_the_usual_bound_back(filled: LmdbBackend) -> None:
-    puts_of_commits(filled, TOGETHER, 1)
-    for key in islice(TOGETHER, 10):
-        put(filled, key, bytes(400))
-    filled.commit_shared()
-    assert puts_of_commits(filled, TOGETHER, 1) == about(500)
-
-
-def test_the_bound_is_stretched_only_if_the_disk_has_room(
-    filled: LmdbBackend, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def require_free(_: int, size: int) -> None:
-        if size > 2 * BOUND * filled.env.stat()["psize"]:
-            raise StorageFull("no room")
-
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.require_free", require_free)
-    assert puts_of_commits(filled, TOGETHER, 3) == about(500, 500, 500)
-
-
 def test_sizes_count_them(tmp_path: Path) -> None:
     backend = open_at(tmp_path)
     size, live = backend.size_bytes, backend.live_bytes
@@ -213,27 +140,17 @@ def test_a_copy_made_by_another_thread_leaves_them_alone(tmp_path: Path) -> None
     backend.close()
 
 
-def test_on_a_disk_that_is_nearly_full_each_is_committed_by_itself(
+def test_on_a_disk_that_is_nearly_full_they_are_committed_before_anything_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("kvstore.backend.file_space.can_allocate", lambda _: False)
     backend = open_at(tmp_path)
     for number in range(100):
-        put(backend, b"shared %d" % number)
-    free = 10 * MIB
-
-    def require_free(_descriptor: int, size: int) -> None:
-        if size > free:
-            raise StorageFull(f"{size} bytes wanted, {free} free")
-
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.require_free", require_free)
-    monkeypatch.setattr("kvstore.backend.lmdb_backend.own_bytes", lambda _: 0)
-    monkeypatch.setattr(backend, "can_preallocate", False)
+        put(backend, b"shared %d" % number, bytes(50_000))
+    monkeypatch.setattr("kvstore.backend.file_space.free_bytes", lambda _: 10 * MIB)
     before = commits_of(backend)
-    backend.reserve(0, 300)  # there is room for that, but not beside the worst case of the others
+    backend.reserve(MIB, 1)  # there is space for that, but not beside the others
     assert commits_of(backend) == before + 1
     with pytest.raises(StorageFull):
-        backend.reserve(0, 400)
-    for number in range(5):
-        put(backend, b"%d" % number)
-    assert commits_of(backend) == before + 6
+        backend.reserve(5 * MIB, 1)
     backend.close()

@@ -1,4 +1,4 @@
-"""No turn takes more of the disk than was reserved for it, beside a reader that pins every page."""
+"""No turn takes more of the disk than was reserved for it, nor much less."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -13,13 +13,15 @@ from kvstore.apply.command import (
     BatchId,
     OperationKind,
     count_operations,
+    decode_entry,
     encode_entry,
 )
-from kvstore.apply.room import Room
+from kvstore.apply.demand import Demand
+from kvstore.apply.fast.short import read_short
+from kvstore.backend.file_space import FileSpace
 from kvstore.backend.lmdb_backend import LmdbBackend
-from kvstore.base.errors import StorageFull
 from kvstore.base.ids import LogIndex, MemberId, Term
-from kvstore.base.limits import GIB
+from kvstore.base.limits import GIB, MIB
 from kvstore.wire.pb import rpc_pb2
 from tests.support.entries import batch_of
 
@@ -38,12 +40,23 @@ def put(key: bytes, value: bytes = b"", lease: int = 0, *, keeps: bool = False) 
     return OperationKind.PUT, request
 
 
-def apply(machine: StateMachine, entry: bytes) -> None:
-    turn = machine.begin_turn(len(entry), count_operations(entry))
-    index = LogIndex(machine.applied.index + 1)
-    for _ in turn.apply(index, Term(1), entry):
+def apply(machine: StateMachine, entry: bytes) -> int:
+    """Apply `entry`; return the bound on the file's size that was known before the commit."""
+    backend, read = machine.backend, read_short(entry)
+    changes = count_operations(entry) if read is None else read.changes
+    turn = machine.begin_turn(len(entry), changes, is_short=read is not None)
+    space = space_of(backend)
+    for _ in turn.apply(LogIndex(machine.applied.index + 1), Term(1), entry):
         pass
+    if read is None:
+        space._peak = 0
+        backend.reserve_written()
     turn.commit()
+    return space._peak
+
+
+def space_of(backend: LmdbBackend) -> FileSpace:
+    return backend._budget._space
 
 
 @contextmanager
@@ -100,63 +113,33 @@ def puts_that_keep_values() -> bytes:
         (puts_that_keep_values, 200_000, 60),
     ],
 )
-def test_no_turn_grows_the_file_by_more_than_was_reserved(
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    make: Callable[[], bytes],
-    value_bytes: int,
-    count: int,
+def test_a_turn_grows_the_file_by_no_more_than_was_reserved_and_admitted(
+    tmp_path: Path, make: Callable[[], bytes], value_bytes: int, count: int
 ) -> None:
     with full_keyspace(tmp_path, value_bytes, count) as machine:
-        backend = machine.backend
-        assert isinstance(backend, LmdbBackend)
-        page_bytes = backend.env.stat()["psize"]
-        before, reserved = backend.size_bytes, 0
-
-        def reserve(upcoming_bytes: int, changes: int, *, is_promised: bool) -> None:
-            nonlocal reserved
-            assert is_promised, "what is committed may take what is kept back"
-            needed = backend._worst_case_pages(upcoming_bytes, changes) * page_bytes
-            reserved = max(reserved, needed)
-
-        monkeypatch.setattr(backend, "reserve", reserve)
-        apply(machine, make())
+        backend, entry = machine.backend, make()
+        before = backend.size_bytes
+        [(kind, payloads), *others] = next(decode_entry(entry)).operations
+        demand = Demand(kind, payloads + [payload for _, some in others for payload in some])
+        txn = backend.begin_read()
+        list(demand.look_up_kept_values(txn)), list(demand.look_up_deletes(txn))
+        txn.close()
+        admitted = 4096 * sum(
+            backend._budget.estimate(demand.size, demand.changes, deletes=demand.deletes)
+        )
+        space_of(backend)._peak = 0
+        reserved = apply(machine, entry) - before
         grown = backend.size_bytes - before
-        assert grown > 100 * page_bytes, "the case is hard"
-        assert grown <= reserved
+        assert grown > 100 * 4096, "the case is hard"
+        assert grown <= reserved <= 4 * grown
+        assert grown <= admitted <= 5 * grown
 
 
-def test_a_turn_that_can_wait_notes_what_is_lacking_and_asks_for_all_of_it_again() -> None:
-    asked: list[int] = []
-    is_full = True
-
-    def reserve(upcoming_bytes: int, changes: int, *, is_promised: bool) -> None:
-        asked.append(upcoming_bytes)
-        if is_full and len(asked) > 1:
-            raise StorageFull
-
-    room = Room(reserve, 1000, 3, can_wait=True)
-    room.expect(400, 0)
-    room.expect(50, 0)
-    assert room.is_lacking
-    is_full = False
-    room.try_again()
-    assert not room.is_lacking
-    assert asked == [1000, 1400, 1450]
-
-
-def test_what_turns_out_longer_is_added_to_what_was_reserved() -> None:
-    asked: list[tuple[int, int]] = []
-
-    def reserve(upcoming_bytes: int, changes: int, *, is_promised: bool) -> None:
-        assert is_promised
-        asked.append((upcoming_bytes, changes))
-
-    room = Room(reserve, 1000, 3)
-    room.expect(0, 5)
-    assert len(asked) == 1, "that much is spare"
-    room.expect(400, 0)
-    room.expect(0, 1000)
-    first, second, third = asked
-    assert second == (1400, first[1])
-    assert third == (1400, first[1] + 1000)
+def test_deletes_that_find_nothing_reserve_next_to_nothing(tmp_path: Path) -> None:
+    request = rpc_pb2.TxnRequest()
+    for number in range(128):
+        delete = request.success.add().request_delete_range
+        delete.key, delete.range_end = b"none/%d/" % number, b"none/%d0" % number
+    with full_keyspace(tmp_path, 100, 1000) as machine:
+        before = machine.backend.size_bytes
+        assert apply(machine, entry_of(*[(OperationKind.TXN, request)] * 70)) - before < MIB // 4

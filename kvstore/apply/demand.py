@@ -1,0 +1,115 @@
+"""The most that requests can write, judged before they are proposed.
+
+A request's size says little about that if it deletes a range, ends a lease, or keeps a key's value.
+These parts are listed, and can be looked up in the keyspace.
+"""
+
+from collections.abc import Iterator
+from itertools import chain
+from typing import Final
+
+from kvstore.apply.command import OperationKind, decode_as_user
+from kvstore.backend.backend import Reader
+from kvstore.backend.schema import Tree
+from kvstore.base.ids import LeaseId
+from kvstore.base.key_range import KeyRange
+from kvstore.lease.lease_keys import held_keys
+from kvstore.mvcc.key_value import key_of
+from kvstore.mvcc.layout import HEAD_BYTES, TOMBSTONE, scan_heads
+from kvstore.mvcc.long_values import whole_head
+from kvstore.wire.pb import rpc_pb2
+
+_USUAL_KEY_BYTES: Final = 64
+
+
+class Demand:
+    """What some requests write. Both branches of a transaction count."""
+
+    def __init__(self, kind: int, payloads: list[bytes]) -> None:
+        self.size = sum(map(len, payloads))
+        self.changes = 0
+        """Of single keys and leases."""
+        self.deletes = 0
+        """Of the keys that `look_up_deletes` has found."""
+        self.adds_data = False
+        self.kept_values: list[bytes] = []
+        """The keys whose values are written again."""
+        self._ranges: list[KeyRange] = []
+        self._leases: list[LeaseId] = []
+        for payload in payloads:
+            self._add(kind, payload)
+
+    @property
+    def deletes_many(self) -> bool:
+        """Whether it deletes keys that the requests do not name."""
+        return bool(self._ranges or self._leases)
+
+    def look_up_kept_values(self, txn: Reader) -> Iterator[int]:
+        """Add the values that are written again; yield the bytes that each step has read."""
+        for key in self.kept_values:
+            size = len(whole_head(txn, key) or b"")
+            self.size += size
+            yield HEAD_BYTES + size
+
+    def look_up_deletes(self, txn: Reader) -> Iterator[int]:
+        """Add the keys that are deleted; yield the bytes that each step has read."""
+        for keys in self._ranges:
+            for heads in scan_heads(txn, keys.start, keys.end):
+                live = [head for head in heads if head[0] != TOMBSTONE]
+                self.deletes += len(live)
+                self.size += sum([len(key_of(head[HEAD_BYTES:])) for head in live])
+                yield sum(map(len, heads))
+            yield HEAD_BYTES
+        for lease in self._leases:
+            for held in [held_keys(txn, lease)]:
+                size = sum(map(len, held))
+                self.deletes += len(held)
+                self.size += size
+                yield size + HEAD_BYTES * (len(held) + 1)
+
+    def assume_all(self, txn: Reader, live_bytes: int, *, counts_deletes: bool) -> None:
+        """Give up looking: every value may be written again, and every key deleted."""
+        if self.kept_values:
+            self.size += live_bytes
+        if counts_deletes:
+            keys = txn.count(Tree.KEYS) + txn.count(Tree.LONG_KEYS)
+            self.size += max(keys - self.deletes, 0) * _USUAL_KEY_BYTES
+            self.deletes = keys
+
+    def _add(self, kind: int, payload: bytes) -> None:
+        if kind == OperationKind.AS_USER:
+            _, kind, payload = decode_as_user(payload)
+        if kind in (OperationKind.PUT, OperationKind.PLAIN_PUT):
+            self._add_put(rpc_pb2.PutRequest.FromString(payload))
+        elif kind == OperationKind.DELETE_RANGE:
+            self._add_delete(rpc_pb2.DeleteRangeRequest.FromString(payload))
+        elif kind == OperationKind.TXN:
+            self._add_txn(rpc_pb2.TxnRequest.FromString(payload))
+        else:
+            self.changes += 1
+            self.adds_data |= kind == OperationKind.LEASE_GRANT
+            if kind in (OperationKind.LEASE_REVOKE, OperationKind.LEASE_EXPIRE):
+                self._leases.append(LeaseId(rpc_pb2.LeaseRevokeRequest.FromString(payload).ID))
+
+    def _add_txn(self, request: rpc_pb2.TxnRequest) -> None:
+        for operation in chain(request.success, request.failure):
+            which = operation.WhichOneof("request")
+            if which == "request_put":
+                self._add_put(operation.request_put)
+            elif which == "request_delete_range":
+                self._add_delete(operation.request_delete_range)
+            elif which == "request_txn":
+                self._add_txn(operation.request_txn)
+
+    def _add_put(self, request: rpc_pb2.PutRequest) -> None:
+        self.changes += 1
+        self.adds_data = True
+        if request.ignore_value:
+            self.kept_values.append(request.key)
+
+    def _add_delete(self, request: rpc_pb2.DeleteRangeRequest) -> None:
+        keys = KeyRange.of(request.key, request.range_end)
+        if not request.range_end:
+            self.changes += 1
+        elif not keys.is_empty:
+            self._ranges.append(keys)

@@ -1,0 +1,145 @@
+"""The blocks of the data file: allocated before they are written, and released if they are not."""
+
+import os
+import sys
+from contextlib import ExitStack
+from queue import SimpleQueue
+from threading import Event, Thread
+from typing import Final
+
+from kvstore.backend.disk_space import (
+    allocate,
+    allocated_bytes,
+    can_allocate,
+    can_share,
+    fetch,
+    free_bytes,
+    own_bytes,
+    usable_memory_bytes,
+    write_in_place,
+)
+from kvstore.base.errors import StorageFull
+from kvstore.base.limits import GIB, MIB
+
+_STRIDE_BYTES_MIN: Final = 8 * MIB
+_STRIDE_BYTES_MAX: Final = 64 * MIB
+
+_AMPLE_MEMORY_BYTES: Final = 16 * GIB
+"""With as much, the kernel does not hold up writers for what it counts as changed."""
+
+
+class FileSpace:
+    """Owns the blocks that are allocated beyond the last page of a data file."""
+
+    def __init__(self, descriptor: int, bytes_max: int) -> None:
+        """The caller closes `descriptor`. The file may never be longer than `bytes_max`.
+
+        Raises:
+            StorageFull: there is no space for the file's first block.
+        """
+        self._file = descriptor
+        self._bytes_max = bytes_max
+        self.can_preallocate = write_in_place(descriptor) and can_allocate(descriptor)
+        """Whether blocks that are allocated ahead serve later writes."""
+        self._may_be_shared = can_share(descriptor)
+        self._allocated = own_bytes(descriptor) if self.can_preallocate else 0
+        """The file is known to have blocks of its own up to here."""
+        self._peak = 0
+        """The highest offset that was required since the last `release_unused`."""
+        self._to_fetch: SimpleQueue[tuple[int, int] | None] = SimpleQueue()
+        """Blocks to bring into the page cache: where they begin and end."""
+        self._fetches_new_blocks = (
+            sys.platform == "linux" and usable_memory_bytes() < _AMPLE_MEMORY_BYTES
+        )
+
+    def is_ready(self, end: int) -> bool:
+        """Whether the file can be written up to `end`, without a system call to make sure."""
+        if end > self._allocated or self._may_be_shared:
+            return False
+        self._peak = max(self._peak, end)
+        return True
+
+    def require(self, size: int, growth: int, kept_back: int) -> None:
+        """Make sure that a file of `size` bytes can grow by `growth`, leaving `kept_back` free.
+
+        Raises:
+            StorageFull: the filesystem has less, or the file would be too long.
+        """
+        end = size + growth
+        if self.is_ready(end):
+            return
+        if end > self._bytes_max:
+            raise StorageFull(f"{end} bytes needed, map of {self._bytes_max}")
+        free = free_bytes(self._file)
+        if self._may_be_shared and self.can_preallocate and free < growth + kept_back:
+            # A copy of the file, made at any time, may share the allocated blocks.
+            self._allocated = own_bytes(self._file)
+        missing = end - self._held(size)
+        # A failing `fallocate` keeps the blocks that it has got so far, so look for space first.
+        if missing > 0 and free < missing + kept_back:
+            raise StorageFull(f"{missing + kept_back} bytes wanted, {free} free")
+        if self.can_preallocate and end > self._allocated:
+            stride = _stride(size)
+            has_stride = missing > 0 and free >= missing + stride + kept_back
+            self._allocate(size, min(end + stride, self._bytes_max) if has_stride else end)
+        self._peak = max(self._peak, end)
+
+    def growth_max(self, size: int, kept_back: int) -> int:
+        """Return by how many bytes a file of `size` can grow, leaving `kept_back` free."""
+        growth = self._held(size) - size + max(free_bytes(self._file) - kept_back, 0)
+        return min(growth, self._bytes_max - size)
+
+    def release_unused(self, size: int) -> None:
+        """Release the blocks that were not required since the last call; the file has `size`."""
+        kept = max(self._peak, size) + _stride(size)
+        self._peak = 0
+        if not self.can_preallocate or allocated_bytes(self._file) <= kept + _stride(size):
+            return
+        # Blocks beyond the end of a file are released only by a truncation that does not extend it.
+        kept = min(kept, os.fstat(self._file).st_size)
+        os.ftruncate(self._file, kept)
+        self._allocated = min(self._allocated, kept)
+
+    def start_fetching(self, opened: ExitStack) -> None:
+        """Bring the file into the page cache in a thread, and new blocks if memory is short.
+
+        docs/decisions/storage.md has the reasons.
+        """
+        is_closing = Event()
+        file, to_fetch = self._file, self._to_fetch
+        size = os.fstat(file).st_size
+
+        def work() -> None:
+            fetch(file, size, is_closing.is_set)
+            while (blocks := to_fetch.get()) is not None:
+                start, end = blocks
+                fetch(file, end, is_closing.is_set, start=start)
+
+        thread = Thread(target=work, name="keyspace-fetch", daemon=True)
+        thread.start()
+        opened.callback(thread.join)
+        opened.callback(to_fetch.put, None)
+        opened.callback(is_closing.set)
+
+    def _held(self, size: int) -> int:
+        """Return how many bytes of the file need no new blocks."""
+        if not self.can_preallocate:
+            return size
+        if self._may_be_shared:
+            return self._allocated
+        # tmpfs does not list extents, so blocks of an earlier process show in their number alone.
+        return max(self._allocated, size, allocated_bytes(self._file))
+
+    def _allocate(self, size: int, end: int) -> None:
+        # Used pages have blocks, unless the file was copied with holes: allocate from the start.
+        start = self._allocated
+        is_large = start >= _STRIDE_BYTES_MAX
+        allocate(self._file, start, end - start, is_longer=is_large)
+        self._allocated = end
+        if is_large and self._fetches_new_blocks:  # a smaller file cannot have many changed pages
+            self._to_fetch.put((size, end))
+
+
+def _stride(size: int) -> int:
+    """Return how much to allocate ahead, so that most transactions find their blocks there."""
+    return min(max(size // 4, _STRIDE_BYTES_MIN), _STRIDE_BYTES_MAX)

@@ -1,0 +1,149 @@
+"""Admission control: a member refuses its clients' requests if its disk could not hold them.
+
+A committed entry must be applied, so the time to refuse is before it is proposed. Each request is
+judged by itself, where it arrives: one that is too large does not fail those that share its entry.
+While the disk has ample space, that takes a subtraction.
+"""
+
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain
+from typing import Final
+
+from kvstore.apply import Outcome
+from kvstore.apply.command import OperationKind
+from kvstore.apply.demand import Demand
+from kvstore.backend.backend import Backend
+from kvstore.base.clock import Clock
+from kvstore.base.errors import SpaceExceeded
+from kvstore.base.limits import KIB, MIB
+from kvstore.member.proposals import DoneEach
+from kvstore.mvcc.fast.plan import Plan
+
+logger = logging.getLogger(__name__)
+
+_PLAIN_PUT: Final = int(OperationKind.PLAIN_PUT)
+_BYTES_PER_BYTE: Final = 6
+_BYTES_PER_CHANGE: Final = 64 * KIB
+"""Far more than a write takes, and quick to work out."""
+_DELETE_OF_ALL_FACTOR: Final = 3
+"""Deleting every key copies each page once at most, and adds a tombstone for each head."""
+_LOOKUP_BYTES_PER_TICK: Final = 16 * MIB
+"""How much of the keyspace is read to judge requests: some 100,000 keys."""
+_TRANSFER_INTERVAL_S: Final = 30.0
+"""If all disks are full, leadership would otherwise move on with each refused request."""
+_LOG_INTERVAL_S: Final = 10.0
+
+
+class Admission:
+    """Accounts for the disk space of this member's requests."""
+
+    def __init__(self, clock: Clock, *, transfer_leadership: Callable[[], None]) -> None:
+        """`transfer_leadership` is called if the disk has no space even for a small write."""
+        self._clock = clock
+        self._transfer_leadership = transfer_leadership
+        self._spare_bytes = 0
+        """What the disk had to spare at the last look, less all that was admitted since."""
+        self._lookup_bytes = _LOOKUP_BYTES_PER_TICK
+        self._held_size = self._held_changes = self._held_deletes = 0
+        """The sums of the requests that were judged one by one, and are not applied yet."""
+        self._transfer_not_before = self._log_not_before = 0.0
+
+    def tick(self) -> None:
+        """Look at the disk again for the next request: others write to it, too."""
+        self._spare_bytes = 0
+        self._lookup_bytes = _LOOKUP_BYTES_PER_TICK
+
+    def admit(
+        self,
+        backend: Backend,
+        kind: int,
+        payloads: list[bytes],
+        plans: list[Plan] | None,
+        done: DoneEach,
+    ) -> DoneEach:
+        """Admit requests; return what is to be called with their outcomes, in place of `done`.
+
+        Raises:
+            SpaceExceeded: the disk has no space for them.
+        """
+        if kind == _PLAIN_PUT or plans is not None:
+            changes = len(payloads) if plans is None else sum([plan.longest for plan in plans])
+            if self._take_spare(backend, sum(map(len, payloads)), changes):
+                return done
+        demand = Demand(kind, payloads)
+        counts_deletes = demand.deletes_many and (
+            _DELETE_OF_ALL_FACTOR * backend.live_bytes > backend.spare_bytes
+        )
+        if counts_deletes or demand.kept_values:
+            self._look_up(backend, demand, counts_deletes=counts_deletes)
+        elif self._take_spare(backend, demand.size, demand.changes):
+            return done
+        if not self._fits(backend, demand):
+            raise self._refusal(backend)
+        return self._holding(demand, done)
+
+    def _take_spare(self, backend: Backend, size: int, changes: int) -> bool:
+        cost = _BYTES_PER_BYTE * size + _BYTES_PER_CHANGE * changes
+        if cost >= self._spare_bytes:
+            self._spare_bytes = backend.spare_bytes - _BYTES_PER_BYTE * self._held_size
+            if cost >= self._spare_bytes:
+                return False
+        self._spare_bytes -= cost
+        return True
+
+    def _look_up(self, backend: Backend, demand: Demand, *, counts_deletes: bool) -> None:
+        """Complete `demand` from the keyspace; assume the worst if that would take too long."""
+        txn = backend.look()
+        try:
+            steps: Iterator[int] = demand.look_up_kept_values(txn)
+            if counts_deletes:
+                steps = chain(steps, demand.look_up_deletes(txn))
+            for size in steps:
+                if self._lookup_bytes <= 0:
+                    demand.assume_all(txn, backend.live_bytes, counts_deletes=counts_deletes)
+                    return
+                self._lookup_bytes -= size
+        finally:
+            txn.close()
+
+    def _fits(self, backend: Backend, demand: Demand) -> bool:
+        return backend.has_space(
+            self._held_size + demand.size,
+            self._held_changes + demand.changes,
+            self._held_deletes + demand.deletes,
+            frees_space=not demand.adds_data,
+        )
+
+    def _holding(self, demand: Demand, done: DoneEach) -> DoneEach:
+        """Count `demand` until the first of its outcomes is known."""
+        is_held = True
+        self._hold(demand, 1)
+
+        def released(first: int, outcomes: Sequence[Outcome]) -> None:
+            nonlocal is_held
+            if is_held:
+                is_held = False
+                self._hold(demand, -1)
+            done(first, outcomes)
+
+        return released
+
+    def _hold(self, demand: Demand, sign: int) -> None:
+        self._held_size += sign * demand.size
+        self._held_changes += sign * demand.changes
+        self._held_deletes += sign * demand.deletes
+
+    def _refusal(self, backend: Backend) -> SpaceExceeded:
+        now = self._clock.monotonic()
+        if now >= self._log_not_before:
+            self._log_not_before = now + _LOG_INTERVAL_S
+            logger.warning(
+                "a request was refused for lack of disk space: free some,"
+                " or delete keys in smaller ranges and compact",
+                extra={"spare_bytes": backend.spare_bytes},
+            )
+        if now >= self._transfer_not_before and not backend.has_space(0, 1, 0):
+            self._transfer_not_before = now + _TRANSFER_INTERVAL_S
+            self._transfer_leadership()
+        return SpaceExceeded()
