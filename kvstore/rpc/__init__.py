@@ -28,5 +28,7 @@ process would end: nobody may propose it before all members have the new version
 end streams. Fast paths of the KV service are in `fast`.
 
 **HTTP:** `http.py` with `health_checks.py`, behind `cross_origin.py` and `host_whitelist.py`;
-`gateway.py` with `gateway_json.py` serves the rpcs as JSON.
+`gateway.py` serves the rpcs as JSON, also over websockets (`gateway_websocket.py`). Bodies are
+parsed by `gateway_input.py`, become calls in `gateway_calls.py`, and responses are encoded by
+`gateway_output.py`, long ones in slices; `gateway_json.py` has the rules of the JSON.
 """

@@ -59,7 +59,7 @@ class MessageReader:
             end = PREFIX_BYTES + length
             if len(buffer) < end:
                 return
-            body = bytes(buffer[PREFIX_BYTES:end])
+            body = bytes(memoryview(buffer)[PREFIX_BYTES:end])  # one copy, not two
             del buffer[:end]
             yield self._message(flag, length, body)
 
