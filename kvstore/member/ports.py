@@ -33,7 +33,11 @@ class Worker(Protocol):
 
 
 class PeerLinks(Protocol):
-    """Links to the other members. Messages may be lost, never altered or reordered."""
+    """Links to the other members. Messages may be lost, never altered.
+
+    Those of one channel stay in order, except that messages with `has_priority` may overtake, or be
+    overtaken by, any other.
+    """
 
     def set_peers(self, peer_urls: Mapping[MemberId, tuple[str, ...]]) -> None:
         """Keep links to exactly these members."""

@@ -20,6 +20,9 @@ from kvstore.rpc.steps import run_step
 
 Route = Callable[[HttpRequest, Respond], None]
 
+VERSIONS = {"etcdserver": ETCD_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION}
+"""The document at `/version`."""
+
 NOT_FOUND = HttpResponse(
     status=404, body=b"404 page not found\n", headers={"x-content-type-options": "nosniff"}
 )
@@ -139,12 +142,7 @@ class HttpRoutes:
         self._checks.run(kind, names, done)
 
     def _version(self, _: HttpRequest, respond: Respond) -> None:
-        versions = {
-            "etcdserver": ETCD_VERSION,
-            "etcdcluster": STORAGE_VERSION,
-            "storage": STORAGE_VERSION,
-        }
-        body = json.dumps(versions, separators=(",", ":")).encode()
+        body = json.dumps(VERSIONS, separators=(",", ":")).encode()
         respond(HttpResponse(status=200, body=body, content_type="application/json"))
 
     def _serve_metrics(self, _: HttpRequest, respond: Respond) -> None:

@@ -2,19 +2,15 @@
 
 from functools import partial
 
-from kvstore.base.version import ETCD_VERSION, STORAGE_VERSION
 from kvstore.member import Member
 from kvstore.raft.peer_http import Documents
 from kvstore.rpc.cluster import members
+from kvstore.rpc.http import VERSIONS
 
 
 def peer_documents(member: Member) -> Documents:
     """Return what `member` serves by HTTP on its peer port."""
-    return {"/version": _versions, "/members": partial(_members, member)}
-
-
-def _versions() -> object:
-    return {"etcdserver": ETCD_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION}
+    return {"/version": lambda: VERSIONS, "/members": partial(_members, member)}
 
 
 def _members(member: Member) -> object:
