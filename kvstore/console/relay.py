@@ -125,7 +125,7 @@ async def _exchange(
         # The wire has decoded these as latin-1; h11 would take text as ASCII.
         method=request.method.encode("latin-1"),
         target=request.path,
-        headers=[(name, value.encode("latin-1")) for name, value in headers],
+        headers=[(name.encode(), value.encode("latin-1")) for name, value in headers],
     )
     for event in (head, h11.Data(data=request.body), h11.EndOfMessage()):
         writer.write(connection.send(event) or b"")

@@ -198,7 +198,10 @@ def _object(source: _Input, kind: type[Message], size: int) -> Pieces:
                 source.put_back(window[start:])
                 size -= start + length
                 yield members.before(field.name, is_list=field.is_repeated)
-                yield from _long_value(source, field, length)
+                if field.message_type is None:
+                    yield from _base64(source, length)
+                else:
+                    yield from _object(source, GetMessageClass(field.message_type), length)
                 continue
             whole = start + length  # a long string, such as a name
             window += yield from source.take(max(0, whole - len(window)))
@@ -210,10 +213,7 @@ def _object(source: _Input, kind: type[Message], size: int) -> Pieces:
     yield members.end()
 
 
-def _long_value(source: _Input, field: FieldDescriptor, size: int) -> Pieces:
-    if field.message_type is not None:
-        yield from _object(source, GetMessageClass(field.message_type), size)
-        return
+def _base64(source: _Input, size: int) -> Pieces:
     yield '"'
     for start in range(0, size, _BASE64_BYTES):
         data = yield from source.take(min(size - start, _BASE64_BYTES))

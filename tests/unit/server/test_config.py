@@ -43,6 +43,12 @@ def test_a_member_stays_awake_between_reads_unless_it_is_told_not_to() -> None:
     assert load(["--stay-awake=0"], {}).awake_s == 0
 
 
+def test_the_queues_of_a_member_grow_with_the_request_limit() -> None:
+    for arguments, size in (([], 64 * MIB), ([f"--max-request-bytes={100 * MIB}"], 400 * MIB)):
+        limits = load(arguments, {}).limits
+        assert (limits.forwarded_bytes_max, limits.connection_unsent_bytes_max) == (size, size)
+
+
 def test_values_reach_the_places_that_use_them() -> None:
     config = load(
         [
