@@ -214,7 +214,15 @@ def make_fresh(directory: LogDirectory, name: str, capacity: int) -> Path:
 class UpkeepJob:
     """Removes segments that are no longer needed, or zeroes one as a spare: the next segment."""
 
-    __slots__ = ("_capacity", "_directory", "_number", "_retired", "_spares", "spare")
+    __slots__ = (
+        "_capacity",
+        "_directory",
+        "_number",
+        "_retired",
+        "_spares",
+        "lacks_space",
+        "spare",
+    )
 
     def __init__(
         self,
@@ -233,6 +241,8 @@ class UpkeepJob:
         self._number = number
         self._capacity = capacity
         self.spare: Spare | None = None
+        self.lacks_space = False
+        """Whether the disk refused the spare."""
 
     def run(self) -> None:
         """Do the work, which may take as long as writing a segment: not on the thread that syncs.
@@ -246,6 +256,9 @@ class UpkeepJob:
                 self._retire(segment)
             if not self._spares and self.spare is None:
                 self._make_spare()
+        except StorageFull:
+            self.lacks_space = True
+            raise
         except OSError as error:
             raise self._directory.fail(error) from error
 

@@ -293,7 +293,8 @@ class WriteAheadLog:
         self._upkeep = None
         if job.spare is not None:
             self._spares.append(job.spare)
-        self.is_full = not self._spares
+        # Appends may have taken the last spare meanwhile: that says nothing about the disk.
+        self.is_full = job.lacks_space and not self._spares
 
     def require_room(self, data_bytes: int) -> None:
         """Check whether there seems to be room for an entry; nothing is reserved.

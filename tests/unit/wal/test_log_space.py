@@ -349,6 +349,25 @@ def test_without_room_for_a_segment_the_rest_of_the_last_is_kept_for_votes(bench
     wal.require_room(100)
 
 
+def test_a_spare_that_is_used_up_during_upkeep_does_not_mean_a_full_disk(bench: Bench) -> None:
+    wal, _ = bench.open()
+    append(wal, 1, 40)
+    wal.sync()
+    upkeep(wal)
+    wal.release(40, 1, b"members")
+    wal.sync()
+    for segment in wal._retired:
+        segment.capacity += 1  # as while segments still grow: it is removed, not reused
+    job = wal.begin_upkeep()
+    assert job is not None
+    append(wal, 41, 20)
+    wal.sync()
+    job.run()
+    wal.finish_upkeep(job)
+    assert not bench.blanks()
+    wal.require_room(bench.limits.wal_segment_bytes)
+
+
 def test_an_entry_larger_than_a_segment_gets_one_of_its_own_size(bench: Bench) -> None:
     wal, _ = bench.open()
     append(wal, 1, 1, size=9000)
