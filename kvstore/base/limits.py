@@ -1,6 +1,6 @@
 """All bounds on memory, disk and work that clients or peers could make grow."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 KIB: Final = 1024
@@ -78,3 +78,16 @@ class Limits:
     """Longest single step of a long task on the event loop (nothing may hold it over 20 ms)."""
     catch_up_revisions_max: int = 1000
     """Revisions in one response to a watcher that is behind, as in etcd."""
+
+    def for_log_disk(self, disk_bytes: int) -> "Limits":
+        """Return limits under which the log takes about a quarter of a small filesystem at most.
+
+        Beside the entries that it keeps, the log has an open segment and up to two spare ones.
+        """
+        segment_bytes = max(disk_bytes // 32 // MIB * MIB, self.wal_first_segment_bytes)
+        return replace(
+            self,
+            wal_segment_bytes=min(self.wal_segment_bytes, segment_bytes),
+            wal_retained_bytes_max=min(self.wal_retained_bytes_max, 4 * segment_bytes),
+            checkpoint_wal_bytes=min(self.checkpoint_wal_bytes, 2 * segment_bytes),
+        )

@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import logging
 import os
+import shutil
 import signal
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -87,13 +88,22 @@ async def run(config: ServerConfig, reserved: Reserved) -> None:
         ConfigurationRefused: its flags do not fit a member without data.
         OSError: an address cannot be bound.
     """
-    server = Server(config, reserved)
+    server = Server(_fitted_to_disk(config), reserved)
     try:
         await server.start()
         tune_interpreter()
         await server.serve()
     finally:
         await server.close()
+
+
+def _fitted_to_disk(config: ServerConfig) -> ServerConfig:
+    """Scale the log to the filesystem that holds it, or will hold it."""
+    directory = config.wal_directory.absolute()
+    existing = next(path for path in (directory, *directory.parents) if path.exists())
+    total = shutil.disk_usage(existing).total
+    # Some network filesystems report no size.
+    return replace(config, limits=config.limits.for_log_disk(total)) if total else config
 
 
 class Server:
