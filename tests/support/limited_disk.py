@@ -1,0 +1,16 @@
+"""A disk of limited size for one LMDB keyspace, which needs no mount."""
+
+import pytest
+
+from kvstore.backend.disk_space import allocated_bytes
+
+
+class LimitedDisk:
+    """Reports as free what the data file has left of `capacity`, which tests may change."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, capacity: int) -> None:
+        self.capacity = capacity
+        monkeypatch.setattr("kvstore.backend.file_space.free_bytes", self._free_bytes)
+
+    def _free_bytes(self, descriptor: int) -> int:
+        return max(self.capacity - allocated_bytes(descriptor), 0)

@@ -1,0 +1,176 @@
+"""Where the pages of a transaction are found on a small disk, and what is given back."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from kvstore.backend.lmdb_backend import LmdbBackend
+from kvstore.backend.lmdb_file import DATA_FILE
+from kvstore.backend.schema import Tree
+from kvstore.base.errors import CheckpointPending, StorageFull
+from kvstore.base.limits import GIB, MIB
+from tests.support.limited_disk import LimitedDisk
+
+KEYS = [b"%06d" % number for number in range(10_000)]
+VALUE = bytes(400)
+
+
+@pytest.fixture
+def disk(monkeypatch: pytest.MonkeyPatch) -> LimitedDisk:
+    return LimitedDisk(monkeypatch, 100 * MIB)
+
+
+@pytest.fixture
+def backend(tmp_path: Path, disk: LimitedDisk) -> Iterator[LmdbBackend]:
+    opened = LmdbBackend(tmp_path, quota_bytes=GIB)
+    write(opened, KEYS)
+    checkpoint(opened)
+    yield opened
+    opened.close()
+
+
+def write(backend: LmdbBackend, keys: list[bytes], value: bytes = VALUE) -> None:
+    txn = backend.begin_write()
+    txn.put_many(Tree.KEYS, [(key, value) for key in keys])
+    try:
+        backend.reserve_written()
+    except StorageFull:
+        txn.abort()
+        raise
+    txn.commit()
+
+
+def checkpoint(backend: LmdbBackend) -> None:
+    begun = backend.begin_checkpoint()
+    begun.make_durable()
+    begun.finish()
+
+
+def allocated(backend: LmdbBackend) -> int:
+    return (backend.directory / DATA_FILE).stat().st_blocks * 512
+
+
+def fill(disk: LimitedDisk, backend: LmdbBackend) -> None:
+    """Leave less than a copy of the tree, in the file's blocks and on the disk together."""
+    disk.capacity = backend.size_bytes + MIB
+    backend._budget._space.release_unused(0)
+    backend._budget._space._allocated = backend.size_bytes
+    with (backend.directory / DATA_FILE).open("r+b") as file:
+        file.truncate(backend.size_bytes)
+
+
+def test_free_pages_count_once_a_checkpoint_has_released_them(
+    backend: LmdbBackend, disk: LimitedDisk
+) -> None:
+    write(backend, KEYS)
+    write(backend, KEYS)
+    fill(disk, backend)
+    with pytest.raises(StorageFull):
+        write(backend, KEYS)
+    assert backend.has_space(0, 100, 0), "a request is admitted, and waits"
+    assert backend.needs_checkpoint
+    with pytest.raises(CheckpointPending):
+        backend.reserve(0, 1, is_promised=True)
+    checkpoint(backend)
+    size = backend.size_bytes
+    backend.reserve(0, 1, is_promised=True)
+    write(backend, KEYS)
+    assert backend.size_bytes == size
+
+
+def test_a_checkpoint_releases_the_pages_of_the_last_commit_too(backend: LmdbBackend) -> None:
+    write(backend, KEYS)
+    checkpoint(backend)
+    size = backend.size_bytes
+    write(backend, KEYS)
+    assert backend.size_bytes < size + MIB
+    assert backend.look().count(Tree.META) == 0
+
+
+def test_pages_that_a_reader_pins_do_not_count(backend: LmdbBackend, disk: LimitedDisk) -> None:
+    reader = backend.begin_read()
+    write(backend, KEYS)
+    write(backend, KEYS)
+    checkpoint(backend)
+    fill(disk, backend)
+    with pytest.raises(StorageFull):
+        write(backend, KEYS)
+    reader.close()
+    write(backend, KEYS)
+
+
+def test_pages_that_are_released_during_a_transaction_do_not_count_for_it(
+    backend: LmdbBackend, disk: LimitedDisk
+) -> None:
+    write(backend, KEYS)
+    write(backend, KEYS)
+    fill(disk, backend)
+    txn = backend.begin_write()
+    txn.put_many(Tree.KEYS, [(key, VALUE) for key in KEYS])
+    checkpoint(backend)
+    with pytest.raises(StorageFull):
+        backend.reserve_written()
+    disk.capacity = GIB
+    backend.reserve_written()
+    txn.commit()
+
+
+def test_overflow_values_must_fit_at_the_end_of_the_file(
+    backend: LmdbBackend, disk: LimitedDisk
+) -> None:
+    write(backend, KEYS)
+    write(backend, KEYS)
+    checkpoint(backend)
+    fill(disk, backend)
+    assert backend.has_space(100_000, 1, 0)
+    assert not backend.has_space(MIB, 1, 0)
+
+
+def test_blocks_that_were_not_needed_are_released(backend: LmdbBackend) -> None:
+    backend.reserve(30 * MIB, 1)
+    backend.release_unused()
+    assert allocated(backend) > 60 * MIB, "an entry that is on its way may still need them"
+    backend.release_unused()
+    assert allocated(backend) <= backend.size_bytes + 9 * MIB
+    write(backend, KEYS)
+
+
+def test_blocks_that_an_earlier_process_has_allocated_are_released(tmp_path: Path) -> None:
+    backend = LmdbBackend(tmp_path, quota_bytes=GIB)
+    backend.reserve(100 * MIB, 1)
+    backend.close()
+    backend = LmdbBackend(tmp_path, quota_bytes=GIB)
+    backend.release_unused()
+    assert allocated(backend) <= 9 * MIB
+    backend.close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+def test_no_commit_takes_more_than_was_reserved(backend: LmdbBackend, seed: int) -> None:
+    """Beside readers and checkpoints, with puts, deletes and overflow values in any mixture."""
+    rng, space = Random(seed), backend._budget._space
+    readers = []
+    for _ in range(40):
+        txn = backend.begin_write()
+        for _ in range(rng.randint(1, 3)):
+            first, count = rng.randrange(len(KEYS)), rng.choice((1, 30, 1000))
+            keys = rng.choice((KEYS[first : first + count], rng.sample(KEYS, count)))
+            value = bytes(rng.choice((0, 400, 1990, 2100, 9000 if count < 1000 else 10)))
+            tree, deletes = rng.choice((Tree.KEYS, Tree.LEASE_KEYS)), rng.random() < 0.4
+            for key in keys:
+                txn.delete(tree, key) if deletes else txn.put(tree, key, value)
+        space._peak = space._allocated = 0  # so that the free pages are counted each time
+        backend.reserve_written()
+        txn.commit()
+        assert backend.size_bytes <= space._peak
+        if rng.random() < 0.5:
+            checkpoint(backend)
+        if rng.random() < 0.2:
+            readers.append(backend.begin_read())
+        elif readers:
+            readers.pop(0).close()
+    for reader in readers:
+        reader.close()

@@ -1,0 +1,127 @@
+"""Which requests a member refuses for lack of disk space, on a real keyspace."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from google.protobuf.message import Message
+
+from kvstore.apply import StateMachine
+from kvstore.apply.command import BatchId, OperationKind, as_user, encode_entry
+from kvstore.auth import Identity
+from kvstore.backend.lmdb_backend import LmdbBackend
+from kvstore.base.errors import SpaceExceeded
+from kvstore.base.ids import LogIndex, MemberId, Term
+from kvstore.base.limits import GIB, MIB
+from kvstore.member.admission import Admission
+from kvstore.member.proposals import DoneEach
+from kvstore.wire.pb import rpc_pb2
+from tests.support.entries import batch_of
+from tests.support.limited_disk import LimitedDisk
+from tests.support.manual_clock import ManualClock
+
+RESERVE = 8 * MIB
+KEYS = 30_000
+LEASE = 7
+
+
+class Store:
+    """A keyspace with a lease that holds many keys, and one long value."""
+
+    def __init__(self, directory: Path, disk: LimitedDisk) -> None:
+        self.disk, self.clock, self.transfers = disk, ManualClock(), 0
+        self.backend = LmdbBackend(directory, quota_bytes=GIB, reserve_bytes=RESERVE)
+        self.admission = Admission(self.clock, transfer_leadership=self._transfer)
+        puts = [
+            rpc_pb2.PutRequest(key=b"k/%05d" % number, value=bytes(400), lease=LEASE)
+            for number in range(KEYS)
+        ]
+        operations = [
+            (OperationKind.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=LEASE, TTL=60)),
+            (OperationKind.PUT, rpc_pb2.PutRequest(key=b"long", value=bytes(MIB))),
+            *((OperationKind.PUT, put) for put in puts),
+        ]
+        pairs = [(int(kind), request.SerializeToString()) for kind, request in operations]
+        entry = encode_entry([batch_of(BatchId(MemberId(1), 1, 1), pairs)])
+        machine = StateMachine(self.backend)
+        turn = machine.begin_turn(0, 0)
+        list(turn.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
+        turn.commit()
+
+    def leave(self, spare_bytes: int) -> None:
+        """Let the disk have so much beside the file and the reserve, and admission start anew."""
+        self.disk.capacity = self.backend.size_bytes + RESERVE + spare_bytes
+        self.admission = Admission(self.clock, transfer_leadership=self._transfer)
+
+    def admit(self, kind: int, request: Message) -> DoneEach | None:
+        self.admission.tick()
+        payload = as_user(Identity("u", 1), kind, request.SerializeToString())
+        try:
+            return self.admission.admit(
+                self.backend, OperationKind.AS_USER, [payload], None, lambda *_: None
+            )
+        except SpaceExceeded:
+            return None
+
+    def _transfer(self) -> None:
+        self.transfers += 1
+
+
+@pytest.fixture(scope="module")
+def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        made = Store(tmp_path_factory.mktemp("store"), LimitedDisk(monkeypatch, GIB))
+        yield made
+        made.backend.close()
+
+
+def delete(start: bytes, end: bytes) -> rpc_pb2.DeleteRangeRequest:
+    return rpc_pb2.DeleteRangeRequest(key=start, range_end=end)
+
+
+ALL, FEW = delete(b"k/", b"k0"), delete(b"k/00000", b"k/00100")
+PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
+REVOKE = rpc_pb2.LeaseRevokeRequest(ID=LEASE)
+
+
+def test_a_delete_is_judged_by_the_keys_that_it_finds(store: Store) -> None:
+    store.leave(4 * MIB)
+    nested = rpc_pb2.TxnRequest()
+    nested.failure.add().request_txn.success.add().request_delete_range.CopyFrom(ALL)
+    assert not store.admit(OperationKind.DELETE_RANGE, ALL)
+    assert not store.admit(OperationKind.TXN, nested)
+    assert not store.admit(OperationKind.LEASE_REVOKE, REVOKE)
+    assert store.admit(OperationKind.DELETE_RANGE, FEW)
+    assert store.admit(OperationKind.DELETE_RANGE, delete(b"none/", b"none0"))
+    assert store.admit(OperationKind.PUT, PUT)
+    store.leave(40 * MIB)
+    assert store.admit(OperationKind.LEASE_REVOKE, REVOKE)
+
+
+def test_a_put_that_keeps_its_value_counts_for_that_value_until_it_is_done(store: Store) -> None:
+    store.leave(20 * MIB)
+    keeps = rpc_pb2.PutRequest(key=b"long", ignore_value=True)
+    admitted = list(filter(None, (store.admit(OperationKind.PUT, keeps) for _ in range(30))))
+    assert 4 <= len(admitted) <= 20
+    admitted[0](0, [])
+    admitted[0](0, [])
+    assert store.admit(OperationKind.PUT, keeps)
+    assert not store.admit(OperationKind.PUT, keeps)
+
+
+def test_a_full_store_refuses_puts_but_can_be_emptied_and_compacted(store: Store) -> None:
+    store.leave(0)
+    assert not store.admit(OperationKind.PUT, PUT)
+    assert store.admit(OperationKind.DELETE_RANGE, FEW)
+    assert store.admit(OperationKind.COMPACT, rpc_pb2.CompactionRequest(revision=2))
+
+
+def test_only_a_full_disk_moves_leadership_and_not_with_every_refusal(store: Store) -> None:
+    store.leave(4 * MIB)
+    store.transfers = 0
+    assert not store.admit(OperationKind.DELETE_RANGE, ALL)
+    assert store.transfers == 0
+    store.leave(0)
+    for _ in range(3):
+        assert not store.admit(OperationKind.PUT, PUT)
+    assert store.transfers == 1
