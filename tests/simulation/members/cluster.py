@@ -11,11 +11,14 @@ from kvstore.mvcc import HashResult, ReadView
 from kvstore.raft.consensus import Membership
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.addresses import Addresses, address_of
+from tests.simulation.members.alarms import Alarms
 from tests.simulation.members.append_clients import AppendClient, AppendRecords
 from tests.simulation.members.auth_clients import Administrator, Permission, Worker
+from tests.simulation.members.auth_switch import AuthSwitch
 from tests.simulation.members.backups import BackupClient, Backups
 from tests.simulation.members.calls import Wire
 from tests.simulation.members.clients import Client, Recorder
+from tests.simulation.members.hung_disks import HungDisks
 from tests.simulation.members.judgement import judge
 from tests.simulation.members.late_answers import LateAnswers
 from tests.simulation.members.lease_clients import LeaseClient
@@ -91,6 +94,9 @@ class Cluster:
         self._addresses = Addresses(self._recorder)
         self._network.can_connect = self._addresses.can_connect
         self._slow_links = SlowLinks(seed, self._recorder, self._network)
+        self._hung_disks = HungDisks(seed, self._recorder)
+        self._alarms = Alarms(seed, self._recorder)
+        AuthSwitch(seed, self._recorder)
         self._faults: dict[str, Callable[[], None]] = {
             "kill": self._kill,
             "power_cut": self._cut_power,
@@ -154,6 +160,7 @@ class Cluster:
         self._lists.judge(self.oracle)
         self._locks.judge(self.oracle)
         self._permission.judge(self.oracle)
+        self._alarms.judge()
         self._backups.judge(self.oracle, self.profile)
 
     def any_member(self) -> MemberId:
@@ -367,9 +374,12 @@ class Cluster:
             if self.world.now > end:
                 self._fail_to_converge("no agreement")
             self.world.run(self.world.now + 0.5)
+        self._alarms.disarm_finally()
         self._serve_a_last_time()
         self._wait_until_quiet(end)
         self._slow_links.check_large_writes(self._leaders[0])
+        self._wait_until_quiet(self.world.now + _CONVERGENCE_S)
+        self._hung_disks.check_writes_go_on(self._leaders[0])
         self._wait_until_quiet(self.world.now + _CONVERGENCE_S)
         self._check_equality()
         self.oracle.note("converged")

@@ -109,6 +109,7 @@ class Machine:
         self._rate = 1.0 + world.dice.uniform(-profile.drift, profile.drift)
         self._life = 0
         self._paused_until = 0.0
+        self._hangs_until = 0.0
         self._held_up: deque[_Action] = deque()
         self._late_timers: deque[_Action] = deque()
         self._may_fail = False
@@ -241,9 +242,14 @@ class Machine:
 
     def hold_disk(self, duration_s: float) -> None:
         """Let no sync return for some time."""
-        until = self._world.now + duration_s
+        until = max(self._world.now + duration_s, self._hangs_until)
         self._log_worker.held_until = until
         self._disk_worker.held_until = until
+
+    def hang_disk(self, duration_s: float) -> None:
+        """As `hold_disk`; but if the loop itself syncs meanwhile, it stops until the end."""
+        self._hangs_until = self._world.now + duration_s
+        self.hold_disk(duration_s)
 
     def fail_syncs(self) -> None:
         """Let the next sync fail: the member has to stop."""
@@ -295,7 +301,7 @@ class Machine:
         self._repair()
         self.restart()
         self._links.loss = 0.0
-        self._log_worker.held_until = self._disk_worker.held_until = 0.0
+        self._log_worker.held_until = self._disk_worker.held_until = self._hangs_until = 0.0
         self.free_disk()
         self.keyspaces.fail_syncs(syncs_fail=False)
         if self._disk.fault is _failing_sync:
@@ -473,7 +479,7 @@ class Machine:
     def _end(self) -> None:
         self._life += 1
         self.is_alive = False
-        self._paused_until = 0.0
+        self._paused_until = self._hangs_until = 0.0
         self._held_up.clear()
         self._late_timers.clear()
         self._network.drop_node(self.id)
@@ -482,6 +488,9 @@ class Machine:
             lost()
 
     def _fault(self, operation: str, path: Path) -> None:
+        if operation == "sync" and self._world.now < self._hangs_until:  # no worker runs now
+            self._oracle.note("loop blocked by a hung disk")
+            self.pause(self._hangs_until - self._world.now)
         if self._start_cut_after is not None:
             self._start_cut_after -= 1
             if self._start_cut_after == 0:
