@@ -96,6 +96,7 @@ class Member(ConsensusHost):
         )
         self._proposals = Proposals(config.member_id, incarnation, config.limits)
         self._no_leader_since: float | None = clock.monotonic()
+        self._term = Term(0)
         self.leader_changes = 0
         self.meters = Meters()
         self._applying = Applying(
@@ -524,7 +525,7 @@ class Member(ConsensusHost):
             self.meters.dropped_messages[member] += 1
 
     def leader_changed(self, leader: MemberId | None, term: Term) -> None:
-        """Give up batches sent to the former leader, and start or stop a leader's duties."""
+        """Give up the batches of an earlier term, and start or stop a leader's duties."""
         logger.info("leader changed", extra={"leader": leader and f"{leader:x}", "term": term})
         if leader is None:
             if self._no_leader_since is None:
@@ -533,7 +534,9 @@ class Member(ConsensusHost):
             self._no_leader_since = None
             self.leader_changes += 1
         self._proposing.leader_changed()
-        self._proposals.lose(ProposalLeaderLost)
+        # A follower that only misses its leader may hear from it again, and apply its batches.
+        self._proposals.lose(ProposalLeaderLost, sent_to=self.id if term == self._term else None)
+        self._term = term
         if not self.consensus.is_leader:
             self._proposals.withdraw()
         for listener in self.leadership_listeners:

@@ -49,6 +49,21 @@ def test_what_a_deposed_leader_was_sent_ends_as_unknown_with_its_term() -> None:
     assert answers == [Status(Code.UNAVAILABLE, ProposalLeaderLost.message)]
 
 
+def test_a_forwarded_write_succeeds_if_its_follower_only_misses_the_leader_for_a_while() -> None:
+    lab = MemberLab(3)
+    leader, follower = lab.leader(), lab.follower()
+    lab.put(follower, b"k", b"first")
+    lab.network.stall(leader.id, follower.id, lab.world.now + 4 * ELECTION_S)
+    answers: list[Answer] = []
+    lab.ask(follower, "KV/Put", PUT, answers)
+    lab.elapse(3 * ELECTION_S)
+    assert follower.node.member.consensus.leader is None
+
+    lab.elapse(2 * ELECTION_S)
+
+    assert [type(answer) for answer in answers] == [bytes]
+
+
 def test_a_former_leader_that_refuses_is_not_asked_again_at_once() -> None:
     lab = MemberLab(3, seed=3)  # in some worlds the put travels just when the leader changes
     former, follower = lab.leader(), lab.follower()
