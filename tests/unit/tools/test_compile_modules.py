@@ -1,0 +1,51 @@
+"""Compiled modules mean the same as their sources."""
+
+import ast
+from pathlib import Path
+
+import pytest
+
+from tools.compile_modules import MODULES, ROOT
+
+EAGER = frozenset(
+    {"all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set"}
+    | {"sorted", "sum", "tuple", "update"}
+)
+"""Functions that use up their argument at once, or that mypyc turns into a loop."""
+
+
+def lazy_generator_lines(source: str) -> list[int]:
+    """Return the lines of generator expressions that are not the direct argument of `EAGER`."""
+    nodes = list(ast.walk(ast.parse(source)))
+    consumed = {
+        node.args[0]
+        for node in nodes
+        if isinstance(node, ast.Call)
+        and node.args
+        and ast.unparse(node.func).rpartition(".")[2] in EAGER
+    }
+    return [n.lineno for n in nodes if isinstance(n, ast.GeneratorExp) and n not in consumed]
+
+
+def test_no_compiled_module_relies_on_a_lazy_generator_expression() -> None:
+    paths = [Path("kvstore", at, f"{name}.py") for at in MODULES for name in MODULES[at].split()]
+    found = [
+        f"{path}:{line}"
+        for path in paths
+        for line in lazy_generator_lines((ROOT / path).read_text())
+    ]
+    assert not found, "mypyc builds a list of all items here: write a function with `yield`"
+
+
+@pytest.mark.parametrize(
+    ("source", "is_lazy"),
+    [
+        ("def f(): return (x for x in xs)", True),
+        ("found = (x for x in xs)", True),
+        ("islice((x for x in xs), 3)", True),
+        ("any(x for x in xs)", False),
+        ("b''.join(x for x in xs)", False),
+    ],
+)
+def test_lazy_generator_expressions_are_told_from_consumed_ones(source: str, is_lazy: bool) -> None:
+    assert bool(lazy_generator_lines(source)) == is_lazy
