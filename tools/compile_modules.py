@@ -27,7 +27,7 @@ STAMP = "made-of"
 C_FOLDER = f"c-{sysconfig.get_config_var('SOABI')}-mypy-{metadata.version('mypy')}"
 """The C and its objects, which serve one Python and one mypy."""
 MODULES = {
-    "apply": "alarms command demand meta operations reply requests state_machine txn",
+    "apply": "alarms command deferred demand meta operations reply requests slicing state_machine txn",
     "apply/fast": "operations planning replies short",
     "backend": "budget file_space footprint lmdb_backend lmdb_txn",
     "base": "histogram",
@@ -39,7 +39,7 @@ MODULES = {
     "raft": "consensus following journal leading peer_connection peer_link peer_message"
     " peer_session peer_transport pre_vote raft read_index state transfer",
     "rpc": "access guarded_stream header kv kv_checks lease list_reply member_leases pipeline quota"
-    " stream_gate watch",
+    " step_queue stream_gate txn_overlaps watch",
     "rpc/fast": "gathered kv requests",
     "server": "listener runtime",
     "wal": "directory disk jobs record recovery segment segment_reader write_ahead_log",

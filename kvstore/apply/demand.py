@@ -9,11 +9,12 @@ from itertools import chain
 from typing import Final
 
 from kvstore.apply.command import OperationKind, decode_as_user
+from kvstore.apply.deep_txn import decode_txn
 from kvstore.backend.backend import Reader
 from kvstore.backend.schema import Tree
 from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
-from kvstore.lease.lease_keys import held_keys
+from kvstore.lease.lease_keys import held_key_slices
 from kvstore.mvcc.key_value import key_of
 from kvstore.mvcc.layout import HEAD_BYTES, TOMBSTONE, scan_heads
 from kvstore.mvcc.long_values import whole_head
@@ -61,7 +62,7 @@ class Demand:
                 yield sum(map(len, heads))
             yield HEAD_BYTES
         for lease in self._leases:
-            for held in [held_keys(txn, lease)]:
+            for held in held_key_slices(txn, lease):
                 size = sum(map(len, held))
                 self.deletes += len(held)
                 self.size += size
@@ -84,7 +85,7 @@ class Demand:
         elif kind == OperationKind.DELETE_RANGE:
             self._add_delete(rpc_pb2.DeleteRangeRequest.FromString(payload))
         elif kind == OperationKind.TXN:
-            self._add_txn(rpc_pb2.TxnRequest.FromString(payload))
+            self._add_txn(decode_txn(payload))
         else:
             self.changes += 1
             self.adds_data |= kind == OperationKind.LEASE_GRANT

@@ -5,10 +5,11 @@ that all members decide alike. Source: etcd's documented authentication rules. T
 etcd's order, because a client sees the first refusal.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Protocol
 
 from kvstore.apply.command import OperationKind
+from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.requests import PutRequest, decode_put, put_of
 from kvstore.auth import Access, AuthStore, Identity
 from kvstore.backend.backend import Reader
@@ -60,27 +61,30 @@ class Machine(Protocol):
 class Permits:
     """Checks the requests of one user against the roles and the keyspace of now."""
 
-    __slots__ = ("_auth", "_lessor", "_reader", "_user")
+    __slots__ = ("_auth", "_checked_leases", "_lessor", "_reader", "_user")
 
     def __init__(self, user: Identity, machine: Machine, reader: Reader) -> None:
         self._user = user
         self._auth = machine.auth
         self._lessor = machine.lessor
         self._reader = reader
+        self._checked_leases: set[tuple[LeaseId, Access]] = set()
 
-    # Each check may raise UserNameEmpty, AuthRevisionOld or PermissionDenied.
+    # Each check may raise UserNameEmpty, AuthRevisionOld or PermissionDenied. Those named `_steps`
+    # yield after each operation or key, so that apply can take them in slices.
 
     def check_range(self, key: bytes, range_end: bytes) -> None:
         """A range needs READ on all its keys."""
         self._auth.check(self._user, Access.READ, KeyRange.of(key, range_end))
 
-    def check_put(self, request: PutRequest) -> None:
+    def put_steps(self, request: PutRequest) -> Iterator[None]:
         """A put needs WRITE on its key and on all keys of its lease, and READ for `prev_kv`.
 
         Otherwise a user could attach a key to a lease that it cannot revoke.
         """
         self._auth.check(self._user, Access.WRITE, KeyRange.single(request.key))
-        self.check_lease(LeaseId(request.lease), Access.WRITE)
+        if request.lease:
+            yield from self.lease_steps(LeaseId(request.lease), Access.WRITE)
         if request.prev_kv:
             self.check_range(request.key, b"")
 
@@ -92,44 +96,63 @@ class Permits:
             self._auth.check(self._user, Access.READ, keys)
 
     def check_txn(self, request: rpc_pb2.TxnRequest) -> None:
+        """Take all of `txn_steps` at once."""
+        for _ in self.txn_steps(request):
+            pass
+
+    def txn_steps(self, request: rpc_pb2.TxnRequest) -> Iterator[None]:
         """A transaction needs READ for every compare, and all permissions of both branches.
 
         The branch that is taken tells the client how the compares came out.
         """
         for compare in request.compare:
             self.check_range(compare.key, compare.range_end)
+            yield
         for branch in (request.success, request.failure):
-            self._check_branch(branch)
+            yield from self._branch_steps(branch)
 
     def check_lease(self, lease: LeaseId, access: Access) -> None:
-        """The user needs `access` to every key of the lease."""
-        if not self._lessor.exists(lease) or self._auth.is_root(self._user):
-            return
-        for key in self._lessor.keys(self._reader, lease):
-            self._auth.check(self._user, access, KeyRange.single(key))
+        """Take all of `lease_steps` at once."""
+        for _ in self.lease_steps(lease, access):
+            pass
 
-    def _check_branch(self, operations: Sequence[rpc_pb2.RequestOp]) -> None:
+    def lease_steps(self, lease: LeaseId, access: Access) -> Iterator[None]:
+        """The user needs `access` to every key of the lease."""
+        if (
+            (lease, access) in self._checked_leases
+            or not self._lessor.exists(lease)
+            or self._auth.is_root(self._user)
+        ):
+            return
+        for keys in self._lessor.key_slices(self._reader, lease):
+            for key in keys:
+                self._auth.check(self._user, access, KeyRange.single(key))
+                yield
+        self._checked_leases.add((lease, access))
+
+    def _branch_steps(self, operations: Sequence[rpc_pb2.RequestOp]) -> Iterator[None]:
         for operation in operations:
             match operation.WhichOneof("request"):
                 case "request_range":
                     read = operation.request_range
                     self.check_range(read.key, read.range_end)
                 case "request_put":
-                    self.check_put(put_of(operation.request_put))
+                    yield from self.put_steps(put_of(operation.request_put))
                 case "request_delete_range":
                     self.check_delete(operation.request_delete_range)
                 case "request_txn":
-                    self.check_txn(operation.request_txn)
+                    yield from self.txn_steps(operation.request_txn)
                 case None:
                     pass  # refused before it was proposed
                 case other:
                     raise AssertionError(f"transaction holds operation {other!r}")
+            yield
 
 
 def check_operation(
     user: Identity, kind: int, payload: bytes, machine: Machine, reader: Reader
-) -> None:
-    """Check the permissions that an operation of the log needs.
+) -> Iterator[None]:
+    """Check the permissions that an operation of the log needs, in small steps.
 
     Raises:
         RequestRefused: `user` may not do that.
@@ -137,14 +160,14 @@ def check_operation(
     permits = Permits(user, machine, reader)
     match kind:
         case OperationKind.PUT:
-            permits.check_put(decode_put(payload))
+            yield from permits.put_steps(decode_put(payload))
         case OperationKind.DELETE_RANGE:
             permits.check_delete(rpc_pb2.DeleteRangeRequest.FromString(payload))
         case OperationKind.TXN:
-            permits.check_txn(rpc_pb2.TxnRequest.FromString(payload))
+            yield from permits.txn_steps(decode_txn(payload))
         case OperationKind.LEASE_REVOKE:
             lease = LeaseId(rpc_pb2.LeaseRevokeRequest.FromString(payload).ID)
-            permits.check_lease(lease, Access.WRITE)
+            yield from permits.lease_steps(lease, Access.WRITE)
         case _ if kind in _ROOT_ONLY:
             machine.auth.check_root(user)
         case _:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple, overload
 
 from kvstore.base.errors import RpcError
-from kvstore.mvcc import RangeResult
+from kvstore.mvcc import RangeQuery, RangeResult
 from kvstore.wire.protobuf import encode_varint, message_field, varint_field
 
 _KVS_TAG: Final = b"\x12"
@@ -19,11 +19,38 @@ _MESSAGE: Final = 2
 """The wire type."""
 
 
+class DeferredRead:
+    """Keys of a response that are still to be read from a view: see `deferred`."""
+
+    __slots__ = ("field", "has_tail", "is_checked", "query")
+
+    def __init__(self, query: RangeQuery, field: int, *, has_tail: bool, is_checked: bool) -> None:
+        self.query = query
+        self.field = field
+        """The number of the repeated field that holds the KeyValues."""
+        self.has_tail = has_tail
+        """Whether `more` and `count` of a RangeResponse follow."""
+        self.is_checked = is_checked
+        """Whether it is part of an applied write, and so cannot be refused any more."""
+
+
+Part = bytes | DeferredRead | int
+"""A piece of a response. A number opens the message in that field, and `END` closes it."""
+END: Final = 0
+
+KVS_FIELD: Final = 2
+"""Of RangeResponse; PutResponse has its `prev_kv` under the same number."""
+PREV_KVS_FIELD: Final = 3
+"""Of DeleteRangeResponse."""
+
+
 class Reply(NamedTuple):
     """A successful answer: `revision` is the header's, `body` has all fields after the header."""
 
     revision: int
     body: bytes
+    parts: Sequence[Part] = ()
+    """Stands in place of `body` if some keys are still to be read."""
 
 
 Outcome = Reply | RpcError
@@ -75,8 +102,17 @@ def delete_range_body(deleted: int, previous: Sequence[bytes]) -> bytes:
 
 def range_body(result: RangeResult) -> bytes:
     """Return rpc.proto RangeResponse without its header."""
-    more = _MORE if result.more else b""
-    return _repeated(_KVS_TAG, result.kvs) + more + varint_field(4, result.count)
+    return _repeated(_KVS_TAG, result.kvs) + range_tail(result.count, more=result.more)
+
+
+def range_tail(count: int, *, more: bool) -> bytes:
+    """Return the fields of a RangeResponse that follow its keys."""
+    return (_MORE if more else b"") + varint_field(4, count)
+
+
+def repeated_field(number: int, key_values: Sequence[bytes]) -> bytes:
+    """Return KeyValues as the repeated field `number`."""
+    return _repeated(encode_varint(number << 3 | _MESSAGE), key_values)
 
 
 def range_kvs(kvs: Sequence[bytes]) -> bytes:

@@ -14,6 +14,7 @@ from kvstore.apply import meta
 from kvstore.apply.alarms import CORRUPT, NOSPACE, Alarms
 from kvstore.apply.auth_operations import AuthOperations
 from kvstore.apply.command import Batch, BatchId, OperationKind, decode_as_user, decode_entry
+from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.fast.operations import FastOperations
 from kvstore.apply.fast.short import ShortEntry
 from kvstore.apply.operations import Operations
@@ -21,7 +22,7 @@ from kvstore.apply.permits import check_operation
 from kvstore.apply.plain_txn import without_map
 from kvstore.apply.reply import Outcome, Reply
 from kvstore.apply.txn import apply_txn
-from kvstore.auth import ANONYMOUS, AuthStore
+from kvstore.auth import ANONYMOUS, AuthStore, Identity
 from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.schema import Tree
 from kvstore.base import fast_paths
@@ -100,7 +101,7 @@ class StateMachine:
 class Turn:
     """The entries that one backend transaction applies.
 
-    `apply` is a generator: long deletes yield between slices, so that other things can be done in
+    `apply` is a generator: long requests yield between slices, so that other things can be done in
     between, as long as they only read.
     """
 
@@ -169,6 +170,7 @@ class Turn:
         return result
 
     def _apply_batch(self, batch: Batch) -> Iterator[None]:
+        self._operations.is_awaited = self._is_awaited(batch.id)
         done: list[Sequence[Outcome]] = []
         for kind, payloads in batch.operations:
             for start in range(0, len(payloads), _OPERATIONS_PER_STEP):
@@ -192,19 +194,17 @@ class Turn:
         return outcomes
 
     def _apply_operation(self, kind: int, payload: bytes) -> Generator[None, None, Outcome]:
-        alarms = self._machine.alarms
-        user = ANONYMOUS
-        if kind == _AS_USER:
-            user, kind, payload = decode_as_user(payload)
-        elif kind == OperationKind.PLAIN_PUT:
-            kind = OperationKind.PUT
-        elif kind == OperationKind.PLAIN_TXN:
-            kind, payload = OperationKind.TXN, without_map(payload)
+        alarms, meter = self._machine.alarms, self._operations.meter
+        if meter.is_full():
+            yield
+        user, kind, payload = _unwrapped(kind, payload)
         try:
             if alarms.any_raised:
                 _check_alarms(kind, payload, alarms)
             if self._machine.auth.is_enabled:
-                check_operation(user, kind, payload, self._machine, self._txn)
+                for _ in check_operation(user, kind, payload, self._machine, self._txn):
+                    if meter.is_full():
+                        yield
             if self._short is None:
                 self._short = self._short_methods()
             apply = self._short.get(kind)
@@ -244,7 +244,7 @@ class Turn:
         return self._writer.revision, self._applied.index + 1
 
     def _apply_txn(self, payload: bytes) -> Generator[None, None, Reply]:
-        return apply_txn(rpc_pb2.TxnRequest.FromString(payload), self._operations)
+        return apply_txn(decode_txn(payload), self._operations)
 
     def _apply_alarm(self, payload: bytes) -> Reply:
         request = rpc_pb2.AlarmRequest.FromString(payload)
@@ -264,9 +264,11 @@ class Turn:
         lessor = self._machine.lessor
         if not lessor.exists(lease):
             raise LeaseNotFound
-        for key in lessor.keys(self._txn, lease):
-            for _ in self._operations.delete(KeyRange.single(key)):
-                yield
+        for keys in lessor.key_slices(self._txn, lease):
+            for key in keys:
+                for _ in self._operations.delete(KeyRange.single(key)):
+                    yield
+            yield
         lessor.revoke(self._txn, lease)
         self._writer.counts.leases_revoked += 1
         return Reply(self._writer.end_request(), b"")
@@ -279,6 +281,17 @@ class Turn:
             attributes
         )
         return Reply(self._writer.revision, b"")
+
+
+def _unwrapped(kind: int, payload: bytes) -> tuple[Identity, int, bytes]:
+    """Return who asks for an operation, and the operation in its general form."""
+    if kind == _AS_USER:
+        return decode_as_user(payload)
+    if kind == OperationKind.PLAIN_PUT:
+        return ANONYMOUS, OperationKind.PUT, payload
+    if kind == OperationKind.PLAIN_TXN:
+        return ANONYMOUS, OperationKind.TXN, without_map(payload)
+    return ANONYMOUS, kind, payload
 
 
 def _changes(writer: KeyspaceWriter, backend: Backend) -> Iterator[Changes]:
@@ -323,7 +336,7 @@ def _check_alarms(kind: int, payload: bytes, alarms: Alarms) -> None:
     if not alarms.is_raised(NOSPACE):
         return
     if kind in (OperationKind.PUT, OperationKind.LEASE_GRANT) or (
-        kind == OperationKind.TXN and txn_puts(rpc_pb2.TxnRequest.FromString(payload))
+        kind == OperationKind.TXN and txn_puts(decode_txn(payload))
     ):
         raise SpaceExceeded
 

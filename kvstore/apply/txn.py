@@ -5,18 +5,38 @@ chosen first, then their operations are checked against that same keyspace, and 
 anything written. Source: etcd's documented KV API guarantees.
 """
 
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import Final, TypeVar
 
+from kvstore.apply.deferred import MeasuredBody
 from kvstore.apply.operations import Operations
-from kvstore.apply.reply import Reply, range_body, response_op
+from kvstore.apply.reply import (
+    END,
+    KVS_FIELD,
+    DeferredRead,
+    Part,
+    Reply,
+    operation_header,
+    response_op,
+)
 from kvstore.apply.requests import put_of, range_query
+from kvstore.apply.slicing import Sliced, SliceMeter
+from kvstore.backend.backend import SLICE
 from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import KeyspaceWriter, KeyValue, RangeQuery, ReadView, decode_key_value
 from kvstore.wire.pb import rpc_pb2
-from kvstore.wire.protobuf import message_field, varint_field
+from kvstore.wire.protobuf import varint_field
+
+_RESPONSES: Final = 3
+"""The field of TxnResponse."""
+_RANGE: Final = 1
+_PUT: Final = 2
+_DELETE_RANGE: Final = 3
+_TXN: Final = 4
+"""The fields of ResponseOp."""
+_EMPTY_HEADER: Final = b"\x0a\x00"
 
 _Compare = rpc_pb2.Compare
 _Operand = TypeVar("_Operand", int, bytes)
@@ -28,64 +48,120 @@ class _Branch:
     """The chosen branch of a transaction, and those of the transactions in it, in order."""
 
     succeeded: bool
-    operations: list[rpc_pb2.RequestOp]
+    operations: Sequence[rpc_pb2.RequestOp]
     nested: list["_Branch"] = field(default_factory=list)
 
 
-def apply_txn(request: rpc_pb2.TxnRequest, on: Operations) -> Generator[None, None, Reply]:
-    """Carry out a transaction, in slices where it deletes, and return its response.
+def apply_txn(request: rpc_pb2.TxnRequest, on: Operations) -> Sliced[Reply]:
+    """Carry out a transaction in slices, and return its response.
 
     Raises:
         RequestRefused: an operation of the chosen branches cannot be done; nothing was written.
     """
     counts = on.writer.counts
     before = counts.operations
-    branch = _choose(request, on.writer)
-    _check(branch, on)
-    body = yield from _execute(branch, on)
+    branch = yield from _choose(request, on.writer, on.meter)
+    yield from _check(branch, on)
+    response = _Response(is_wanted=on.is_awaited)
+    yield from _execute(branch, on, response)
     counts.txns += counts.operations - before > 1
-    return Reply(on.writer.end_request(), body)
+    revision = on.writer.end_request()
+    if response.has_reads:
+        return Reply(revision, b"", response.parts)
+    body = MeasuredBody(None, 0)
+    yield from body.measure(response.parts)
+    return Reply(revision, body.whole())
 
 
-def read_txn(request: rpc_pb2.TxnRequest, view: ReadView) -> Reply:
-    """Answer a transaction of ranges only, from a view.
+def read_txn(request: rpc_pb2.TxnRequest, view: ReadView) -> Sliced[Reply]:
+    """Evaluate a transaction of ranges only; the reads of its response are for the same view.
 
     Raises:
         RequestRefused: a range asks for a revision that is compacted or in the future.
     """
-    branch = _choose(request, view)
-    parts = [varint_field(2, int(branch.succeeded))]
+    meter = SliceMeter()
+    branch = yield from _choose(request, view, meter)
+    response = _Response(is_wanted=True)
+    response.add(varint_field(2, int(branch.succeeded)))
     for operation in branch.operations:
-        _check_revision(operation.request_range.revision, view)
-    for operation in branch.operations:
-        body = range_body(view.range(range_query(operation.request_range)))
-        parts.append(response_op(1, view.revision, body))
-    return Reply(view.revision, b"".join(parts))
+        query = range_query(operation.request_range)
+        _check_revision(query.revision, view)
+        read = DeferredRead(query, KVS_FIELD, has_tail=True, is_checked=False)
+        response.add_operation(_RANGE, view.revision, b"", read)
+        if meter.is_full():
+            yield
+    return Reply(view.revision, b"", response.parts)
 
 
-def _choose(request: rpc_pb2.TxnRequest, keyspace: _Keyspace) -> _Branch:
-    succeeded = all(_holds(compare, keyspace) for compare in request.compare)
-    branch = _Branch(succeeded, list(request.success if succeeded else request.failure))
+class _Response:
+    """Collects the parts of a TxnResponse without its header, unless nobody waits for it."""
+
+    __slots__ = ("_is_wanted", "has_reads", "parts")
+
+    def __init__(self, *, is_wanted: bool) -> None:
+        self._is_wanted = is_wanted
+        self.parts: list[Part] = []
+        self.has_reads = False
+
+    def add(self, *parts: Part) -> None:
+        if self._is_wanted:
+            self.parts.extend(parts)
+
+    def add_operation(
+        self, number: int, revision: int, start: bytes, rest: bytes | DeferredRead
+    ) -> None:
+        if not self._is_wanted:
+            return
+        if isinstance(rest, bytes):
+            self.parts.append(response_op(number, revision, start + rest))
+        else:
+            self.add(_RESPONSES, number, operation_header(revision) + start, rest, END, END)
+            self.has_reads = True
+
+
+def _choose(request: rpc_pb2.TxnRequest, keyspace: _Keyspace, meter: SliceMeter) -> Sliced[_Branch]:
+    succeeded = True
+    for compare in request.compare:
+        succeeded = yield from _holds(compare, keyspace, meter)
+        if not succeeded:
+            break
+    branch = _Branch(succeeded, request.success if succeeded else request.failure)
     for operation in branch.operations:
-        if operation.WhichOneof("request") == "request_txn":
-            branch.nested.append(_choose(operation.request_txn, keyspace))
+        if operation.HasField("request_txn"):
+            nested = yield from _choose(operation.request_txn, keyspace, meter)
+            branch.nested.append(nested)
+        if meter.is_full():
+            yield
     return branch
 
 
-def _holds(compare: rpc_pb2.Compare, keyspace: _Keyspace) -> bool:
-    found = list(_versions(compare, keyspace))
-    if not found:
-        # A missing key has no value at all, so no statement about its value is true.
-        return compare.target != _Compare.VALUE and _relates(compare, 0, _number(compare))
-    return all(_version_holds(compare, version) for version in found)
+def _holds(compare: rpc_pb2.Compare, keyspace: _Keyspace, meter: SliceMeter) -> Sliced[bool]:
+    """Whether a compare holds for every key of its range; the first that fails ends the scan."""
+    has_keys, holds = False, True
+    for key_values in _compared(compare, keyspace):
+        for key_value in key_values:
+            has_keys = True
+            holds = holds and _version_holds(compare, decode_key_value(key_value))
+            meter.add(0, len(key_value))
+        if meter.is_full(SLICE if compare.range_end else 1):
+            yield
+        if not holds:
+            return False
+    if has_keys:
+        return True
+    if meter.is_full():
+        yield
+    # A missing key has no value at all, so no statement about its value is true.
+    return compare.target != _Compare.VALUE and _relates(compare, 0, _number(compare))
 
 
-def _versions(compare: rpc_pb2.Compare, keyspace: _Keyspace) -> Iterator[KeyValue]:
+def _compared(compare: rpc_pb2.Compare, keyspace: _Keyspace) -> Iterator[list[bytes]]:
     if compare.range_end:
         keys = KeyRange.of(compare.key, compare.range_end)
-        yield from map(decode_key_value, keyspace.range(RangeQuery(keys=keys)).kvs)
+        query = RangeQuery(keys=keys, keys_only=compare.target != _Compare.VALUE)
+        yield from keyspace.range_slices(query)
     elif (found := keyspace.get(compare.key)) is not None:
-        yield decode_key_value(found.key_value)
+        yield [found.key_value]
 
 
 def _version_holds(compare: rpc_pb2.Compare, version: KeyValue) -> bool:
@@ -134,13 +210,15 @@ def _relates(compare: rpc_pb2.Compare, actual: _Operand, wanted: _Operand) -> bo
             return True
 
 
-def _check(branch: _Branch, on: Operations) -> None:
+def _check(branch: _Branch, on: Operations) -> Sliced[None]:
     """Refuse the transaction if an operation cannot be done; the first one counts, as in etcd."""
     for operation in _chosen_operations(branch):
         if operation.HasField("request_put"):
             on.check_put_in_txn(put_of(operation.request_put))
         elif operation.HasField("request_range"):
             _check_revision(operation.request_range.revision, on.writer)
+        if on.meter.is_full():
+            yield
 
 
 def _chosen_operations(branch: _Branch) -> Iterator[rpc_pb2.RequestOp]:
@@ -161,25 +239,25 @@ def _check_revision(revision: int, keyspace: _Keyspace) -> None:
         raise Compacted(keyspace.compact_revision)
 
 
-def _execute(branch: _Branch, on: Operations) -> Generator[None, None, bytes]:
-    """Run the operations in order; return TxnResponse without its header."""
+def _execute(branch: _Branch, on: Operations, response: _Response) -> Sliced[None]:
+    """Run the operations in order."""
     nested = iter(branch.nested)
-    parts = [varint_field(2, int(branch.succeeded))]
+    response.add(varint_field(2, int(branch.succeeded)))
     for operation in branch.operations:
-        match operation.WhichOneof("request"):
-            case "request_range":
-                body = on.range_body(range_query(operation.request_range))
-                response = response_op(1, on.writer.revision, body)
-            case "request_put":
-                body = on.put_body(put_of(operation.request_put))
-                response = response_op(2, on.writer.revision, body)
-            case "request_delete_range":
-                body = yield from on.delete_range_body(operation.request_delete_range)
-                response = response_op(3, on.writer.revision, body)
-            case "request_txn":
-                body = yield from _execute(next(nested), on)
-                response = message_field(3, message_field(4, b"\x0a\x00" + body))
-            case _:
-                raise AssertionError(f"validated transaction holds {operation}")
-        parts.append(response)
-    return b"".join(parts)
+        kind = operation.WhichOneof("request")
+        if kind == "request_range":
+            found = on.range(range_query(operation.request_range))
+            response.add_operation(_RANGE, on.writer.revision, b"", found)
+        elif kind == "request_put":
+            previous = on.put_key(put_of(operation.request_put))
+            response.add_operation(_PUT, on.writer.revision, b"", previous)
+        elif kind == "request_delete_range":
+            deleted, previous = yield from on.delete_keys(operation.request_delete_range)
+            response.add_operation(_DELETE_RANGE, on.writer.revision, deleted, previous)
+        else:
+            assert kind == "request_txn", f"validated transaction holds {operation}"
+            response.add(_RESPONSES, _TXN, _EMPTY_HEADER)
+            yield from _execute(next(nested), on, response)
+            response.add(END, END)
+        if on.meter.is_full():
+            yield

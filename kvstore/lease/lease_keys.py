@@ -10,9 +10,11 @@ with the sign bit flipped, so that they sort as numbers.
 
 from collections.abc import Iterator
 from hashlib import sha256
+from heapq import merge
+from itertools import islice
 from struct import Struct
 
-from kvstore.backend.backend import KEY_BYTES_MAX, Reader, WriteTxn
+from kvstore.backend.backend import KEY_BYTES_MAX, SLICE, Reader, WriteTxn
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import CorruptKeyspace
 from kvstore.base.ids import LeaseId
@@ -81,19 +83,51 @@ def held_keys(txn: Reader, lease_id: LeaseId) -> list[bytes]:
     Raises:
         CorruptKeyspace: an entry is not of the form above.
     """
+    return [key for keys in held_key_slices(txn, lease_id) for key in keys]
+
+
+def held_key_slices(txn: Reader, lease_id: LeaseId) -> Iterator[list[bytes]]:
+    """Yield what `held_keys` returns in lists, which may be empty.
+
+    Keys that were yielded may be detached before the next list is taken.
+    """
     prefix = encode_id(lease_id)
     end = encode_id(LeaseId(lease_id + 1)) if lease_id < _SIGN - 1 else None
-    keys = []
-    for address, value in txn.scan(Tree.LEASE_KEYS, prefix, end):
-        form = address[_ID_BYTES : _ID_BYTES + 1]
-        if form == _INLINE:
-            keys.append(address[_ID_BYTES + 1 :])
-        elif form == _HASHED and address == _hashed_address(lease_id, value):
-            keys.append(value)
-        else:
+    long_keys = []  # stored in the order of their hashes
+    for count, (address, key) in enumerate(_entries(txn, prefix + _HASHED, end), start=1):
+        if address != _hashed_address(lease_id, key):
             raise CorruptKeyspace(f"key of a lease {address.hex()}")
-    keys.sort()
-    return keys
+        long_keys.append(key)
+        if count % SLICE == 0:
+            yield []
+    long_keys.sort()
+    keys = merge(_inline_keys(txn, prefix), long_keys)
+    while found := list(islice(keys, SLICE)):
+        yield found
+
+
+def _inline_keys(txn: Reader, prefix: bytes) -> Iterator[bytes]:
+    for address, _ in _entries(txn, prefix, prefix + _HASHED):
+        if address == prefix:
+            raise CorruptKeyspace(f"key of a lease {address.hex()}")
+        yield address[_ID_BYTES + 1 :]
+
+
+def _entries(txn: Reader, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+    """Scan LEASE_KEYS, with no cursor open between two entries: the tree may change."""
+    while found := list(islice(txn.scan(Tree.LEASE_KEYS, start, end), SLICE)):
+        yield from found
+        if len(found) < SLICE:
+            return
+        start = _successor(found[-1][0])
+
+
+def _successor(address: bytes) -> bytes:
+    """Return the least possible address above `address`."""
+    if len(address) < KEY_BYTES_MAX:
+        return address + b"\x00"
+    stem = address.rstrip(b"\xff")
+    return stem[:-1] + bytes((stem[-1] + 1,))
 
 
 def _hashed_address(lease_id: LeaseId, key: bytes) -> bytes:

@@ -1,6 +1,6 @@
 """The leases of a cluster, as one member holds them."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from math import ceil
 from typing import NamedTuple
 
@@ -90,6 +90,10 @@ class Lessor:
     def keys(self, txn: Reader, lease_id: LeaseId) -> list[bytes]:
         """Return the keys that the lease holds in `txn`, sorted."""
         return lease_keys.held_keys(txn, lease_id)
+
+    def key_slices(self, txn: Reader, lease_id: LeaseId) -> Iterator[list[bytes]]:
+        """Yield the same in lists; keys that were yielded may be detached in between."""
+        return lease_keys.held_key_slices(txn, lease_id)
 
     def attach(self, txn: WriteTxn, lease_id: LeaseId, key: bytes) -> None:
         """Make the lease hold `key`, which no lease may hold now."""

@@ -1,5 +1,6 @@
 """Changes as watchers are told of them, and the versions that they replaced."""
 
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 
@@ -15,7 +16,42 @@ class Event(NamedTuple):
     is_create: bool
 
 
-Changes = tuple[int, list[Event]]
+class LazyEvent:
+    """An `Event` that replaced a long value, which is read only for a watcher that asks for it.
+
+    So a request that deletes or overwrites many long values does not hold them in memory.
+    """
+
+    __slots__ = ("_load", "_replaced", "is_delete", "key", "key_value")
+
+    def __init__(
+        self,
+        key: bytes,
+        key_value: bytes,
+        replaced: tuple[int, int],
+        load: Callable[[int, int], bytes | None],
+        *,
+        is_delete: bool,
+    ) -> None:
+        """`load` returns the KeyValue at the revision `replaced`."""
+        self.is_delete = is_delete
+        self.key = key
+        self.key_value = key_value
+        self._replaced = replaced
+        self._load = load
+
+    @property
+    def previous(self) -> bytes | None:
+        """The version before; None once compaction has removed it."""
+        return self._load(*self._replaced)
+
+    @property
+    def is_create(self) -> bool:
+        """Never: it replaced a value."""
+        return False
+
+
+Changes = tuple[int, Sequence[Event | LazyEvent]]
 """A store revision, and its events in the order of their execution."""
 
 

@@ -6,6 +6,7 @@ from kvstore.mvcc import meta
 from kvstore.mvcc.compaction import Removal
 from kvstore.mvcc.fast.range_counts import RangeCounts
 from kvstore.mvcc.fast.recent_reads import RecentReads
+from kvstore.mvcc.history import find_key_value
 from kvstore.mvcc.long_values import head_bytes_max
 from kvstore.mvcc.read_view import ReadView
 from kvstore.mvcc.revision import FRESH_REVISION, NEVER_COMPACTED
@@ -53,6 +54,7 @@ class Store:
             revision=self.revision,
             compact_revision=self.compact_revision,
             head_bytes_max=self._head_bytes_max,
+            load=self._key_value_at,
         )
 
     def commit(self, writer: KeyspaceWriter) -> None:
@@ -61,6 +63,13 @@ class Store:
         self.compact_revision = writer.compact_revision
         if self._recent is not None:
             self._recent.advance(writer.revision, writer.changed)
+
+    def _key_value_at(self, main: int, sub: int) -> bytes | None:
+        txn = self._backend.look()
+        try:
+            return find_key_value(txn, main, sub, main)
+        finally:
+            txn.close()
 
     def _view(self, txn: ReadTxn) -> ReadView:
         return ReadView(

@@ -1,6 +1,7 @@
 """Writes the keyspace: many requests in one backend transaction, each a revision of its own."""
 
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 from typing import Final
 
 from kvstore.backend.backend import SLICE, Reader, WriteTxn
@@ -10,23 +11,27 @@ from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import meta
 from kvstore.mvcc.counts import Counts
-from kvstore.mvcc.event import Changes, Event, Previous
+from kvstore.mvcc.event import Changes, Event, LazyEvent, Previous
 from kvstore.mvcc.fast import plan
 from kvstore.mvcc.fast.plain_put import PlainPut, Spliced
 from kvstore.mvcc.fast.plan import Plan
 from kvstore.mvcc.history import find_key_value, point_read
 from kvstore.mvcc.key_value import encode_key_value, encode_tombstone, key_of
 from kvstore.mvcc.layout import (
+    ABRIDGED,
     CHUNK_BYTES,
     HEAD_BYTES,
     HISTORY,
     LIVE,
+    SLICE_BYTES,
     TOMBSTONE,
+    get_head,
     pack_head,
     put_head,
+    scan_heads,
     unpack_head,
 )
-from kvstore.mvcc.long_values import abridged, scan_whole_heads, whole_head
+from kvstore.mvcc.long_values import abridged
 from kvstore.mvcc.range import RangeQuery, RangeResult, RangeSlices, range_slices, run_range
 from kvstore.mvcc.revision import encode_revision
 from kvstore.wire.protobuf import encode_varint
@@ -34,6 +39,8 @@ from kvstore.wire.protobuf import encode_varint
 _pack_history: Final = HISTORY.pack
 _new: Final = tuple.__new__
 """Makes a named tuple in less than half the time that calling its class takes."""
+_HELD_BYTES_MAX: Final = 512
+"""An event holds the version that it replaced if that is no longer than this."""
 
 
 class KeyspaceWriter:
@@ -48,6 +55,7 @@ class KeyspaceWriter:
         "_changes",
         "_events",
         "_head_bytes_max",
+        "_load",
         "_main",
         "_main_varint",
         "_start",
@@ -59,16 +67,26 @@ class KeyspaceWriter:
     )
 
     def __init__(
-        self, txn: WriteTxn, *, revision: int, compact_revision: int, head_bytes_max: int
+        self,
+        txn: WriteTxn,
+        *,
+        revision: int,
+        compact_revision: int,
+        head_bytes_max: int,
+        load: Callable[[int, int], bytes | None],
     ) -> None:
-        """Longer heads than `head_bytes_max` are abridged."""
+        """Longer heads than `head_bytes_max` are abridged.
+
+        `load` returns the committed KeyValue at a main and a sub revision.
+        """
+        self._load = load
         self._txn = txn
         self._head_bytes_max = head_bytes_max
         self._start = (revision, compact_revision)
         self._main = revision + 1
         self._main_varint = encode_varint(self._main)
         self._sub = 0
-        self._events: list[Event] = []
+        self._events: list[Event | LazyEvent] = []
         self.compact_revision = compact_revision
         self.counts = Counts()
         self.changed: list[tuple[bytes, bytes]] = []
@@ -88,26 +106,25 @@ class KeyspaceWriter:
         for some in self._changes:
             yield from some(txn)
 
-    def put(self, key: bytes, value: bytes, lease: int) -> Previous | None:
-        """Set `key`; return its version before, if it was live."""
+    def put(self, key: bytes, value: bytes, lease: int) -> int:
+        """Set `key`; return the lease that it had, or 0. A long value before is not read."""
         txn = self._txn
         main = self._main
         sub = self._sub
         is_short = len(key) < CHUNK_BYTES
-        head = whole_head(txn, key)
-        previous: Previous | None = None
+        head = get_head(txn, key)
+        is_long = False
         before: bytes | None = None
-        old_main = old_sub = 0
+        old_main = old_sub = old_lease = 0
         create = main
         version = 1
         if head is not None:
             kind, old_main, old_sub, old_create, old_version, old_lease = unpack_head(head)
-            if kind == LIVE:
+            if kind != TOMBSTONE:
                 create = old_create
                 version = old_version + 1
                 before = head[HEAD_BYTES:]
-                found = (key, before, old_create, old_main, old_version, old_lease)
-                previous = _new(Previous, found)
+                is_long = kind == ABRIDGED or len(before) > _HELD_BYTES_MAX
             if old_main == main:
                 before = find_key_value(txn, old_main, old_sub, main - 1)
         varint = self._main_varint
@@ -124,13 +141,17 @@ class KeyspaceWriter:
         txn.append(REVISIONS, encode_revision(main, sub), record)
         self.changed.append((key, record))
         is_create = create == main
-        event = (False, key, key_value, None if is_create else before, is_create)
-        self._events.append(_new(Event, event))
+        if is_long and old_main != main:
+            replaced = (old_main, old_sub)
+            self._events.append(LazyEvent(key, key_value, replaced, self._load, is_delete=False))
+        else:
+            event = (False, key, key_value, None if is_create else before, is_create)
+            self._events.append(_new(Event, event))
         self._sub = sub + 1
         counts = self.counts
         counts.puts += 1
         counts.put_bytes += len(key) + len(value)
-        return previous
+        return old_lease
 
     def put_each(self, puts: list[PlainPut]) -> list[tuple[int, bytes]]:
         """Set each key, without a lease, in a request of its own.
@@ -149,14 +170,25 @@ class KeyspaceWriter:
         self.counts.put_bytes += spliced.put_bytes
         return spliced.leased()
 
-    def carry_out(self, plans: list[Plan], has_lease: Callable[[LeaseId], bool]) -> plan.Done:
+    def carry_out(
+        self, plans: list[Plan], has_lease: Callable[[LeaseId], bool], read_bytes_max: int = 0
+    ) -> plan.Done:
         """Carry out plans; the effect is that of one request after the other.
 
-        The caller attaches and detaches the keys whose leases changed.
+        The caller attaches and detaches the keys whose leases changed. Plans are left out once the
+        results hold more than `read_bytes_max`.
         """
         assert self._sub == 0, "a request was not ended"
         txn = self._txn
-        done = plan.carry_out(txn, plans, self._main, has_lease, self._head_bytes_max, writer=txn)
+        done = plan.carry_out(
+            txn,
+            plans,
+            self._main,
+            has_lease,
+            self._head_bytes_max,
+            writer=txn,
+            read_bytes_max=read_bytes_max,
+        )
         if done.records:
             self._main = done.main
             self._main_varint = encode_varint(done.main)
@@ -168,29 +200,37 @@ class KeyspaceWriter:
         done.count(self.counts)
         return done
 
-    def delete_range(self, keys: KeyRange) -> list[Previous]:
-        """Delete the live keys of `keys`; return their last versions, in key order."""
-        deleted: list[Previous] = []
-        for some in self.delete_slices(keys):
-            deleted += some
-        return deleted
+    def delete_range(self, keys: KeyRange) -> int:
+        """Delete the live keys of `keys` in one step; return how many they were."""
+        return sum([len(some) for some in self.delete_slices(keys)])
 
-    def delete_slices(self, keys: KeyRange) -> Iterator[list[Previous]]:
-        """Do as `delete_range` does, in slices: the request ends with the iterator."""
+    def delete_slices(self, keys: KeyRange) -> Iterator[list[tuple[bytes, int]]]:
+        """Delete the live keys of `keys` in slices; yield each key with its lease, in order.
+
+        No long value is read.
+        """
         self.counts.deletes += 1
         start, end = keys
-        while not KeyRange(start, end).is_empty:
+        if keys.is_single:
+            head = get_head(self._txn, start)
+            if head is not None and head[0] != TOMBSTONE:
+                yield [self._delete(head)]
+            return
+        is_last = False
+        while not is_last and not KeyRange(start, end).is_empty:
             heads: list[bytes] = []
-            for some in scan_whole_heads(self._txn, start, end):
+            size = 0
+            is_last = True
+            for some in scan_heads(self._txn, start, end):
                 heads += some
-                if len(heads) >= SLICE:
+                size += sum([len(head) for head in some])
+                if len(heads) >= SLICE or size >= SLICE_BYTES:
+                    is_last = False
                     break
             if not heads:
                 return
             start = key_of(heads[-1][HEAD_BYTES:]) + b"\x00"
-            yield [self._delete(head) for head in heads if head[0] == LIVE]
-            if len(heads) < SLICE:
-                return
+            yield [self._delete(head) for head in heads if head[0] != TOMBSTONE]
 
     def get(self, key: bytes) -> Previous | None:
         """Return the live `key`, or None."""
@@ -205,6 +245,14 @@ class KeyspaceWriter:
         """Execute a range in slices; no write may come in between."""
         self.counts.ranges += 1
         return range_slices(self._txn, query, self.revision)
+
+    def as_of_now(self, query: RangeQuery) -> RangeQuery:
+        """Return the query that finds in a later view what `query` would find here and now."""
+        if query.revision > 0:
+            return query
+        if self._sub:
+            return replace(query, revision=self._main, changes_seen=self._sub)
+        return replace(query, revision=self._main - 1)
 
     def compact(self, revision: int) -> None:
         """Make all below `revision` unreadable from now on; `Store.removal` frees its space.
@@ -236,21 +284,26 @@ class KeyspaceWriter:
         if self.revision != self._start[0]:
             meta.put(self._txn, meta.REVISION, self.revision)
 
-    def _delete(self, head: bytes) -> Previous:
+    def _delete(self, head: bytes) -> tuple[bytes, int]:
+        """Delete the key with this head, which may be abridged; return it with its lease."""
         txn = self._txn
         main, sub = self._main, self._sub
-        _kind, old_main, old_sub, create, version, lease = unpack_head(head)
-        before: bytes | None = head[HEAD_BYTES:]
-        assert before is not None
+        kind, old_main, old_sub, _create, _version, lease = unpack_head(head)
+        before = head[HEAD_BYTES:]
         key = key_of(before)
-        previous = Previous(key, before, create, old_main, version, lease)
-        if old_main == main:
-            before = find_key_value(txn, old_main, old_sub, main - 1)
         key_value = encode_tombstone(key, self._main_varint)
+        event: Event | LazyEvent
+        if old_main == main:
+            committed = find_key_value(txn, old_main, old_sub, main - 1)
+            event = Event(True, key, key_value, committed, False)  # noqa: FBT003
+        elif kind == ABRIDGED or len(before) > _HELD_BYTES_MAX:
+            event = LazyEvent(key, key_value, (old_main, old_sub), self._load, is_delete=True)
+        else:
+            event = Event(True, key, key_value, before, False)  # noqa: FBT003
         put_head(txn, key, pack_head(TOMBSTONE, main, sub, 0, 0, 0) + key_value)
         record = _pack_history(TOMBSTONE, old_main, old_sub) + key_value
         txn.append(REVISIONS, encode_revision(main, sub), record)
         self.changed.append((key, record))
-        self._events.append(Event(True, key, key_value, before, False))  # noqa: FBT003
+        self._events.append(event)
         self._sub = sub + 1
-        return previous
+        return key, lease

@@ -8,20 +8,30 @@ from google.protobuf.message import DecodeError
 
 from kvstore.apply import Outcome, Reply
 from kvstore.apply.command import OperationKind
-from kvstore.apply.reply import range_body
+from kvstore.apply.deep_txn import TXN_DEPTH_MAX
+from kvstore.apply.reply import KVS_FIELD, DeferredRead, range_body
 from kvstore.apply.requests import decode_put, range_query
+from kvstore.apply.slicing import Sliced
 from kvstore.apply.txn import read_txn
-from kvstore.base.errors import RpcError
-from kvstore.base.limits import MIB
+from kvstore.base.errors import RpcError, TooManyRequests
 from kvstore.member import Housekeeping, Member
 from kvstore.mvcc import RangeQuery, RangeResult
 from kvstore.rpc import kv_checks
 from kvstore.rpc.access import AccessControl, Need
 from kvstore.rpc.call import Method, UnaryCall
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.list_reply import ListReply
+from kvstore.rpc.list_reply import (
+    FEW_SLICES,
+    SHORT_BYTES_MAX,
+    SHORT_SLICES,
+    ListReplies,
+    fail_call,
+    known_reply,
+)
 from kvstore.rpc.pipeline import Pipeline, malformed
 from kvstore.rpc.quota import Quota
+from kvstore.rpc.step_queue import StepQueue
+from kvstore.rpc.steps import run_step
 from kvstore.wire.pb import rpc_pb2
 
 
@@ -49,6 +59,11 @@ class KvService:
         self._counts = member.meters.counts
         self._read_times = member.meters.ranges
         self._monotonic = member.clock.monotonic
+        self.queue = StepQueue(member)
+        """Shared by all requests for keys that take many steps."""
+        self._lists = ListReplies(member, headers, self.queue)
+        self._checking_bytes = 0
+        """The size of the long transactions that are being checked."""
 
     def methods(self) -> dict[str, Method]:
         """Return the routes of this service."""
@@ -78,16 +93,20 @@ class KvService:
             call.fail(error.code, error.message)
             return
         try:
-            self._access.check_range(call, query.keys)
             self._counts.ranges += 1
-            if query.keys.is_single or query.count_only or 0 < query.limit <= _PAGE_KEYS:
+            authorize = partial(self._access.check_range, call, query.keys)
+            if query.keys.is_single and query.revision <= 0:
+                authorize()
                 started = self._monotonic()
-                result = self._keyspace.view().short_range(query, _PAGE_BYTES)
+                result = self._keyspace.view().short_range(query, SHORT_BYTES_MAX)
                 if result is not None:
                     self._read_times.observe(self._monotonic() - started)
                     self._reply_result(call, result)
                     return
-            ListReply(self._member, self._headers, call, query).begin()
+            keys = DeferredRead(query, KVS_FIELD, has_tail=True, is_checked=False)
+            is_page = query.count_only or 0 < query.limit <= _PAGE_KEYS
+            slices = SHORT_SLICES if is_page else FEW_SLICES
+            self._lists.read(call, authorize, partial(known_reply, Reply(0, b"", (keys,))), slices)
         except RpcError as refusal:
             call.fail(refusal.code, refusal.message)
 
@@ -111,15 +130,49 @@ class KvService:
         self._propose(OperationKind.DELETE_RANGE, call, raw)
 
     def _txn(self, call: UnaryCall, raw: bytes) -> None:
-        request = kv_checks.parse_txn(raw)
-        self._check_quota(kv_checks.txn_cost(request))
-        kv_checks.check_txn(request, self._limits.txn_ops_max)
+        steps = self._take_txn(call, raw)
+        for _ in steps:  # only a transaction of hundreds of operations has a second step
+            if self._checking_bytes > self._limits.forwarded_bytes_max:
+                raise TooManyRequests
+            self._checking_bytes += len(raw)
+            self._continue_txn(call, steps, len(raw))
+            return
+
+    def _continue_txn(self, call: UnaryCall, steps: Sliced[None], size_bytes: int) -> None:
+        self.queue.soon(
+            partial(self._step_txn, call, steps, size_bytes),
+            partial(self._fail_txn, call, size_bytes),
+        )
+
+    def _step_txn(self, call: UnaryCall, steps: Sliced[None], size_bytes: int) -> None:
+        for _ in steps:
+            self._continue_txn(call, steps, size_bytes)
+            return
+        self._checking_bytes -= size_bytes
+
+    def _fail_txn(self, call: UnaryCall, size_bytes: int, error: RpcError) -> None:
+        self._checking_bytes -= size_bytes
+        call.fail(error.code, error.message)
+
+    def _take_txn(self, call: UnaryCall, raw: bytes) -> Sliced[None]:
+        """Check a transaction in slices; then propose it, or read."""
+        request = kv_checks.parse_txn(raw, self._can_nest_deep)
+        cost = yield from kv_checks.txn_cost(request)
+        self._check_quota(cost)
+        yield from kv_checks.check_txn(request, self._limits.txn_ops_max)
         if not kv_checks.is_read_only(request):
             self._propose(OperationKind.TXN, call, raw)
         elif kv_checks.is_serializable(request):
             self._reply_read_txn(call, request, None)
         else:
             self._member.read(partial(self._reply_read_txn, call, request))
+
+    def _can_nest_deep(self) -> bool:
+        published = self._keyspace.tables.attributes
+        return all(
+            member in published and published[member].txn_depth_max >= TXN_DEPTH_MAX
+            for member in self._member.roster.applied.members
+        )
 
     def _check_quota(self, cost: int) -> None:
         if cost:
@@ -132,11 +185,11 @@ class KvService:
             call.fail(error.code, error.message)
             return
         try:
-            self._access.check_txn(call, request)
             ranges = len(request.compare) + len(request.success)
             self._counts.ranges += ranges
             self._counts.txns += ranges > 1
-            self._finish(call, read_txn(request, self._keyspace.view()))
+            authorize = partial(self._access.check_txn, call, request)
+            self._lists.read(call, authorize, partial(read_txn, request), SHORT_SLICES)
         except RpcError as refusal:
             call.fail(refusal.code, refusal.message)
 
@@ -165,11 +218,13 @@ class KvService:
             self._member.propose(kind, raw, done)
 
     def _finish(self, call: UnaryCall, outcome: Outcome) -> None:
-        if isinstance(outcome, Reply):
+        if not isinstance(outcome, Reply):
+            fail_call(call, outcome)
+        elif outcome.parts:
+            run_step(partial(self._lists.finish_write, call, outcome), partial(fail_call, call))
+        else:
             header = self._headers.field(outcome.revision, self._member.consensus.term)
             call.reply(header + outcome.body)
-        else:
-            call.fail(outcome.code, outcome.message)
 
     def _finish_when_removed(self, call: UnaryCall, outcome: Outcome) -> None:
         if isinstance(outcome, Reply):
@@ -179,6 +234,5 @@ class KvService:
 
 
 _PAGE_KEYS: Final = 1000
-"""A range of at most this many keys is read in one step,"""
-_PAGE_BYTES: Final = 1 * MIB
-"""unless it has more bytes than this."""
+"""A range with at most this limit is likely to be short. Others get fewer slices to prove short,
+since a long one has to read them again."""

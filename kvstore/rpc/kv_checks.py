@@ -3,22 +3,26 @@
 Source: the documented behaviour of etcd's v3 API (rpc.proto KV).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from google.protobuf.message import DecodeError
 
+from kvstore.apply.deep_txn import decode_deep_txn
 from kvstore.apply.requests import PutRequest
+from kvstore.apply.slicing import Sliced, SliceMeter
 from kvstore.base.errors import (
-    DuplicateKey,
+    Code,
     InvalidSortOption,
     KeyNotFound,
     KeyNotProvided,
     LeaseProvided,
+    RequestRefused,
     TooManyOperations,
     ValueProvided,
 )
 from kvstore.rpc.pipeline import malformed
+from kvstore.rpc.txn_overlaps import BranchWrites, Overlaps
 from kvstore.wire.pb import rpc_pb2
 
 _SORT_ORDERS: Final = frozenset(rpc_pb2.RangeRequest.SortOrder.values())
@@ -67,90 +71,86 @@ def parse_delete_range(raw: bytes) -> rpc_pb2.DeleteRangeRequest:
     return request
 
 
-def parse_txn(raw: bytes) -> rpc_pb2.TxnRequest:
-    """Decode a TxnRequest; `check_txn` checks it."""
+class NestedTooDeep(RequestRefused):
+    """Some member could not apply this transaction."""
+
+    code = Code.FAILED_PRECONDITION
+    message = (
+        "transactions nest deeper than 48 only once all members have started with this release;"
+        " upgrade or start the other members, or nest less"
+    )
+
+
+def parse_txn(raw: bytes, can_nest_deep: Callable[[], bool] = lambda: False) -> rpc_pb2.TxnRequest:
+    """Decode a TxnRequest; `check_txn` checks it.
+
+    `can_nest_deep`: whether all members decode what the protobuf library does not.
+    """
     try:
         return rpc_pb2.TxnRequest.FromString(raw)
-    except DecodeError as error:
-        raise malformed(error) from error
+    except DecodeError:
+        try:
+            request = decode_deep_txn(raw)
+        except DecodeError as error:
+            raise malformed(error) from error
+    if not can_nest_deep():
+        raise NestedTooDeep
+    return request
 
 
-def check_txn(request: rpc_pb2.TxnRequest, ops_max: int) -> None:
+def check_txn(request: rpc_pb2.TxnRequest, ops_max: int) -> Sliced[None]:
     """Refuse a transaction with too many operations, an invalid one, or overlaps."""
-    _check_txn_operations(request, ops_max)
-    for branch in (request.success, request.failure):
-        # A single operation overlaps with nothing, unless it holds others.
-        if len(branch) > 1 or (branch and branch[0].HasField("request_txn")):
-            _touched(branch)
+    meter = SliceMeter()
+    success, failure = yield from _check_operations(request, ops_max, meter)
+    if max(success.count, failure.count) > 1:
+        yield from Overlaps(meter).check(success, failure)
 
 
-def _check_txn_operations(request: rpc_pb2.TxnRequest, ops_max: int) -> None:
+def _check_operations(
+    request: rpc_pb2.TxnRequest, ops_max: int, meter: SliceMeter
+) -> Sliced[tuple[BranchWrites, BranchWrites]]:
+    """Check each operation by itself; return the writes of both branches."""
     longest = max(len(request.compare), len(request.success), len(request.failure))
     if longest > ops_max:
         raise TooManyOperations
-    if any(not compare.key for compare in request.compare):
-        raise KeyNotProvided
-    for branch in (request.success, request.failure):
-        for operation in branch:
-            match operation.WhichOneof("request"):
-                case "request_range":
-                    check_range(operation.request_range)
-                case "request_put":
-                    check_put(operation.request_put)
-                case "request_delete_range":
-                    if not operation.request_delete_range.key:
-                        raise KeyNotProvided
-                case "request_txn":
-                    _check_txn_operations(operation.request_txn, ops_max - longest)
-                case _:
-                    raise KeyNotFound
+    for compare in request.compare:
+        if not compare.key:
+            raise KeyNotProvided
+        if meter.is_full():
+            yield
+    success = yield from _check_branch(request.success, ops_max - longest, meter)
+    failure = yield from _check_branch(request.failure, ops_max - longest, meter)
+    return success, failure
 
 
-class _Touched:
-    """Keys put and intervals deleted by some operations."""
-
-    __slots__ = ("deletes", "puts")
-
-    def __init__(self) -> None:
-        self.puts: set[bytes] = set()
-        self.deletes: list[tuple[bytes, bytes]] = []
-
-    def deletes_key(self, key: bytes) -> bool:
-        # A range_end of one zero byte is taken literally here, as etcd does: an empty interval.
-        return any(key == start if not end else start <= key < end for start, end in self.deletes)
-
-
-def _touched(operations: Sequence[rpc_pb2.RequestOp]) -> _Touched:
-    """Return the keys that a branch puts and deletes; refuse overlaps.
-
-    This branch's deletes are collected first. Then its nested transactions are compared with all so
-    far, and then its own puts. This order misses overlaps that etcd misses, too: between a put in a
-    nested transaction and a delete in a later one.
-    """
-    found = _Touched()
+def _check_branch(
+    operations: Sequence[rpc_pb2.RequestOp], nested_ops_max: int, meter: SliceMeter
+) -> Sliced[BranchWrites]:
+    writes = BranchWrites()
     for operation in operations:
-        if operation.WhichOneof("request") == "request_delete_range":
+        kind = operation.WhichOneof("request")
+        if kind == "request_range":
+            check_range(operation.request_range)
+        elif kind == "request_put":
+            check_put(operation.request_put)
+            writes.puts.append(operation.request_put.key)
+        elif kind == "request_delete_range":
             delete = operation.request_delete_range
-            found.deletes.append((delete.key, delete.range_end))
-    for operation in operations:
-        if operation.WhichOneof("request") != "request_txn":
-            continue
-        nested = operation.request_txn
-        then, otherwise = _touched(nested.success), _touched(nested.failure)
-        # The branches of one nested transaction exclude each other: a key may be in both.
-        for key in then.puts | otherwise.puts:
-            if key in found.puts or found.deletes_key(key):
-                raise DuplicateKey
-        found.puts |= then.puts | otherwise.puts
-        found.deletes += then.deletes + otherwise.deletes
-    for operation in operations:
-        if operation.WhichOneof("request") != "request_put":
-            continue
-        key = operation.request_put.key
-        if key in found.puts or found.deletes_key(key):
-            raise DuplicateKey
-        found.puts.add(key)
-    return found
+            if not delete.key:
+                raise KeyNotProvided
+            writes.deletes.append((delete.key, delete.range_end))
+        elif kind == "request_txn":
+            nested = yield from _check_operations(operation.request_txn, nested_ops_max, meter)
+            count = nested[0].count + nested[1].count
+            if count:
+                writes.nested.append(nested)
+                writes.count += count
+        else:
+            raise KeyNotFound
+        if meter.is_full():
+            yield
+    writes.count += len(writes.puts) + len(writes.deletes)
+    return writes
 
 
 def is_read_only(request: rpc_pb2.TxnRequest) -> bool:
@@ -171,20 +171,24 @@ def is_serializable(request: rpc_pb2.TxnRequest) -> bool:
     )
 
 
-def txn_cost(request: rpc_pb2.TxnRequest) -> int:
+def txn_cost(request: rpc_pb2.TxnRequest) -> Sliced[int]:
     """Return the bytes that the costlier branch may add to the keyspace."""
-    return max(_branch_cost(request.success), _branch_cost(request.failure))
+    return _txn_cost(request, SliceMeter())
 
 
-def _branch_cost(operations: Sequence[rpc_pb2.RequestOp]) -> int:
-    cost = 0
-    for operation in operations:
-        match operation.WhichOneof("request"):
-            case "request_put":
+def _txn_cost(request: rpc_pb2.TxnRequest, meter: SliceMeter) -> Sliced[int]:
+    highest = 0
+    for branch in (request.success, request.failure):
+        cost = 0
+        for operation in branch:
+            kind = operation.WhichOneof("request")
+            if kind == "request_put":
                 put = operation.request_put
                 cost += PUT_COST_BYTES + len(put.key) + len(put.value)
-            case "request_txn":
-                cost += txn_cost(operation.request_txn)
-            case _:
-                pass
-    return cost
+            elif kind == "request_txn":
+                nested = yield from _txn_cost(operation.request_txn, meter)
+                cost += nested
+            if meter.is_full():
+                yield
+        highest = max(highest, cost)
+    return highest

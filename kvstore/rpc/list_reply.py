@@ -1,140 +1,278 @@
-"""A long list as the answer of a unary call, without holding all of it.
+"""Responses that hold lists of keys, of any length, without holding all of them in memory.
 
-A pinned view is read in slices, so that nothing else waits. The list is read once to measure it: a
-message begins with its size. A short list is kept meanwhile, and answered at once. A longer one is
-read again, and sent as fast as the client takes it.
+A short response is read in one step from the shared view, and takes no reader of the storage
+engine. A longer one is read in slices from a pinned view: once to measure it, and, unless it is
+small enough to keep, again as fast as the client takes it.
 """
 
+from collections.abc import Callable, Generator
+from functools import partial
 from typing import Final
 
-from kvstore.apply.reply import range_body, range_kvs
-from kvstore.base.errors import Code, RpcError
-from kvstore.base.limits import MIB
+from kvstore.apply import Reply
+from kvstore.apply.deferred import MESSAGE_BYTES_MAX, MeasuredBody
+from kvstore.apply.slicing import Sliced
+from kvstore.base.errors import Code, OutcomeUnknown, RpcError, TooManyRequests
+from kvstore.base.limits import KIB, MIB
 from kvstore.member import Member
-from kvstore.mvcc import RangeQuery, RangeResult, RangeTail
+from kvstore.mvcc import ReadView
 from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.long_reads import (
-    LOOK_INTERVAL_S,
-    NotRead,
-    Patience,
-)
-from kvstore.rpc.steps import run_step, step_later, step_soon
+from kvstore.rpc.long_reads import LOOK_INTERVAL_S, NotRead, Patience
+from kvstore.rpc.step_queue import StepQueue
+from kvstore.rpc.steps import run_step, step_later
 from kvstore.wire.plain import Body
 
+SHORT_BYTES_MAX: Final = 1 * MIB
+"""A longer response is not read in one step."""
+SHORT_SLICES: Final = 16
+"""The most slices read in one step: a few thousand keys, in about a millisecond."""
+FEW_SLICES: Final = 4
+"""So many, some hundred keys, are read in one step even on a slow machine."""
 KEPT_BYTES_MAX: Final = 4 * MIB
-"""A list of up to this size is held whole."""
-MESSAGE_BYTES_MAX: Final = 2**31 - 1
-"""The longest message that grpc-go's servers send by default."""
-
+"""A response of up to this size is read only once,"""
+_KEEPING_READERS_MAX: Final = 16
+"""while no more readers than this are open."""
+_KEPT_BYTES_MIN: Final = 32 * KIB
+"""The same among any number of readers."""
 EMPTY_SLICES_MAX: Final = 8
 """Slices without keys that are read in one step: about a millisecond of work."""
+WRITE_READERS_MAX: Final = 3900
+"""The response to a write cannot wait for a reader, so it may take one of those that reads leave
+free. The engine has 4096."""
+
+Read = Callable[[ReadView], Sliced[Reply]]
+"""Works out the parts of a response from a view; may be called again with another."""
 
 
-class ListReply:
-    """One list. Sorted and filtered ones are held whole: their order is known at the end only."""
+class ResponseDropped(OutcomeUnknown):
+    """A write was applied, and no reader is free for its long response."""
+
+    message = (
+        "the request was applied, but its response was dropped: too many clients are slow to read"
+        " long responses; read the keys again"
+    )
+
+
+class _PinnedView:
+    """A reader of the storage engine, which the responses of one turn share."""
+
+    def __init__(self, member: Member, queue: StepQueue, *, is_for_read: bool) -> None:
+        self.view = member.keyspace.open_view(is_for_client=is_for_read)
+        self.iteration = queue.iteration
+        self.users = 1
+        self._keyspace = member.keyspace
+        self._queue = queue
+
+    def release(self) -> None:
+        """Close the view if this was its last user."""
+        self.users -= 1
+        if self.users == 0:
+            self._keyspace.close(self.view)
+            self._queue.reader_freed()
+
+
+class ListReplies:
+    """Sends the responses of one service that may be long."""
+
+    def __init__(self, member: Member, headers: ResponseHeaders, queue: StepQueue) -> None:
+        self._member = member
+        self._keyspace = member.keyspace
+        self._headers = headers
+        self._queue = queue
+        self._of_last_write: _PinnedView | None = None
+
+    def read(
+        self, call: UnaryCall, authorize: Callable[[], None], read: Read, short_slices: int
+    ) -> None:
+        """Respond to a read, now or when it is its turn.
+
+        `authorize` is called in the step that takes the view. A response that needs no more than
+        `short_slices` takes no reader.
+
+        Raises:
+            TooManyRequests: too many reads wait already.
+        """
+        step = partial(self._begin_read, call, authorize, read, short_slices)
+        self._queue.start(step, partial(fail_call, call))
+
+    def finish_write(self, call: UnaryCall, reply: Reply) -> None:
+        """Respond to a write with deferred reads. Call it in the step that committed the write.
+
+        Later, a compaction could have removed the versions that it reads.
+        """
+        if not call.is_open:
+            return
+        read = partial(known_reply, reply)
+        if self._queue.has_time and self._reply_short(call, read, SHORT_SLICES):
+            return
+        self._reply_long(call, read, self._pin_for_write())
+
+    def _begin_read(
+        self, call: UnaryCall, authorize: Callable[[], None], read: Read, short_slices: int
+    ) -> None:
+        if not call.is_open:
+            self._queue.reader_freed()  # it may have been woken for one
+            return
+        authorize()
+        if self._reply_short(call, read, short_slices):
+            return
+        try:
+            pinned = _PinnedView(self._member, self._queue, is_for_read=True)
+        except TooManyRequests:
+            step = partial(self._begin_read, call, authorize, read, 0)
+            self._queue.when_reader_is_free(step, partial(fail_call, call))
+            return
+        self._reply_long(call, read, pinned)
+
+    def _reply_short(self, call: UnaryCall, read: Read, slices_max: int) -> bool:
+        """Respond in this step; return False if that takes too long."""
+        member = self._member
+        started = member.clock.monotonic()
+        view = self._keyspace.view()
+        body = MeasuredBody(view, SHORT_BYTES_MAX)
+        slices = _measure(read, view, body)
+        deadline = started + member.config.limits.slice_s
+        for taken in range(1, slices_max + 1):
+            try:
+                next(slices)
+            except StopIteration as end:
+                if not body.is_whole:
+                    return False
+                member.meters.ranges.observe(member.clock.monotonic() - started)
+                call.reply(self._headers.field(end.value, member.consensus.term) + body.whole())
+                return True
+            self._queue.spend()
+            if body.size_bytes > SHORT_BYTES_MAX or (
+                taken >= FEW_SLICES and member.clock.monotonic() >= deadline
+            ):
+                break
+        slices.close()
+        return False
+
+    def _reply_long(self, call: UnaryCall, read: Read, pinned: _PinnedView) -> None:
+        _LongReply(self._member, self._headers, self._queue, call, pinned).begin(read)
+
+    def _pin_for_write(self) -> _PinnedView:
+        last, current = self._of_last_write, self._keyspace.view()
+        if (
+            last is not None
+            and last.users > 0
+            and last.iteration == self._queue.iteration
+            and last.view.revision == current.revision
+        ):
+            last.users += 1
+            return last
+        if self._keyspace.readers >= WRITE_READERS_MAX:
+            raise ResponseDropped
+        self._of_last_write = pinned = _PinnedView(self._member, self._queue, is_for_read=False)
+        return pinned
+
+
+def known_reply(reply: Reply, _view: ReadView) -> Sliced[Reply]:
+    """The `Read` of a response whose parts do not depend on the view."""
+    yield from ()
+    return reply
+
+
+def _measure(read: Read, view: ReadView, body: MeasuredBody) -> Sliced[int]:
+    """Fill `body`; return the revision for the header: the reply's, or for 0 the view's."""
+    reply = yield from read(view)
+    yield from body.measure(reply.parts or (reply.body,))
+    return reply.revision or view.revision
+
+
+def fail_call(call: UnaryCall, error: RpcError) -> None:
+    """End a call with an error."""
+    call.fail(error.code, error.message)
+
+
+class _LongReply:
+    """One response from a pinned view, which it releases at its end."""
 
     def __init__(
-        self, member: Member, headers: ResponseHeaders, call: UnaryCall, query: RangeQuery
+        self,
+        member: Member,
+        headers: ResponseHeaders,
+        queue: StepQueue,
+        call: UnaryCall,
+        pinned: _PinnedView,
     ) -> None:
-        """Raises RpcError: the query's revision cannot be read, or too much is read already."""
         self._member = member
         self._headers = headers
+        self._queue = queue
         self._call = call
-        self._query = query
+        self._pinned: _PinnedView | None = pinned
         self._started = member.clock.monotonic()
-        self._view = member.keyspace.open_view()
-        try:
-            self._slices = self._view.range_slices(query)
-        except Exception:
-            member.keyspace.close(self._view)
-            raise
-        self._kept_bytes_max = (
-            MESSAGE_BYTES_MAX if query.is_sorted or query.has_filters else KEPT_BYTES_MAX
-        )
-        self._kvs: list[bytes] | None = []
-        """A piece of the answer for each slice so far; None once they are too long."""
-        self._kvs_bytes = 0
-        self._end = b""
-        """The fields after the keys in the answer."""
+        is_quiet = member.keyspace.readers <= _KEEPING_READERS_MAX and pinned.users == 1
+        self._measured = MeasuredBody(pinned.view, KEPT_BYTES_MAX if is_quiet else _KEPT_BYTES_MIN)
+        self._measuring: Generator[None, None, int] | None = None
+        self._pieces: Generator[bytes, None, None] | None = None
         self._body: Body | None = None
-        self._is_held = True
-        """Whether the view is still held."""
         self._is_waiting = False
         self._patience = Patience(member)
         self._is_watched = False
         # `drained` is called when no more than this is left.
         self._unsent_bytes_max = member.config.limits.watch_unsent_bytes_max // 4
 
-    def begin(self) -> None:
-        """Take the first step; the others follow by themselves."""
-        run_step(self._measure, self._fail)
+    def begin(self, read: Read) -> None:
+        """Queue the first step; the others follow by themselves."""
+        assert self._pinned is not None
+        self._measuring = _measure(read, self._pinned.view, self._measured)
+        self._queue.soon(self._measure, self._fail)
 
     def _measure(self) -> None:
-        """Read one slice to measure it; after the last one, begin to answer.
-
-        Slices without keys only count, which is quick: several are read in one step.
-        """
-        if not self._call.is_open:
-            self._let_go()
+        """Measure one slice, or several without keys; after the last one, begin to send."""
+        if not self._call.is_open or self._measuring is None:
+            self._release()
             return
-        found: list[bytes] = []
+        before = self._measured.size_bytes
         try:
             for _ in range(EMPTY_SLICES_MAX):
-                found = next(self._slices)
-                if found:
+                next(self._measuring)
+                if self._measured.size_bytes > before or not self._queue.has_time:
                     break
+                self._queue.spend()
         except StopIteration as end:
-            self._answer(end.value)
+            self._begin_sending(end.value)
             return
-        piece = range_kvs(found)
-        self._kvs_bytes += len(piece)
-        if self._kvs is not None:
-            if self._kvs_bytes > self._kept_bytes_max:
-                self._kvs = None
-            else:
-                self._kvs.append(piece)
-        step_soon(self._member.scheduler, self._measure, self._fail)
+        self._queue.soon(self._measure, self._fail)
 
-    def _answer(self, tail: RangeTail) -> None:
+    def _begin_sending(self, revision: int) -> None:
         self._member.meters.ranges.observe(self._member.clock.monotonic() - self._started)
-        revision = self._view.revision
         header = self._headers.field(revision, self._member.consensus.term)
-        self._end = range_body(RangeResult([], tail.count, tail.more, revision))
-        size = len(header) + self._kvs_bytes + len(self._end)
+        size = len(header) + self._measured.size_bytes
         if size > MESSAGE_BYTES_MAX:
-            self._let_go()
+            self._release()
             text = f"trying to send message larger than max ({size} vs. {MESSAGE_BYTES_MAX})"
             self._call.fail(Code.RESOURCE_EXHAUSTED, text)
             return
         self._body = body = self._call.begin(size, self)
         body.write(header)
-        # The stream and this reply refer to each other, and are freed late: drop the pieces now.
-        kvs, self._kvs = self._kvs, None
-        if kvs is None:
-            self._slices = self._view.range_slices(self._query)
-            self._send()
-            return
-        for piece in kvs:
-            body.write(piece)
-        self._finish(body)
+        self._pieces = pieces = self._measured.pieces()
+        if self._measured.is_whole and size <= KEPT_BYTES_MAX:
+            # It is in memory anyway: do not hold the view for a slow client.
+            for piece in pieces:
+                body.write(piece)
+        run_step(self._send, self._fail)
 
     def _send(self) -> None:
-        """Send one slice, unless the client is behind."""
-        body = self._body
-        if body is None:
+        """Send one slice; then wait if the client is behind."""
+        body, pieces = self._body, self._pieces
+        if body is None or pieces is None:
             return
+        piece = next(pieces, None)
+        if piece is None:
+            body.end()
+            self.closed()
+            return
+        if piece:
+            body.write(piece)
         if body.unsent_bytes > self._unsent_bytes_max:
             self._is_waiting = True
             self._watch()
-            return
-        try:
-            found = next(self._slices)
-        except StopIteration:
-            self._finish(body)
-            return
-        body.write(range_kvs(found))
-        step_soon(self._member.scheduler, self._send, self._fail)
+        else:
+            self._queue.soon(self._send, self._fail)
 
     def _watch(self) -> None:
         """Look from time to time whether the client that we wait for still reads."""
@@ -150,34 +288,34 @@ class ListReply:
             raise NotRead
         self._watch()
 
-    def _finish(self, body: Body) -> None:
-        body.write(self._end)
-        body.end()
-        self.closed()
-
-    # --- calls of the wire while the answer is under way
+    # --- calls of the wire while the response is under way
 
     def drained(self) -> None:
         """The client has taken most of the bytes sent."""
         if self._is_waiting:
             self._is_waiting = False
-            step_soon(self._member.scheduler, self._send, self._fail)
+            self._queue.soon(self._send, self._fail)
 
     def closed(self) -> None:
         """Nothing more is to be sent."""
-        if self._body is not None:
-            self._body = None
-            self._let_go()
+        self._body = None
+        self._release()
 
     def _fail(self, error: RpcError) -> None:
-        """End the call with an error, even if a part of the answer has gone out."""
-        self._body = None
-        self._let_go()
+        """End the call with an error, even if a part of the response has gone out."""
+        self.closed()
         self._call.fail(error.code, error.message)
 
-    def _let_go(self) -> None:
-        if not self._is_held:
+    def _release(self) -> None:
+        pinned, self._pinned = self._pinned, None
+        if pinned is None:
             return
-        self._is_held = False
-        self._slices.close()
-        self._member.keyspace.close(self._view)
+        # The stream and this reply refer to each other, and are freed late: drop the data now.
+        # The engine's cursors go with the generators.
+        if self._measuring is not None:
+            self._measuring.close()
+        if self._pieces is not None:
+            self._pieces.close()
+        self._measuring = self._pieces = None
+        self._measured.kept = []
+        pinned.release()

@@ -137,7 +137,7 @@ def fields(data: bytes, count_max: int | None = None) -> list[RawField]:
     Raises:
         MalformedProtobuf: the bytes are no message, use groups, or have over `count_max` fields.
     """
-    found = []
+    found: list[RawField] = []
     position = 0
     end = len(data)
     while position < end:

@@ -26,11 +26,12 @@ from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange
 from kvstore.mvcc import meta
 from kvstore.mvcc.hash import HashResult
-from kvstore.mvcc.key_value import key_of
+from kvstore.mvcc.key_value import decode_key_value, key_of
 from kvstore.mvcc.layout import HEAD, HISTORY_BYTES, scan_heads
 from kvstore.mvcc.range import RangeQuery, RangeResult, run_range
 from kvstore.mvcc.read_view import ReadView
 from kvstore.mvcc.store import Store
+from tests.support.keyspace import with_previous
 from tests.support.keyspace_model import KeyspaceModel
 
 _LONG = b"k" * 480
@@ -98,26 +99,34 @@ class KeyspaceMachine(RuleBasedStateMachine):
         before = model.revision
         txn = self.backend.begin_write()
         writer = self.store.begin(txn)
+        deferred = []
         for request in requests:
             replaced = []
             for kind, keys, value, lease in request:
+                query = RangeQuery(keys=KeyRange.single(keys.start) if kind == "put" else keys)
+                found = writer.range(query).kvs
+                replaced.append(found)
+                deferred.append((writer.as_of_now(query), found))
                 if kind == "put":
-                    previous = writer.put(keys.start, value, lease)
-                    replaced.append([previous.key_value] if previous else [])
+                    had = [decode_key_value(one).lease for one in found] or [0]
+                    assert [writer.put(keys.start, value, lease)] == had
                 else:
-                    replaced.append([item.key_value for item in writer.delete_range(keys)])
+                    assert writer.delete_range(keys) == len(found)
             assert replaced == model.apply(request)
             assert writer.revision == model.revision
             everything = RangeQuery(keys=KeyRange(b"\x00", None))
             assert tuple(writer.range(everything))[:3] == model.range(everything)
             assert writer.end_request() == model.revision
-        assert list(writer.changes(txn)) == [
-            (main, model.events[main]) for main in range(before + 1, model.revision + 1)
-        ]
+        for query, found in deferred:
+            assert run_range(txn, query, writer.revision).kvs == found
         if commits:
+            changes = list(writer.changes(txn))
             writer.finish()
             txn.commit()
             self.store.commit(writer)
+            assert with_previous(changes) == [
+                (main, model.events[main]) for main in range(before + 1, model.revision + 1)
+            ]
             self.model = model
         else:
             txn.abort()

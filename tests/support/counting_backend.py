@@ -16,8 +16,11 @@ class Work:
     value_bytes: int = 0
 
     def add(self, values: Collection[bytes | None]) -> None:
-        self.records += len(values)
-        self.value_bytes += sum(len(value) for value in values if value)
+        self.count(len(values), sum(len(value) for value in values if value))
+
+    def count(self, records: int, value_bytes: int) -> None:
+        self.records += records
+        self.value_bytes += value_bytes
 
     def take(self) -> "Work":
         """Return the work so far, and count from zero again."""

@@ -15,6 +15,7 @@ from kvstore.apply.operations import Operations
 from kvstore.apply.reply import Outcome, PutReplies
 from kvstore.apply.requests import are_plain_puts
 from kvstore.auth import AuthStore
+from kvstore.backend.backend import SLICE
 from kvstore.base.ids import LeaseId
 from kvstore.mvcc.fast.plain_put import PlainPut
 from kvstore.mvcc.fast.plan import Plan
@@ -63,20 +64,22 @@ class FastOperations:
         if not is_free:
             found = [None] * len(payloads)
         outcomes: list[Outcome] = []
-        plans: list[Plan] = []
-        for payload, plan in zip(payloads, found, strict=True):
-            if plan is not None:
-                plans.append(plan)
+        index = 0
+        while index < len(payloads):
+            plans = _leading_plans(found, index) if self._on.spare_read_bytes > 0 else []
+            if not plans:
+                outcome = yield from apply_one(kind, payloads[index])
+                outcomes.append(outcome)
+                index += 1
                 continue
-            if plans:
-                outcomes += self._carry_out(kind, plans)
-                plans = []
-            outcome = yield from apply_one(kind, payload)
-            outcomes.append(outcome)
-        if not plans:
-            return outcomes
-        done = self._carry_out(kind, plans)
-        return [*outcomes, *done] if outcomes else done
+            done = self._carry_out(kind, plans)
+            if len(done) == len(payloads):
+                return done
+            outcomes += done if self._on.is_awaited else done.without_bodies()
+            index += len(done)
+            if self._on.meter.is_full():
+                yield
+        return outcomes
 
     def _plans_of(self, kind: int, payloads: list[bytes]) -> list[Plan | None]:
         """Return the plan of each operation, if it has one."""
@@ -105,14 +108,29 @@ class FastOperations:
         return PutReplies(range(first, first + len(puts)))
 
     def _carry_out(self, kind: int, plans: list[Plan]) -> PlanReplies:
+        """Carry out the plans, up to the one with which the turn has read enough for responses."""
         on = self._on
-        done = on.writer.carry_out(plans, on.lessor.exists)
+        done = on.writer.carry_out(plans, on.lessor.exists, on.spare_read_bytes)
+        on.spare_read_bytes -= done.read_bytes
+        on.meter.add(len(done.records), done.read_bytes)
         for key, before, now in done.leases:
             if before:
                 on.lessor.detach(on.txn, LeaseId(before), key)
             if now:
                 on.lessor.attach(on.txn, LeaseId(now), key)
         return PlanReplies(done.results, are_txns=kind == OperationKind.TXN)
+
+
+def _leading_plans(found: list[Plan | None], start: int) -> list[Plan]:
+    """Return the plans from `start` on, up to the first operation without one or a slice's work."""
+    plans: list[Plan] = []
+    steps = 0
+    for plan in found[start:]:
+        if plan is None or steps >= SLICE:
+            break
+        plans.append(plan)
+        steps += plan.longest
+    return plans
 
 
 def split_puts(plain: list[bytes]) -> list[PlainPut]:

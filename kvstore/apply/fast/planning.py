@@ -46,6 +46,11 @@ _DELETE_PREVIOUS: Final = b"\x18\x01"
 """The last field of DeleteRangeRequest."""
 _INT64_MAX: Final = 2**63 - 1
 
+_LIST_MAX: Final = 256
+"""A plan is made and carried out in one step, so it has no more conditions or steps than this,"""
+_VALUES_MAX: Final = 16
+"""and no more of them read a value, which may be long."""
+
 
 class _OtherShape(Exception):
     """A request that the plain way has to read."""
@@ -74,11 +79,19 @@ def _txn(raw: bytes) -> Plan:
         size, start = _length(raw, position + 1)
         position = start + size
         conditions.append(_condition(raw, start, position))
+        if len(conditions) > _LIST_MAX:
+            raise _OtherShape
+    if len(conditions) > _VALUES_MAX and _compared_values(conditions) > _VALUES_MAX:
+        raise _OtherShape
     steps, position = _steps(raw, position, _SUCCESS)
     for index in range(min(len(conditions), len(steps))):
         if steps[index].key == conditions[index].key:
             steps[index].key = conditions[index].key  # one object is hashed once, and found at once
-    if position < end and _reads_compared(raw, position, conditions):
+    if (
+        position < end
+        and len(conditions) <= _VALUES_MAX
+        and _reads_compared(raw, position, conditions)
+    ):
         plan = Plan(conditions, steps, [])
         plan.changes, plan.reads_compared = _change(steps), True
         return plan
@@ -88,6 +101,14 @@ def _txn(raw: bytes) -> Plan:
     plan = Plan(conditions, steps, otherwise)
     plan.changes = _change(steps) | _change(otherwise)
     return plan
+
+
+def _compared_values(conditions: list[Condition]) -> int:
+    return sum([condition.target == VALUE for condition in conditions])
+
+
+def _returned_values(steps: list[Step]) -> int:
+    return sum([step.action == READ or step.wants_previous for step in steps])
 
 
 def _condition(raw: bytes, position: int, end: int) -> Condition:
@@ -147,6 +168,10 @@ def _steps(raw: bytes, position: int, branch: int) -> tuple[list[Step], int]:
         if start + size != position or position > end:
             raise _OtherShape
         steps.append(_step(raw, start, position, raw[kind]))
+        if len(steps) > _LIST_MAX:
+            raise _OtherShape
+    if len(steps) > _VALUES_MAX and _returned_values(steps) > _VALUES_MAX:
+        raise _OtherShape
     return steps, position
 
 

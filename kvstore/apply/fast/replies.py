@@ -48,7 +48,14 @@ class PlanReplies(Sequence[Outcome]):
             if result.is_refused:
                 yield LeaseNotFound()
             else:
-                yield _new(Reply, (result.revision, encode(result)))
+                yield _new(Reply, (result.revision, encode(result), ()))
+
+    def without_bodies(self) -> list[Outcome]:
+        """Return the outcomes for a member on which nobody waits for them."""
+        return [
+            LeaseNotFound() if result.is_refused else Reply(result.revision, b"")
+            for result in self._results
+        ]
 
 
 def _put_body(result: Result) -> bytes:

@@ -9,10 +9,14 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from kvstore.apply.command import Batch, BatchId, OperationKind, decode_as_user, decode_entry
+from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.fast.planning import plan_txn
 from kvstore.apply.requests import are_plain_puts
 from kvstore.mvcc.fast.plan import Plan
 from kvstore.wire.pb import rpc_pb2
+
+_TXN_STEPS_MAX: Final = 16
+"""Of a transaction without a plan: each step may read a long value."""
 
 _ALWAYS: Final = frozenset(
     {
@@ -93,12 +97,18 @@ def _short_steps(kind: int, payload: bytes) -> int | None:
 def _short_txn_steps(payload: bytes, plan: Plan | None) -> int | None:
     if plan is not None:
         return plan.longest
-    request = rpc_pb2.TxnRequest.FromString(payload)
-    return max(len(request.success), len(request.failure)) if _is_short_txn(request) else None
+    request = decode_txn(payload)
+    steps = max(len(request.compare), len(request.success), len(request.failure))
+    return steps if steps <= _TXN_STEPS_MAX and _is_short_txn(request) else None
 
 
 def _is_short_txn(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether neither branch deletes a range, copies a value, or nests."""
+    """Whether it neither compares nor deletes a range, copies a value, or nests.
+
+    Ranges that it returns are read after the turn.
+    """
+    if any(compare.range_end for compare in request.compare):
+        return False
     return not any(
         operation.request_delete_range.range_end
         or operation.request_put.ignore_value

@@ -209,6 +209,7 @@ class Done:
         "main",
         "put_bytes",
         "puts",
+        "read_bytes",
         "reads",
         "records",
         "results",
@@ -228,6 +229,8 @@ class Done:
         self.leases: list[tuple[bytes, int, int]] = []
         """Each key whose lease changed, with the old and the new lease; 0 is none."""
         self.puts = self.put_bytes = self.reads = self.deletes = self.txns = 0
+        self.read_bytes = 0
+        """The size of the KeyValues that the results hold."""
 
     def count(self, counts: Counts) -> None:
         """Add the operations to `counts`."""
@@ -350,11 +353,13 @@ def carry_out(  # noqa: PLR0913 - only writers name the last
     head_bytes_max: int,
     *,
     writer: WriteTxn | None = None,
+    read_bytes_max: int = 0,
 ) -> Done:
     """Carry out `plans` on what `txn` has; the first that changes something does so at `main`.
 
     New heads longer than `head_bytes_max` are abridged. `writer` is `txn` again, unless no plan
-    changes anything. The caller stores the records and heads of the result.
+    changes anything. The caller stores the records and heads of the result. Once the results hold
+    more than `read_bytes_max`, the remaining plans are left out.
     """
     newest = _Newest(txn, writer)
     done = Done(main, head_bytes_max)
@@ -374,6 +379,8 @@ def carry_out(  # noqa: PLR0913 - only writers name the last
                 break
         else:
             _take(steps, newest, result, done)
+        if done.read_bytes > read_bytes_max:
+            break
     return done
 
 
@@ -412,12 +419,13 @@ def _take(steps: list[Step], newest: _Newest, result: Result, done: Done) -> Non
     for step in steps:
         key = step.key
         version = newest.known.get(key) or newest.look_up(key)
-        if step.action == READ:
-            done.reads += 1
-            result.found.append(version.read(txn))
-            continue
-        if step.wants_previous:
-            result.found.append(version.read(txn))
+        if step.action == READ or step.wants_previous:
+            found = version.read(txn)
+            result.found.append(found)
+            done.read_bytes += len(found or b"")
+            if step.action == READ:
+                done.reads += 1
+                continue
         else:
             result.found.append(b"" if version.version else None)
         if step.action == PUT:

@@ -263,7 +263,9 @@ class FastKvService(KvService):
         self._member.propose_each(OperationKind.TXN, raw, finish, plans=plans)
 
     def _finish_each(self, calls: UnaryCalls, first: int, outcomes: Sequence[Outcome]) -> None:
-        replies = [outcome for outcome in outcomes if isinstance(outcome, Reply)]
+        replies = [
+            outcome for outcome in outcomes if isinstance(outcome, Reply) and not outcome.parts
+        ]
         if len(replies) == len(outcomes):
             revisions = [reply.revision for reply in replies]
             headers = self._headers.fields(revisions, self._member.consensus.term)

@@ -11,6 +11,7 @@ from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.mvcc import Changes, Event
 from kvstore.raft.consensus import Entry, EntryKind
 from tests.simulation.outcome import Violation
+from tests.support.keyspace import with_previous
 from tests.support.world import START, World
 
 
@@ -63,10 +64,10 @@ class Oracle:
 
     def revisions_applied(self, member: MemberId, turn: Sequence[Changes]) -> None:
         """A revision holds the same events on all members, also when it is applied again."""
-        for revision, events in turn:
+        for revision, events in with_previous(turn):
             known = self.history.get(revision)
             if known is None:
-                self.history[revision] = Revision(list(events), self._world.now)
+                self.history[revision] = Revision(events, self._world.now)
                 if revision != self.last_revision:
                     self.fail("state_equality", f"{member} applies {revision} before others")
                 self._world.log(member, "applies revision", revision)

@@ -13,4 +13,4 @@ def test_an_operation_without_a_rule_is_refused() -> None:
     """Whoever adds one has to decide who may do it."""
     machine = StateMachine(MemoryBackend())
     with pytest.raises(PermissionDenied):
-        check_operation(Identity("anna", 1), 99, b"", machine, machine.backend.begin_read())
+        list(check_operation(Identity("anna", 1), 99, b"", machine, machine.backend.begin_read()))

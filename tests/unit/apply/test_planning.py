@@ -4,8 +4,9 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvstore.apply import StateMachine, joined
+from kvstore.apply import Outcome, Reply, StateMachine, joined
 from kvstore.apply.command import BatchId, OperationKind, encode_entry
+from kvstore.apply.deferred import MeasuredBody
 from kvstore.apply.fast.planning import plan_put, plan_txn
 from kvstore.apply.fast.replies import PlanReplies
 from kvstore.apply.plain_txn import mapped_txns
@@ -14,11 +15,14 @@ from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import RpcError
 from kvstore.base.ids import LogIndex, MemberId, Term
+from kvstore.mvcc import ReadView
 from kvstore.mvcc.fast.plan import DELETE, PUT, READ, Plan, Step, carry_out
 from kvstore.rpc import kv_checks
 from kvstore.rpc.fast import requests
 from kvstore.wire.pb import rpc_pb2
 from tests.support.entries import batch_of
+from tests.support.keyspace import with_previous
+from tests.support.slices import finished
 
 _COMPARE = rpc_pb2.Compare
 _OPERANDS = ("version", "create_revision", "mod_revision", "value", "lease")
@@ -219,7 +223,7 @@ Step_ = tuple[OperationKind, bytes]
 def is_proposed(request: rpc_pb2.TxnRequest) -> bool:
     """Whether the general checks let a transaction pass, and the log is asked for it."""
     try:
-        kv_checks.check_txn(request, OPS_MAX)
+        finished(kv_checks.check_txn(request, OPS_MAX))
     except RpcError:
         return False
     return not kv_checks.is_read_only(request)
@@ -232,7 +236,7 @@ def test_what_needs_no_check_would_pass_all_and_costs_the_same(request: rpc_pb2.
     if planned is not None:
         _, cost = planned
         assert is_proposed(request)
-        assert cost == kv_checks.txn_cost(request)
+        assert cost == finished(kv_checks.txn_cost(request))
 
 
 @given(PUTS)
@@ -240,7 +244,7 @@ def test_a_put_costs_what_a_transaction_costs_that_holds_it(put: rpc_pb2.PutRequ
     cost = requests.cost_of_planned_puts([put.SerializeToString()])
 
     txn = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_put=put)])
-    assert cost == kv_checks.txn_cost(txn)
+    assert cost == finished(kv_checks.txn_cost(txn))
 
 
 RANGES = st.lists(READ_OPERATIONS, max_size=3)
@@ -278,6 +282,15 @@ def applied(batches: list[list[Step_]], *, has_fast_paths: bool = True) -> tuple
     return repr(seen), trees, machine.store.revision
 
 
+def with_body(outcome: Outcome, view: ReadView) -> Outcome:
+    """Return an outcome with its deferred reads done."""
+    if not isinstance(outcome, Reply) or not outcome.parts:
+        return outcome
+    body = MeasuredBody(view, 0)
+    finished(body.measure(outcome.parts))
+    return Reply(outcome.revision, b"".join(body.pieces()))
+
+
 def apply(machine: StateMachine, batches: list[list[Step_]]) -> list[object]:
     """Apply these; return the results."""
     lease = rpc_pb2.LeaseGrantRequest(ID=GRANTED, TTL=60).SerializeToString()
@@ -289,8 +302,10 @@ def apply(machine: StateMachine, batches: list[list[Step_]]) -> list[object]:
         for _ in turn.apply(index, Term(1), encode_entry([encoded])):
             pass
         result = turn.commit()
-        outcomes = list(joined(result.batches[0][1]))
-        seen.append((outcomes, list(result.changes), result.counts))
+        view = machine.store.look()
+        outcomes = [with_body(one, view) for one in joined(result.batches[0][1])]
+        view.close()
+        seen.append((outcomes, with_previous(result.changes), result.counts))
     return seen
 
 
@@ -360,10 +375,31 @@ def test_plans_that_read_one_long_value_share_it() -> None:
     apply(machine, [[(OperationKind.PUT, put.SerializeToString())]])
     plan = Plan([], [Step(READ, b"a", wants_previous=False)], [])
 
-    first, second = carry_out(machine.backend.look(), [plan, plan], 3, bool, 0).results
+    done = carry_out(machine.backend.look(), [plan, plan], 3, bool, 0, read_bytes_max=30_000)
+    first, second = done.results
 
     assert first.found[0] is not None
     assert first.found[0] is second.found[0]
+
+
+def test_a_turn_that_has_read_enough_for_responses_defers_the_rest() -> None:
+    put = rpc_pb2.PutRequest(key=b"a", value=bytes(1_000_000), prev_kv=True).SerializeToString()
+    delete = rpc_pb2.DeleteRangeRequest(key=b"a", prev_kv=True).SerializeToString()
+    batch = [*[(OperationKind.PUT, put)] * 8, (OperationKind.DELETE_RANGE, delete)]
+    machine = StateMachine(MemoryBackend())
+    turn = machine.begin_turn(0, len(batch))
+    entry = encode_entry([batch_of(BatchId(MemberId(7), 1, 1), batch)])
+    list(turn.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
+
+    replies = [one for one in joined(turn.commit().batches[0][1]) if isinstance(one, Reply)]
+
+    assert [bool(reply.parts) for reply in replies] == [False] * 6 + [True] * 3
+    view = machine.store.look()
+    *_, last_put, deleted = (with_body(reply, view) for reply in replies)
+    assert isinstance(last_put, Reply)
+    assert isinstance(deleted, Reply)
+    assert rpc_pb2.PutResponse.FromString(last_put.body).prev_kv.version == 7
+    assert rpc_pb2.DeleteRangeResponse.FromString(deleted.body).prev_kvs[0].version == 8
 
 
 def test_a_key_whose_length_is_written_too_long_is_stored_as_one_by_one() -> None:
@@ -385,7 +421,8 @@ def test_a_transaction_that_reads_finds_by_its_plan_what_it_finds_in_the_plain_w
     assert plan is not None
     assert not plan.changes
     assert plan.is_serializable == kv_checks.is_serializable(request)
-    assert PlanReplies([view.look_up(plan)], are_txns=True)[0] == read_txn(request, view)
+    expected = with_body(finished(read_txn(request, view)), view)
+    assert PlanReplies([view.look_up(plan)], are_txns=True)[0] == expected
 
 
 @given(st.one_of(READS, PLANNED, any_txn()), st.data())
@@ -400,7 +437,7 @@ def test_only_transactions_that_read_are_planned_as_such(
         read = rpc_pb2.TxnRequest.FromString(bytes(raw))
         assert kv_checks.is_read_only(read)
         assert plan.is_serializable == kv_checks.is_serializable(read)
-        kv_checks.check_txn(read, plan.longest)
+        finished(kv_checks.check_txn(read, plan.longest))
 
 
 SHORT_KEYS = st.sampled_from([b"a", b"b", b"c"])

@@ -8,7 +8,7 @@ from kvstore.backend.schema import Tree
 from kvstore.mvcc.event import Changes
 from kvstore.mvcc.fast.plain_put import PlainPut
 from kvstore.wire.protobuf import bytes_field, encode_varint
-from tests.support.keyspace import Keyspace
+from tests.support.keyspace import Keyspace, with_previous
 
 KEYS = st.sampled_from([b"a", b"b", b"c", b"d" * 127, b"e" * 128, b"f" * 479])
 VALUES = st.one_of(st.binary(min_size=1, max_size=200), st.just(b"x" * 16_383))
@@ -54,17 +54,16 @@ def test_puts_in_one_step_leave_the_same_trees_events_and_answers(
         first = writer.revision + 1
         detached = writer.put_each(plain(puts))
         assert writer.revision == first + len(puts) - 1
-    events.append(list(writer.changes(together.backend.look())))
+    events.append(with_previous(writer.changes(together.backend.look())))
     counts = writer.counts
     expected_detached = []
     with apart.request() as writer:
         revisions = []
         for key, value in puts:
-            previous = writer.put(key, value, 0)
-            if previous is not None and previous.lease:
-                expected_detached.append((previous.lease, key))
+            if lease := writer.put(key, value, 0):
+                expected_detached.append((lease, key))
             revisions.append(writer.end_request())
-    events.append(list(writer.changes(apart.backend.look())))
+    events.append(with_previous(writer.changes(apart.backend.look())))
 
     assert contents(together) == contents(apart)
     assert events[0] == events[1]
@@ -79,7 +78,8 @@ def test_requests_after_many_puts_go_on_from_the_last_of_them() -> None:
     with keyspace.request() as writer:
         first = writer.revision + 1
         writer.put_each(plain([(b"a", b"1"), (b"a", b"2")]))
-        previous = writer.put(b"a", b"3", 0)
+        previous = writer.get(b"a")
+        writer.put(b"a", b"3", 0)
         writer.end_request()
 
     assert previous is not None

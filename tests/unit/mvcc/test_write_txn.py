@@ -1,11 +1,15 @@
 """Puts, deletes and the revisions they take."""
 
+import pytest
+
+from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import Tree
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc.event import Event
-from kvstore.mvcc.key_value import KeyValue, decode_key_value
+from kvstore.mvcc.key_value import KeyValue
 from kvstore.mvcc.range import RangeQuery
 from kvstore.mvcc.store import Store
+from tests.support.counting_backend import Work, counting
 from tests.support.keyspace import EVERYTHING, Keyspace
 
 
@@ -36,7 +40,7 @@ def test_changes_of_one_request_share_its_revision_in_their_order(keyspace: Keys
     keyspace.put(b"b")
     with keyspace.request() as writer:
         writer.put(b"z", b"", 0)
-        assert [p.key for p in writer.delete_range(KeyRange(b"a", b"c"))] == [b"b"]
+        assert writer.delete_range(KeyRange(b"a", b"c")) == 1
         writer.put(b"a", b"", 0)
     assert [(main, [e.key for e in events]) for main, events in keyspace.changes(3)] == [
         (3, [b"z", b"b", b"a"])
@@ -54,14 +58,33 @@ def test_a_range_sees_the_writes_before_it_and_their_revision(keyspace: Keyspace
         assert writer.range(RangeQuery(keys=EVERYTHING)).count == 0
 
 
-def test_a_put_returns_what_was_there(keyspace: Keyspace) -> None:
+def test_a_put_returns_the_lease_that_its_key_had(keyspace: Keyspace) -> None:
     keyspace.put(b"k", b"old", lease=7)
     with keyspace.request() as writer:
-        assert writer.put(b"new", b"", 0) is None
-        previous = writer.put(b"k", b"", 0)
-    assert previous is not None
-    assert (previous.lease, previous.version, previous.mod_revision) == (7, 1, 2)
-    assert decode_key_value(previous.key_value).value == b"old"
+        assert writer.put(b"new", b"", 0) == 0
+        assert writer.put(b"k", b"", 0) == 7
+
+
+@pytest.mark.parametrize("deletes", [True, False])
+def test_long_values_that_are_replaced_are_read_only_when_a_watcher_asks(*, deletes: bool) -> None:
+    work, value = Work(), bytes(100_000)
+    keyspace = Keyspace(counting(MemoryBackend(), work))
+    keys = [b"%02d" % number for number in range(20)]
+    for key in keys:
+        keyspace.put(key, value)
+    before = keyspace.range().kvs
+    work.take()
+
+    with keyspace.request() as writer:
+        if deletes:
+            writer.delete_range(EVERYTHING)
+        else:
+            for key in keys:
+                writer.put(key, b"short", 0)
+    [(_main, events)] = writer.changes(keyspace.backend.look())
+
+    assert work.take().value_bytes < len(value)
+    assert [event.previous for event in events] == before
 
 
 def test_the_previous_of_an_event_is_from_the_revision_before(keyspace: Keyspace) -> None:
@@ -113,7 +136,7 @@ def test_a_delete_of_thousands_of_keys_comes_in_slices(keyspace: Keyspace) -> No
     with keyspace.request() as writer:
         slices = list(writer.delete_slices(KeyRange(b"00100", b"01900")))
     assert max(len(some) for some in slices) <= 512
-    assert [p.key for some in slices for p in some] == [b"%05d" % n for n in range(100, 1900)]
+    assert [key for some in slices for key, _ in some] == [b"%05d" % n for n in range(100, 1900)]
     assert len(keyspace.keys()) == 200
 
 

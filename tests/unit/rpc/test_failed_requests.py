@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from kvstore.apply import deferred
 from kvstore.base import fast_paths
 from kvstore.base.errors import Code, RequestFailed
 from kvstore.mvcc import ReadView
-from kvstore.rpc import auth, kv, list_reply, range_stream
+from kvstore.rpc import auth, kv, range_stream
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.health_checks import HealthChecks
 from kvstore.rpc.http import HttpRoutes
@@ -27,6 +28,9 @@ PUT = rpc_pb2.PutRequest(key=b"new", value=b"v").SerializeToString()
 ALL = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0")
 NOW = rpc_pb2.RangeRequest(key=b"000001", serializable=True, limit=1)
 READ = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_range=ALL)])
+WRITE_AND_READ = rpc_pb2.TxnRequest(
+    success=[*READ.success, rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"new"))]
+)
 
 
 def broken(*_: object, **__: object) -> None:
@@ -39,15 +43,16 @@ def broken_after_a_slice(*_: object, **__: object) -> Iterator[list[bytes]]:
 
 
 FAULTS = [
-    ("Range", rpc_pb2.RangeRequest(key=b"000001", revision=5), ReadView, "short_range", broken),
+    ("Range", rpc_pb2.RangeRequest(key=b"000001", revision=5), ReadView, "range_slices", broken),
     ("Range", ALL, ReadView, "range_slices", broken),
     ("Range", ALL, ReadView, "range_slices", broken_after_a_slice),
-    ("Range", ALL, list_reply, "range_body", broken),
+    ("Range", ALL, deferred, "range_tail", broken),
     ("Range", NOW, ReadView, "short_range", broken),
     ("RangeStream", ALL, ReadView, "range_slices", broken),
     ("RangeStream", ALL, ReadView, "range_slices", broken_after_a_slice),
     ("RangeStream", ALL, range_stream, "range_query", broken),
     ("Txn", READ, kv, "read_txn", broken),
+    ("Txn", WRITE_AND_READ, ReadView, "checked_range_slices", broken_after_a_slice),
     ("DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"a"), ResponseHeaders, "field", broken),
 ]
 if fast_paths.ARE_ON:

@@ -1,5 +1,10 @@
-import pytest
+from collections.abc import Sequence
 
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvstore.backend.backend import SLICE
 from kvstore.base.errors import (
     DuplicateKey,
     InvalidRequest,
@@ -21,8 +26,18 @@ from kvstore.wire.pb.rpc_pb2 import (
     RequestOp,
     TxnRequest,
 )
+from tests.support.slices import finished
 
 OPS_MAX = 4
+
+
+def check_txn(request: TxnRequest, ops_max: int) -> int:
+    """Check a transaction to the end; return how many slices that took."""
+    return 1 + sum(1 for _ in kv_checks.check_txn(request, ops_max))
+
+
+def txn_cost(request: TxnRequest) -> int:
+    return finished(kv_checks.txn_cost(request))
 
 
 def put(key: bytes) -> RequestOp:
@@ -98,7 +113,7 @@ def test_a_transaction_is_refused_for_the_first_thing_wrong_with_it(
     request_: TxnRequest, refusal: type[RequestRefused]
 ) -> None:
     with pytest.raises(refusal):
-        kv_checks.check_txn(request_, OPS_MAX)
+        check_txn(request_, OPS_MAX)
 
 
 @pytest.mark.parametrize(
@@ -117,7 +132,7 @@ def test_a_transaction_is_refused_for_the_first_thing_wrong_with_it(
 def test_writes_of_one_branch_that_meet_are_refused(operations: list[RequestOp]) -> None:
     for request in (TxnRequest(success=operations), TxnRequest(failure=operations)):
         with pytest.raises(DuplicateKey):
-            kv_checks.check_txn(request, 128)
+            check_txn(request, 128)
 
 
 @pytest.mark.parametrize(
@@ -133,11 +148,11 @@ def test_writes_of_one_branch_that_meet_are_refused(operations: list[RequestOp])
     ],
 )
 def test_writes_that_do_not_meet_pass(operations: list[RequestOp]) -> None:
-    kv_checks.check_txn(TxnRequest(success=operations), 128)
+    check_txn(TxnRequest(success=operations), 128)
 
 
 def test_the_two_branches_of_a_transaction_may_write_the_same_key() -> None:
-    kv_checks.check_txn(TxnRequest(success=[put(b"a")], failure=[put(b"a")]), 128)
+    check_txn(TxnRequest(success=[put(b"a")], failure=[put(b"a")]), 128)
 
 
 def test_a_transaction_is_read_only_if_it_holds_nothing_but_ranges() -> None:
@@ -159,5 +174,74 @@ def test_the_cost_of_a_transaction_is_that_of_its_costlier_branch() -> None:
     cheap = [put(b"k")]
     dear = [nested(put(b"key1"), put(b"key2")), get(b"x"), delete(b"y")]
 
-    assert kv_checks.txn_cost(TxnRequest(success=cheap, failure=dear)) == 2 * (256 + 4)
-    assert kv_checks.txn_cost(rpc_pb2.TxnRequest(success=[get(b"x")])) == 0
+    assert txn_cost(TxnRequest(success=cheap, failure=dear)) == 2 * (256 + 4)
+    assert txn_cost(rpc_pb2.TxnRequest(success=[get(b"x")])) == 0
+
+
+Writes = tuple[set[bytes], list[tuple[bytes, bytes]]]
+
+
+def writes_of(operations: Sequence[RequestOp]) -> Writes:
+    """The model of the overlap check: it compares every put with every write so far."""
+    puts: set[bytes] = set()
+    deletes = [
+        (one.request_delete_range.key, one.request_delete_range.range_end)
+        for one in operations
+        if one.HasField("request_delete_range")
+    ]
+
+    def add_put(key: bytes) -> None:
+        if key in puts or any(
+            key == start if not end else start <= key < end for start, end in deletes
+        ):
+            raise DuplicateKey
+        puts.add(key)
+
+    for one in operations:
+        if one.HasField("request_txn"):
+            then, otherwise = writes_of(one.request_txn.success), writes_of(one.request_txn.failure)
+            for key in then[0] | otherwise[0]:
+                add_put(key)
+            deletes += then[1] + otherwise[1]
+    for one in operations:
+        if one.HasField("request_put"):
+            add_put(one.request_put.key)
+    return puts, deletes
+
+
+KEYS = st.sampled_from([b"a", b"b", b"c", b"d", b"e", b"f"])
+OPERATIONS = st.recursive(
+    st.builds(put, KEYS) | st.builds(delete, KEYS, KEYS | st.sampled_from([b"", b"\0"])),
+    lambda inner: st.builds(
+        lambda success, failure: nested(*success, failure=failure),
+        st.lists(inner, max_size=3),
+        st.lists(inner, max_size=3),
+    ),
+    max_leaves=6,
+)
+
+
+@given(st.lists(OPERATIONS, max_size=3))
+def test_overlaps_are_those_of_the_model(operations: list[RequestOp]) -> None:
+    try:
+        writes_of(operations)
+    except DuplicateKey:
+        with pytest.raises(DuplicateKey):
+            check_txn(TxnRequest(success=operations), 128)
+    else:
+        check_txn(TxnRequest(success=operations), 128)
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_thousands_of_puts_and_deletes_are_checked_in_a_linear_number_of_slices(
+    *, is_nested: bool
+) -> None:
+    count = 3000
+    pairs = [(put(b"new/%d" % n), delete(b"old/%d/" % n, b"old/%d0" % n)) for n in range(count)]
+    operations = [nested(*pair) for pair in pairs] if is_nested else [*sum(pairs, ())]
+
+    slices = check_txn(TxnRequest(success=operations), 100_000)
+
+    assert 2 * count / SLICE < slices < 8 * count / SLICE
+    with pytest.raises(DuplicateKey):
+        check_txn(TxnRequest(success=[*operations, put(b"old/1234/k")]), 100_000)

@@ -10,8 +10,7 @@ import pytest
 
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.member import keyspace
-from kvstore.mvcc import read_view
-from kvstore.rpc import list_reply
+from kvstore.rpc import kv, list_reply
 from kvstore.wire.http2.frames import rst_stream_frame, window_update_frame
 from kvstore.wire.pb import rpc_pb2
 from tests.support.hot_path import HotPath
@@ -153,18 +152,37 @@ def test_lists_give_their_places_among_the_readers_back(run: Run, keeps_little: 
     run(test)
 
 
-def test_where_too_much_is_read_already_single_keys_are_read_on(
+def test_while_no_reader_is_free_long_lists_wait_and_short_ones_are_served(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(keyspace, "CLIENT_READERS_MAX", 0)
+    monkeypatch.setattr(keyspace, "CLIENT_READERS_MAX", 1)
+    few = rpc_pb2.RangeRequest(key=b"00001", range_end=b"00002")
 
     async def test(member: HotPath) -> None:
-        single = rpc_pb2.RangeRequest(key=b"000001")
-        refused, found = await member.calls(
-            RANGE, [EVERYTHING.SerializeToString(), single.SerializeToString()]
-        )
-        assert refused.headers["grpc-message"] == "etcdserver: too many requests"
-        assert rpc_pb2.RangeResponse.FromString(found.message).count == 1
+        held = member.member.keyspace.open_view()
+        asked = [one.SerializeToString() for one in (EVERYTHING, EVERYTHING, few)]
+        member.socket.received.clear()
+        member.connection.data_received(member.requests(RANGE, asked))
+        await until(lambda: len(member._open_streams) == 2)
+        for _ in range(100):
+            await asyncio.sleep(0)
+        (short,) = member._answers(bytes(member.socket.received)).values()
+        assert rpc_pb2.RangeResponse.FromString(short.message).count == 10
+
+        member.member.keyspace.close(held)
+        member.scheduler.end_round()
+        long = member._answers(await member.round(b"")).values()
+        assert [rpc_pb2.RangeResponse.FromString(one.message).count for one in long] == [KEYS] * 2
+
+    run(test)
+
+
+def test_more_short_lists_than_there_are_readers_are_all_served(run: Run) -> None:
+    few = rpc_pb2.RangeRequest(key=b"000001", range_end=b"000003", keys_only=True)
+
+    async def test(member: HotPath) -> None:
+        answers = await member.calls(RANGE, [few.SerializeToString()] * 3200)
+        assert {rpc_pb2.RangeResponse.FromString(one.message).count for one in answers} == {2}
 
     run(test)
 
@@ -217,7 +235,7 @@ def test_a_client_that_has_stopped_reading_lets_go_of_the_view_in_the_end(
 def test_nobody_waits_while_many_keys_are_counted(
     run: Run, fields: dict[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(read_view, "_SHORT_SLICES", 2)
+    monkeypatch.setattr(kv, "SHORT_SLICES", 2)
     monkeypatch.setattr(list_reply, "EMPTY_SLICES_MAX", 1)
     page = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", serializable=True, **fields)  # type: ignore[arg-type]
     key = rpc_pb2.RangeRequest(key=b"000001", serializable=True)

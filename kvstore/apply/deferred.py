@@ -1,0 +1,119 @@
+"""Turns the parts of a response into bytes, in slices and with bounded memory.
+
+Applying a request does not read the ranges in it. It notes them as `DeferredRead`s, and the member
+whose client waits reads them from a view afterwards: the history shows what each would have seen.
+Responses to reads are made of the same parts.
+
+A protobuf message begins with its size. So `measure` reads all ranges once and keeps the first
+bytes; `pieces` reads the rest again while the response is sent.
+"""
+
+from collections.abc import Generator, Sequence
+from typing import Final
+
+from kvstore.apply.reply import END, DeferredRead, Part, range_tail, repeated_field
+from kvstore.apply.slicing import Sliced, SliceMeter
+from kvstore.backend.backend import SLICE
+from kvstore.mvcc import RangeSlices, RangeTail, ReadView
+from kvstore.wire.protobuf import WireType, encode_varint
+
+MESSAGE_BYTES_MAX: Final = 2**31 - 1
+"""The longest message that grpc-go's servers send by default."""
+_SINGLE_READ_RECORDS: Final = 4
+"""Starting a range costs about as much as visiting so many records."""
+
+
+class MeasuredBody:
+    """A response without its header, whose size is known once `measure` has ended."""
+
+    def __init__(self, view: ReadView | None, kept_bytes_max: int) -> None:
+        """`view` may be None if no part is a read. Of the ranges, `kept_bytes_max` are kept."""
+        self.size_bytes = 0
+        """The size so far. Measuring ends early above `MESSAGE_BYTES_MAX`."""
+        self.kept: list[bytes | DeferredRead] = []
+        """The body in order; a read stands for keys that were not kept."""
+        self.is_whole = True
+        """Whether `kept` holds bytes only."""
+        self._view = view
+        self._spare_bytes = kept_bytes_max
+        self._meter = SliceMeter()
+
+    def measure(self, parts: Sequence[Part]) -> Sliced[None]:
+        """Read the ranges of `parts`, and work out the sizes of the messages around them."""
+        # For each open message: the place of its tag and size, its field number, where it starts.
+        open_messages: list[tuple[int, int, int]] = []
+        for part in parts:
+            if isinstance(part, bytes):
+                self._add(part)
+            elif isinstance(part, DeferredRead):
+                yield from self._measure_read(part)
+            elif part == END:
+                place, number, start = open_messages.pop()
+                tag = encode_varint(number << 3 | WireType.LENGTH_DELIMITED)
+                head = tag + encode_varint(self.size_bytes - start)
+                self.kept[place] = head
+                self.size_bytes += len(head)
+            else:
+                open_messages.append((len(self.kept), part, self.size_bytes))
+                self.kept.append(b"")
+            if self.size_bytes > MESSAGE_BYTES_MAX:
+                return
+            if self._meter.is_full():
+                yield
+
+    def whole(self) -> bytes:
+        """Return the body, all of which was kept."""
+        assert self.is_whole
+        return b"".join([piece for piece in self.kept if isinstance(piece, bytes)])
+
+    def pieces(self) -> Generator[bytes, None, None]:
+        """Yield the body; each piece, which may be empty, is a slice of work."""
+        waiting: list[bytes] = []
+        kept, self.kept = self.kept[::-1], []
+        while kept:
+            part = kept.pop()
+            if isinstance(part, bytes):
+                waiting.append(part)
+                if not self._meter.is_full(1, len(part)):
+                    continue
+            yield b"".join(waiting)
+            waiting = []
+            if isinstance(part, DeferredRead):
+                for key_values in self._slices(part):
+                    yield repeated_field(part.field, key_values)
+        yield b"".join(waiting)
+
+    def _measure_read(self, read: DeferredRead) -> Sliced[None]:
+        slices = self._slices(read)
+        # Other slices may have passed over many records without showing them.
+        is_lookup = read.query.keys.is_single and read.query.revision <= 0
+        first, read_bytes = len(self.kept), 0
+        while self.size_bytes <= MESSAGE_BYTES_MAX:
+            try:
+                piece = repeated_field(read.field, next(slices))
+            except StopIteration as stop:
+                tail: RangeTail = stop.value
+                if read_bytes <= self._spare_bytes:
+                    self._spare_bytes -= read_bytes
+                if read.has_tail:
+                    self._add(range_tail(tail.count, more=tail.more))
+                return
+            self.size_bytes += len(piece)
+            read_bytes += len(piece)
+            if read_bytes > self._spare_bytes:
+                self.kept[first:] = [read]
+                self.is_whole = False
+            elif piece:
+                self.kept.append(piece)
+            if self._meter.is_full(_SINGLE_READ_RECORDS if is_lookup else SLICE, len(piece)):
+                yield
+
+    def _slices(self, read: DeferredRead) -> RangeSlices:
+        assert self._view is not None, "a deferred read without a view"
+        if read.is_checked:
+            return self._view.checked_range_slices(read.query)
+        return self._view.range_slices(read.query)
+
+    def _add(self, piece: bytes) -> None:
+        self.kept.append(piece)
+        self.size_bytes += len(piece)

@@ -1,0 +1,34 @@
+"""Tells a generator when it has done enough work for one slice."""
+
+from collections.abc import Generator
+from typing import Final, TypeVar
+
+from kvstore.backend.backend import SLICE
+
+_BYTES_PER_RECORD: Final = 1024
+"""Copying so many bytes counts as much as visiting one record."""
+
+_Result = TypeVar("_Result")
+Sliced = Generator[None, None, _Result]
+"""Work that yields between slices, and returns its result."""
+
+
+class SliceMeter:
+    """Adds up small pieces of work, such as the operations of a transaction."""
+
+    __slots__ = ("_work",)
+
+    def __init__(self) -> None:
+        self._work = 0
+
+    def add(self, records: int, size_bytes: int) -> None:
+        """Count some work where the caller cannot yield."""
+        self._work += records * _BYTES_PER_RECORD + size_bytes
+
+    def is_full(self, records: int = 1, size_bytes: int = 0) -> bool:
+        """Count some work; return whether it completes a slice, so that the caller should yield."""
+        self.add(records, size_bytes)
+        if self._work < SLICE * _BYTES_PER_RECORD:
+            return False
+        self._work = 0
+        return True

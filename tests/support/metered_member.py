@@ -1,0 +1,87 @@
+"""A real member on LMDB whose clock runs by the work that it does, not by time."""
+
+import asyncio
+import tracemalloc
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from kvstore.base.limits import KIB, Limits
+from kvstore.mvcc import Store
+from tests.support.counting_backend import Work, counting
+from tests.support.hot_path import Answer, HotPath
+
+RECORDS_PER_SLICE: Final = 500
+"""So much work takes `Limits.slice_s` by the member's clock."""
+
+
+@dataclass
+class Cost:
+    """What a member spent on some calls. Work is in records; a KiB counts as one more."""
+
+    work: int = 0
+    longest_step: int = 0
+    """The most work in one iteration of the loop."""
+    memory_bytes: int = 0
+    """The peak of Python's allocations, above their level before."""
+    response_bytes: int = 0
+
+
+class _TimedWork(Work):
+    def __init__(self, member: HotPath) -> None:
+        super().__init__()
+        self._member = member
+        self._record_s = member.member.config.limits.slice_s / RECORDS_PER_SLICE
+
+    def count(self, records: int, value_bytes: int) -> None:
+        super().count(records, value_bytes)
+        self._member.clock.advance((records + value_bytes / KIB) * self._record_s)
+
+
+class MeteredMember(HotPath):
+    """A `HotPath` that counts what passes through its storage engine."""
+
+    def __init__(self, directory: Path, *, limits: Limits | None = None) -> None:
+        super().__init__(directory, limits=limits)
+        self.work = _TimedWork(self)
+
+    async def start(self) -> None:
+        await super().start()
+        self.scheduler.end_round()
+        machine = self.member.machine
+        machine.backend = counting(machine.backend, self.work)
+        machine.store = Store(machine.backend)
+        self.member.keyspace.changed()
+
+    async def measure(self, path: str, messages: list[bytes]) -> tuple[list[Answer], Cost]:
+        """Make calls in one piece. The client reads at once, and keeps no response body."""
+        first, requests = self._next_stream, self.requests(path, messages)
+        answers = {first + 2 * number: Answer() for number in range(len(messages))}
+        cost = Cost()
+        self.socket.received.clear()
+        self.work.take()
+        tracemalloc.start()
+        try:
+            self.connection.data_received(requests)
+            while self._open_streams or self.socket.received:
+                assert self._failure is None, self._failure
+                self._note_step(cost, answers)
+                self.scheduler.end_round()
+                await asyncio.sleep(0)
+            await asyncio.sleep(0)  # in which the last responses are written
+            self._note_step(cost, answers)
+            cost.memory_bytes = tracemalloc.get_traced_memory()[1]
+        finally:
+            tracemalloc.stop()
+        return list(answers.values()), cost
+
+    def _note_step(self, cost: Cost, answers: dict[int, Answer]) -> None:
+        done = self.work.take()
+        work = done.records + done.value_bytes // KIB
+        cost.work += work
+        cost.longest_step = max(cost.longest_step, work)
+        for stream, part in self._answers(bytes(self.socket.received)).items():
+            if stream in answers:
+                answers[stream].headers |= part.headers
+                cost.response_bytes += len(part.body)
+        self.socket.received.clear()

@@ -1,0 +1,16 @@
+"""Runs sliced work to its end."""
+
+from collections.abc import Generator
+from typing import TypeVar
+
+_Result = TypeVar("_Result")
+
+
+def finished(slices: Generator[None, None, _Result]) -> _Result:
+    """Take all slices at once; return the result."""
+    while True:
+        try:
+            next(slices)
+        except StopIteration as stop:
+            result: _Result = stop.value
+            return result
