@@ -27,13 +27,14 @@ STAMP = "made-of"
 C_FOLDER = f"c-{sysconfig.get_config_var('SOABI')}-mypy-{metadata.version('mypy')}"
 """The C and its objects, which serve one Python and one mypy."""
 MODULES = {
-    "apply": "alarms command deferred demand meta operations reply requests slicing state_machine txn",
+    "apply": "alarms command deferred demand meta operations reply requests slicing"
+    " state_machine txn",
     "apply/fast": "operations planning replies short",
     "backend": "budget file_space footprint lmdb_backend lmdb_txn",
     "base": "histogram",
     "lease": "expiry_queue lessor",
-    "member": "admission agenda announcements applying forwarding guarded keyspace lease_keeper member"
-    " node pacing proposals proposed_room proposing publishing reads roster syncing",
+    "member": "admission agenda announcements applying forwarding guarded keyspace lease_keeper"
+    " member node pacing proposals proposed_room proposing publishing reads roster syncing",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "plain_put plan recent_reads",
     "raft": "consensus following journal leading peer_connection peer_link peer_message"
