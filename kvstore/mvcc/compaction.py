@@ -1,140 +1,143 @@
 """Removes the records that compactions made unreadable, in slices.
 
-After a compaction at C only the newest version at or below C of each key can still be read. Walking
-REVISIONS down from C, the first record met of a key is that version; all older ones hang below it
-on the key's chain. It stays unless it is a tombstone. Of revision C itself everything stays, the
-tombstones too: a watcher that starts at C must see all of it.
+After a compaction at C only the newest version at or below C of each key can still be read. So a
+record is garbage if one at or below C names it as the version before, or if it is a tombstone below
+C. Of revision C itself everything stays: a watcher that starts at C must see all of it.
 
-The walk ends at the revision of the last complete removal, inclusive. Each record that is left
-below is on the chain of a record that the walk meets, or still the newest version of its key. But
-records that were kept of that revision itself may be superfluous now.
-
-The transaction of each slice also stores where the walk stands, so a crash repeats nothing and
-leaves nothing behind.
+Removal alternates between two phases. It scans REVISIONS upwards and collects a bounded amount of
+garbage; then it deletes that in the order of revisions, so that neighbours leave a page together
+and few pages are copied. A record thus goes only after the version before it, and no crash can cut
+a chain off from the scan. After each round the trees note how far the scan has got, and a restart
+goes on from that revision, inclusive.
 """
 
 import struct
-from itertools import islice
-from typing import NamedTuple
+from heapq import heappop, heappush
+from typing import Final
 
 from kvstore.backend.backend import Reader, WriteTxn
 from kvstore.backend.schema import REVISIONS, Tree
 from kvstore.mvcc import meta
 from kvstore.mvcc.key_value import key_of
-from kvstore.mvcc.layout import (
-    HEAD,
-    HISTORY,
-    HISTORY_BYTES,
-    LIVE,
-    delete_head,
-    get_head,
-)
+from kvstore.mvcc.layout import HEAD, HISTORY, HISTORY_BYTES, LIVE, delete_head, get_head
 from kvstore.mvcc.revision import NEVER_COMPACTED, Revision, encode_revision
 
-_PROGRESS = struct.Struct(">qQQQQ")
-_CHAIN_END = Revision(0, 0)
+_GARBAGE_MAX: Final = 1 << 17
+"""Records that one round collects: 8 MB of memory."""
+_BYTES_PER_RECORD: Final = 4096
+"""A long record counts for several, since reading it copies its value."""
+_PLACE_BYTES: Final = len(encode_revision(0, 0))
+_TOMBSTONE_MARK: Final = b"t"
+"""Follows the place of a tombstone among the garbage: its key may have to go with it."""
 
-
-class _Progress(NamedTuple):
-    """Where the walk towards `target` stands."""
-
-    target: int
-    above: Revision
-    """Everything from here up to the target is done, except for `chain`."""
-    chain: Revision
-    """The next record of a key's chain to delete; main 0: none."""
+_OLD_PROGRESS: Final = struct.Struct(">qQQQQ")
+"""`meta.REMOVAL`, which earlier releases write. They walk down each key's chain; the last two
+numbers are the next record of the chain that they were deleting, or 0."""
 
 
 class Removal:
-    """Removes the garbage slice by slice. Stateless: the trees say how far it has got."""
+    """Removes the garbage of one keyspace. Each step's transaction must be committed."""
+
+    def __init__(self, garbage_max: int = _GARBAGE_MAX) -> None:
+        self._garbage_max = garbage_max
+        self._target = NEVER_COMPACTED
+        self._next: bytes | None = None
+        """Where the scan goes on; None once it has passed the target."""
+        self._garbage: list[bytes] = []
+        """A heap of places."""
+        self._is_deleting = False
 
     def step(self, txn: WriteTxn, records_max: int) -> bool:
-        """Do one slice in `txn`; return whether all is done."""
-        return remove_slice(txn, records_max)
+        """Look at about `records_max` records; return whether all garbage is gone.
+
+        No read, hash or watch at a revision that can be read shows the difference.
+        """
+        if self._next is None and not self._is_deleting:
+            if _finish_old_chain(txn, records_max):
+                return False
+            if not has_garbage(txn):
+                return True
+            self._target = meta.get(txn, meta.COMPACT_REVISION, NEVER_COMPACTED)
+            removed = meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED)
+            self._next = encode_revision(max(removed, 0), 0)
+        left = records_max
+        if not self._is_deleting:
+            left = self._collect(txn, left)
+        if self._is_deleting:
+            self._delete(txn, left)
+        return not has_garbage(txn)
+
+    def _collect(self, txn: Reader, left: int) -> int:
+        """Scan up to `left` records; return how many more this step may look at."""
+        assert self._next is not None
+        target, garbage = self._target, self._garbage
+        for place, record in txn.scan(REVISIONS, self._next, encode_revision(target + 1, 0)):
+            if left <= 0 or len(garbage) >= self._garbage_max:
+                self._next = place
+                self._is_deleting = len(garbage) >= self._garbage_max
+                return left
+            left -= 1 + len(record) // _BYTES_PER_RECORD
+            kind, previous_main, previous_sub = HISTORY.unpack_from(record)
+            if 0 < previous_main < target:
+                heappush(garbage, encode_revision(previous_main, previous_sub))
+            if kind != LIVE and Revision.decode(place).main < target:
+                heappush(garbage, place + _TOMBSTONE_MARK)
+        self._next, self._is_deleting = None, True
+        return left
+
+    def _delete(self, txn: WriteTxn, left: int) -> None:
+        garbage = self._garbage
+        while garbage and left > 0:
+            left -= 1
+            place = heappop(garbage)
+            if len(place) > _PLACE_BYTES:
+                _delete_tombstone(txn, place[:_PLACE_BYTES])
+            else:
+                txn.delete(REVISIONS, place)
+        if garbage:
+            return
+        self._is_deleting = False
+        removed = self._target
+        if self._next is not None:
+            removed = min(Revision.decode(self._next).main, removed - 1)
+        meta.put(txn, meta.REMOVED_REVISION, removed)
 
 
 def has_garbage(txn: Reader) -> bool:
-    """Whether there is anything for `remove_slice` to do."""
+    """Whether there is anything for a `Removal` to do."""
     compacted = meta.get(txn, meta.COMPACT_REVISION, NEVER_COMPACTED)
     return meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED) < compacted
 
 
-def remove_slice(txn: WriteTxn, records_max: int) -> bool:
-    """Look at about `records_max` records; return whether all garbage is gone.
-
-    No read, hash or watch at a revision that can be read shows the difference.
-    """
-    progress = _load(txn)
-    if progress is None:
-        return True
-    target, above, chain = progress
-    floor = encode_revision(max(meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED), 0), 0)
-    removed: set[bytes] = set()
-    left, chain = _cut_chain(txn, chain, records_max, removed)
-    # Collected before the first deletion: a tree must not change under its scan.
-    records = list(islice(txn.scan_back(REVISIONS, encode_revision(*above), floor), left))
-    at_end = len(records) < left
-    for place, record in records:
-        if left <= 0:
-            at_end = False
-            break
-        left -= 1
-        above = Revision.decode(place)
-        if place in removed:
-            continue
-        kind, *previous = HISTORY.unpack_from(record)
-        if kind != LIVE and above.main < target:
-            txn.delete(REVISIONS, place)
-            _forget_head(txn, key_of(record[HISTORY_BYTES:]), above)
-        if previous[0] == target:
-            continue  # it stays; the walk meets it next, and then cuts its chain
-        left, chain = _cut_chain(txn, Revision(*previous), left, removed)
-    if not at_end or chain != _CHAIN_END:
-        txn.put(Tree.META, meta.REMOVAL, _PROGRESS.pack(target, *above, *chain))
-        return False
-    meta.put(txn, meta.REMOVED_REVISION, target)
-    txn.delete(Tree.META, meta.REMOVAL)
-    return not has_garbage(txn)
-
-
-def _load(txn: Reader) -> _Progress | None:
-    """Return the walk under way, else the next one, else None."""
-    data = txn.get(Tree.META, meta.REMOVAL)
-    if data is not None:
-        target, *rest = _PROGRESS.unpack(data)
-        return _Progress(target, Revision(*rest[:2]), Revision(*rest[2:]))
-    if not has_garbage(txn):
-        return None
-    target = meta.get(txn, meta.COMPACT_REVISION, NEVER_COMPACTED)
-    return _Progress(target, Revision(target + 1, 0), _CHAIN_END)
-
-
-def _cut_chain(
-    txn: WriteTxn, revision: Revision, left: int, removed: set[bytes]
-) -> tuple[int, Revision]:
-    """Delete up to `left` records of a chain, newest first; return how much is left of each.
-
-    A record that is not there ends the chain: an earlier removal took it and all below.
-    """
-    while revision.main:
-        if left <= 0:
-            return left, revision
-        place = encode_revision(*revision)
-        record = txn.get(REVISIONS, place)
-        if record is None:
-            break
-        txn.delete(REVISIONS, place)
-        removed.add(place)
-        left -= 1
-        _kind, *previous = HISTORY.unpack_from(record)
-        revision = Revision(*previous)
-    return left, _CHAIN_END
-
-
-def _forget_head(txn: WriteTxn, key: bytes, tombstone: Revision) -> None:
-    """Drop the key itself if `tombstone` is its newest version."""
+def _delete_tombstone(txn: WriteTxn, place: bytes) -> None:
+    """Delete a tombstone, and its key if it is that key's newest version."""
+    record = txn.get(REVISIONS, place)
+    if record is None:
+        return  # a later version has named it, too
+    txn.delete(REVISIONS, place)
+    key = key_of(record[HISTORY_BYTES:])
     head = get_head(txn, key)
     assert head is not None, "a tombstone without a head"
     _kind, main, sub, *_ = HEAD.unpack_from(head)
-    if (main, sub) == tombstone:
+    if encode_revision(main, sub) == place:
         delete_head(txn, key)
+
+
+def _finish_old_chain(txn: WriteTxn, records_max: int) -> bool:
+    """Go on deleting a chain that an earlier release has cut; return whether there was one.
+
+    No record names its first one any more, so the scan would leave that behind.
+    """
+    data = txn.get(Tree.META, meta.REMOVAL)
+    if data is None:
+        return False
+    *walk, main, sub = _OLD_PROGRESS.unpack(data)
+    for _ in range(records_max):
+        record = txn.get(REVISIONS, encode_revision(main, sub))
+        if record is None:
+            txn.delete(Tree.META, meta.REMOVAL)
+            return True
+        txn.delete(REVISIONS, encode_revision(main, sub))
+        _kind, main, sub = HISTORY.unpack_from(record)
+    txn.put(Tree.META, meta.REMOVAL, _OLD_PROGRESS.pack(*walk, main, sub))
+    return True

@@ -27,6 +27,7 @@ class Store:
         self.compact_revision = meta.get(txn, meta.COMPACT_REVISION, NEVER_COMPACTED)
         """The oldest revision that can be read."""
         self._removed_revision = NEVER_COMPACTED
+        self._removal = Removal()
         txn.close()
         self._counts = RangeCounts() if fast_paths.ARE_ON else None
         self._recent = RecentReads(self.revision) if fast_paths.ARE_ON else None
@@ -45,7 +46,7 @@ class Store:
             txn = self._backend.look()
             self._removed_revision = meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED)
             txn.close()
-        return Removal() if self._removed_revision < self.compact_revision else None
+        return self._removal if self._removed_revision < self.compact_revision else None
 
     def begin(self, txn: WriteTxn) -> KeyspaceWriter:
         """Return the writer for `txn`, at most one per transaction."""

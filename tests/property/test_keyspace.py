@@ -25,6 +25,7 @@ from kvstore.backend.schema import Tree
 from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange
 from kvstore.mvcc import meta
+from kvstore.mvcc.compaction import Removal
 from kvstore.mvcc.hash import HashResult
 from kvstore.mvcc.key_value import decode_key_value, key_of
 from kvstore.mvcc.layout import HEAD, HISTORY_BYTES, scan_heads
@@ -160,8 +161,9 @@ class KeyspaceMachine(RuleBasedStateMachine):
         removal.step(txn, batch)
         if commits:
             txn.commit()
-        else:
+        else:  # a crash, which also ends what the removal has in memory
             txn.abort()
+            self.store._removal = Removal(garbage_max=batch)
 
     @rule()
     def remove_all(self) -> None:

@@ -1,10 +1,18 @@
 """What compaction takes at once, what it leaves, and what removal does later."""
 
+import struct
+from pathlib import Path
+from random import Random
+
 import pytest
 
+from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import KeyRange
+from kvstore.base.limits import GIB
+from kvstore.mvcc import meta
+from kvstore.mvcc.revision import encode_revision
 from kvstore.mvcc.store import Store
 from tests.support.keyspace import Keyspace
 
@@ -133,3 +141,42 @@ def test_the_hash_does_not_depend_on_how_far_removal_has_got(keyspace: Keyspace)
         txn.commit()
         hashes.add(keyspace.hash())
     assert len(hashes) == 1
+
+
+def test_a_removal_that_an_earlier_release_has_begun_leaves_nothing_behind(
+    keyspace: Keyspace,
+) -> None:
+    for _ in range(20):
+        keyspace.put(b"k")
+    keyspace.compact(21)
+    txn = keyspace.backend.begin_write()
+    for main in range(12, 21):  # it walks down the key's chain
+        txn.delete(Tree.REVISIONS, encode_revision(main, 0))
+    txn.put(Tree.META, meta.REMOVAL, struct.pack(">qQQQQ", 21, 21, 0, 11, 0))
+    txn.commit()
+    keyspace.remove()
+    assert stored(keyspace, Tree.REVISIONS) == 1
+    assert keyspace.backend.look().get(Tree.META, meta.REMOVAL) is None
+
+
+@pytest.mark.slow
+def test_removal_copies_each_page_about_once_however_the_keys_were_written(tmp_path: Path) -> None:
+    backend = LmdbBackend(tmp_path, quota_bytes=GIB)
+    store, rng = Store(backend), Random(0)
+    txn = backend.begin_write()
+    writer = store.begin(txn)
+    for _ in range(20_000):
+        writer.put(b"%d" % rng.randrange(400), bytes(100), 0)
+        writer.end_request()
+    writer.compact(writer.revision)
+    writer.finish()
+    txn.commit()
+    store.commit(writer)
+    size = backend.size_bytes
+    while (removal := store.removal()) is not None:  # the first checkpoint pins every page
+        txn = backend.begin_write()
+        removal.step(txn, 1000)
+        txn.commit()
+    assert backend.live_bytes < size / 5
+    assert backend.size_bytes < 1.5 * size
+    backend.close()
