@@ -1,30 +1,19 @@
 """Backups and snapshots are read piece by piece, also by the compiled modules."""
 
-import tracemalloc
+import subprocess
+import sys
 
-from kvstore.apply.snapshot import head_of, snapshot_chunks
-from kvstore.backend.memory_backend import MemoryBackend
-from kvstore.base.ids import ClusterId
-from kvstore.base.limits import KIB
-from tests.support.keyspace import Keyspace
+import pytest
 
-KEYS, VALUE_BYTES = 100, 50 * KIB
+from tests.support import snapshot_memory
+from tests.support.snapshot_memory import KEYS, VALUE_BYTES
 
 
+@pytest.mark.slow
 def test_a_snapshot_holds_only_a_few_values_at_a_time() -> None:
-    keyspace = Keyspace(MemoryBackend())
-    for number in range(KEYS):
-        keyspace.put(b"%d" % number, bytes(VALUE_BYTES))
-    txn = keyspace.backend.begin_read()
-    chunks = snapshot_chunks(txn, head_of(txn, ClusterId(1), b""), chunk_bytes_max=32 * KIB)
-
-    tracemalloc.start()
-    try:
-        sent_bytes = sum(map(len, chunks))
-        _, peak_bytes = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-        txn.close()
+    """A new process gets the compiled modules of `make test`; this one has the sources."""
+    printed = subprocess.check_output([sys.executable, "-m", snapshot_memory.__name__])
+    sent_bytes, peak_bytes = map(int, printed.split())
 
     assert sent_bytes > KEYS * VALUE_BYTES
     assert peak_bytes < 10 * VALUE_BYTES
