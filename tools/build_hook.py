@@ -15,6 +15,10 @@ class CompiledModules(BuildHookInterface):
         """Compile, and say what has to be in the wheel beside the sources."""
         if version == "editable":  # its modules are the sources, which change
             return
+        # Makes `former_name` the last place where Python looks for modules. An editable install has
+        # no such folder beside this file, and Python 3.15 would warn of that at every start.
+        search_path = Path(self.root, "cluster", "former_name.pth")
+        build_data["force_include"][str(search_path)] = "kvstore_former_name.pth"
         tree = Path(self.directory, "compiled")
         tool = Path(self.root, "tools", "compile_modules.py")
         done = subprocess.run([sys.executable, tool, tree], check=False)
