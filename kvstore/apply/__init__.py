@@ -3,8 +3,9 @@
 * **Entries:** `command` has their bytes. `state_machine` applies them, a turn in one transaction.
   `permits` checks permissions.
 * **Requests on keys:** `operations` carries them out, and `txn` whole transactions. `requests`
-  decodes them, and `plain_txn` knows the form of older members. `reply` makes the answers. Fast
-  paths are in `fast`.
+  and `deep_txn` decode them, and `plain_txn` knows the form of older members. `reply` makes the
+  answers; the ranges in them are read after the turn (`deferred`). `slicing` says when to yield.
+  Fast paths are in `fast`.
 * **Beside the keys:** `alarms`; `auth_operations` for users and roles; `meta` for the applied index
   and the membership.
 * **The whole state:** `snapshot` makes it a stream for another member, and a keyspace again;

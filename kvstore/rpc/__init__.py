@@ -23,9 +23,9 @@ process would end: nobody may propose it before all members have the new version
 `lock.py` and `election.py`, which reach the other services by `recipes.py` and `local_calls.py`;
 `health.py`; `revisions.py`, the times of revisions.
 
-**What they share:** `call.py`, the ports to the wire; `quota.py`; `steps.py`, `list_reply.py` and
-`long_reads.py` for long answers; `guarded_stream.py`, `stream_guard.py` and `stream_gate.py`, which
-end streams. Fast paths of the KV service are in `fast`.
+**What they share:** `call.py`, the ports to the wire; `quota.py`; `steps.py`, `step_queue.py`,
+`list_reply.py` and `long_reads.py` for long answers; `guarded_stream.py`, `stream_guard.py` and
+`stream_gate.py`, which end streams. Fast paths of the KV service are in `fast`.
 
 **HTTP:** `http.py` with `health_checks.py`, behind `cross_origin.py` and `host_whitelist.py`;
 `gateway.py` serves the rpcs as JSON, also over websockets (`gateway_websocket.py`). Bodies are

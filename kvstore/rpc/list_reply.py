@@ -54,6 +54,12 @@ class ResponseDropped(OutcomeUnknown):
     )
 
 
+class ResponseTooLarge(OutcomeUnknown):
+    """A write was applied, so its client must not get the code of a refusal."""
+
+    message = "the request was applied, but its response exceeds 2 GiB; read the keys in pages"
+
+
 class _PinnedView:
     """A reader of the storage engine, which the responses of one turn share."""
 
@@ -61,6 +67,7 @@ class _PinnedView:
         self.view = member.keyspace.open_view(is_for_client=is_for_read)
         self.iteration = queue.iteration
         self.users = 1
+        self.is_for_read = is_for_read
         self._keyspace = member.keyspace
         self._queue = queue
 
@@ -243,6 +250,8 @@ class _LongReply:
         header = self._headers.field(revision, self._member.consensus.term)
         size = len(header) + self._measured.size_bytes
         if size > MESSAGE_BYTES_MAX:
+            if self._pinned is not None and not self._pinned.is_for_read:
+                raise ResponseTooLarge
             self._release()
             text = f"trying to send message larger than max ({size} vs. {MESSAGE_BYTES_MAX})"
             self._call.fail(Code.RESOURCE_EXHAUSTED, text)

@@ -6,7 +6,14 @@ merges them has the answer that Range would have given.
 
 from kvstore.apply.reply import range_body, range_kvs
 from kvstore.apply.requests import range_query
-from kvstore.base.errors import InvalidMessage, InvalidRequest, RpcError, Stopped, Unimplemented
+from kvstore.base.errors import (
+    InvalidMessage,
+    InvalidRequest,
+    RpcError,
+    Stopped,
+    TooManyRequests,
+    Unimplemented,
+)
 from kvstore.base.limits import MIB
 from kvstore.member import Member
 from kvstore.mvcc import RangeQuery, RangeResult, RangeSlices, ReadView
@@ -16,7 +23,8 @@ from kvstore.rpc.call import Method, StreamCall, StreamHandler
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.long_reads import NotRead, Patience
 from kvstore.rpc.pipeline import Pipeline
-from kvstore.rpc.steps import run_step, step_later, step_soon
+from kvstore.rpc.step_queue import StepQueue
+from kvstore.rpc.steps import step_later
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import message_field
 
@@ -40,8 +48,14 @@ class RangeStreamService:
     """Opens the streams of `/etcdserverpb.KV/RangeStream`."""
 
     def __init__(
-        self, member: Member, headers: ResponseHeaders, pipeline: Pipeline, access: AccessControl
+        self,
+        member: Member,
+        headers: ResponseHeaders,
+        pipeline: Pipeline,
+        access: AccessControl,
+        queue: StepQueue,
     ) -> None:
+        self._queue = queue
         self._member = member
         self._headers = headers
         self._pipeline = pipeline
@@ -52,21 +66,26 @@ class RangeStreamService:
         return {"/etcdserverpb.KV/RangeStream": self._pipeline.stream(self._open)}
 
     def _open(self, call: StreamCall) -> StreamHandler:
-        return _RangeStream(call, self._member, self._headers, self._pipeline, self._access)
+        return _RangeStream(
+            call, self._member, self._headers, self._pipeline, self._access, queue=self._queue
+        )
 
 
 class _RangeStream:
     """One stream; it holds its view until its end."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the call, and the collaborators of its service
         self,
         call: StreamCall,
         member: Member,
         headers: ResponseHeaders,
         pipeline: Pipeline,
         access: AccessControl,
+        *,
+        queue: StepQueue,
     ) -> None:
         self._call = call
+        self._queue = queue
         self._member = member
         self._headers = headers
         self._pipeline = pipeline
@@ -115,17 +134,28 @@ class _RangeStream:
     def _begin(self, error: RpcError | None) -> None:
         if self._is_over:
             return
-        assert self._query is not None
         try:
             if error is not None:
                 raise error
-            self._access.check_range(self._call, self._query.keys)
-            self._view = self._member.keyspace.open_view()
-            self._slices = self._view.range_slices(self._query)
+            self._queue.start(self._open, self._fail)
         except RpcError as refusal:
             self._fail(refusal)
+
+    def _open(self) -> None:
+        if self._is_over:
             return
-        run_step(self._step, self._fail)
+        assert self._query is not None
+        self._access.check_range(self._call, self._query.keys)
+        try:
+            self._view = self._member.keyspace.open_view()
+        except TooManyRequests:
+            self._queue.when_reader_is_free(self._open, self._fail)
+            return
+        self._slices = self._view.range_slices(self._query)
+        self._step()
+
+    def _resume(self) -> None:
+        self._queue.soon(self._step, self._fail)
 
     def _step(self) -> None:
         """Read and send for one slice of time; the rest follows between other requests."""
@@ -138,7 +168,7 @@ class _RangeStream:
         if call.unsent_bytes > _UNSENT_BYTES_MAX:
             if self._patience.is_over(call.unsent_bytes):
                 raise NotRead
-            step_later(member.scheduler, _DRAIN_LOOK_S, self._step, self._fail)
+            step_later(member.scheduler, _DRAIN_LOOK_S, self._resume, self._fail)
             return
         assert self._slices is not None
         deadline = member.clock.monotonic() + member.config.limits.slice_s / 2
@@ -152,7 +182,7 @@ class _RangeStream:
                 self._take(key_value)
             if member.clock.monotonic() >= deadline or call.unsent_bytes > _UNSENT_BYTES_MAX:
                 break
-        step_soon(member.scheduler, self._step, self._fail)
+        self._resume()
 
     def _take(self, key_value: bytes) -> None:
         is_first_full = not self._has_sent and len(self._waiting) >= _FIRST_KEYS
@@ -187,3 +217,4 @@ class _RangeStream:
             self._slices.close()
         if self._view is not None:
             self._member.keyspace.close(self._view)
+            self._queue.reader_freed()

@@ -83,7 +83,7 @@ class Services:
             **kv.methods(),
             **ClusterService(member, node.reconfiguration, headers, pipeline).methods(),
             **MaintenanceService(member, headers, pipeline, access, node.defragmentation).methods(),
-            **RangeStreamService(member, headers, pipeline, access).methods(),
+            **RangeStreamService(member, headers, pipeline, access, kv.queue).methods(),
             **RevisionsService(member, node.timekeeper, headers, pipeline).methods(),
             **SnapshotService(member, pipeline).methods(),
             **WatchService(node.hub, self.gate, pipeline, access).methods(),

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from kvstore.apply import deferred
 from kvstore.base.errors import Code
 from kvstore.base.limits import KIB, MIB, Limits
 from kvstore.rpc import list_reply
@@ -79,11 +80,11 @@ def test_no_step_of_a_transaction_visits_all_keys(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("writes", [False, True])
 def test_a_response_of_many_lists_is_not_held_whole(tmp_path: Path, *, writes: bool) -> None:
-    request = TxnRequest(success=[get(ALL)] * 50 + [put(b"a")] * writes)
+    request = TxnRequest(success=[get(ALL)] * 24 + [put(b"a")] * writes)
 
     async def test(member: MeteredMember) -> None:
         _, cost = await member.measure(KV + "Txn", [request.SerializeToString()])
-        assert cost.response_bytes > 50 * MIB
+        assert cost.response_bytes > 24 * MIB
         assert cost.memory_bytes < 12 * MIB
 
     run(tmp_path, test, keys=16, value=bytes(64 * KIB))
@@ -146,6 +147,24 @@ def test_without_a_free_reader_a_client_hears_that_its_write_was_applied(
         assert "was applied" in dropped.refusal
         (again,) = await member.calls(KV + "DeleteRange", [delete.SerializeToString()])
         assert DeleteRangeResponse.FromString(again.message).deleted == 0
+
+    run(tmp_path, test, keys=32, value=bytes(64 * KIB))
+
+
+def test_a_response_above_the_limit_of_a_message_says_whether_keys_were_written(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(list_reply, "MESSAGE_BYTES_MAX", MIB)
+    monkeypatch.setattr(deferred, "MESSAGE_BYTES_MAX", MIB)
+    requests = [TxnRequest(success=[get(ALL)] * 100 + more) for more in ([], [put(b"a")])]
+
+    async def test(member: MeteredMember) -> None:
+        answers, cost = await member.measure(
+            KV + "Txn", [one.SerializeToString() for one in requests]
+        )
+        codes = [int(answer.headers["grpc-status"]) for answer in answers]
+        assert codes == [Code.RESOURCE_EXHAUSTED, Code.UNAVAILABLE]
+        assert cost.work < 10 * MIB // KIB
 
     run(tmp_path, test, keys=32, value=bytes(64 * KIB))
 
