@@ -178,9 +178,11 @@ class Budget:
 
     def needs_checkpoint(self) -> bool:
         """Whether the replaced pages are many beside the data, or beside the space that is left."""
-        if self.replaced_bytes >= _REPLACED_BYTES_MIN:
+        # Checkpoints cost writes; where space is scarce, twice as many are the better trade.
+        replaced = 2 * self.replaced_bytes if self._is_tight else self.replaced_bytes
+        if replaced >= _REPLACED_BYTES_MIN:
             with self._env.begin() as txn:
-                if 2 * self.replaced_bytes >= live_bytes(self._env, txn, self._trees):
+                if 2 * replaced >= live_bytes(self._env, txn, self._trees):
                     return True
         return self.awaits_checkpoint(is_under_way=False)
 

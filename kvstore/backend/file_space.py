@@ -142,4 +142,4 @@ class FileSpace:
 
 def _stride(size: int) -> int:
     """Return how much to allocate ahead, so that most transactions find their blocks there."""
-    return min(max(size // 4, _STRIDE_BYTES_MIN), _STRIDE_BYTES_MAX)
+    return min(max(size // 8, _STRIDE_BYTES_MIN), _STRIDE_BYTES_MAX)
