@@ -32,7 +32,7 @@ COMPILE := true
 CHOSEN :=
 endif
 
-.PHONY: help cluster compiled wheel test check fix proto interop conformance bench bench-full sim sim-soak chaos mutants power-cuts upgrade clean
+.PHONY: help cluster compiled wheel test check fix proto interop conformance bench bench-full sim sim-soak chaos mutants power-cuts small-disks upgrade clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -117,8 +117,13 @@ power-cuts: $(READY) ## Cut the power of members over real data files (CUTS=how 
 	@$(BIN)/python -m tests.property.test_power_cut_cluster $(CUTS)
 	@KVSTORE_POWER_CUTS=$(CUTS) $(BIN)/python -m pytest -q -rs tests/e2e/test_disks.py
 
+small-disks: $(READY) ## Send 100,000 generated requests to three members on disks of 500 MiB, with kills
+	@$(COMPILE)
+	@$(CHOSEN) $(BIN)/python -m tests.e2e.small_disks $(if $(SEED),--seed $(SEED))
+
 upgrade: $(READY) ## Replace the members of a running cluster of the last release, one by one, and back
 	@$(BIN)/python -m tests.compatibility.upgrade $(if $(SEED),--seed $(SEED))
+	@$(BIN)/python -m tests.compatibility.wedged
 
 clean: ## Remove the environment and the caches
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
