@@ -4,16 +4,16 @@
 program run out of a small disk, kills it, and starts today's on the same disk.
 """
 
+import asyncio
 import sys
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from random import Random
 
 from kvstore.base.errors import RpcError
-from kvstore.client import Client, Delete, Put, prefix
+from kvstore.client import AsyncClient, Client, Delete, Put, prefix
 from kvstore.testing import KVSTORED, Cluster
 from kvstore.testing.waiting import wait_until
 from tests.compatibility.released import released
@@ -42,19 +42,18 @@ def compaction(_: Cluster, client: Client, acknowledged: Acknowledged) -> None:
     client.compact(client.status().header.revision, physical=True)
 
 
-def many_small_transactions(cluster: Cluster, client: Client, acknowledged: Acknowledged) -> None:
-    def send(start: int) -> None:
+def many_small_transactions(cluster: Cluster, _: Client, acknowledged: Acknowledged) -> None:
+    async def send(client: AsyncClient, start: int) -> None:
         values = {b"kept/%d" % (start + at): b"v" for at in range(128)}
-        client.txn(success=[Put(key, value) for key, value in values.items()])
+        await client.txn(success=[Put(key, value) for key, value in values.items()])
         acknowledged.update(values)
 
-    [member] = cluster.members
-    member.pause()  # so that they arrive together
-    with ThreadPoolExecutor(200) as pool:
-        sent = pool.map(send, range(0, 200 * 128, 128))
-        time.sleep(3)
-        member.resume()
-        list(sent)
+    async def send_together() -> None:
+        async with cluster.async_client() as client:
+            await client.status()
+            await asyncio.gather(*(send(client, start) for start in range(0, 200 * 128, 128)))
+
+    asyncio.run(send_together())
 
 
 CASES: list[tuple[Load, int, int]] = [
