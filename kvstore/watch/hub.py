@@ -38,7 +38,7 @@ class WatchHub:
     ) -> None:
         """`wake` is called when `catch_up` gets something to do."""
         self.settle: Callable[[], None] = lambda: None
-        """Applies and publishes writes that clients were answered already."""
+        """Publishes the changes that the member has deferred."""
         self._wake = wake
         self._history = history
         self._header = header

@@ -311,8 +311,10 @@ class Cluster:
     def _stall_and_depose(self) -> None:
         """Let a leader go on believing while its disk waits, then cut it off (etcd #15247)."""
         for leader in self._leaders[:1]:
-            leader.hold_disk(self._span_s(4.0))
-            self.world.after(self._span_s(1.0, 2.0), self._isolate, leader)
+            held_s, believes_s = self._span_s(4.0), self._span_s(1.0, 2.0)
+            for machine in self._alive:  # beside quick disks it would resign
+                machine.hold_disk(held_s if machine is leader else believes_s)
+            self.world.after(believes_s, self._isolate, leader)
 
     def _put_to_sleep(self) -> None:
         """Stop a leader's whole computer: its clients wait, and what its peers send is lost."""

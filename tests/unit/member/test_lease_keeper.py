@@ -112,7 +112,8 @@ def test_a_former_leader_does_not_pass_its_revokes_on_to_the_next_one() -> None:
     lab = lab_with_lease()
     former = lab.leader()
     lab.elapse(TTL_S - 0.1)
-    former.hold_disk(60.0)
+    for machine in lab.machines:  # with its own disk alone held, it would resign too early
+        machine.hold_disk(60.0 if machine is former else 0.8)
     lab.ask(former, "KV/Put", _put(), [])
     lab.elapse(0.8)  # expired and confirmed; the revoke waits for room in the log
     lab.isolate(former)
