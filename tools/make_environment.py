@@ -97,6 +97,7 @@ def main(directory: Path, group: str, interpreter: str | None = None) -> None:
     """
     install = _installer(directory, interpreter)
     _run(*install, "--editable", str(ROOT), *dependency_group(group))
+    print("+ the extras:", ", ".join(extras()), flush=True)
     for name, requirements in extras().items():
         if not _runs(*install, "--only-binary", ":all:", *requirements):
             print(
