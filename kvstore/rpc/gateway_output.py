@@ -6,9 +6,9 @@ Input and output both flow: a list is encoded while it is read, as fast as the c
 import base64
 from collections import deque
 from collections.abc import Callable, Generator, Iterator
-from typing import Final
+from typing import Final, cast
 
-from google.protobuf.descriptor import FieldDescriptor
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
@@ -201,7 +201,8 @@ def _object(source: _Input, kind: type[Message], size: int) -> Pieces:
                 if field.message_type is None:
                     yield from _base64(source, length)
                 else:
-                    yield from _object(source, GetMessageClass(field.message_type), length)
+                    inner = GetMessageClass(cast("Descriptor", field.message_type))
+                    yield from _object(source, inner, length)
                 continue
             whole = start + length  # a long string, such as a name
             window += yield from source.take(max(0, whole - len(window)))
