@@ -1,13 +1,14 @@
 """Older versions of keys: keys at a past revision, and all changes since one."""
 
 from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from kvstore.backend.backend import SLICE, Reader
 from kvstore.backend.schema import REVISIONS
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import MIB
-from kvstore.mvcc.event import Changes, Event, Previous
+from kvstore.mvcc.event import Changes, Event, LazyEvent, Previous
 from kvstore.mvcc.key_value import create_revision_of, key_of
 from kvstore.mvcc.layout import (
     HEAD,
@@ -107,10 +108,11 @@ def changes(
 
     At most `revisions_max` revisions are looked at, each of them whole, and fewer if they hold more
     than `CHANGES_BYTES_MAX` together. At the end the second value is `revisions.stop`. None of the
-    revisions may be below `compacted`.
+    revisions may be below `compacted`. Beyond that size, deletes read the versions that they ended
+    on demand: `txn` must still be open then.
     """
     found: list[Changes] = []
-    events: list[Event] = []
+    events: list[Event | LazyEvent] = []
     current = 0
     seen = seen_bytes = 0
     start, end = keys
@@ -130,6 +132,11 @@ def changes(
         if start <= key and (end is None or key < end):
             if not events:
                 found.append((main, events))
+            if seen_bytes > CHANGES_BYTES_MAX and record[0] != LIVE and main > compacted:
+                _kind, old_main, old_sub = HISTORY.unpack_from(record)
+                load = partial(find_key_value, txn, at=main - 1)
+                events.append(LazyEvent(key, key_value, (old_main, old_sub), load, is_delete=True))
+                continue
             event = _event(txn, main, key, key_value, record, compacted)
             events.append(event)
             seen_bytes += len(event.previous or b"")

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from kvstore.backend.backend import SLICE, Reader, WriteTxn
@@ -196,7 +197,7 @@ class KeyspaceWriter:
             if done.heads:
                 txn.put_many(KEYS, done.heads.items())
             self.changed += done.changed.records
-            self._changes.append(done.changed.changes)
+            self._changes.append(partial(done.changed.changes, self._load))
         done.count(self.counts)
         return done
 

@@ -18,9 +18,9 @@ from kvstore.backend.backend import Cursor, Reader, WriteTxn
 from kvstore.backend.schema import KEYS
 from kvstore.base.ids import LeaseId
 from kvstore.mvcc.counts import Counts
-from kvstore.mvcc.event import Changes, Event
+from kvstore.mvcc.event import Changes, Event, LazyEvent
 from kvstore.mvcc.key_value import encode_tombstone, value_of
-from kvstore.mvcc.layout import ABRIDGED, HEAD_BYTES, HISTORY_BYTES, LIVE, TOMBSTONE
+from kvstore.mvcc.layout import ABRIDGED, HEAD_BYTES, HISTORY, HISTORY_BYTES, LIVE, TOMBSTONE
 from kvstore.mvcc.long_values import key_value_of
 from kvstore.wire.protobuf import SMALL_VARINTS, encode_varint
 
@@ -63,6 +63,8 @@ _FEW: Final = 1024
 """Smaller `sub`s, and smaller versions without a lease, are packed in advance."""
 _SUBS: Final = [_pack_sub(sub) for sub in range(_FEW)]
 _VERSIONS: Final = [_pack_version(version, 0) for version in range(_FEW)]
+_EAGER_WRITES_MAX: Final = 16
+"""For so few keys, reading the replaced values at once is cheaper than reading them on demand."""
 _CURSORS: Final = 4
 """A plan with more keys has to search for some of them again."""
 
@@ -182,17 +184,25 @@ class Changed:
         self.heads: list[bytes | None] = []
         """The heads that the keys had before, in the order of their first changes."""
 
-    def changes(self, txn: Reader) -> Iterator[Changes]:
-        """Yield the changes for watchers; `txn` has the long values that were replaced."""
+    def changes(self, load: Callable[[int, int], bytes | None], txn: Reader) -> Iterator[Changes]:
+        """Yield the changes for watchers; `txn` has the long values that were replaced.
+
+        A revision of many changes leaves these to `load`, as `LazyEvent` describes.
+        """
         newest: dict[bytes, bytes | None] = {}
         heads, start = iter(self.heads), 0
         for index, writes in enumerate(self.writes):
-            events = []
+            events: list[Event | LazyEvent] = []
             for key, record in self.records[start : start + writes]:
                 is_delete, key_value = record[0] == TOMBSTONE, record[HISTORY_BYTES:]
-                before = newest[key] if key in newest else key_value_of(txn, next(heads))
+                head = None if key in newest else next(heads)
+                if writes > _EAGER_WRITES_MAX and head is not None and head[0] == ABRIDGED:
+                    _kind, main, sub = HISTORY.unpack_from(record)
+                    events.append(LazyEvent(key, key_value, (main, sub), load, is_delete=is_delete))
+                else:
+                    before = newest.get(key) if head is None else key_value_of(txn, head)
+                    events.append(_new(Event, (is_delete, key, key_value, before, before is None)))
                 newest[key] = None if is_delete else key_value
-                events.append(_new(Event, (is_delete, key, key_value, before, before is None)))
             start += writes
             yield self.first + index, events
 

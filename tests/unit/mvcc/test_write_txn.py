@@ -5,7 +5,9 @@ import pytest
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import Tree
 from kvstore.base.key_range import KeyRange
+from kvstore.base.limits import MIB
 from kvstore.mvcc.event import Event
+from kvstore.mvcc.fast.plan import DELETE, Plan, Step
 from kvstore.mvcc.key_value import KeyValue
 from kvstore.mvcc.range import RangeQuery
 from kvstore.mvcc.store import Store
@@ -65,8 +67,8 @@ def test_a_put_returns_the_lease_that_its_key_had(keyspace: Keyspace) -> None:
         assert writer.put(b"k", b"", 0) == 7
 
 
-@pytest.mark.parametrize("deletes", [True, False])
-def test_long_values_that_are_replaced_are_read_only_when_a_watcher_asks(*, deletes: bool) -> None:
+@pytest.mark.parametrize("way", ["delete", "put", "plan"])
+def test_long_values_that_are_replaced_are_read_only_when_a_watcher_asks(way: str) -> None:
     work, value = Work(), bytes(100_000)
     keyspace = Keyspace(counting(MemoryBackend(), work))
     keys = [b"%02d" % number for number in range(20)]
@@ -76,8 +78,11 @@ def test_long_values_that_are_replaced_are_read_only_when_a_watcher_asks(*, dele
     work.take()
 
     with keyspace.request() as writer:
-        if deletes:
+        if way == "delete":
             writer.delete_range(EVERYTHING)
+        elif way == "plan":
+            steps = [Step(DELETE, key, wants_previous=False) for key in keys]
+            writer.carry_out([Plan([], steps, [])], bool)
         else:
             for key in keys:
                 writer.put(key, b"short", 0)
@@ -85,6 +90,23 @@ def test_long_values_that_are_replaced_are_read_only_when_a_watcher_asks(*, dele
 
     assert work.take().value_bytes < len(value)
     assert [event.previous for event in events] == before
+
+
+def test_the_history_of_a_large_delete_reads_most_values_only_when_a_watcher_asks() -> None:
+    work = Work()
+    keyspace = Keyspace(counting(MemoryBackend(), work))
+    for number in range(20):
+        keyspace.put(b"%02d" % number, bytes(MIB))
+    before = keyspace.range().kvs
+    revision = keyspace.delete(b"\0", b"\0")
+    view = keyspace.store.view()
+    work.take()
+
+    [(_main, events)], _ = view.changes(EVERYTHING, revision, revision, 1)
+
+    assert work.take().value_bytes < 6 * MIB
+    assert [event.previous for event in events] == before
+    view.close()
 
 
 def test_the_previous_of_an_event_is_from_the_revision_before(keyspace: Keyspace) -> None:
