@@ -16,11 +16,13 @@ SERVER_AUTH, CLIENT_AUTH, SERVER_GATED_CRYPTO, ANY_USAGE = 0x1, 0x2, 0x10, 0x100
 """Bits of `extended_key_usage`: the XKU_* constants of x509v3.h."""
 _X509_PURPOSE_ANY = 7
 _CRYPTO_EX_INDEX_SSL_CTX = 1
+_OPENSSL_VERSION = 0
 _CERTIFICATES_CACHED = 256
 
 _POINTER, _INT, _LONG = ctypes.c_void_p, ctypes.c_int, ctypes.c_long
 _SIGNATURES = {
     "CRYPTO_get_ex_new_index": (_INT, [_INT, _LONG, _POINTER, _POINTER, _POINTER, _POINTER]),
+    "OpenSSL_version": (ctypes.c_char_p, [_INT]),
     "SSL_CTX_set_purpose": (_INT, [_POINTER, _INT]),
     "d2i_X509": (_POINTER, [_POINTER, ctypes.POINTER(ctypes.c_char_p), _LONG]),
     "X509_get_extended_key_usage": (ctypes.c_uint32, [_POINTER]),
@@ -40,7 +42,7 @@ def _note_address(address: int, *_: object) -> None:
 _on_new_context = ctypes.CFUNCTYPE(None, _POINTER, _POINTER, _POINTER, _INT, _LONG, _POINTER)(
     _note_address
 )
-"""OpenSSL calls it for as long as the process lives."""
+"""OpenSSL calls it for as long as the process lives, so it must outlive this module."""
 
 
 @cache
@@ -53,8 +55,13 @@ def _library() -> ctypes.CDLL | None:
         for name, (result, arguments) in _SIGNATURES.items():
             function = getattr(library, name)
             function.restype, function.argtypes = result, arguments
+        keep_alive = ctypes.pythonapi.Py_IncRef
     except (OSError, AttributeError):
         return None
+    # Where `ssl` is built in and hides its library, the lookup can find another one in the process.
+    if library.OpenSSL_version(_OPENSSL_VERSION) != ssl.OPENSSL_VERSION.encode():
+        return None
+    keep_alive(ctypes.py_object(_on_new_context))
     # `ssl` does not reveal the address of a context, but OpenSSL announces each new one.
     library.CRYPTO_get_ex_new_index(_CRYPTO_EX_INDEX_SSL_CTX, 0, None, _on_new_context, None, None)
     return library

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Self
 
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes
 
 logger = logging.getLogger(__name__)
 
@@ -44,10 +45,10 @@ class Revoked(frozenset[int]):
         """
         try:
             ca = x509.load_der_x509_certificate(der)
-            issuer, subject = ca.issuer, ca.subject
+            is_listed = (ca.issuer, ca.serial_number) in self._with_issuer
         except (ValueError, x509.InvalidVersion):
             return True  # its issuer cannot be compared, so the number decides
-        return issuer != subject and (issuer, ca.serial_number) in self._with_issuer
+        return is_listed and not _is_root(ca)
 
 
 def revoked_serials(file: str, authorities: str, *, now: datetime.datetime) -> Revoked:
@@ -79,6 +80,17 @@ def revoked_serials(file: str, authorities: str, *, now: datetime.datetime) -> R
                 extra={"file": file, "since": found.next_update_utc.isoformat()},
             )
     return Revoked.of(signed)
+
+
+def _is_root(ca: x509.Certificate) -> bool:
+    """Whether a CA has signed itself. One that has changed its key only has its issuer's name."""
+    try:
+        if isinstance(ca.signature_hash_algorithm, hashes.SHA1 | hashes.MD5):
+            return ca.issuer == ca.subject  # too weak to verify; OpenSSL allows it in roots only
+        ca.verify_directly_issued_by(ca)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
 
 
 def _has_signed(authority: x509.Certificate, found: x509.CertificateRevocationList) -> bool:

@@ -1,6 +1,8 @@
 """Which certificate chains a member accepts, when it listens and when it dials."""
 
 import ssl
+import subprocess
+import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -94,6 +96,32 @@ def test_where_python_hides_the_functions_openssl_decides_and_the_usage_is_named
     assert "keyUsage digitalSignature" in refusal(tmp_path, other, "client")
 
 
+def test_functions_of_another_openssl_in_the_process_are_not_called(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(ssl, "OPENSSL_VERSION", "OpenSSL 0.9.8 5 Jul 2005")
+
+    assert openssl._library.__wrapped__() is None
+
+
+def test_contexts_can_be_created_after_the_module_is_unloaded() -> None:
+    """OpenSSL keeps the callback, and a freed one would crash the process."""
+    program = (
+        "import gc, runpy, ssl, sys\n"
+        "runpy.run_path(sys.argv[1])['new_context'](ssl.SSLContext, ssl.PROTOCOL_TLS_SERVER)\n"
+        "gc.collect()\n"
+        "ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)\n"
+    )
+
+    ended = subprocess.run(
+        [sys.executable, "-X", "dev", "-c", program, openssl.__file__],
+        capture_output=True,
+        check=False,
+    )
+
+    assert (ended.returncode, ended.stderr) == (0, b"")
+
+
 def test_what_only_go_can_verify_is_refused_with_advice(tmp_path: Path) -> None:
     assert "same subject as its CA" in refusal(tmp_path, issue("root", ROOT), "client")
     first, second = issue("twice", None, CA), issue("twice", None, CA)
@@ -114,6 +142,21 @@ def test_who_has_a_revoked_ca_in_its_chain_is_refused(tmp_path: Path, role: str)
     assert "is revoked" in refusal(tmp_path, unsent, role, [ROOT, MIDDLE], crl)
     lower = issue("lower", MIDDLE, CA)
     assert "is revoked" in refusal(tmp_path, issue("other", lower), role, [ROOT, lower], crl)
+
+
+@ROLES
+def test_a_revoked_ca_with_the_name_of_its_issuer_is_refused(tmp_path: Path, role: str) -> None:
+    """A CA that changes its key signs the new key with the old one, under the same name."""
+
+    def identifiers(own: bytes, issuers: bytes) -> tuple[x509.ExtensionType, ...]:
+        return x509.SubjectKeyIdentifier(own), x509.AuthorityKeyIdentifier(issuers, None, None)
+
+    old = issue("rolled", None, CA, *identifiers(b"old", b"old"))
+    new = issue("rolled", old, CA, *identifiers(b"new", b"old"))
+    other, trusted = issue("other", new, *identifiers(b"other", b"new")), [ROOT, old]
+
+    assert not refusal(tmp_path, other, role, trusted, old.revoking())
+    assert "is revoked" in refusal(tmp_path, other, role, trusted, old.revoking(new))
 
 
 def test_a_revoked_leaf_with_the_serial_of_a_ca_does_not_revoke_that_ca(tmp_path: Path) -> None:
