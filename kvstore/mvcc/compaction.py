@@ -19,7 +19,15 @@ from kvstore.backend.backend import Reader, WriteTxn
 from kvstore.backend.schema import REVISIONS, Tree
 from kvstore.mvcc import meta
 from kvstore.mvcc.key_value import key_of
-from kvstore.mvcc.layout import HEAD, HISTORY, HISTORY_BYTES, LIVE, delete_head, get_head
+from kvstore.mvcc.layout import (
+    CHUNK_BYTES,
+    HEAD,
+    HISTORY,
+    HISTORY_BYTES,
+    LIVE,
+    delete_head,
+    get_head,
+)
 from kvstore.mvcc.revision import NEVER_COMPACTED, Revision, encode_revision
 
 _GARBAGE_MAX: Final = 1 << 17
@@ -91,7 +99,7 @@ class Removal:
             left -= 1
             place = heappop(garbage)
             if len(place) > _PLACE_BYTES:
-                _delete_tombstone(txn, place[:_PLACE_BYTES])
+                left -= _delete_tombstone(txn, place[:_PLACE_BYTES]) // CHUNK_BYTES
             else:
                 txn.delete(REVISIONS, place)
         if garbage:
@@ -109,11 +117,11 @@ def has_garbage(txn: Reader) -> bool:
     return meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED) < compacted
 
 
-def _delete_tombstone(txn: WriteTxn, place: bytes) -> None:
-    """Delete a tombstone, and its key if it is that key's newest version."""
+def _delete_tombstone(txn: WriteTxn, place: bytes) -> int:
+    """Delete a tombstone, and its key if it is that key's newest version; return the key's size."""
     record = txn.get(REVISIONS, place)
     if record is None:
-        return  # a later version has named it, too
+        return 0  # a later version has named it, too
     txn.delete(REVISIONS, place)
     key = key_of(record[HISTORY_BYTES:])
     head = get_head(txn, key)
@@ -121,6 +129,7 @@ def _delete_tombstone(txn: WriteTxn, place: bytes) -> None:
     _kind, main, sub, *_ = HEAD.unpack_from(head)
     if encode_revision(main, sub) == place:
         delete_head(txn, key)
+    return len(key)
 
 
 def _finish_old_chain(txn: WriteTxn, records_max: int) -> bool:

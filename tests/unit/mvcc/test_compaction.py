@@ -180,3 +180,20 @@ def test_removal_copies_each_page_about_once_however_the_keys_were_written(tmp_p
     assert backend.live_bytes < size / 5
     assert backend.size_bytes < 1.5 * size
     backend.close()
+
+
+def test_a_step_removes_few_long_keys(keyspace: Keyspace) -> None:
+    """Each has a directory for every chunk."""
+    keys = [b"%d" % number * 100_000 for number in range(5)]
+    for key in keys:
+        keyspace.put(key)
+        keyspace.delete(key)
+    keyspace.put(b"other")
+    keyspace.compact(keyspace.store.revision)
+    counts = [stored(keyspace, Tree.KEYS)]
+    while (removal := keyspace.store.removal()) is not None:
+        txn = keyspace.backend.begin_write()
+        removal.step(txn, 100)
+        txn.commit()
+        counts.append(stored(keyspace, Tree.KEYS))
+    assert set(counts) == {1, 2, 3, 4, 5, 6}
