@@ -10,17 +10,22 @@ from typing import Final
 
 from kvstore.apply.command import OperationKind, decode_as_user
 from kvstore.apply.deep_txn import decode_txn
+from kvstore.apply.plain_txn import without_map
 from kvstore.backend.backend import Reader
 from kvstore.backend.schema import Tree
 from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
+from kvstore.base.limits import KIB
 from kvstore.lease.lease_keys import held_key_slices
 from kvstore.mvcc.key_value import key_of
 from kvstore.mvcc.layout import HEAD_BYTES, TOMBSTONE, scan_heads
 from kvstore.mvcc.long_values import whole_head
 from kvstore.wire.pb import rpc_pb2
 
-_USUAL_KEY_BYTES: Final = 64
+SMALL_REQUEST_BYTES: Final = 16 * KIB
+"""Requests up to this size are not tracked: any of them may be about to set a value."""
+_LONG_KEY_BYTES: Final = KIB
+"""The tombstone of a longer key may take overflow pages, both as its head and in the history."""
 
 
 class Demand:
@@ -28,15 +33,21 @@ class Demand:
 
     def __init__(self, kind: int, payloads: list[bytes]) -> None:
         self.size = sum(map(len, payloads))
+        self.longest = max(map(len, payloads), default=0)
+        """No value that these requests set is longer."""
         self.changes = 0
         """Of single keys and leases."""
         self.deletes = 0
         """Of the keys that `look_up_deletes` has found."""
         self.adds_data = False
+        self.compacts = False
         self.kept_values: list[bytes] = []
-        """The keys whose values are written again."""
+        """The keys whose values are written again, until these are added to `size`."""
         self._ranges: list[KeyRange] = []
         self._leases: list[LeaseId] = []
+        if kind == OperationKind.PLAIN_PUT:
+            self.changes, self.adds_data = len(payloads), True
+            return
         for payload in payloads:
             self._add(kind, payload)
 
@@ -45,11 +56,15 @@ class Demand:
         """Whether it deletes keys that the requests do not name."""
         return bool(self._ranges or self._leases)
 
-    def look_up_kept_values(self, txn: Reader) -> Iterator[int]:
-        """Add the values that are written again; yield the bytes that each step has read."""
-        for key in self.kept_values:
-            size = len(whole_head(txn, key) or b"")
-            self.size += size
+    def look_up_kept_values(self, txn: Reader, pending_bytes: int) -> Iterator[int]:
+        """Add the values that are written again; yield the bytes that each step has read.
+
+        `pending_bytes`: the longest value that a request before these may be about to set.
+        """
+        least = max(pending_bytes, self.longest, SMALL_REQUEST_BYTES)
+        while self.kept_values:
+            size = len(whole_head(txn, self.kept_values.pop()) or b"")
+            self.size += max(size, least)
             yield HEAD_BYTES + size
 
     def look_up_deletes(self, txn: Reader) -> Iterator[int]:
@@ -58,24 +73,28 @@ class Demand:
             for heads in scan_heads(txn, keys.start, keys.end):
                 live = [head for head in heads if head[0] != TOMBSTONE]
                 self.deletes += len(live)
-                self.size += sum([len(key_of(head[HEAD_BYTES:])) for head in live])
+                self.size += _tombstone_bytes([len(key_of(head[HEAD_BYTES:])) for head in live])
                 yield sum(map(len, heads))
             yield HEAD_BYTES
         for lease in self._leases:
             for held in held_key_slices(txn, lease):
-                size = sum(map(len, held))
+                sizes = list(map(len, held))
                 self.deletes += len(held)
-                self.size += size
-                yield size + HEAD_BYTES * (len(held) + 1)
+                self.size += _tombstone_bytes(sizes)
+                yield sum(sizes) + HEAD_BYTES * (len(held) + 1)
 
-    def assume_all(self, txn: Reader, live_bytes: int, *, counts_deletes: bool) -> None:
-        """Give up looking: every value may be written again, and every key deleted."""
-        if self.kept_values:
-            self.size += live_bytes
-        if counts_deletes:
-            keys = txn.count(Tree.KEYS) + txn.count(Tree.LONG_KEYS)
-            self.size += max(keys - self.deletes, 0) * _USUAL_KEY_BYTES
-            self.deletes = keys
+    def assume_longest_values(self, value_bytes_max: int) -> None:
+        """Give up looking: each value that was not looked up may be this long."""
+        self.size += len(self.kept_values) * value_bytes_max
+        self.kept_values = []
+
+    def assume_all_deleted(self, txn: Reader, head_bytes: int) -> None:
+        """Give up looking: every key may be deleted. `head_bytes` is `Backend.head_bytes`."""
+        # No tombstone is longer than the head that it replaces, and a size counts twice.
+        # The heads of long keys may take new overflow pages as well.
+        long_keys = txn.count(Tree.LONG_KEYS)
+        self.size += head_bytes if long_keys else head_bytes // 2
+        self.deletes = txn.count(Tree.KEYS) + long_keys
 
     def _add(self, kind: int, payload: bytes) -> None:
         if kind == OperationKind.AS_USER:
@@ -86,9 +105,12 @@ class Demand:
             self._add_delete(rpc_pb2.DeleteRangeRequest.FromString(payload))
         elif kind == OperationKind.TXN:
             self._add_txn(decode_txn(payload))
+        elif kind == OperationKind.PLAIN_TXN:
+            self._add_txn(decode_txn(without_map(payload)))
         else:
             self.changes += 1
             self.adds_data |= kind == OperationKind.LEASE_GRANT
+            self.compacts |= kind == OperationKind.COMPACT
             if kind in (OperationKind.LEASE_REVOKE, OperationKind.LEASE_EXPIRE):
                 self._leases.append(LeaseId(rpc_pb2.LeaseRevokeRequest.FromString(payload).ID))
 
@@ -114,3 +136,11 @@ class Demand:
             self.changes += 1
         elif not keys.is_empty:
             self._ranges.append(keys)
+
+
+def _tombstone_bytes(key_sizes: list[int]) -> int:
+    """Return the size of a write that takes as much space as the tombstones of such keys."""
+    size = sum(key_sizes)
+    if size > _LONG_KEY_BYTES and max(key_sizes) > _LONG_KEY_BYTES:
+        size += sum([one for one in key_sizes if one > _LONG_KEY_BYTES])
+    return size

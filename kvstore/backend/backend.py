@@ -232,6 +232,11 @@ class Backend(Protocol):
         """Bytes of pages in use."""
         ...
 
+    @property
+    def head_bytes(self) -> int:
+        """The part of `live_bytes` that the trees of heads take."""
+        ...
+
     def save(self) -> None:
         """Make the last commit durable, before `close`; waits for the disk.
 

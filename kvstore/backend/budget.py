@@ -24,6 +24,7 @@ _NO_PAGES: Final = Pages(0, 0)
 _WORTH_RELEASING_BYTES: Final = MIB
 _REPLACED_BYTES_MIN: Final = 32 * MIB
 """With ample space, fewer replaced pages cause no checkpoint, however small the keyspace is."""
+_SMALL_CONTIGUOUS_PAGES: Final = 2
 _ESTIMATES_MAX: Final = 1024
 _AMPLE_MARGIN_BYTES: Final = 256 * MIB
 
@@ -152,8 +153,9 @@ class Budget:
         self._look_at_readers()
         pages = _sum(self._taken, upcoming)
         reusable = self._reusable_pages() + released_bytes // self._page_bytes
-        kept_back = self._reserve_bytes
-        kept_back = kept_back // 2 if frees_space else self._kept_back(pages, reusable, kept_back)
+        kept_back = self._kept_back(pages, reusable, self._reserve_bytes)
+        if frees_space:
+            kept_back = min(kept_back, self._reserve_bytes // 2)
         return self._growth(pages, reusable) <= self._space.growth_max(self.file_bytes(), kept_back)
 
     def release_unused(self) -> None:
@@ -208,7 +210,7 @@ class Budget:
             return
         if not self._is_tight:
             try:
-                self._space.require(size, growth, kept_back)
+                self._space.require(size, growth, kept_back, self._reserve_bytes)
             except StorageFull:
                 self._is_tight = True
             else:
@@ -216,15 +218,17 @@ class Budget:
         self._look_at_readers()
         reusable = self._reusable_pages()
         kept_back = self._kept_back(pages, reusable, kept_back)
-        self._space.require(size, self._growth(pages, reusable), kept_back)
+        self._space.require(size, self._growth(pages, reusable), kept_back, self._reserve_bytes)
 
     def _kept_back(self, pages: Pages, reusable: int, usual: int) -> int:
         """Keep less of the disk back if the file will most likely not grow at all.
 
-        Otherwise a file that has once filled the disk would take no overflow value, however many
-        of its pages are free.
+        Otherwise a file that has once filled the disk would take no write, however many of its
+        pages are free: deletes and the log have used part of the reserve by then.
         """
-        return usual // 2 if reusable * self._page_bytes >= 2 * self._growth(pages, 0) else usual
+        if reusable * self._page_bytes < 2 * self._growth(pages, 0):
+            return usual
+        return usual // 4 if pages.contiguous > _SMALL_CONTIGUOUS_PAGES else 0
 
     def _growth(self, pages: Pages, reusable: int) -> int:
         """Return the most bytes by which a commit of `pages` extends the file."""

@@ -59,8 +59,10 @@ class FileSpace:
         self._peak = max(self._peak, end)
         return True
 
-    def require(self, size: int, growth: int, kept_back: int) -> None:
+    def require(self, size: int, growth: int, kept_back: int, reserve: int) -> None:
         """Make sure that a file of `size` bytes can grow by `growth`, leaving `kept_back` free.
+
+        Blocks are allocated ahead only as long as `reserve` stays free.
 
         Raises:
             StorageFull: the filesystem has less, or the file would be too long.
@@ -80,23 +82,31 @@ class FileSpace:
             raise StorageFull(f"{missing + kept_back} bytes wanted, {free} free")
         if self.can_preallocate and end > self._allocated:
             stride = _stride(size)
-            has_stride = missing > 0 and free >= missing + stride + kept_back
+            has_stride = missing > 0 and free >= missing + stride + reserve
             self._allocate(size, min(end + stride, self._bytes_max) if has_stride else end)
         self._peak = max(self._peak, end)
 
     def growth_max(self, size: int, kept_back: int) -> int:
         """Return by how many bytes a file of `size` can grow, leaving `kept_back` free."""
-        growth = self._held(size) - size + max(free_bytes(self._file) - kept_back, 0)
-        return min(growth, self._bytes_max - size)
+        # Blocks that are allocated ahead make up for what `kept_back` lacks. Otherwise promised
+        # writes would allocate it, and others then be admitted to fill it, until the disk is full.
+        growth = self._held(size) - size + free_bytes(self._file) - kept_back
+        return min(max(growth, 0), self._bytes_max - size)
 
     def release_unused(self, size: int) -> None:
         """Release the blocks that were not required since the last call; the file has `size`."""
-        kept = max(self._peak, size) + _stride(size)
+        needed = max(self._peak, size)
+        kept = needed + _stride(size)
         self._peak = 0
         if not self.can_preallocate or allocated_bytes(self._file) <= kept + _stride(size):
             return
         # Blocks beyond the end of a file are released only by a truncation that does not extend it.
-        kept = min(kept, os.fstat(self._file).st_size)
+        # That releases all of them, so the file must first include those that are still needed.
+        length, needed = os.fstat(self._file).st_size, min(needed, self._allocated)
+        if length < needed:
+            length = needed
+            os.ftruncate(self._file, length)
+        kept = min(kept, length)
         os.ftruncate(self._file, kept)
         self._allocated = min(self._allocated, kept)
 

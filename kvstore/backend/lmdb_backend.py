@@ -157,8 +157,7 @@ class LmdbBackend:
     def begin_write(self, *, is_short: bool = False) -> LmdbWriteTxn:
         """Return the write transaction."""
         assert self._writing is None, "one write transaction at a time"
-        pages = self._shared_pages + self._pages_in_memory(self._reserved_changes)
-        if not is_short or pages > self.shared_pages_max:
+        if not is_short or not self._can_share():
             self.commit_shared()
         self._check_whole()
         txn, self._shared = self._shared, None
@@ -208,6 +207,8 @@ class LmdbBackend:
         self._reserved_bytes, self._reserved_changes = upcoming_bytes, changes + removals
         if is_promised and budget.awaits_checkpoint(is_under_way=self._checkpointer.is_under_way):
             raise CheckpointPending("the disk is nearly full")
+        if is_promised and self._writing is None and not self._can_share():
+            self.commit_shared()  # first: the estimate is capped by the size of the committed trees
         txn = self._shared if self._writing is None else self._engine_txn
         try:
             budget.reserve(txn, budget.estimate(upcoming_bytes, changes, removals=removals))
@@ -234,12 +235,15 @@ class LmdbBackend:
         self, upcoming_bytes: int, changes: int, deletes: int, *, frees_space: bool = False
     ) -> bool:
         """Whether such a transaction fits, once a checkpoint has released its pages."""
-        budget = self._budget
-        return budget.fits(
-            budget.estimate(upcoming_bytes, changes, deletes=deletes),
-            budget.pinned_bytes(is_under_way=self._checkpointer.is_under_way),
-            frees_space=frees_space,
-        )
+        if self._fits(upcoming_bytes, changes, deletes, frees_space=frees_space):
+            return True
+        if self._writing is None:
+            # As in `reserve`: the shared transaction counts for its bound, and cannot use the
+            # pages that were released after it began.
+            self.commit_shared()
+            self._rationing.close()
+            return self._fits(upcoming_bytes, changes, deletes, frees_space=frees_space)
+        return False
 
     @property
     def spare_bytes(self) -> int:
@@ -275,6 +279,15 @@ class LmdbBackend:
         with self.env.begin() as txn:
             return live_bytes(self.env, txn, self._trees)
 
+    @property
+    def head_bytes(self) -> int:
+        """The part of `live_bytes` that the trees of heads take."""
+        heads = {tree: self._trees[tree] for tree in (Tree.KEYS, Tree.LONG_KEYS)}
+        if self._shared is not None:
+            return live_bytes(self.env, self._shared, heads)
+        with self.env.begin() as txn:
+            return live_bytes(self.env, txn, heads)
+
     def copy_to(self, directory: Path) -> None:
         """Write the last commit to a directory, durably and without the free pages.
 
@@ -286,7 +299,9 @@ class LmdbBackend:
         """
         directory.mkdir(parents=True, exist_ok=True)
         with self.env.begin() as txn:  # not the shared one: it belongs to another thread
-            wanted = live_bytes(self.env, txn, self._trees) + self._reserve_bytes
+            live = live_bytes(self.env, txn, self._trees)
+        # A small copy is done soon, and is how an emptied store returns its space.
+        wanted = live + min(self._reserve_bytes, live)
         free = free_bytes(self._file)
         if free < wanted:
             raise StorageFull(f"{wanted} bytes wanted, {free} free")
@@ -322,6 +337,16 @@ class LmdbBackend:
         self._writing = self._shared = self._engine_txn = None
         self._opened.close()
 
+    def _fits(self, upcoming_bytes: int, changes: int, deletes: int, *, frees_space: bool) -> bool:
+        budget = self._budget
+        released = budget.pinned_bytes(is_under_way=self._checkpointer.is_under_way)
+        if deletes:
+            # A long transaction may begin before the checkpoint, and then cannot use the pages
+            # that this releases. It takes as many from the space that is kept back.
+            released = min(released, self._reserve_bytes // 4)
+        upcoming = budget.estimate(upcoming_bytes, changes, deletes=deletes)
+        return budget.fits(upcoming, released, frees_space=frees_space)
+
     def _end_write(self) -> None:
         """Take back the engine's transaction from the one that wrote in it."""
         writing, self._writing = self._writing, None
@@ -343,6 +368,11 @@ class LmdbBackend:
                 self.commit_shared()
         else:
             self._commit(txn)
+
+    def _can_share(self) -> bool:
+        """Whether the shared transaction can take the changes that were reserved for last."""
+        pages = self._shared_pages + self._pages_in_memory(self._reserved_changes)
+        return pages <= self.shared_pages_max
 
     def _pages_in_memory(self, changes: int) -> int:
         """Return about how many pages so many changes make dirty, with the reserved bytes."""

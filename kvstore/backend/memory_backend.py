@@ -352,6 +352,11 @@ class MemoryBackend:
         """Bytes of all keys and values: there are no free pages."""
         return self.size_bytes
 
+    @property
+    def head_bytes(self) -> int:
+        """No more than all the bytes."""
+        return self.size_bytes
+
     def take_from(self, other: "MemoryBackend") -> None:
         """Take over the commits of `other`, durably; called in another thread than its own."""
         txn = MemoryReadTxn(other.committed)

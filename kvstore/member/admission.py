@@ -2,21 +2,21 @@
 
 A committed entry must be applied, so the time to refuse is before it is proposed. Each request is
 judged by itself, where it arrives: one that is too large does not fail those that share its entry.
-While the disk has ample space, that takes a subtraction.
+While the disk has ample space, that takes a subtraction. Where space is scarce the leader also
+judges the batches that others forward: only it sees what all members have admitted together.
 """
 
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from itertools import chain
 from typing import Final
 
 from kvstore.apply import Outcome
-from kvstore.apply.command import OperationKind
-from kvstore.apply.demand import Demand
+from kvstore.apply.command import BatchId, OperationKind, decode_entry, encode_entry
+from kvstore.apply.demand import SMALL_REQUEST_BYTES, Demand
 from kvstore.backend.backend import Backend
 from kvstore.base.clock import Clock
 from kvstore.base.errors import SpaceExceeded
-from kvstore.base.limits import KIB, MIB
+from kvstore.base.limits import GIB, KIB, MIB
 from kvstore.member.proposals import DoneEach
 from kvstore.mvcc.fast.plan import Plan
 
@@ -30,6 +30,8 @@ _DELETE_OF_ALL_FACTOR: Final = 3
 """Deleting every key copies each page once at most, and adds a tombstone for each head."""
 _LOOKUP_BYTES_PER_TICK: Final = 16 * MIB
 """How much of the keyspace is read to judge requests: some 100,000 keys."""
+_AMPLE_BYTES: Final = GIB
+"""With as much to spare after a delete of all keys, a leader does not decode forwarded batches."""
 _TRANSFER_INTERVAL_S: Final = 30.0
 """If all disks are full, leadership would otherwise move on with each refused request."""
 _LOG_INTERVAL_S: Final = 10.0
@@ -38,20 +40,28 @@ _LOG_INTERVAL_S: Final = 10.0
 class Admission:
     """Accounts for the disk space of this member's requests."""
 
-    def __init__(self, clock: Clock, *, transfer_leadership: Callable[[], None]) -> None:
+    def __init__(
+        self, clock: Clock, request_bytes_max: int, *, transfer_leadership: Callable[[], None]
+    ) -> None:
         """`transfer_leadership` is called if the disk has no space even for a small write."""
         self._clock = clock
+        self._request_bytes_max = request_bytes_max
         self._transfer_leadership = transfer_leadership
         self._spare_bytes = 0
         """What the disk had to spare at the last look, less all that was admitted since."""
+        self._is_ample: bool | None = None
         self._lookup_bytes = _LOOKUP_BYTES_PER_TICK
         self._held_size = self._held_changes = self._held_deletes = 0
         """The sums of the requests that were judged one by one, and are not applied yet."""
+        self._held_longest: dict[int, int] = {}
+        """How many of them have each `Demand.longest`, if that is not small."""
+        self._forwarded: dict[BatchId, list[Demand]] = {}
         self._transfer_not_before = self._log_not_before = 0.0
 
     def tick(self) -> None:
         """Look at the disk again for the next request: others write to it, too."""
         self._spare_bytes = 0
+        self._is_ample = None
         self._lookup_bytes = _LOOKUP_BYTES_PER_TICK
 
     def admit(
@@ -69,24 +79,71 @@ class Admission:
         """
         if kind == _PLAIN_PUT or plans is not None:
             changes = len(payloads) if plans is None else sum([plan.longest for plan in plans])
-            if self._take_spare(backend, sum(map(len, payloads)), changes):
-                return done
+            size = sum(map(len, payloads))
+            if self._take_spare(backend, size, changes):
+                if size <= SMALL_REQUEST_BYTES or max(map(len, payloads)) <= SMALL_REQUEST_BYTES:
+                    return done
+                return self._holding(Demand(_PLAIN_PUT, payloads), done)  # for its length alone
         demand = Demand(kind, payloads)
+        if not self._is_admitted(backend, demand):
+            raise self._refusal(backend)
+        return self._holding(demand, done)
+
+    def admit_forwarded(self, backend: Backend, batch: bytes) -> bool:
+        """Whether this leader has space for a forwarded batch; it counts until `release`."""
+        if self._is_ample is None:
+            needed = _DELETE_OF_ALL_FACTOR * backend.live_bytes + _AMPLE_BYTES
+            self._is_ample = backend.spare_bytes >= needed
+        if self._is_ample:
+            return True
+        [(batch_id, operations)] = decode_entry(encode_entry([batch]))
+        held = self._forwarded.setdefault(batch_id, [])
+        for kind, payloads in operations:
+            demand = Demand(kind, payloads)
+            if not self._is_admitted(backend, demand):
+                self.release(batch_id)
+                if not backend.has_space(0, 1, 0):
+                    self._transfer_leadership()  # the sender has admitted it, so it has more space
+                return False
+            self._hold(demand, 1)
+            held.append(demand)
+        return True
+
+    def release(self, batch_id: BatchId) -> None:
+        """Stop counting a batch, if it was forwarded: it is applied, or refused."""
+        if batch_id in self._forwarded:
+            for demand in self._forwarded.pop(batch_id):
+                self._hold(demand, -1)
+
+    def release_forwarded(self) -> None:
+        """Stop counting all forwarded batches: the leader has changed, and they may be lost."""
+        for batch_id in list(self._forwarded):
+            self.release(batch_id)
+
+    def _is_admitted(self, backend: Backend, demand: Demand) -> bool:
+        if demand.compacts and demand.changes == 1:
+            return True  # the only way out once tombstones have taken all that deletes may take
         counts_deletes = demand.deletes_many and (
             _DELETE_OF_ALL_FACTOR * backend.live_bytes > backend.spare_bytes
         )
         if counts_deletes or demand.kept_values:
             self._look_up(backend, demand, counts_deletes=counts_deletes)
         elif self._take_spare(backend, demand.size, demand.changes):
-            return done
-        if not self._fits(backend, demand):
-            raise self._refusal(backend)
-        return self._holding(demand, done)
+            return True
+        return backend.has_space(
+            self._held_size + demand.size,
+            self._held_changes + demand.changes,
+            self._held_deletes + demand.deletes,
+            frees_space=not demand.adds_data,
+        )
 
     def _take_spare(self, backend: Backend, size: int, changes: int) -> bool:
         cost = _BYTES_PER_BYTE * size + _BYTES_PER_CHANGE * changes
         if cost >= self._spare_bytes:
-            self._spare_bytes = backend.spare_bytes - _BYTES_PER_BYTE * self._held_size
+            # This forgets the requests that were admitted here and are not applied yet. However
+            # many they are, a transaction copies each page once at most.
+            taken = backend.live_bytes + _BYTES_PER_BYTE * self._held_size
+            self._spare_bytes = backend.spare_bytes - taken
             if cost >= self._spare_bytes:
                 return False
         self._spare_bytes -= cost
@@ -96,24 +153,20 @@ class Admission:
         """Complete `demand` from the keyspace; assume the worst if that would take too long."""
         txn = backend.look()
         try:
-            steps: Iterator[int] = demand.look_up_kept_values(txn)
-            if counts_deletes:
-                steps = chain(steps, demand.look_up_deletes(txn))
-            for size in steps:
-                if self._lookup_bytes <= 0:
-                    demand.assume_all(txn, backend.live_bytes, counts_deletes=counts_deletes)
-                    return
-                self._lookup_bytes -= size
+            pending_bytes = max(self._held_longest, default=0)
+            if not self._reads_all(demand.look_up_kept_values(txn, pending_bytes)):
+                demand.assume_longest_values(self._request_bytes_max)
+            if counts_deletes and not self._reads_all(demand.look_up_deletes(txn)):
+                demand.assume_all_deleted(txn, backend.head_bytes)
         finally:
             txn.close()
 
-    def _fits(self, backend: Backend, demand: Demand) -> bool:
-        return backend.has_space(
-            self._held_size + demand.size,
-            self._held_changes + demand.changes,
-            self._held_deletes + demand.deletes,
-            frees_space=not demand.adds_data,
-        )
+    def _reads_all(self, steps: Iterator[int]) -> bool:
+        for size in steps:
+            if self._lookup_bytes <= 0:
+                return False
+            self._lookup_bytes -= size
+        return True
 
     def _holding(self, demand: Demand, done: DoneEach) -> DoneEach:
         """Count `demand` until the first of its outcomes is known."""
@@ -133,6 +186,10 @@ class Admission:
         self._held_size += sign * demand.size
         self._held_changes += sign * demand.changes
         self._held_deletes += sign * demand.deletes
+        if demand.longest > SMALL_REQUEST_BYTES:
+            count = self._held_longest.pop(demand.longest, 0) + sign
+            if count:
+                self._held_longest[demand.longest] = count
 
     def _refusal(self, backend: Backend) -> SpaceExceeded:
         now = self._clock.monotonic()

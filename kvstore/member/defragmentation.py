@@ -134,6 +134,10 @@ class Defragmentation:
         if member.failure is not None or self._is_given_up:
             self._end(Superseded() if self._is_given_up else Stopped(), copy.backend)
             return
+        if member.is_waiting_for_space:
+            # The switch would wait for that transaction, and it for the space that the copy takes.
+            self._end(SpaceExceeded("the disk has no space for writes beside a copy"), copy.backend)
+            return
         try:
             is_level = self._apply_slice(copy)
         except StorageFull as problem:

@@ -137,6 +137,8 @@ class Housekeeping:
         index = machine.applied.index
         backend = machine.backend
         checkpoint = backend.begin_checkpoint()
+        if not self._member.is_applying:
+            self._member.keyspace.changed()  # its shared views pin what the last commit has freed
 
         def finish(result: object) -> None:
             self._is_checkpointing = False

@@ -125,16 +125,22 @@ class Member(ConsensusHost):
             waiting_bytes=lambda: self._proposing.waiting_bytes,
             go_on=self.schedule_turn,
         )
+        self._admission = Admission(
+            clock,
+            config.limits.request_bytes_max,
+            transfer_leadership=lambda: self._proposing.hand_over(),  # noqa: PLW0108 - made next
+        )
         self._proposing: Proposing = Proposing(
             config,
             self.consensus,
             self._proposals,
+            admission=self._admission,
+            backend=lambda: self.keyspace.machine.backend,
             announcements=self._announcements,
             pacing=self.pacing,
             links=links,
             wal=wal,
         )
-        self._admission = Admission(clock, transfer_leadership=self._proposing.hand_over)
         self._syncing = Syncing(
             wal,
             GuardedWorker(log_worker, self),
@@ -209,6 +215,11 @@ class Member(ConsensusHost):
     def is_applying(self) -> bool:
         """Whether a write transaction is open, across iterations of the loop."""
         return self._applying.is_under_way
+
+    @property
+    def is_waiting_for_space(self) -> bool:
+        """Whether that transaction cannot go on before the disk has more space."""
+        return self._applying.is_under_way and self._applying.is_disk_full
 
     @property
     def failure(self) -> BaseException | None:
@@ -515,6 +526,7 @@ class Member(ConsensusHost):
             self.roster.note_applied(membership)
         self.publishing.tell(applied.changes)
         for batch_id, outcomes in applied.batches:
+            self._admission.release(batch_id)
             self._proposals.applied(batch_id, outcomes)
         for listener in self.applied_listeners:
             listener()

@@ -11,6 +11,8 @@ from kvstore.wal import WriteAheadLog
 
 _SPARE_CHANGES: Final = 128
 """Room beyond what an entry seems to need: deletes and transactions can make more changes."""
+_LAST_RESORT_BYTES: Final = 1024
+"""Entries of this size, such as a compaction, may use all of the space that is kept back."""
 
 
 class ProposedRoom:
@@ -47,7 +49,9 @@ class ProposedRoom:
             # The members that took these requests have refused puts first: deletes and
             # compactions must get through, and a checkpoint may be about to release space.
             if not backend.has_space(size, changes, 0, frees_space=True):
-                raise
+                if size > _LAST_RESORT_BYTES:
+                    raise
+                backend.reserve(size, changes, is_promised=True)
         return operations
 
     def add(self, index: LogIndex, size: int, operations: int) -> None:

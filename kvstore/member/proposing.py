@@ -1,13 +1,15 @@
 """Brings requests into the log: as the leader, or by sending them to the leader."""
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from kvstore.apply import StateMachine
 from kvstore.apply.command import BATCH_OVERHEAD_BYTES, batch_id_of, encode_entry
+from kvstore.backend.backend import Backend
 from kvstore.base.errors import SpaceExceeded, StorageFull
 from kvstore.base.ids import MemberId
 from kvstore.member import forwarding
+from kvstore.member.admission import Admission
 from kvstore.member.announcements import Announcements
 from kvstore.member.config import MemberConfig
 from kvstore.member.forwarding import Relay
@@ -34,6 +36,8 @@ class Proposing:
         consensus: Raft,
         proposals: Proposals,
         *,
+        admission: Admission,
+        backend: Callable[[], Backend],
         announcements: Announcements,
         pacing: Pacing,
         links: PeerLinks,
@@ -43,6 +47,8 @@ class Proposing:
         self._limits = config.limits
         self._consensus = consensus
         self._proposals = proposals
+        self._admission = admission
+        self._backend = backend
         self._announcements = announcements
         self._pacing = pacing
         self._links = links
@@ -103,7 +109,11 @@ class Proposing:
         if isinstance(received, int):
             self._proposals.refused(received)
             self._refused_by = sender
-        elif not self._consensus.is_leader or not self._relay.add(received):
+        elif not (
+            self._consensus.is_leader
+            and self._admission.admit_forwarded(self._backend(), received)
+            and self._relay.add(received)
+        ):
             self._refuse([received])
 
     def try_again(self) -> None:
@@ -114,6 +124,7 @@ class Proposing:
         """Forget the state that concerned the former leader."""
         self._refused_by = None
         self._room.clear()
+        self._admission.release_forwarded()
 
     def _append_entry(self, machine: StateMachine) -> None:
         room = self._limits.entry_bytes_max
@@ -146,5 +157,6 @@ class Proposing:
 
     def _refuse(self, batches: Sequence[bytes]) -> None:
         for batch in batches:
-            origin, _, sequence = batch_id_of(batch)
+            origin, _, sequence = batch_id = batch_id_of(batch)
+            self._admission.release(batch_id)
             self._links.send(origin, Channel.FORWARD, forwarding.refusal_message(sequence))

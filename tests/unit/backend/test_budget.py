@@ -174,3 +174,97 @@ def test_no_commit_takes_more_than_was_reserved(backend: LmdbBackend, seed: int)
             readers.pop(0).close()
     for reader in readers:
         reader.close()
+
+
+def test_blocks_of_the_shared_transaction_are_not_released(backend: LmdbBackend) -> None:
+    backend.reserve(2 * MIB, 1)
+    txn = backend.begin_write(is_short=True)
+    txn.put(Tree.KEYS, b"long", bytes(2 * MIB))
+    txn.commit()
+    backend.reserve(30 * MIB, 1)
+    backend.release_unused()
+    backend.release_unused()
+    reserved = allocated(backend)
+    assert backend.size_bytes <= reserved < 30 * MIB
+
+
+def test_a_short_write_that_ends_the_shared_transaction_has_its_space(tmp_path: Path) -> None:
+    """It copies pages that the shared one has added, and that no estimate before knew."""
+    backend = LmdbBackend(tmp_path, quota_bytes=GIB)
+    keys = [b"%06d" % number for number in range(10_000)]
+    backend.reserve(0, 0)
+    txn = backend.begin_write(is_short=True)
+    txn.put_many(Tree.KEYS, [(key, bytes(1500)) for key in keys])
+    backend.reserve_written()
+    txn.commit()
+    backend.reserve(50_000, 4000, is_promised=True)
+    reserved = allocated(backend)
+    txn = backend.begin_write(is_short=True)
+    txn.put_many(Tree.KEYS, [(key, b"") for key in keys[:8000:2]])
+    txn.commit()
+    assert backend.size_bytes <= reserved
+    backend.close()
+
+
+def test_a_delete_does_not_count_on_pages_that_it_may_begin_without(
+    backend: LmdbBackend, disk: LimitedDisk
+) -> None:
+    """With more to spare than is pinned, no transaction waits for the checkpoint."""
+    write(backend, KEYS[:5000])
+    fill(disk, backend)
+    disk.capacity += 4 * MIB
+    backend.reserve(0, 1, is_promised=True)
+    assert not backend.has_space(0, 0, len(KEYS))
+    checkpoint(backend)
+    assert backend.has_space(0, 0, len(KEYS))
+
+
+def test_pages_that_are_released_beside_the_shared_transaction_count(
+    backend: LmdbBackend, disk: LimitedDisk
+) -> None:
+    write(backend, KEYS)
+    write(backend, KEYS)
+    fill(disk, backend)
+    begun = backend.begin_checkpoint()
+    backend.reserve(0, 1)
+    txn = backend.begin_write(is_short=True)
+    txn.put(Tree.KEYS, KEYS[0], VALUE)
+    txn.commit()
+    begun.make_durable()
+    begun.finish()
+    assert backend.has_space(0, 500, 0)
+
+
+def test_an_emptied_store_takes_writes_and_is_copied_with_less_than_half_the_reserve(
+    tmp_path: Path, disk: LimitedDisk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    backend = LmdbBackend(tmp_path / "full", quota_bytes=GIB, reserve_bytes=64 * MIB)
+    write(backend, KEYS)
+    txn = backend.begin_write()
+    for key in KEYS:
+        txn.delete(Tree.KEYS, key)
+    txn.commit()
+    checkpoint(backend)
+    fill(disk, backend)
+    assert backend.has_space(100, 1, 0)
+    assert not backend.has_space(100_000, 1, 0), "overflow values leave the log some space"
+    disk.capacity += 20 * MIB
+    assert backend.has_space(100_000, 1, 0)
+    monkeypatch.setattr("kvstore.backend.lmdb_backend.free_bytes", lambda _: 20 * MIB)
+    backend.copy_to(tmp_path / "copy")
+    backend.close()
+
+
+def test_writes_that_are_admitted_one_by_one_leave_the_reserve(
+    tmp_path: Path, disk: LimitedDisk
+) -> None:
+    disk.capacity = 40 * MIB
+    backend = LmdbBackend(tmp_path, quota_bytes=GIB, reserve_bytes=30 * MIB)
+    keys = iter(KEYS)
+    while backend.has_space(100_000, 1, 0):
+        if backend.needs_checkpoint:
+            checkpoint(backend)
+        backend.reserve(200_000, 2, is_promised=True)  # several share a turn
+        write(backend, [next(keys)], bytes(100_000))
+    assert 8 * MIB < allocated(backend) < 12 * MIB
+    backend.close()

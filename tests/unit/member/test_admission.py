@@ -2,19 +2,24 @@
 
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from google.protobuf.message import Message
 
 from kvstore.apply import StateMachine
 from kvstore.apply.command import BatchId, OperationKind, as_user, encode_entry
+from kvstore.apply.demand import Demand
 from kvstore.auth import Identity
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.base.errors import SpaceExceeded
 from kvstore.base.ids import LogIndex, MemberId, Term
+from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import GIB, MIB
 from kvstore.member.admission import Admission
 from kvstore.member.proposals import DoneEach
+from kvstore.member.proposed_room import ProposedRoom
+from kvstore.wal import WriteAheadLog
 from kvstore.wire.pb import rpc_pb2
 from tests.support.entries import batch_of
 from tests.support.limited_disk import LimitedDisk
@@ -31,7 +36,7 @@ class Store:
     def __init__(self, directory: Path, disk: LimitedDisk) -> None:
         self.disk, self.clock, self.transfers = disk, ManualClock(), 0
         self.backend = LmdbBackend(directory, quota_bytes=GIB, reserve_bytes=RESERVE)
-        self.admission = Admission(self.clock, transfer_leadership=self._transfer)
+        self.admission = Admission(self.clock, 2 * MIB, transfer_leadership=self._transfer)
         puts = [
             rpc_pb2.PutRequest(key=b"k/%05d" % number, value=bytes(400), lease=LEASE)
             for number in range(KEYS)
@@ -51,7 +56,7 @@ class Store:
     def leave(self, spare_bytes: int) -> None:
         """Let the disk have so much beside the file and the reserve, and admission start anew."""
         self.disk.capacity = self.backend.size_bytes + RESERVE + spare_bytes
-        self.admission = Admission(self.clock, transfer_leadership=self._transfer)
+        self.admission = Admission(self.clock, 2 * MIB, transfer_leadership=self._transfer)
 
     def admit(self, kind: int, request: Message) -> DoneEach | None:
         self.admission.tick()
@@ -125,3 +130,103 @@ def test_only_a_full_disk_moves_leadership_and_not_with_every_refusal(store: Sto
     for _ in range(3):
         assert not store.admit(OperationKind.PUT, PUT)
     assert store.transfers == 1
+
+
+def put_plainly(store: Store, payloads: list[bytes]) -> DoneEach | None:
+    try:
+        return store.admission.admit(
+            store.backend, OperationKind.PLAIN_PUT, payloads, None, lambda *_: None
+        )
+    except SpaceExceeded:
+        return None
+
+
+def test_small_puts_that_fit_one_by_one_are_not_all_admitted(store: Store) -> None:
+    """They may share an entry, which then copies a leaf for each."""
+    store.leave(4 * MIB)
+    puts = [PUT.SerializeToString()] * 10
+    admitted = sum(10 for _ in range(500) if put_plainly(store, puts))
+    assert 100 < admitted * 4096 <= 4 * MIB
+
+
+def test_a_kept_value_may_be_that_of_a_put_that_is_not_applied_yet(store: Store) -> None:
+    store.leave(100 * MIB)
+    keeps = rpc_pb2.PutRequest(key=b"k/00000", ignore_value=True)
+    done = put_plainly(
+        store, [rpc_pb2.PutRequest(key=keeps.key, value=bytes(MIB)).SerializeToString()]
+    )
+    assert done is not None
+    admitted = list(filter(None, (store.admit(OperationKind.PUT, keeps) for _ in range(200))))
+    assert 10 < len(admitted) < 100
+    for one in (done, *admitted):
+        one(0, [])
+    assert all(store.admit(OperationKind.PUT, keeps) for _ in range(200))
+
+
+def test_kept_values_that_are_not_looked_up_do_not_count_for_the_whole_store(store: Store) -> None:
+    store.leave(GIB)
+    keeps = [rpc_pb2.PutRequest(key=b"long", ignore_value=True).SerializeToString()]
+    for _ in range(100):  # within one tick
+        store.admission.admit(store.backend, OperationKind.PUT, keeps, None, lambda *_: None)
+
+
+def forwarded(origin: int, kind: int, request: Message) -> tuple[BatchId, bytes]:
+    batch_id = BatchId(MemberId(origin), 1, 1)
+    return batch_id, batch_of(batch_id, [(int(kind), request.SerializeToString())])
+
+
+def test_a_leader_counts_what_other_members_have_admitted(store: Store) -> None:
+    store.leave(3 * MIB)
+    store.transfers = 0
+    part = delete(b"k/00000", b"k/01200")
+    (first_id, first), (_, second) = (
+        forwarded(origin, OperationKind.DELETE_RANGE, part) for origin in (2, 3)
+    )
+    assert store.admission.admit_forwarded(store.backend, first)
+    assert not store.admission.admit_forwarded(store.backend, second)
+    assert not store.admit(OperationKind.DELETE_RANGE, part)
+    store.admission.release(first_id)
+    assert store.admission.admit_forwarded(store.backend, second)
+    store.admission.release_forwarded()
+    assert store.admit(OperationKind.DELETE_RANGE, part)
+    assert store.transfers == 0
+
+
+def test_a_compaction_is_proposed_when_deletes_have_used_their_share(store: Store) -> None:
+    store.leave(-RESERVE * 3 // 4)
+    compact = rpc_pb2.CompactionRequest(revision=2)
+    assert not store.admit(OperationKind.DELETE_RANGE, FEW)
+    assert store.admit(OperationKind.COMPACT, compact)
+    entry = encode_entry([forwarded(1, OperationKind.COMPACT, compact)[1]])
+    wal = Mock(spec=WriteAheadLog, is_full=False)
+    assert ProposedRoom(wal).reserve(StateMachine(store.backend), entry) == 1
+
+
+@pytest.mark.parametrize("is_looked_up", [False, True])
+def test_the_demand_of_a_delete_covers_the_tombstones_of_long_keys(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_looked_up: bool
+) -> None:
+    disk, keys = LimitedDisk(monkeypatch, GIB), 3000
+    backend = LmdbBackend(tmp_path, quota_bytes=GIB)
+    txn = backend.begin_write()
+    writer = StateMachine(backend).store.begin(txn)
+    for number in range(keys):
+        writer.put((b"%05d" % number).rjust(2050, b"k"), b"", 0)
+    writer.end_request()
+    writer.finish()
+    txn.commit()
+    demand = Demand(OperationKind.DELETE_RANGE, [delete(b"k", b"l").SerializeToString()])
+    look = backend.look()
+    if is_looked_up:
+        list(demand.look_up_deletes(look))
+    else:
+        demand.assume_all_deleted(look, backend.head_bytes)
+    look.close()
+    disk.capacity = backend.size_bytes
+    while not backend.has_space(demand.size, demand.changes, demand.deletes):
+        disk.capacity += MIB
+    txn = backend.begin_write()
+    assert StateMachine(backend).store.begin(txn).delete_range(KeyRange(b"k", b"l")) == keys
+    txn.commit()
+    assert backend.size_bytes <= disk.capacity
+    backend.close()

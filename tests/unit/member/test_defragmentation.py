@@ -1,5 +1,8 @@
 """Defragmentation of a member that goes on serving, on virtual time."""
 
+import pytest
+
+from kvstore.base.errors import StorageFull
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Answer, Status
 from tests.simulation.members.machine import Machine
@@ -97,6 +100,32 @@ def test_a_full_disk_refuses_and_changes_nothing() -> None:
     assert "space exceeded" in answers[0].text
     machine.free_disk()
     lab.put(machine, b"k", b"2")
+
+
+def test_the_copy_gives_way_to_a_transaction_that_waits_for_its_space(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    lab = MemberLab(1)
+    machine = lab.leader()
+    lab.put(machine, b"k", b"1")
+    backend, defragmentation = machine.node.member.machine.backend, machine.node.defragmentation
+
+    def reserve_written() -> None:
+        if not errors:
+            raise StorageFull("the copy has taken the space")
+
+    errors: list[object] = []
+    monkeypatch.setattr(backend, "reserve", lambda *_, **__: None)
+    monkeypatch.setattr(backend, "reserve_written", reserve_written)
+    deleted: list[Answer] = []
+    lab.ask(
+        machine, "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"a", range_end=b"z"), deleted
+    )
+    lab.elapse(0.5)
+    defragmentation.start(errors.append)
+    lab.elapse(3.0)
+    assert "space" in str(errors)
+    assert isinstance(deleted[0], bytes)
 
 
 def test_a_transfer_to_a_named_member_and_to_a_stranger() -> None:
