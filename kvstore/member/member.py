@@ -217,6 +217,11 @@ class Member(ConsensusHost):
         return self._applying.is_under_way
 
     @property
+    def is_apply_blocked(self) -> bool:
+        """Whether committed entries wait for disk space."""
+        return self._applying.is_disk_full
+
+    @property
     def is_waiting_for_space(self) -> bool:
         """Whether that transaction cannot go on before the disk has more space."""
         return self._applying.is_under_way and self._applying.is_disk_full

@@ -56,6 +56,11 @@ def _is_serializable_txn(raw: bytes) -> bool:
     return kv_checks.is_read_only(request) and kv_checks.is_serializable(request)
 
 
+def _refuse_stream(call: StreamCall) -> None:
+    if call.is_open:
+        call.finish(Code.UNAVAILABLE, NOT_READY)
+
+
 _IS_LOCAL_READ: Final[Mapping[str, Callable[[bytes], bool]]] = {
     "/etcdserverpb.KV/Range": lambda raw: rpc_pb2.RangeRequest.FromString(raw).serializable,
     "/etcdserverpb.KV/Txn": _is_serializable_txn,
@@ -128,13 +133,19 @@ class Readiness:
         if _RETRYING_CLIENT not in call.metadata:
             return False
         is_local_read = _IS_LOCAL_READ.get(path)
-        # While there is a leader, other members have newer data; this one may have none at all.
-        if is_local_read is None or self._member.consensus.leader is not None:
+        if is_local_read is None or self._is_newer_data_available():
             return True
         try:
             return not is_local_read(raw)
         except DecodeError:
             return False  # the handler reports it
+
+    def _is_newer_data_available(self) -> bool:
+        """Whether a retry finds newer data than this member's, which may be none at all."""
+        member = self._member
+        if member.is_leader:
+            return not member.is_apply_blocked
+        return member.consensus.leader is not None
 
     def _decide(self, method: UnaryMethod, call: UnaryCall, raw: bytes) -> None:
         if not call.is_open:
@@ -149,7 +160,8 @@ class Readiness:
         if self._is_ready or _RETRYING_CLIENT not in call.metadata:
             return method.open(call)
         self._log_refusal()
-        call.finish(Code.UNAVAILABLE, NOT_READY)
+        # Delayed as well: the Go client's `KeepAliveOnce` retries without a pause.
+        self._member.scheduler.later(self._delay_s, partial(_refuse_stream, call))
         return IGNORED_STREAM
 
     def _log_refusal(self) -> None:

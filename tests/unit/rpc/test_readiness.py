@@ -87,6 +87,18 @@ def test_it_refuses_watches_and_keep_alives_and_gives_backups(path: str, expecte
     assert call.status == expected
 
 
+def test_a_stream_is_not_refused_at_once() -> None:
+    """The Go client's `KeepAliveOnce` retries without a pause, and would keep the member busy."""
+    lab, alone = restarted_without_peers()
+    call, method = FakeStreamCall(GO_CLIENT), alone.methods["/etcdserverpb.Lease/LeaseKeepAlive"]
+    assert isinstance(method, StreamMethod)
+
+    method.open(call).message_received(b"")
+    lab.elapse(0.99 * alone.node.member.config.request_timeout_s / 100)
+
+    assert call.status is None
+
+
 def test_a_refused_write_never_happens_and_the_next_one_does_once_the_peers_are_back() -> None:
     lab, alone = restarted_without_peers()
     assert status(lab, alone, "KV/Put", PUT) == RETRY_ELSEWHERE
@@ -148,3 +160,17 @@ def test_a_former_leader_whose_disk_hangs_sends_clients_on() -> None:
     lab.elapse(2 * ELECTION_S)
 
     assert status(lab, former, "KV/Put", PUT) == RETRY_ELSEWHERE
+
+
+def test_a_leader_that_has_no_space_to_catch_up_serves_serializable_reads() -> None:
+    lab = MemberLab(1)
+    alone = lab.leader()
+    lab.put(alone, b"k", b"old")
+    alone.kill()
+    alone.restart()
+    alone.keyspaces.fill(is_full=True)
+    lab.elapse(1.0)
+    assert alone.leads
+
+    assert status(lab, alone, "KV/Put", PUT) == RETRY_ELSEWHERE
+    assert status(lab, alone, "KV/Range", STALE_READ) == OK
