@@ -28,8 +28,10 @@ _BYTES_PER_CHANGE: Final = 64 * KIB
 """Far more than a write takes, and quick to work out."""
 _DELETE_OF_ALL_FACTOR: Final = 3
 """Deleting every key copies each page once at most, and adds a tombstone for each head."""
-_LOOKUP_BYTES_PER_TICK: Final = 16 * MIB
-"""How much of the keyspace is read to judge requests: some 100,000 keys."""
+_LOOKUP_BYTES_MAX: Final = 16 * MIB
+"""How much of the keyspace is read at once to judge requests: some 100,000 keys."""
+_LOOKUP_BYTES_PER_TICK: Final = MIB
+"""How fast that allowance is restored: retries of a refused delete must not occupy the loop."""
 _AMPLE_BYTES: Final = GIB
 """With as much to spare after a delete of all keys, a leader does not decode forwarded batches."""
 _TRANSFER_INTERVAL_S: Final = 30.0
@@ -50,7 +52,7 @@ class Admission:
         self._spare_bytes = 0
         """What the disk had to spare at the last look, less all that was admitted since."""
         self._is_ample: bool | None = None
-        self._lookup_bytes = _LOOKUP_BYTES_PER_TICK
+        self._lookup_bytes = _LOOKUP_BYTES_MAX
         self._held_size = self._held_changes = self._held_deletes = 0
         """The sums of the requests that were judged one by one, and are not applied yet."""
         self._held_longest: dict[int, int] = {}
@@ -62,7 +64,7 @@ class Admission:
         """Look at the disk again for the next request: others write to it, too."""
         self._spare_bytes = 0
         self._is_ample = None
-        self._lookup_bytes = _LOOKUP_BYTES_PER_TICK
+        self._lookup_bytes = min(self._lookup_bytes + _LOOKUP_BYTES_PER_TICK, _LOOKUP_BYTES_MAX)
 
     def admit(
         self,

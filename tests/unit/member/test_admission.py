@@ -230,3 +230,12 @@ def test_the_demand_of_a_delete_covers_the_tombstones_of_long_keys(
     txn.commit()
     assert backend.size_bytes <= disk.capacity
     backend.close()
+
+
+def test_retries_of_a_refused_delete_do_not_read_the_whole_range_again(store: Store) -> None:
+    store.leave(4 * MIB)
+    for _ in range(3):
+        assert not store.admit(OperationKind.DELETE_RANGE, ALL)
+    store.admission.tick()
+    assert store.admission._lookup_bytes <= MIB
+    assert store.admit(OperationKind.DELETE_RANGE, FEW)

@@ -221,3 +221,14 @@ def test_removal_goes_on_after_a_restart() -> None:
     machine.restart()
     lab.elapse(3.0)
     assert machine.node.member.machine.store.removal() is None
+
+
+def test_a_checkpoint_ends_the_shared_view_which_would_pin_the_last_freed_pages() -> None:
+    lab, machine = lab_of_one()
+    lab.put(machine, b"k", b"v")
+    lab.elapse(2.0)
+    member = machine.node.member
+    view, index = member.keyspace.view(), member.machine.applied.index
+    lab.elapse(INTERVAL_S)
+    assert member.machine.applied.index == index
+    assert member.keyspace.view() is not view
