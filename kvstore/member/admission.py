@@ -53,7 +53,7 @@ class Admission:
         """What the disk had to spare at the last look, less all that was admitted since."""
         self._is_ample: bool | None = None
         self._lookup_bytes = _LOOKUP_BYTES_MAX
-        self._held_size = self._held_changes = self._held_deletes = 0
+        self._held_size = self._held_changes = self._held_deletes = self._held_adding = 0
         """The sums of the requests that were judged one by one, and are not applied yet."""
         self._held_longest: dict[int, int] = {}
         """How many of them have each `Demand.longest`, if that is not small."""
@@ -122,6 +122,15 @@ class Admission:
         for batch_id in list(self._forwarded):
             self.release(batch_id)
 
+    def is_overcommitted(self, backend: Backend) -> bool:
+        """Whether the admitted requests no longer fit: those of others have taken their space."""
+        return self._held_size > 0 and not backend.has_space(
+            self._held_size,
+            self._held_changes,
+            self._held_deletes,
+            frees_space=not self._held_adding,
+        )
+
     def _is_admitted(self, backend: Backend, demand: Demand) -> bool:
         if demand.compacts and demand.changes == 1:
             return True  # the only way out once tombstones have taken all that deletes may take
@@ -188,6 +197,7 @@ class Admission:
         self._held_size += sign * demand.size
         self._held_changes += sign * demand.changes
         self._held_deletes += sign * demand.deletes
+        self._held_adding += sign * demand.adds_data
         if demand.longest > SMALL_REQUEST_BYTES:
             count = self._held_longest.pop(demand.longest, 0) + sign
             if count:

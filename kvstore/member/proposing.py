@@ -107,7 +107,10 @@ class Proposing:
         """
         received = forwarding.decode(sender, message)
         if isinstance(received, int):
-            self._proposals.refused(received)
+            if self._admission.is_overcommitted(self._backend()):
+                self._proposals.reject(received, SpaceExceeded())  # no retry would succeed
+            else:
+                self._proposals.refused(received)
             self._refused_by = sender
         elif not (
             self._consensus.is_leader

@@ -239,3 +239,14 @@ def test_retries_of_a_refused_delete_do_not_read_the_whole_range_again(store: St
     store.admission.tick()
     assert store.admission._lookup_bytes <= MIB
     assert store.admit(OperationKind.DELETE_RANGE, FEW)
+
+
+def test_admitted_requests_may_lose_their_space_before_the_leader_takes_them(store: Store) -> None:
+    store.leave(4 * MIB)
+    done = store.admit(OperationKind.PUT, PUT)
+    assert done is not None
+    assert not store.admission.is_overcommitted(store.backend)
+    store.disk.capacity -= 4 * MIB
+    assert store.admission.is_overcommitted(store.backend)
+    done(0, [])
+    assert not store.admission.is_overcommitted(store.backend)
