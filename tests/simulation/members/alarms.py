@@ -56,7 +56,9 @@ class Alarms:
         world.run(world.now + _ATTEMPT_S)
         answers: list[Answer] = []
         for _ in range(_LAST_ATTEMPTS):
-            self._send(_DISARM, answers.append)
+            # Not any member: a learner refuses it.
+            leader = next((one.id for one in machines if one.is_alive and one.leads), None)
+            self._send(_DISARM, answers.append, leader)
             world.run(world.now + _ATTEMPT_S)
             if isinstance(answers[-1], bytes):
                 return
