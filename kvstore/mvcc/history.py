@@ -81,10 +81,10 @@ def key_values_at(
             else:
                 record = get(REVISIONS, encode_revision(main, sub))
                 while record is not None and (main > at or (main == at and sub >= changes_seen)):
+                    found_bytes += len(record)  # skipped, but reading it has copied its value
                     _kind, main, sub = HISTORY.unpack_from(record)
                     record = get(REVISIONS, encode_revision(main, sub))
                     work += 1
-                    found_bytes += len(record or b"")
                     if work >= SLICE or found_bytes >= SLICE_BYTES:
                         yield found
                         found, work, found_bytes = [], 0, 0

@@ -14,7 +14,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 from google.protobuf.message import Message
-from hypothesis import HealthCheck, example, given, settings
+from google.protobuf.text_format import MessageToString
+from hypothesis import HealthCheck, Phase, example, given, settings
 from hypothesis import strategies as st
 
 from kvstore.base.errors import Code
@@ -206,6 +207,8 @@ class Run:
         touched, raw = Touched(self.sizes), request.SerializeToString()
         touched.add(request)
         written = touched.written_bytes + touched.kept_bytes + len(raw)
+        for _ in range(ADMISSION_BYTES_MAX // MIB):  # time passes, which restores that allowance
+            self.member.member._admission.tick()
         revision, disk_bytes = await self._revision(), self._disk_bytes()
 
         (answer,), cost = await self.member.measure(_path(request), [raw])
@@ -217,7 +220,8 @@ class Run:
         assert self._disk_bytes() - disk_bytes <= DISK_MULTIPLE * written + DISK_BASE
         assert cost.memory_bytes <= MEMORY_MULTIPLE * (written + touched.sorted_bytes) + MEMORY_BASE
         assert cost.work <= WORK_MULTIPLE * touched.work + WORK_BASE
-        assert cost.longest_step <= STEP_MAX + min(touched.kept_bytes, ADMISSION_BYTES_MAX) // KIB
+        step_max = STEP_MAX + min(touched.kept_bytes, ADMISSION_BYTES_MAX) // KIB
+        assert cost.longest_step <= step_max, MessageToString(request, as_one_line=True)[:600]
         assert self.member.member.keyspace.readers == 0
         await self._call(PutRequest(key=b"still writable"))
         self.sizes[b"still writable"] = 0
@@ -248,8 +252,13 @@ def small_disk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     disk.close()
 
 
-@settings(max_examples=300 if FULL else 6, suppress_health_check=[HealthCheck.too_slow])
+@settings(
+    max_examples=300 if FULL else 6,
+    phases=set(Phase) - {Phase.shrink},  # each attempt fills a store: it would take half an hour
+    suppress_health_check=[HealthCheck.too_slow],
+)
 @given(st.lists(REQUESTS, min_size=3, max_size=6))
+@example([RangeRequest(key=b"l/", range_end=b"l0", revision=20)])  # before these keys were put
 @example([EMPTY_DELETES, LISTS, COPIES, OVERWRITES, LeaseRevokeRequest(ID=LEASE)])
 @example(
     [DeleteRangeRequest(key=b"\0", range_end=b"\0"), CompactionRequest(revision=42, physical=True)]
