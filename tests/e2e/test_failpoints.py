@@ -75,7 +75,9 @@ def assert_nothing_shows(target: Target, put: Pending, watches: list[Stream]) ->
 def test_nothing_is_shown_before_a_quorum_has_synced(
     candidate: Program, members: int, which: str, only_etcd_has_no_failpoints: None
 ) -> None:
-    with ClusterProcess(candidate, members) as cluster:
+    # A leader whose sync takes an election timeout resigns, and its followers are a quorum.
+    flags = [f"--election-timeout={2000 * HELD_S:.0f}"] if (members, which) == (3, "leader") else []
+    with ClusterProcess(candidate, members, flags=flags) as cluster:
         target = Target("candidate", cluster.endpoints)
         target.call("Put", rpc_pb2.PutRequest(key=KEY, value=b"before"))
         for member in range(members):

@@ -212,5 +212,7 @@ class PowerCutKeyspaces(LmdbKeyspaces):
 @contextmanager
 def small_data_files() -> Iterator[None]:
     """Let data files take little more of the disk than they need."""
-    with patch("kvstore.backend.lmdb_backend._ALLOCATION_STRIDE", 64 * KIB):
+    with patch.multiple(
+        "kvstore.backend.file_space", _STRIDE_BYTES_MIN=64 * KIB, _STRIDE_BYTES_MAX=64 * KIB
+    ):
         yield
