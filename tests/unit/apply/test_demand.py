@@ -122,7 +122,7 @@ def test_a_turn_grows_the_file_by_no_more_than_was_reserved_and_admitted(
         [(kind, payloads), *others] = next(decode_entry(entry)).operations
         demand = Demand(kind, payloads + [payload for _, some in others for payload in some])
         txn = backend.begin_read()
-        list(demand.look_up_kept_values(txn)), list(demand.look_up_deletes(txn))
+        list(demand.look_up_kept_values(txn, 0)), list(demand.look_up_deletes(txn))
         txn.close()
         admitted = 4096 * sum(
             backend._budget.estimate(demand.size, demand.changes, deletes=demand.deletes)
