@@ -5,9 +5,11 @@ import contextlib
 import ctypes
 import datetime
 import email.utils
+import errno
 import json
 import os
 import resource
+import shutil
 import ssl
 import tempfile
 import time
@@ -26,6 +28,7 @@ from kvstore.ctl.failure import Stop
 from kvstore.ctl.session import Session
 from kvstore.ctl.settings import Settings, settings_from
 from kvstore.local.ports import owner, taken_ports
+from kvstore.server.data_directory import unusable_because
 from kvstore.server.open_files import raise_limit
 from kvstore.server.tls import TlsFiles, TlsRules, own_certificate_problem
 
@@ -114,7 +117,7 @@ def _of_machine(data_dir: Path | None, ports: Sequence[int]) -> list[Finding]:
     raise_limit()  # as a member does
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return [
-        findings.disk(_sync_times(directory), str(directory)),
+        *_of_directory(directory),
         findings.loop(asyncio.run(_wake_delays())),
         findings.clock(is_synchronized=_clock_is_kept()),
         findings.files(limit),
@@ -122,19 +125,38 @@ def _of_machine(data_dir: Path | None, ports: Sequence[int]) -> list[Finding]:
     ]
 
 
-def _sync_times(directory: Path) -> list[float]:
-    """Return how long writes to the disk of `directory` took to be safe, in seconds."""
+def _of_directory(directory: Path) -> list[Finding]:
     try:
-        with tempfile.TemporaryFile(dir=directory) as file:
-            found = []
-            for number in range(_SYNCS):
-                os.pwrite(file.fileno(), bytes(_WRITE_BYTES), number * _WRITE_BYTES)
-                started = time.perf_counter()
-                system_calls.sync_data(file.fileno())
-                found.append(time.perf_counter() - started)
-            return found
+        usage = shutil.disk_usage(directory)
+        if why := unusable_because(directory, directory / "member" / "wal"):
+            first = Finding("data", Grade.BAD, f"no member can start on {directory}", why)
+        else:
+            first = _of_disk(directory)
     except OSError as error:
         raise click.ClickException(f"cannot write to {directory}: {error.strerror}") from error
+    return [first, findings.space(usage.free, usage.total, str(directory))]
+
+
+def _of_disk(directory: Path) -> Finding:
+    try:
+        return findings.disk(_sync_times(directory), str(directory))
+    except OSError as error:
+        if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
+            raise
+        text = f"cannot write to {directory}: {error.strerror}"
+        return Finding("disk", Grade.BAD, text, "Free space or inodes there, or raise the quota")
+
+
+def _sync_times(directory: Path) -> list[float]:
+    """Return how long writes to the disk of `directory` took to be safe, in seconds."""
+    with tempfile.TemporaryFile(dir=directory) as file:
+        found = []
+        for number in range(_SYNCS):
+            os.pwrite(file.fileno(), bytes(_WRITE_BYTES), number * _WRITE_BYTES)
+            started = time.perf_counter()
+            system_calls.sync_data(file.fileno())
+            found.append(time.perf_counter() - started)
+        return found
 
 
 async def _wake_delays() -> list[float]:

@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
 
+from kvstore.base.limits import GIB, MIB, Limits
+
 DISK_SYNC_P99_S = 0.010
 """etcd's advice. With a slower disk, a busy cluster holds elections."""
 LOOP_LAG_P99_S = 0.050
@@ -13,6 +15,9 @@ CERTIFICATE_DAYS = 30
 QUOTA_SHARE = 0.8
 OPEN_FILES = 4096
 BEHIND_ENTRIES = 5000
+FREE_SHARE = 0.05
+FREE_BYTES_AMPLE = 4 * GIB
+"""So much is enough, however small a share of the disk it is."""
 
 
 class Grade(Enum):
@@ -68,6 +73,19 @@ def disk(samples_s: Sequence[float], directory: str) -> Finding:
         "--election-timeout if that cannot be"
     )
     return Finding("disk", Grade.BAD, text, fix)
+
+
+def space(free_bytes: int, total_bytes: int, directory: str) -> Finding:
+    text = f"{free_bytes // MIB} of {total_bytes // MIB} MiB are free on the disk of {directory}"
+    reserve = Limits().reserve_bytes
+    if free_bytes >= max(2 * reserve, min(FREE_SHARE * total_bytes, FREE_BYTES_AMPLE)):
+        return Finding("space", Grade.OK, text)
+    fix = (
+        f"A member keeps the last {reserve // MIB} MiB back, and refuses puts that need them. Free "
+        "space or enlarge the disk, or delete keys and compact"
+    )
+    state = "full" if free_bytes <= reserve else "nearly full"
+    return Finding("space", Grade.BAD, f"{text}: it is {state}", fix)
 
 
 def loop(lags_s: Sequence[float]) -> Finding:

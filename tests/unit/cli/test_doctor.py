@@ -1,6 +1,8 @@
 """What `kvstore doctor` concludes; and one look at this machine."""
 
+import errno
 import json
+import os
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -8,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from kvstore.base.limits import GIB, MIB
 from kvstore.cli import doctor_findings as findings
 from kvstore.cli.doctor import doctor
 from kvstore.cli.doctor_findings import Finding, Grade, MemberSeen
@@ -26,6 +29,11 @@ def bad(found: Sequence[Finding]) -> list[str]:
     [
         (findings.disk(FAST, "/d"), Grade.OK),
         (findings.disk(SLOW, "/d"), Grade.BAD),
+        (findings.space(200 * MIB, 300 * MIB, "/d"), Grade.OK),
+        (findings.space(5 * GIB, 1000 * GIB, "/d"), Grade.OK),
+        (findings.space(GIB, 100 * GIB, "/d"), Grade.BAD),
+        (findings.space(100 * MIB, 300 * MIB, "/d"), Grade.BAD),
+        (findings.space(0, 300 * MIB, "/d"), Grade.BAD),
         (findings.loop(FAST), Grade.OK),
         (findings.loop([0.2] * 5), Grade.BAD),
         (findings.clock(is_synchronized=True), Grade.OK),
@@ -72,7 +80,7 @@ def test_what_is_wrong_with_a_member_is_found(member: MemberSeen, check: str) ->
 def test_it_measures_this_machine_and_says_so_in_json() -> None:
     ended = CliRunner().invoke(doctor, ["--no-members", "--json"])
     found = json.loads(ended.stdout)
-    assert [one["check"] for one in found] == ["disk", "loop", "clock", "files"]
+    assert [one["check"] for one in found] == ["disk", "space", "loop", "clock", "files"]
     assert ended.exit_code == any(one["grade"] == "bad" for one in found)
 
 
@@ -102,3 +110,27 @@ def test_an_endpoint_that_is_not_there_is_bad() -> None:
     ended = CliRunner().invoke(doctor, ["--endpoints", "127.0.0.1:1"])
     assert ended.exit_code == 1
     assert "BAD  members: 127.0.0.1:1 does not answer" in ended.output
+
+
+@pytest.mark.slow
+def test_a_data_directory_of_etcd_is_bad(tmp_path: Path) -> None:
+    (tmp_path / "member" / "snap").mkdir(parents=True)
+    (tmp_path / "member" / "snap" / "db").touch()
+    ended = CliRunner().invoke(doctor, ["--no-members", f"--data-dir={tmp_path}"])
+    assert ended.exit_code == 1
+    assert "BAD  data: no member can start" in ended.output
+    assert "kvstorectl snapshot restore" in ended.output
+
+
+@pytest.mark.slow
+def test_a_disk_that_takes_no_write_is_a_finding(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def pwrite(*_: object) -> int:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    monkeypatch.setattr(os, "pwrite", pwrite)
+    ended = CliRunner().invoke(doctor, ["--no-members", f"--data-dir={tmp_path}"])
+    assert ended.exit_code == 1
+    assert "BAD  disk: cannot write" in ended.output
+    assert " space: " in ended.output
