@@ -4,6 +4,7 @@ A committed entry must be applied, so the time to refuse is before it is propose
 judged by itself, where it arrives: one that is too large does not fail those that share its entry.
 While the disk has ample space, that takes a subtraction. Where space is scarce the leader also
 judges the batches that others forward: only it sees what all members have admitted together.
+A leader also refuses data for which no quorum has space (`quorum_space`).
 """
 
 import logging
@@ -51,6 +52,8 @@ class Admission:
         self._transfer_leadership = transfer_leadership
         self._spare_bytes = 0
         """What the disk had to spare at the last look, less all that was admitted since."""
+        self.quorum_bytes: int | None = None
+        """How much more data a quorum has space for; None if that is no limit. Set each tick."""
         self._is_ample: bool | None = None
         self._lookup_bytes = _LOOKUP_BYTES_MAX
         self._held_size = self._held_changes = self._held_deletes = self._held_adding = 0
@@ -77,8 +80,10 @@ class Admission:
         """Admit requests; return what is to be called with their outcomes, in place of `done`.
 
         Raises:
-            SpaceExceeded: the disk has no space for them.
+            SpaceExceeded: the disk has no space for them, or those of a quorum have none.
         """
+        if self.quorum_bytes is not None and not self._quorum_admits([(kind, payloads)]):
+            raise SpaceExceeded
         if kind == _PLAIN_PUT or plans is not None:
             changes = len(payloads) if plans is None else sum([plan.longest for plan in plans])
             size = sum(map(len, payloads))
@@ -90,6 +95,13 @@ class Admission:
         if not self._is_admitted(backend, demand):
             raise self._refusal(backend)
         return self._holding(demand, done)
+
+    def quorum_admits_forwarded(self, batch: bytes) -> bool:
+        """Whether a quorum has space for a forwarded batch."""
+        if self.quorum_bytes is None:
+            return True
+        [(_, operations)] = decode_entry(encode_entry([batch]))
+        return self._quorum_admits(operations)
 
     def admit_forwarded(self, backend: Backend, batch: bytes) -> bool:
         """Whether this leader has space for a forwarded batch; it counts until `release`."""
@@ -130,6 +142,21 @@ class Admission:
             self._held_deletes,
             frees_space=not self._held_adding,
         )
+
+    def _quorum_admits(self, operations: Sequence[tuple[int, list[bytes]]]) -> bool:
+        left = self.quorum_bytes
+        assert left is not None
+        for kind, payloads in operations:
+            left -= sum(map(len, payloads))
+            if left < 0 and adds_data(kind, payloads):
+                if self._is_log_due():
+                    logger.warning(
+                        "a request was refused: too few members have disk space for it."
+                        " Free space on the followers, or delete keys and compact"
+                    )
+                return False
+        self.quorum_bytes = left
+        return True
 
     def _is_admitted(self, backend: Backend, demand: Demand) -> bool:
         if demand.compacts and demand.changes == 1:
@@ -203,10 +230,16 @@ class Admission:
             if count:
                 self._held_longest[demand.longest] = count
 
+    def _is_log_due(self) -> bool:
+        now = self._clock.monotonic()
+        if now < self._log_not_before:
+            return False
+        self._log_not_before = now + _LOG_INTERVAL_S
+        return True
+
     def _refusal(self, backend: Backend) -> SpaceExceeded:
         now = self._clock.monotonic()
-        if now >= self._log_not_before:
-            self._log_not_before = now + _LOG_INTERVAL_S
+        if self._is_log_due():
             logger.warning(
                 "a request was refused for lack of disk space: free some,"
                 " or delete keys in smaller ranges and compact",
@@ -216,3 +249,8 @@ class Admission:
             self._transfer_not_before = now + _TRANSFER_INTERVAL_S
             self._transfer_leadership()
         return SpaceExceeded()
+
+
+def adds_data(kind: int, payloads: list[bytes]) -> bool:
+    """Whether any of these requests may put a key or grant a lease."""
+    return Demand(kind, payloads).adds_data

@@ -2,19 +2,39 @@
 
 message := "b" batch                 (follower -> leader, once)
          | "r" sequence (u64)        (leader -> follower: certainly not appended)
+         | "n" sequence (u64)        (the same, because no quorum has disk space for its data)
+         | "s" applied (u64) writable bytes (u64)       (to the voters: see `quorum_space`)
+
+The last two are only for members that know them (`PeerLinks.knows_disk_space`).
 """
 
 from collections import deque
 from struct import Struct
-from typing import Final
+from typing import Final, NamedTuple
 
 from kvstore.apply.command import check_batch
 from kvstore.base.errors import ProtocolError
-from kvstore.base.ids import MemberId
+from kvstore.base.ids import LogIndex, MemberId
 
 _BATCH: Final = b"b"
 _REFUSAL: Final = b"r"
+_NO_SPACE: Final = b"n"
+_SPACE: Final = b"s"
 _SEQUENCE: Final = Struct("<Q")
+_REPORT: Final = Struct("<QQ")
+
+
+class NoSpace(NamedTuple):
+    """The batch with `sequence` is in no log: it adds more data than a quorum has space for."""
+
+    sequence: int
+
+
+class SpaceReport(NamedTuple):
+    """How many bytes of requests the sender has disk space for, after the entry `applied`."""
+
+    applied: LogIndex
+    writable_bytes: int
 
 
 def batch_message(batch: bytes) -> bytes:
@@ -27,8 +47,18 @@ def refusal_message(sequence: int) -> bytes:
     return _REFUSAL + _SEQUENCE.pack(sequence)
 
 
-def decode(sender: MemberId, message: bytes) -> bytes | int:
-    """Return the batch that `sender` forwards, or the sequence that it refuses.
+def no_space_message(sequence: int) -> bytes:
+    """Return the message of a `NoSpace`."""
+    return _NO_SPACE + _SEQUENCE.pack(sequence)
+
+
+def space_message(report: SpaceReport) -> bytes:
+    """Return the message of `report`."""
+    return _SPACE + _REPORT.pack(report.applied, report.writable_bytes)
+
+
+def decode(sender: MemberId, message: bytes) -> bytes | int | NoSpace | SpaceReport:
+    """Return the batch that `sender` forwards, the sequence that it refuses, or news of space.
 
     Raises:
         ProtocolError: `message` is malformed, or holds another member's batch.
@@ -45,6 +75,10 @@ def decode(sender: MemberId, message: bytes) -> bytes | int:
     if kind == _REFUSAL and len(body) == _SEQUENCE.size:
         (sequence,) = _SEQUENCE.unpack(body)
         return int(sequence)
+    if kind == _NO_SPACE and len(body) == _SEQUENCE.size:
+        return NoSpace(*_SEQUENCE.unpack(body))
+    if kind == _SPACE and len(body) == _REPORT.size:
+        return SpaceReport(*_REPORT.unpack(body))
     raise ProtocolError("unknown message on the forwarding channel")
 
 

@@ -7,9 +7,12 @@ A leader looks at a deadline only after a ReadIndex round that began later than 
 that was deposed without noticing must neither renew nor revoke.
 """
 
+import logging
 from collections.abc import Callable
+from functools import partial
 from struct import Struct
 
+from kvstore.apply import Outcome
 from kvstore.apply.command import OperationKind
 from kvstore.base.errors import (
     NoLeader,
@@ -18,6 +21,7 @@ from kvstore.base.errors import (
     ReadLeaderChanged,
     ReadTimedOut,
     RpcError,
+    SpaceExceeded,
     Stopped,
 )
 from kvstore.base.ids import LeaseId, MemberId
@@ -27,11 +31,14 @@ from kvstore.member.proposals import first_number
 from kvstore.raft.peer_session import Channel
 from kvstore.wire.pb import rpc_pb2
 
+logger = logging.getLogger(__name__)
+
 _REQUEST = Struct("<cQBq")
 _RESPONSE = Struct("<cQBqq")
 _REQUEST_KIND = b"q"
 _RESPONSE_KIND = b"a"
 _EXPIRY_INTERVAL_S = 0.5
+_LOG_INTERVAL_S = 10.0
 _GONE = TimeToLive(0, 0)
 
 Answered = Callable[[TimeToLive | RpcError], None]
@@ -66,7 +73,7 @@ class LeaseKeeper:
         self._member = member
         self._asked: dict[int, _Asked] = {}
         self._next_id = first_number(member.incarnation)
-        self._expiry_due = 0.0
+        self._expiry_due = self._log_not_before = 0.0
         self._expiry_under_way = False
         member.receivers[Channel.LEASE] = self._receive
         member.leadership_listeners.append(self._leadership_changed)
@@ -180,10 +187,25 @@ class LeaseKeeper:
                 payload = rpc_pb2.LeaseRevokeRequest(ID=lease).SerializeToString()
                 # Another leader may have renewed the lease by the time it would hear of this.
                 self._member.propose(
-                    OperationKind.LEASE_EXPIRE, payload, lambda _: None, is_leaders=True
+                    OperationKind.LEASE_EXPIRE,
+                    payload,
+                    partial(self._log_refusal, lease),
+                    is_leaders=True,
                 )
 
         self._member.read(confirmed)
+
+    def _log_refusal(self, lease: LeaseId, outcome: Outcome) -> None:
+        if not isinstance(outcome, SpaceExceeded):
+            return
+        now = self._member.clock.monotonic()
+        if now >= self._log_not_before:
+            self._log_not_before = now + _LOG_INTERVAL_S
+            logger.error(
+                "an expired lease keeps its keys, for lack of disk space to delete them at once:"
+                " free space, or delete its keys in smaller ranges and compact",
+                extra={"lease": f"{lease:016x}"},
+            )
 
     # --- between members
 

@@ -367,6 +367,9 @@ class Member(ConsensusHost):
         self._admission.tick()
         if self._failure is None:
             self.stalls.check(self._monotonic(), self._syncing.started_at)
+            self._proposing.check_space(
+                self._monotonic(), self.keyspace.machine, is_log_full=self._syncing.is_disk_full
+            )
         self.turn()
         self._apply_rest()
         if not self._applying.is_under_way or self._applying.is_disk_full:

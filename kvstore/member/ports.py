@@ -66,6 +66,10 @@ class PeerLinks(Protocol):
         """Whether a link to `member` is up, both ways."""
         ...
 
+    def knows_disk_space(self, member: MemberId) -> bool:
+        """Whether `member` is linked, and of a version that knows the messages about disk space."""
+        ...
+
 
 class Keyspaces(Protocol):
     """The generations of a member's keyspace; the log names the one in force."""

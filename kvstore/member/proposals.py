@@ -243,6 +243,19 @@ class Proposals:
             for requests in batch.requests:
                 requests.fail(error)
 
+    def reject_waiting(self, selects: Callable[[int, list[bytes]], bool], error: RpcError) -> None:
+        """Refuse the waiting requests that `selects` picks by their kind and payloads."""
+        waiting, self._waiting = self._waiting, deque()
+        rejected = []
+        for requests in waiting:
+            if selects(requests.kind, requests.payloads):
+                self.waiting_bytes -= requests.bytes
+                rejected.append(requests)
+            else:
+                self._waiting.append(requests)
+        for requests in rejected:
+            requests.fail(error)
+
     def withdraw(self) -> None:
         """Refuse waiting requests that only a leader may make: this member no longer leads."""
         if not any(requests.is_leaders for requests in self._waiting):

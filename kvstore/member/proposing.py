@@ -9,14 +9,15 @@ from kvstore.backend.backend import Backend
 from kvstore.base.errors import SpaceExceeded, StorageFull
 from kvstore.base.ids import MemberId
 from kvstore.member import forwarding
-from kvstore.member.admission import Admission
+from kvstore.member.admission import Admission, adds_data
 from kvstore.member.announcements import Announcements
 from kvstore.member.config import MemberConfig
-from kvstore.member.forwarding import Relay
+from kvstore.member.forwarding import NoSpace, Relay, SpaceReport
 from kvstore.member.pacing import Pacing
 from kvstore.member.ports import PeerLinks
 from kvstore.member.proposals import Proposals
 from kvstore.member.proposed_room import ProposedRoom
+from kvstore.member.quorum_space import QuorumSpace
 from kvstore.raft.peer_session import Channel
 from kvstore.raft.raft import Raft
 from kvstore.wal import WriteAheadLog
@@ -54,6 +55,7 @@ class Proposing:
         self._links = links
         self._relay = Relay(config.limits.forwarded_bytes_max)
         self._room = ProposedRoom(wal)
+        self._quorum_space = QuorumSpace(consensus, links)
 
     @property
     def waiting_bytes(self) -> int:
@@ -100,10 +102,10 @@ class Proposing:
             self._links.send(leader, Channel.FORWARD, forwarding.batch_message(batch))
 
     def receive(self, sender: MemberId, message: bytes) -> None:
-        """Take a batch that another member forwards, or its refusal of one.
+        """Take a batch that another member forwards, its refusal of one, or its space report.
 
         Raises:
-            ProtocolError: it is neither.
+            ProtocolError: it is none of these.
         """
         received = forwarding.decode(sender, message)
         if isinstance(received, int):
@@ -112,12 +114,26 @@ class Proposing:
             else:
                 self._proposals.refused(received)
             self._refused_by = sender
+        elif isinstance(received, SpaceReport):
+            self._quorum_space.receive(sender, received)
+        elif isinstance(received, NoSpace):
+            # Deletes that shared the batch are sent again, and no put may join them until the tick.
+            self._admission.quorum_bytes = 0
+            self._proposals.refused(received.sequence)
+            self._proposals.reject_waiting(adds_data, SpaceExceeded())
+        elif self._consensus.is_leader and not self._admission.quorum_admits_forwarded(received):
+            self._refuse_for_space(sender, received)
         elif not (
             self._consensus.is_leader
             and self._admission.admit_forwarded(self._backend(), received)
             and self._relay.add(received)
         ):
             self._refuse([received])
+
+    def check_space(self, now: float, machine: StateMachine, *, is_log_full: bool) -> None:
+        """Report this member's disk space, and limit admission to that of a quorum; once a tick."""
+        self._quorum_space.tick(now, machine, is_log_full=is_log_full)
+        self._limit_to_quorum()
 
     def try_again(self) -> None:
         """Allow sending to the member that refused a batch."""
@@ -128,6 +144,11 @@ class Proposing:
         self._refused_by = None
         self._room.clear()
         self._admission.release_forwarded()
+        self._limit_to_quorum()
+
+    def _limit_to_quorum(self) -> None:
+        writable = self._quorum_space.writable_bytes()
+        self._admission.quorum_bytes = None if writable is None else writable - self.waiting_bytes
 
     def _append_entry(self, machine: StateMachine) -> None:
         room = self._limits.entry_bytes_max
@@ -157,6 +178,13 @@ class Proposing:
         others = self._consensus.membership.voters - {self._id}
         if self._consensus.is_leader and any(map(self._links.is_linked, others)):
             self._consensus.transfer_leadership()
+
+    def _refuse_for_space(self, origin: MemberId, batch: bytes) -> None:
+        if self._links.knows_disk_space(origin):
+            _, _, sequence = batch_id_of(batch)
+            self._links.send(origin, Channel.FORWARD, forwarding.no_space_message(sequence))
+        else:
+            self._refuse([batch])  # it retries until its requests time out
 
     def _refuse(self, batches: Sequence[bytes]) -> None:
         for batch in batches:

@@ -3,6 +3,7 @@
     message := "c" stream (u64) number (u32) chunk       (leader -> member; numbers count from 0)
              | "a" stream (u64) number (u32)             (member -> leader: taken)
              | "f" stream (u64)                          (member -> leader: this stream has failed)
+             | "n" stream (u64)                          (the same, for lack of disk space)
 
 A few chunks are under way at a time, each taken in a step of its own on both sides, so heartbeats
 and requests go on. The receiver builds the next generation beside its present keyspace, makes it
@@ -31,10 +32,11 @@ from kvstore.watch import History, WatchHub
 
 logger = logging.getLogger(__name__)
 
-_CHUNK, _TAKEN, _FAILED = b"c", b"a", b"f"
+_CHUNK, _TAKEN, _FAILED, _NO_SPACE = b"c", b"a", b"f", b"n"
 _NUMBERED = Struct("<cQI")
 _FAILURE = Struct("<cQ")
 _CHUNKS_UNDER_WAY_MAX = 8
+_BACKOFF_MIN_S, _BACKOFF_MAX_S = 0.5, 30.0
 _FRAME_OVERHEAD_BYTES = 64
 _SILENCE_MAX_S = 30.0
 _SETTLING_S = 3.0
@@ -58,6 +60,15 @@ class _Outgoing:
     taken: int = 0
     is_all_sent: bool = False
     heard_at: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Backoff:
+    """The pause before the next snapshot for a member that had no space for the last one."""
+
+    failed: _Outgoing
+    pause_s: float
+    until: float
 
 
 @dataclass(slots=True)
@@ -89,7 +100,9 @@ class Snapshots:
         self._housekeeping = housekeeping
         self._disk = disk_worker
         self._outgoing: dict[MemberId, _Outgoing] = {}
+        self._backoffs: dict[MemberId, _Backoff] = {}
         self._incoming: _Incoming | None = None
+        self._is_no_space_logged = False
         self._next_stream = member.incarnation
         self.before_receiving: Callable[[], None] = _nothing
         """Called before a snapshot is received."""
@@ -133,6 +146,11 @@ class Snapshots:
                 self._end_outgoing(to)
             else:
                 self._send_chunks(to, outgoing)
+        for to, backoff in list(self._backoffs.items()):
+            # After a restart, the member may have a larger disk.
+            has_link = self._member.roster.linked_since.get(to) == backoff.failed.linked_since
+            if not has_link or self._member.consensus.match_index(to) >= backoff.failed.index:
+                del self._backoffs[to]
         incoming = self._incoming
         if (
             incoming is not None
@@ -156,6 +174,8 @@ class Snapshots:
 
     def _begin_sending(self, to: MemberId) -> None:
         if not self._member.links.is_linked(to) or self._is_on_its_way(to):
+            return
+        if to in self._backoffs and self._member.clock.monotonic() < self._backoffs[to].until:
             return
         if to in self._outgoing:
             self._end_outgoing(to)
@@ -227,6 +247,16 @@ class Snapshots:
         if outgoing.is_all_sent and outgoing.taken >= outgoing.sent:
             self._member.meters.snapshots_sent.end(to, outgoing.heard_at, has_arrived=True)
 
+    def _back_off(self, to: MemberId, failed: _Outgoing) -> None:
+        last = self._backoffs.get(to)
+        if last is None:
+            logger.warning(
+                "a member has no disk space for a snapshot, and stays behind: free space there",
+                extra={"to": f"{to:x}", "needed_bytes": self._member.machine.backend.live_bytes},
+            )
+        pause_s = _BACKOFF_MIN_S if last is None else min(2 * last.pause_s, _BACKOFF_MAX_S)
+        self._backoffs[to] = _Backoff(failed, pause_s, self._member.clock.monotonic() + pause_s)
+
     def _end_outgoing(self, to: MemberId) -> None:
         self._close(self._outgoing.pop(to))
         now = self._member.clock.monotonic()
@@ -248,11 +278,13 @@ class Snapshots:
         elif kind == _TAKEN and len(message) == _NUMBERED.size:
             _, stream, number = _NUMBERED.unpack(message)
             self._taken(sender, stream, number)
-        elif kind == _FAILED and len(message) == _FAILURE.size:
+        elif kind in {_FAILED, _NO_SPACE} and len(message) == _FAILURE.size:
             _, stream = _FAILURE.unpack(message)
             outgoing = self._outgoing.get(sender)
             if outgoing is not None and outgoing.stream == stream:
                 self._end_outgoing(sender)
+                if kind == _NO_SPACE:
+                    self._back_off(sender, outgoing)
         else:
             raise ProtocolError("unknown message on the snapshot channel")
 
@@ -266,8 +298,8 @@ class Snapshots:
             try:
                 incoming = self._incoming = self._begin(sender, stream)
             except StorageFull as problem:
-                logger.warning("no room for a snapshot", extra={"why": str(problem)})
-                incoming = None
+                self._refuse_for_space(sender, stream, problem)
+                return
         if incoming is None or (incoming.sender, incoming.stream) != (sender, stream):
             self._tell_failed(sender, stream)
             return
@@ -275,7 +307,10 @@ class Snapshots:
             if number != incoming.next_number:
                 raise CorruptSnapshot(f"chunk {number} in place of {incoming.next_number}")  # noqa: TRY301
             incoming.builder.add(chunk)
-        except (CorruptSnapshot, StorageFull) as problem:
+        except StorageFull as problem:
+            self._refuse_for_space(sender, stream, problem)
+            return
+        except CorruptSnapshot as problem:
             self._drop_incoming(str(problem))
             self._tell_failed(sender, stream)
             return
@@ -310,8 +345,7 @@ class Snapshots:
             if self._member.failure is not None:
                 incoming.backend.close()
             elif isinstance(result, StorageFull):
-                self._drop_incoming(str(result))
-                self._tell_failed(incoming.sender, incoming.stream)
+                self._refuse_for_space(incoming.sender, incoming.stream, result)
             elif isinstance(result, BaseException):
                 self._member.stop(result)
             else:
@@ -335,10 +369,10 @@ class Snapshots:
                 head.index, head.term, membership, incoming.generation
             )
         except StorageFull as problem:
-            self._drop_incoming(str(problem))
-            self._tell_failed(incoming.sender, incoming.stream)
+            self._refuse_for_space(incoming.sender, incoming.stream, problem)
             return
         failpoint.hit("snapshot_after_switch")
+        self._is_no_space_logged = False
         self._incoming = None
         now = member.clock.monotonic()
         member.meters.snapshots_received.end(incoming.sender, now, has_arrived=is_installed)
@@ -367,10 +401,26 @@ class Snapshots:
 
         self._member.scheduler.later(_FORMER_KEYSPACE_S, forget)
 
+    def _refuse_for_space(self, sender: MemberId, stream: int, problem: StorageFull) -> None:
+        if not self._is_no_space_logged:
+            self._is_no_space_logged = True
+            logger.error(
+                "no disk space for a snapshot, which is a second copy of the data: free space or"
+                " enlarge the disk, or remove this member and add it with an empty data directory",
+                extra={"why": str(problem)},
+            )
+        if self._incoming is not None:
+            self._end_incoming()
+        kind = _NO_SPACE if self._member.links.knows_disk_space(sender) else _FAILED
+        self._member.links.send(sender, Channel.SNAPSHOT, _FAILURE.pack(kind, stream))
+
     def _drop_incoming(self, why: str) -> None:
+        logger.warning("dropped a snapshot", extra={"why": why})
+        self._end_incoming()
+
+    def _end_incoming(self) -> None:
         incoming = self._incoming
         assert incoming is not None
-        logger.warning("dropped a snapshot", extra={"why": why})
         self._incoming = None
         now = self._member.clock.monotonic()
         self._member.meters.snapshots_received.end(incoming.sender, now, has_arrived=False)

@@ -146,7 +146,10 @@ _KNOWS_BOTH_WAYS: Final = 1 << 63
 """Set in the hello's incarnation, which leaves this bit free: the member knows `_BOTH_WAYS`."""
 _PRIORITY_HELLO_KIND: Final = 8
 _KNOWS_PRIORITY: Final = _MORE
-"""The flag of a hello's frame: the member accepts a priority connection."""
+"""The flag of a hello's frame: the member accepts a priority connection.
+
+It also knows the messages about disk space, which came with the same release.
+"""
 
 _MESSAGE_BYTES_MAX: Final = 64 * MIB
 """A peer cannot make us hold more per channel, except on those that carry requests."""

@@ -175,6 +175,13 @@ class PeerTransport:
         """Whether the link to `member` is up."""
         return member in self._links and self._links[member].is_up
 
+    def knows_disk_space(self, member: MemberId) -> bool:
+        """Whether `member` is linked, and of a version that knows the messages about disk space."""
+        link = self._links.get(member)
+        if link is None or not link.is_up or link.outgoing is None:
+            return False
+        return link.outgoing.session.peer_knows_priority
+
     def flush(self) -> None:
         """Write the queued messages now."""
         if self._unwritten:

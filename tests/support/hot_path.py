@@ -80,6 +80,9 @@ class AgreeingPeers:
     def has_room(self, member: MemberId, channel: Channel) -> bool:
         return True
 
+    def knows_disk_space(self, member: MemberId) -> bool:
+        return True
+
     def is_linked(self, member: MemberId) -> bool:
         return True
 

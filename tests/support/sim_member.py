@@ -210,6 +210,8 @@ class SimLinks:
         """Chance that a message is dropped as if its queue were full."""
         self.linked: set[MemberId] = set()
         self.refused: frozenset[MemberId] = frozenset()
+        self.older: set[MemberId] = set()
+        """The members that count as being of an earlier release."""
         self.dropped = 0
 
     def set_peers(self, peer_urls: Mapping[MemberId, tuple[str, ...]]) -> None:
@@ -234,3 +236,6 @@ class SimLinks:
 
     def is_linked(self, member: MemberId) -> bool:
         return member in self.linked
+
+    def knows_disk_space(self, member: MemberId) -> bool:
+        return member in self.linked and member not in self.older

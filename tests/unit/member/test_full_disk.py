@@ -183,3 +183,21 @@ def test_a_leader_accepts_only_what_fits_beside_all_that_is_on_its_way(
     lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), [])
     lab.elapse(0.1)
     assert asked[0] == first, "what was applied needs no room any more"
+
+
+def test_a_lease_that_cannot_expire_for_lack_of_space_is_logged_and_expires_later(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    lab = MemberLab(1)
+    alone = lab.leader()
+    lab.grant(alone, 0xABC, 2)
+    lab.put(alone, b"k", b"v", lease=0xABC)
+    lab.elapse(0.1)
+    alone.fill_disk()
+    lab.elapse(9.0)
+    assert lab.value(alone, b"k") == b"v"
+    logged = [vars(one)["lease"] for one in caplog.records if "expired lease" in one.getMessage()]
+    assert logged == ["0000000000000abc"]
+    alone.free_disk()
+    lab.elapse(4.0)
+    assert lab.value(alone, b"k") is None

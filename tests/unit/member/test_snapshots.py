@@ -212,3 +212,18 @@ def test_a_former_keyspace_stays_for_its_readers_and_is_gone_after_a_minute(
     assert former in closed
     assert len(follower.keyspaces.generations()) == 1
     assert lab.value(follower, b"k0") == b"v" * 100
+
+
+def test_a_member_without_space_is_sent_few_snapshots_and_both_sides_log_it_once(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    caplog.set_level("INFO", "kvstore.member.snapshots")
+    lab, follower = lab_with_one_left_behind()
+    follower.keyspaces.fill(is_full=True)
+    lab.network.heal()
+    lab.elapse(20.0)
+    assert 3 <= caplog.messages.count("sending a snapshot") <= 7
+    assert sum("no disk space for a snapshot" in text for text in caplog.messages) == 2
+    follower.free_disk()
+    lab.elapse(20.0)
+    assert snapshots_of(lab) == 1
