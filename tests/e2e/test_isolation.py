@@ -1,4 +1,4 @@
-"""No test sees the clusters, contexts or variables of whoever runs it."""
+"""No test sees the clusters, contexts or variables of the user."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Keeps the clusters, contexts and variables of whoever runs the tests away from them.
+"""Isolates the tests from the user's clusters, contexts and variables.
 
 Our programs look for settings in the working directory (`.kvstore`), in the home directory and in
 the environment. A test that found the user's would fail, or write to the user's cluster.
