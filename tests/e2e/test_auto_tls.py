@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster_process import KVSTORED, READY_LINE, MemberProcess, Place, free_ports
+from tests.support.cluster_process import KVSTORED, READY_LINE, MemberProcess, Place
+from tests.support.ports import free_ports
 
 pytestmark = pytest.mark.slow
 

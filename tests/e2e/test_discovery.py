@@ -13,8 +13,8 @@ from tests.support.cluster_process import (
     MemberProcess,
     Place,
     Program,
-    free_ports,
 )
+from tests.support.ports import free_ports
 
 pytestmark = [pytest.mark.slow]
 

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster_process import free_ports, wait_until
+from tests.support.cluster_process import wait_until
+from tests.support.ports import free_ports
 from tests.support.readme import ROOT, Block
 
 BIN = Path(sys.executable).parent

@@ -18,17 +18,10 @@ from kvstore.client import AsyncClient, Timing, Tls, Unavailable
 from kvstore.wire.pb import rpc_pb2
 from tests.conformance.auth_world import build, enable, token
 from tests.support.any_rpc import AnyRpc
-from tests.support.cluster_process import (
-    KVSTORED,
-    READY_LINE,
-    MemberProcess,
-    Place,
-    Program,
-    free_ports,
-)
+from tests.support.cluster_process import KVSTORED, READY_LINE, MemberProcess, Place, Program
 from tests.support.etcd_process import etcd_program
 from tests.support.kube_process import KubeClient, api_server
-from tests.support.ports import free_base_port
+from tests.support.ports import free_base_port, free_ports
 from tests.support.tls_files import TlsFiles
 
 pytestmark = pytest.mark.slow

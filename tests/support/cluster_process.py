@@ -7,10 +7,8 @@ left without an error, and kept for inspection otherwise (its path is printed).
 
 import contextlib
 import os
-import random
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -23,14 +21,13 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from tests.support.ports import free_ports
 from tests.support.tls_files import TlsFiles
 
 READY_LINE = "ready to serve client requests"
 START_TIMEOUT_S = 90.0
 STOP_TIMEOUT_S = 15.0
 _POLL_S = 0.02
-_PORTS = range(20000, 32000)
-"""Below the kernel's ephemeral range: an outgoing connection never takes one of them first."""
 
 
 class ServerDidNotStart(Exception):
@@ -47,18 +44,6 @@ class Program:
 
 
 KVSTORED = Program("kvstored", (sys.executable, "-m", "kvstore.cli.server"))
-
-
-def free_ports(count: int) -> list[int]:
-    """Return `count` different ports that were free a moment ago."""
-    ports: list[int] = []
-    for port in random.Random(f"{os.getpid()} {time.monotonic_ns()}").sample(_PORTS, len(_PORTS)):
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            ports.append(port)
-        if len(ports) == count:
-            return ports
-    raise OSError("no free ports")
 
 
 class Failpoint:

@@ -19,11 +19,11 @@ from tests.support.cluster_process import (
     READY_LINE,
     ClusterProcess,
     MemberProcess,
-    free_ports,
     wait_until,
 )
 from tests.support.kube_informer import LOST, Informer, Picture, version_of
 from tests.support.kube_process import KubeClient, api_server
+from tests.support.ports import free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -15,10 +15,10 @@ from tests.support.cluster_process import (
     ClusterProcess,
     MemberProcess,
     Place,
-    free_ports,
     wait_until,
 )
 from tests.support.kube_process import KubeClient, api_server
+from tests.support.ports import free_ports
 from tests.support.tls_files import TlsFiles
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,7 @@ import pytest
 
 from kvstore.cli.server import kvstored
 from kvstore.server.data_directory import unusable_because
-from tests.support.cluster_process import free_ports
+from tests.support.ports import free_ports
 
 ETCD_WAL = "0000000000000000-0000000000000000.wal"
 

@@ -13,7 +13,8 @@ import dns.resolver
 
 from kvstore.client import prefix
 from kvstore.client.sync_client import Client
-from tests.support.cluster_process import KVSTORED, ClusterProcess, free_ports, wait_until
+from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
+from tests.support.ports import free_ports
 from tests.support.tls_files import TlsFiles
 
 PATIENCE_S = 60.0

@@ -15,7 +15,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.support.cluster_process import KVSTORED, ClusterProcess, free_ports, wait_until
+from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
+from tests.support.ports import free_ports
 from tools.interop.environments import MISSING, Environment, NoPackages
 
 PACKAGES = ("patroni[etcd3]==4.1.5", "psycopg[binary]>=3.2")
