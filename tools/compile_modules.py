@@ -33,23 +33,26 @@ MODULES = {
     "backend": "budget file_space footprint lmdb_backend lmdb_txn",
     "base": "histogram",
     "lease": "expiry_queue lessor",
-    "member": "admission agenda announcements applying forwarding guarded keyspace lease_keeper"
-    " member node pacing proposals proposed_room proposing publishing reads roster syncing",
+    "member": "guarded keyspace lease_keeper member node roster",
+    "member/loop": "admission agenda announcements applier forwarding pacing proposals"
+    " proposed_room proposer publisher reads syncer",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "plain_put plan recent_reads",
-    "raft": "consensus following journal leading peer_connection peer_link peer_message"
-    " peer_session peer_transport pre_vote raft read_index state transfer",
-    "rpc": "access guarded_stream header kv kv_checks lease list_reply member_leases pipeline quota"
-    " step_queue stream_gate txn_overlaps watch",
+    "raft": "consensus following journal leading messages pre_vote raft read_index state transfer",
+    "rpc": "access guarded_stream header kv_checks list_reply pipeline quota step_queue"
+    " stream_gate txn_overlaps",
     "rpc/fast": "gathered kv requests",
-    "server": "listener runtime",
+    "rpc/services": "kv lease member_leases watch",
+    "server": "runtime",
+    "server/net": "listener",
+    "transport": "connection link session transport",
     "wal": "directory disk jobs record recovery segment segment_reader write_ahead_log",
     "watch": "encoding hub range_index stream watcher",
+    "wire": "protobuf",
     "wire/grpc": "calls dispatch framing replies tallies",
     "wire/grpc/fast": "dispatch replies",
-    "wire/http2": "connection fast frames header_blocks header_decoder header_encoder request_head"
-    " sender stream stream_ids",
-    "wire": "protobuf",
+    "wire/http2": "connection fast frames header_blocks header_decoder header_encoder"
+    " request_head sender stream stream_ids",
 }
 """Where nineteen twentieths of the time in our own bytecode go, by profile."""
 

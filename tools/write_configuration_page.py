@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from kvstore.server.config_file import GROUPS as FILE_GROUPS
-from kvstore.server.flags import GROUPS, Flag, Use
+from kvstore.server.config.file import GROUPS as FILE_GROUPS
+from kvstore.server.config.flags import GROUPS, Flag, Use
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "configuration.md"
 _BEGIN = "<!-- written by tools/write_configuration_page.py -->\n"

@@ -19,7 +19,7 @@ from typing import Self
 from kvstore.backend.disk_space import fetch
 from kvstore.base.trust import client_context
 from kvstore.client import Client
-from kvstore.server.certificates import authority, signed
+from kvstore.server.tls.certificates import authority, signed
 from kvstore.testing.errors import MemberDidNotStart
 from kvstore.testing.ports import ReservedPorts
 from kvstore.testing.program import Program

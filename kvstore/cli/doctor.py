@@ -29,8 +29,8 @@ from kvstore.ctl.session import Session
 from kvstore.ctl.settings import Settings, settings_from
 from kvstore.local.ports import owner, taken_ports
 from kvstore.server.data_directory import unusable_because
-from kvstore.server.open_files import raise_limit
-from kvstore.server.tls import TlsFiles, TlsRules, own_certificate_problem
+from kvstore.server.net.open_files import raise_limit
+from kvstore.server.tls.contexts import TlsFiles, TlsRules, own_certificate_problem
 
 _SYNCS = 200
 _WRITE_BYTES = 4096

@@ -17,13 +17,13 @@ from typing import NoReturn
 from kvstore.base.errors import MemberFailed, MemberRemoved, RoomLost, StorageFull
 from kvstore.base.full_disk import is_full
 from kvstore.base.version import ETCD_VERSION
-from kvstore.server import flags
-from kvstore.server.config import ConfigurationRefused, ServerConfig, load
+from kvstore.server.config import flags
+from kvstore.server.config.log import LogConfig
+from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 from kvstore.server.data_directory import unusable_because
-from kvstore.server.listening import reserved
-from kvstore.server.log_settings import LogConfig
 from kvstore.server.logs import logging_to
-from kvstore.server.open_files import raise_limit
+from kvstore.server.net.open_files import raise_limit
+from kvstore.server.net.sockets import reserved
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2

@@ -14,8 +14,8 @@ from kvstore.base.errors import KvstoreError, RpcError
 from kvstore.ctl.connecting import complaint, connection_options, session_of
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.hints import hint_for
+from kvstore.ctl.output.terminal import meant, say, visible
 from kvstore.ctl.paths import as_folder, children, resolved
-from kvstore.ctl.people import meant, say, visible
 from kvstore.ctl.session import text_of
 
 if TYPE_CHECKING:

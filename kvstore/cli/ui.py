@@ -54,7 +54,7 @@ async def _serve(settings: Settings, tls: ssl.SSLContext, listening: socket.sock
     from kvstore.client.endpoints import Endpoint
     from kvstore.console.relay import Relay
     from kvstore.console.site import Site
-    from kvstore.server.listener import Listener
+    from kvstore.server.net.listener import Listener
 
     ended = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):

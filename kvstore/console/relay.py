@@ -16,7 +16,7 @@ from kvstore.base.errors import Code
 from kvstore.client.endpoints import Endpoint, Rotation
 from kvstore.member.guarded import request_failed
 from kvstore.rpc.call import HttpRequest, HttpResponse, Respond
-from kvstore.rpc.gateway_routes import ROUTES
+from kvstore.rpc.gateway.routes import ROUTES
 
 logger = logging.getLogger(__name__)
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
-from kvstore.ctl.people import meant
+from kvstore.ctl.output.terminal import meant
 
 if TYPE_CHECKING:
     from kvstore.client import Client

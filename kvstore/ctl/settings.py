@@ -153,8 +153,8 @@ def _refuse_empty(flags: Mapping[str, str | bool]) -> None:
 
 def _found(domain: str, name: str, accepts_insecure: bool) -> list[str]:  # noqa: FBT001 - a flag
     """Return the endpoints that a domain's SRV records name."""
-    from kvstore.server.discovery_by_dns import urls_by_dns
-    from kvstore.server.discovery_settings import DiscoveryRefused
+    from kvstore.server.config.discovery import DiscoveryRefused
+    from kvstore.server.discovery.srv import urls_by_dns
 
     try:
         found = urls_by_dns("client", domain, name)

@@ -12,7 +12,7 @@ from kvstore.local.tls_directory import TlsDirectory
 from kvstore.local.topology import MemberPlan
 
 if TYPE_CHECKING:
-    from kvstore.raft.peer_address import PeerAddress
+    from kvstore.transport.address import PeerAddress
 
 _ASK_TIMEOUT_S = 1.0
 
@@ -31,7 +31,7 @@ def standing(member: MemberPlan, others: Sequence[MemberPlan]) -> Standing | Non
     Returns None if nobody answers.
     """
     from kvstore.member.bootstrap import stored_identity
-    from kvstore.raft.peer_discovery import CannotDescribe, describe_cluster
+    from kvstore.transport.discovery import CannotDescribe, describe_cluster
 
     identity = stored_identity(member.data_dir)
     if identity is None:

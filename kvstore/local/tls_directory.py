@@ -42,7 +42,7 @@ class TlsDirectory:
 
     def make_authority(self, *, now: datetime, days: int) -> bool:
         """Make an authority, unless there is one; return whether it was made."""
-        from kvstore.server.certificates import authority
+        from kvstore.server.tls.certificates import authority
 
         if self.ca.exists():
             return False
@@ -58,7 +58,7 @@ class TlsDirectory:
         Raises:
             click.ClickException: there is no authority here.
         """
-        from kvstore.server.certificates import KeyPair, signed
+        from kvstore.server.tls.certificates import KeyPair, signed
 
         try:
             by = KeyPair.read(*self.pair(AUTHORITY))
@@ -106,7 +106,7 @@ class TlsDirectory:
         from cryptography import x509
         from cryptography.hazmat.primitives.serialization import Encoding
 
-        from kvstore.server.certificates import KeyPair, revocations
+        from kvstore.server.tls.certificates import KeyPair, revocations
 
         try:
             by = KeyPair.read(*self.pair(AUTHORITY))

@@ -24,8 +24,8 @@ Reading order: `member`, `proposals`, `proposing`, `reads`, then the rest.
 """
 
 from kvstore.member.config import MemberConfig
-from kvstore.member.housekeeping import Housekeeping
 from kvstore.member.lease_keeper import LeaseKeeper
+from kvstore.member.maintenance.housekeeping import Housekeeping
 from kvstore.member.member import Member
 
 __all__ = ["Housekeeping", "LeaseKeeper", "Member", "MemberConfig"]

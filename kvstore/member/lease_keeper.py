@@ -26,9 +26,9 @@ from kvstore.base.errors import (
 )
 from kvstore.base.ids import LeaseId, MemberId
 from kvstore.lease import TimeToLive
+from kvstore.member.loop.proposals import first_number
 from kvstore.member.member import Member
-from kvstore.member.proposals import first_number
-from kvstore.raft.peer_session import Channel
+from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 
 logger = logging.getLogger(__name__)

@@ -23,27 +23,27 @@ from kvstore.base.errors import (
     TooManyRequests,
 )
 from kvstore.base.ids import MemberId, Term
-from kvstore.member.admission import Admission
-from kvstore.member.agenda import Agenda
-from kvstore.member.announcements import Announcements
-from kvstore.member.applying import Applying
 from kvstore.member.config import MemberConfig
 from kvstore.member.guarded import GuardedScheduler, GuardedWorker
 from kvstore.member.keyspace import Keyspace
+from kvstore.member.loop.admission import Admission
+from kvstore.member.loop.agenda import Agenda
+from kvstore.member.loop.announcements import Announcements
+from kvstore.member.loop.applier import Applying
+from kvstore.member.loop.pacing import Pacing
+from kvstore.member.loop.proposals import Done, DoneEach, Proposals
+from kvstore.member.loop.proposer import Proposing
+from kvstore.member.loop.publisher import Publishing
+from kvstore.member.loop.reads import Read, Reads
+from kvstore.member.loop.stalls import StallDetector
+from kvstore.member.loop.syncer import Syncing
 from kvstore.member.meters import Meters
-from kvstore.member.pacing import Pacing
 from kvstore.member.ports import PeerLinks, Scheduler, Worker
-from kvstore.member.proposals import Done, DoneEach, Proposals
-from kvstore.member.proposing import Proposing
-from kvstore.member.publishing import Publishing
-from kvstore.member.reads import Read, Reads
 from kvstore.member.roster import Roster, stored_membership
-from kvstore.member.stalls import StallDetector
-from kvstore.member.syncing import Syncing
 from kvstore.mvcc.fast.plan import Plan
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
-from kvstore.raft.peer_session import Channel
 from kvstore.raft.raft import Raft
+from kvstore.transport.session import Channel
 from kvstore.wal import WriteAheadLog
 
 logger = logging.getLogger(__name__)

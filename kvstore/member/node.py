@@ -11,19 +11,19 @@ from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import MemberFailed, Stopped, StorageFull
 from kvstore.base.key_range import KeyRange
-from kvstore.member.auto_compaction import AutoCompaction
 from kvstore.member.bootstrap import OpenedMember
 from kvstore.member.config import MemberConfig
-from kvstore.member.corruption import CorruptionCheck
-from kvstore.member.defragmentation import Defragmentation
 from kvstore.member.guarded import GuardedWorker, request_failed, run_guarded
-from kvstore.member.housekeeping import Housekeeping
 from kvstore.member.lease_keeper import LeaseKeeper
+from kvstore.member.maintenance.auto_compaction import AutoCompaction
+from kvstore.member.maintenance.corruption import CorruptionCheck
+from kvstore.member.maintenance.defragmentation import Defragmentation
+from kvstore.member.maintenance.housekeeping import Housekeeping
+from kvstore.member.maintenance.snapshots import Snapshots
+from kvstore.member.maintenance.timekeeper import Timekeeper
 from kvstore.member.member import Member
 from kvstore.member.ports import PeerLinks, Scheduler, Worker
 from kvstore.member.reconfiguration import Reconfiguration
-from kvstore.member.snapshots import Snapshots
-from kvstore.member.timekeeper import Timekeeper
 from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost
 from kvstore.raft.raft import Raft

@@ -5,7 +5,7 @@ from typing import Protocol, TypeVar
 
 from kvstore.backend.backend import Backend
 from kvstore.base.ids import MemberId
-from kvstore.raft.peer_session import Channel
+from kvstore.transport.session import Channel
 
 _Result = TypeVar("_Result")
 

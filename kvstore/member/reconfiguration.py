@@ -46,7 +46,7 @@ from kvstore.member.changes import (
 )
 from kvstore.member.member import Member
 from kvstore.raft.consensus import Membership
-from kvstore.raft.peer_session import Channel
+from kvstore.transport.session import Channel
 
 logger = logging.getLogger(__name__)
 

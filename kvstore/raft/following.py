@@ -6,7 +6,7 @@ from kvstore.base.errors import Diverged
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.raft.consensus import Entry
 from kvstore.raft.journal import Journal
-from kvstore.raft.peer_message import Ack, Append, Reject
+from kvstore.raft.messages import Ack, Append, Reject
 from kvstore.raft.pre_vote import PreVotes
 from kvstore.raft.pysyncobj_library import Library
 from kvstore.raft.state import State

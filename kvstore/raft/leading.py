@@ -7,7 +7,7 @@ from kvstore.base.errors import NotLeader, ProtocolError
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.raft.consensus import Entry, EntryKind
-from kvstore.raft.peer_message import HEARTBEAT_SEQUENCE, Ack, Append, Contact, Reject, encode
+from kvstore.raft.messages import HEARTBEAT_SEQUENCE, Ack, Append, Contact, Reject, encode
 from kvstore.raft.state import State
 from kvstore.raft.transfer import Transfer
 

@@ -5,7 +5,7 @@ was cut off, or whose log is old, deposes nobody.
 """
 
 from kvstore.base.ids import MemberId, Term
-from kvstore.raft.peer_message import PreVote, PreVoteRequest
+from kvstore.raft.messages import PreVote, PreVoteRequest
 from kvstore.raft.state import State
 
 

@@ -22,7 +22,7 @@ from pysyncobj.transport import Transport
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.raft.consensus import Entry, EntryKind, Role
 from kvstore.raft.journal import Journal
-from kvstore.raft.peer_message import Vote, VoteRequest
+from kvstore.raft.messages import Vote, VoteRequest
 from kvstore.raft.state import State
 from kvstore.raft.timing import RaftTiming
 

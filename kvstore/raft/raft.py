@@ -15,7 +15,7 @@ from kvstore.base.entropy import Entropy
 from kvstore.base.errors import NotLeader, StorageFull, TooManyRequests
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
-from kvstore.raft import peer_message as wire
+from kvstore.raft import messages as wire
 from kvstore.raft.consensus import (
     ConsensusHost,
     EntryKind,
@@ -27,7 +27,7 @@ from kvstore.raft.following import Following
 from kvstore.raft.journal import Applied, Journal
 from kvstore.raft.leading import Leading
 from kvstore.raft.membership import encode_membership, problem_with_change
-from kvstore.raft.peer_message import ReadPing, ReadPong, ReadReply, ReadRequest
+from kvstore.raft.messages import ReadPing, ReadPong, ReadReply, ReadRequest
 from kvstore.raft.pre_vote import PreVotes
 from kvstore.raft.pysyncobj_library import Library
 from kvstore.raft.read_index import ReadIndex

@@ -16,7 +16,7 @@ from kvstore.base.errors import ReadLeaderChanged, ReadTimedOut, RpcError
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.raft.consensus import ReadIndexCallback
 from kvstore.raft.leading import Leading
-from kvstore.raft.peer_message import ReadMessage, ReadPing, ReadPong, ReadReply, ReadRequest
+from kvstore.raft.messages import ReadMessage, ReadPing, ReadPong, ReadReply, ReadRequest
 from kvstore.raft.state import State
 
 _SLOW_S: Final = 0.005

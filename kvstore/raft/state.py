@@ -12,7 +12,7 @@ from kvstore.base.entropy import Entropy
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.raft.consensus import ConsensusHost, Membership, Role
 from kvstore.raft.journal import Applied, Journal
-from kvstore.raft.peer_message import PeerMessage, encode
+from kvstore.raft.messages import PeerMessage, encode
 from kvstore.raft.timing import RaftTiming
 
 

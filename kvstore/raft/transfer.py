@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from kvstore.base.errors import BadLeaderTransferee
 from kvstore.base.ids import MemberId, Term
-from kvstore.raft.peer_message import TimeoutNow
+from kvstore.raft.messages import TimeoutNow
 from kvstore.raft.state import State
 
 

@@ -16,7 +16,7 @@ from kvstore.base.errors import InvalidAuthToken, RequestTooLarge, RpcError, Use
 from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
 from kvstore.member import Member
-from kvstore.member.proposals import Done
+from kvstore.member.loop.proposals import Done
 from kvstore.rpc.call import StreamCall, StreamHandler
 from kvstore.wire.pb import rpc_pb2
 

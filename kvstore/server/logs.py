@@ -18,7 +18,7 @@ from logging.handlers import QueueHandler, QueueListener
 from pathlib import Path, PurePath
 
 from kvstore.base.log_fields import fields_of
-from kvstore.server.log_settings import LogConfig, Rotation
+from kvstore.server.config.log import LogConfig, Rotation
 
 WAITING_LINES_MAX = 10_000
 """Lines that may wait for a slow output; further ones are counted and dropped."""

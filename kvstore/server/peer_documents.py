@@ -3,9 +3,9 @@
 from functools import partial
 
 from kvstore.member import Member
-from kvstore.raft.peer_http import Documents
-from kvstore.rpc.cluster import members
-from kvstore.rpc.http import VERSIONS
+from kvstore.rpc.http.endpoints import VERSIONS
+from kvstore.rpc.services.cluster import members
+from kvstore.transport.http import Documents
 
 
 def peer_documents(member: Member) -> Documents:

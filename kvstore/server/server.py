@@ -34,34 +34,34 @@ from kvstore.member.guarded import GuardedWorker
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.member.node import Node
 from kvstore.raft.consensus import Membership
-from kvstore.raft.peer_address import PeerAddress
-from kvstore.raft.peer_discovery import ClusterDescription
-from kvstore.raft.peer_session import Channel, PeerIdentity, Refusal
-from kvstore.raft.peer_transport import PeerTransport
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
 from kvstore.rpc.call import HttpHandler, Method
-from kvstore.rpc.cross_origin import CrossOrigin
-from kvstore.rpc.gateway import Gateway
+from kvstore.rpc.gateway.handler import Gateway
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.health_checks import HealthChecks
-from kvstore.rpc.host_whitelist import HostWhitelist
-from kvstore.rpc.http import HttpRoutes
-from kvstore.server.config import ClusterConfig, ConfigurationRefused, ServerConfig
-from kvstore.server.discovery_settings import DiscoveryRefused
+from kvstore.rpc.http.cors import CrossOrigin
+from kvstore.rpc.http.endpoints import HttpRoutes
+from kvstore.rpc.http.health_checks import HealthChecks
+from kvstore.rpc.http.host_whitelist import HostWhitelist
+from kvstore.server.busy_poll import StayingAwake, has_processor_to_spare
+from kvstore.server.config.discovery import DiscoveryRefused
+from kvstore.server.config.settings import ClusterConfig, ConfigurationRefused, ServerConfig
+from kvstore.server.discovery.join import joined
 from kvstore.server.interpreter import give_back_memory, tune_interpreter
-from kvstore.server.joining import joined
-from kvstore.server.listener import Listener
-from kvstore.server.listening import ListeningSockets, Reserved
-from kvstore.server.names import answer_of
+from kvstore.server.metrics.expvar import variables
+from kvstore.server.metrics.rpc_counters import rpc_tallies
+from kvstore.server.net.listener import Listener
+from kvstore.server.net.resolver import answer_of
+from kvstore.server.net.sockets import ListeningSockets, Reserved
 from kvstore.server.peer_documents import peer_documents
-from kvstore.server.rpc_tallies import rpc_tallies
 from kvstore.server.runtime import LoopScheduler, ThreadWorker
-from kvstore.server.service_manager import tell_service_manager
 from kvstore.server.services import Services
-from kvstore.server.staying_awake import StayingAwake, has_processor_to_spare
+from kvstore.server.systemd import tell_service_manager
 from kvstore.server.tls_setup import make_tls
-from kvstore.server.variables import variables
+from kvstore.transport.address import PeerAddress
+from kvstore.transport.discovery import ClusterDescription
+from kvstore.transport.session import Channel, PeerIdentity, Refusal
+from kvstore.transport.transport import PeerTransport
 from kvstore.wal import RealDisk
 from kvstore.wire.pb import raft_pb2
 
@@ -274,8 +274,8 @@ class Server:
 
         @cache
         def text() -> Callable[[], bytes]:
-            from kvstore.server.metrics import metrics_text  # noqa: PLC0415
-            from kvstore.server.metrics_of_rpcs import RpcCollector  # noqa: PLC0415
+            from kvstore.server.metrics.registry import metrics_text  # noqa: PLC0415
+            from kvstore.server.metrics.rpcs import RpcCollector  # noqa: PLC0415
 
             rpcs = RpcCollector(self._services.methods, self._tallies, self._listeners)
             return metrics_text(self._node, checks, self._config.features, self._transport, rpcs)
@@ -283,7 +283,7 @@ class Server:
         def loaded(_: object) -> None:
             text()  # if the thread failed, this raises the same error
 
-        load = partial(import_module, "kvstore.server.metrics")
+        load = partial(import_module, "kvstore.server.metrics.registry")
         timer = self._loop.call_later(_METRICS_AFTER_S, self._auth_worker.submit, load, loaded)
         self._closers.append(timer.cancel)
         return lambda: text()()  # noqa: PLW0108 - `text` must not be called yet
@@ -427,7 +427,7 @@ class Server:
 
     async def _discover(self) -> str:
         """Return the founders of this cluster, as discovery finds them."""
-        from kvstore.server.discovery import discovered  # noqa: PLC0415 - grpcio is slow to load
+        from kvstore.server.discovery.initial_cluster import discovered  # noqa: PLC0415 - grpcio is slow to load
 
         cluster, own_urls = self._config.cluster, self._config.listen.advertised_peer_urls
         try:

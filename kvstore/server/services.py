@@ -9,29 +9,29 @@ from kvstore.lease import minimum_ttl_s
 from kvstore.member.node import Node
 from kvstore.member.ports import Worker
 from kvstore.rpc.access import AccessControl
-from kvstore.rpc.auth import AuthService
 from kvstore.rpc.call import Method
-from kvstore.rpc.cluster import ClusterService
-from kvstore.rpc.election import ElectionService
 from kvstore.rpc.fast.kv import FastKvService
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.health import methods as health_methods
-from kvstore.rpc.kv import KvService
-from kvstore.rpc.lease import LeaseService
 from kvstore.rpc.local_calls import LocalCalls
-from kvstore.rpc.lock import LockService
-from kvstore.rpc.maintenance import MaintenanceService
-from kvstore.rpc.member_leases import MemberLeases
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.quota import Quota
-from kvstore.rpc.range_stream import RangeStreamService
 from kvstore.rpc.readiness import Readiness
-from kvstore.rpc.recipes import Recipes
-from kvstore.rpc.revisions import RevisionsService
-from kvstore.rpc.snapshot import SnapshotService
+from kvstore.rpc.services.auth import AuthService
+from kvstore.rpc.services.cluster import ClusterService
+from kvstore.rpc.services.election import ElectionService
+from kvstore.rpc.services.health import methods as health_methods
+from kvstore.rpc.services.kv import KvService
+from kvstore.rpc.services.lease import LeaseService
+from kvstore.rpc.services.lock import LockService
+from kvstore.rpc.services.maintenance import MaintenanceService
+from kvstore.rpc.services.member_leases import MemberLeases
+from kvstore.rpc.services.range_stream import RangeStreamService
+from kvstore.rpc.services.recipes import Recipes
+from kvstore.rpc.services.revisions import RevisionsService
+from kvstore.rpc.services.snapshot import SnapshotService
+from kvstore.rpc.services.watch import WatchService
 from kvstore.rpc.stream_gate import StreamGate
-from kvstore.rpc.watch import WatchService
-from kvstore.server.auth_settings import AuthSettings, token_provider
+from kvstore.server.config.auth import AuthSettings, token_provider
 
 
 class Services:

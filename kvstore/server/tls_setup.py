@@ -15,11 +15,10 @@ from typing import Protocol
 
 from kvstore.base.clock import Clock
 from kvstore.base.urls import Url
-from kvstore.raft.peer_sockets import PeerTls
-from kvstore.server.names import addresses_of, answer_of, names_in_dns, names_in_hosts
-from kvstore.server.open_files import RESERVED_FROM_PEERS
-from kvstore.server.port import Port
-from kvstore.server.tls import (
+from kvstore.server.net.acceptor import Port
+from kvstore.server.net.open_files import RESERVED_FROM_PEERS
+from kvstore.server.net.resolver import addresses_of, answer_of, names_in_dns, names_in_hosts
+from kvstore.server.tls.contexts import (
     Reloading,
     TlsFiles,
     TlsRules,
@@ -27,6 +26,7 @@ from kvstore.server.tls import (
     is_allowed,
     own_certificate_problem,
 )
+from kvstore.transport.sockets import PeerTls
 
 logger = logging.getLogger(__name__)
 
@@ -206,7 +206,7 @@ def _files(
         return files
     certificate, key = directory / "cert.pem", directory / "key.pem"
     if not (certificate.exists() and key.exists()):
-        from kvstore.server.certificates import self_signed  # noqa: PLC0415 - slow to load
+        from kvstore.server.tls.certificates import self_signed  # noqa: PLC0415 - slow to load
 
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         now = datetime.datetime.fromtimestamp(clock.unix(), datetime.UTC)

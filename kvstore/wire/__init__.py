@@ -1,6 +1,6 @@
 """Bytes on the wire, without I/O: HTTP/2, gRPC, HTTP/1.1 and protobuf.
 
-Nothing here knows sockets, tasks or clocks: the shell (`kvstore.server.listener`) hands in bytes
+Nothing here knows sockets, tasks or clocks: the shell (`kvstore.server.net`) hands in bytes
 and the time `now`, and takes out the bytes to send. So every behaviour of the port, timeouts
 included, is tested by function calls.
 

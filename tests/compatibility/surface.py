@@ -23,10 +23,16 @@ import click
 from google.protobuf.descriptor import Descriptor, EnumDescriptor
 
 from kvstore.cli.umbrella import main as kvstore
-from kvstore.rpc.gateway_routes import ROUTES
-from kvstore.rpc.health_checks import HealthChecks
-from kvstore.server.flags import FLAGS
 from kvstore.testing import Cluster
+
+try:
+    from kvstore.rpc.gateway.routes import ROUTES
+    from kvstore.rpc.http.health_checks import HealthChecks
+    from kvstore.server.config.flags import FLAGS
+except ImportError:  # older versions have flat packages
+    from kvstore.rpc.gateway_routes import ROUTES
+    from kvstore.rpc.health_checks import HealthChecks
+    from kvstore.server.flags import FLAGS
 
 try:
     from kvstore.ctl.commands import root as kvstorectl

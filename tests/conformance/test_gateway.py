@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from kvstore.rpc.gateway_routes import ROUTES
+from kvstore.rpc.gateway.routes import ROUTES
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 from tests.support.ports import free_ports
 

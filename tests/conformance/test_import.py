@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 
 from kvstore.apply.snapshot import CorruptSnapshot
 from kvstore.backend.memory_backend import MemoryBackend
-from kvstore.server.etcd_backup import fill_from_etcd
+from kvstore.server.restore.etcd_backup import fill_from_etcd
 from kvstore.wire.pb import auth_pb2, rpc_pb2
 from tests.support.any_rpc import AnyRpc, Metadata
 from tests.support.cluster_process import KVSTORED, ClusterProcess

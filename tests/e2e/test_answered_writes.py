@@ -7,7 +7,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from kvstore.server.restore import summary
+from kvstore.server.restore.backup import summary
 from kvstore.wire.pb import rpc_pb2, rpc_pb2_grpc
 from tests.support.cluster_process import KVSTORED, ClusterProcess
 

@@ -18,7 +18,7 @@ import pytest
 
 from kvstore.client import Client, Put
 from kvstore.ctl.commands import root
-from kvstore.server.certificates import authority, signed
+from kvstore.server.tls.certificates import authority, signed
 from tests.support.click_commands import commands
 from tests.support.cluster_process import KVSTORED, ClusterProcess
 from tests.support.ctl_zygote import CtlZygote

@@ -10,7 +10,7 @@ import pytest
 
 from kvstore.ctl.contexts import Contexts
 from kvstore.ctl.settings import PROFILE_DEFAULT, settings_from
-from kvstore.server import flags
+from kvstore.server.config import flags
 from kvstore_kube.launcher.own_kubeconfig import default_path
 
 USERS = "users-cluster.invalid:2379"

@@ -10,7 +10,7 @@ import pytest
 
 from kvstore.client import Client, Delete, Put
 from kvstore.client import prefix as prefix_of
-from kvstore.ctl.mirrors import Mirror
+from kvstore.ctl.commands.mirrors import Mirror
 from kvstore.ctl.past import PAGE_KEYS
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 

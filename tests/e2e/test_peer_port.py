@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 
-from kvstore.raft.peer_discovery import CannotDescribe, describe_cluster
+from kvstore.transport.discovery import CannotDescribe, describe_cluster
 from tests.e2e.test_membership import STEP_S, ids
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program, wait_until
 

@@ -6,7 +6,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvstore.base.limits import MIB
-from kvstore.member.noted_times import HOURS, MINUTES, SECONDS, Measures, Note, Series
+from kvstore.member.maintenance.revision_times import (
+    HOURS,
+    MINUTES,
+    SECONDS,
+    Measures,
+    Note,
+    Series,
+)
 
 MEASURES = Measures(spacing_ms=100, first_id=7, parts_max=3, notes_max=4)
 

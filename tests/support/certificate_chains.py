@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kvstore.server.certificates import Key, KeyPair, revocations
-from kvstore.server.tls import TlsFiles
+from kvstore.server.tls.certificates import Key, KeyPair, revocations
+from kvstore.server.tls.contexts import TlsFiles
 
 _DAY = datetime.timedelta(days=1)
 _HOSTS = [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]

@@ -19,8 +19,8 @@ from kvstore.rpc.call import (
     UnaryCall,
     UnaryMethod,
 )
-from kvstore.server.listener import Listener
-from kvstore.server.listening import listening_sockets
+from kvstore.server.net.listener import Listener
+from kvstore.server.net.sockets import listening_sockets
 
 
 class _Echo:

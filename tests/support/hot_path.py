@@ -21,18 +21,18 @@ from kvstore.member import MemberConfig
 from kvstore.member.bootstrap import Identity, open_member
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.member.node import Node
-from kvstore.raft import peer_message as wire
+from kvstore.raft import messages as wire
 from kvstore.raft.consensus import Membership
-from kvstore.raft.peer_session import Channel
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.health_checks import HealthChecks
-from kvstore.rpc.http import HttpRoutes
-from kvstore.server.auth_settings import AuthSettings
-from kvstore.server.listener import Connection, Listener
+from kvstore.rpc.http.endpoints import HttpRoutes
+from kvstore.rpc.http.health_checks import HealthChecks
+from kvstore.server.config.auth import AuthSettings
+from kvstore.server.net.listener import Connection, Listener
 from kvstore.server.runtime import LoopScheduler
 from kvstore.server.services import Services
+from kvstore.transport.session import Channel
 from kvstore.wal import RealDisk
 from kvstore.wire.http2.frames import (
     DATA,

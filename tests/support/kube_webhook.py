@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from kvstore.server.certificates import authority, signed
+from kvstore.server.tls.certificates import authority, signed
 
 Respond = Callable[[str, dict[str, Any]], dict[str, Any]]
 """From the path and the review to the `response` of the review that answers it."""

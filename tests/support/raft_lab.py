@@ -6,7 +6,7 @@ from random import Random
 
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
-from kvstore.raft import peer_message as wire
+from kvstore.raft import messages as wire
 from kvstore.raft.consensus import Entry, EntryKind, Membership, Role
 from kvstore.raft.journal import Applied, Journal
 from kvstore.raft.raft import Raft

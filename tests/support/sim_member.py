@@ -13,7 +13,7 @@ from kvstore.backend.backend import Backend
 from kvstore.backend.memory_backend import MemoryBackend, MemoryCheckpoint
 from kvstore.base.errors import MemberFailed, StorageFull
 from kvstore.base.ids import MemberId
-from kvstore.raft.peer_session import Channel, has_priority
+from kvstore.transport.session import Channel, has_priority
 from tests.support.sim_network import SimNetwork
 from tests.support.world import World
 

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from kvstore.base.trust import client_context
-from kvstore.server.certificates import KeyPair, authority, revocations, signed
+from kvstore.server.tls.certificates import KeyPair, authority, revocations, signed
 
 HOSTS = ("localhost", "127.0.0.1")
 MEMBER = "member"

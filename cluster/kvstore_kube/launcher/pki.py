@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import NameOID
 
 from kvstore.base.whole_file import write_whole
-from kvstore.server.certificates import Key, KeyPair, authority, signed
+from kvstore.server.tls.certificates import Key, KeyPair, authority, signed
 
 _DAYS = 3650
 _RSA_BITS = 2048

@@ -25,10 +25,10 @@ from kvstore.rpc.call import Method, UnaryCall, UnaryCalls, UnaryMethod
 from kvstore.rpc.fast import requests
 from kvstore.rpc.fast.gathered import GatheredReads, Gathering, Handle
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.kv import KvService
 from kvstore.rpc.kv_checks import PUT_COST_BYTES
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.quota import Quota
+from kvstore.rpc.services.kv import KvService
 from kvstore.rpc.steps import run_step
 from kvstore.wire.protobuf import encode_varint
 

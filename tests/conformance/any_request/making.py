@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from kvstore.rpc.gateway_routes import ROUTES
+from kvstore.rpc.gateway.routes import ROUTES
 from tests.conformance.any_request.forms import json_form, wire_form
 from tests.conformance.any_request.values import Dice, fields
 from tests.support.any_rpc import METHODS

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from kvstore.server.certificates import authority, signed
+from kvstore.server.tls.certificates import authority, signed
 from kvstore_kube.launcher import pki
 from kvstore_kube.testing import KubeCluster
 from tests.support.kube_conversation import ADMIN, write_tokens

@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 
 from kvstore.base.errors import Code
 from kvstore.member.node import Node
-from kvstore.server.restore import summary
+from kvstore.server.restore.backup import summary
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Answer, Status, StreamRequest
 from tests.simulation.members.clients import Recorder

@@ -21,8 +21,8 @@ from kvstore.raft.consensus import ConsensusHost, Entry, Membership
 from kvstore.raft.raft import Raft
 from kvstore.rpc.call import Method
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.server.auth_settings import AuthSettings
-from kvstore.server.restore import GENERATION, Plan, begin_log, fill_keyspace
+from kvstore.server.config.auth import AuthSettings
+from kvstore.server.restore.backup import GENERATION, Plan, begin_log, fill_keyspace
 from kvstore.server.services import Services
 from kvstore.wal.recovery import recover
 from kvstore.wal.segment import HEADER_BYTES, WalIdentity

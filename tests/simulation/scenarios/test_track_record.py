@@ -6,9 +6,9 @@ Those that concern the watch hub alone are in tests/unit/watch/test_track_record
 import pytest
 
 from kvstore.base.limits import Limits
-from kvstore.member.snapshots import _NUMBERED
+from kvstore.member.maintenance.snapshots import _NUMBERED
 from kvstore.mvcc import RangeQuery
-from kvstore.raft.peer_session import Channel
+from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2, v3lock_pb2
 from tests.simulation.members.calls import Answer, Status, UnaryRequest
 from tests.simulation.members.machine import Machine

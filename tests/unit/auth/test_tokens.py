@@ -12,7 +12,7 @@ from kvstore.auth.problems import JwtProblem
 from kvstore.auth.simple_tokens import SimpleTokens, draw_prefix, index_of
 from kvstore.base.entropy import SystemEntropy
 from kvstore.base.errors import NoPasswordUser, TokensNotIssued
-from kvstore.server.certificates import self_signed
+from kvstore.server.tls.certificates import self_signed
 
 USER = Identity("alice", 7)
 

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from kvstore.base.certificate_files import identify_by_files
 from kvstore.base.trust import client_context
-from kvstore.server.certificates import KeyPair, authority
+from kvstore.server.tls.certificates import KeyPair, authority
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from kvstore.base.trust import client_context, trust
-from kvstore.server.certificates import KeyPair, authority, signed
+from kvstore.server.tls.certificates import KeyPair, authority, signed
 from tests.support.handshake import handshake
 from tests.support.tls_files import vouched_for
 

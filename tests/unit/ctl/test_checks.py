@@ -2,7 +2,7 @@ from collections import Counter
 
 import pytest
 
-from kvstore.ctl.checks import Results, judged
+from kvstore.ctl.commands.checks import Results, judged
 
 GOOD = Results(seconds=[0.01] * 9000, total_s=60.0)
 

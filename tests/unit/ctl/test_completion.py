@@ -1,7 +1,7 @@
 import pytest
 
 from kvstore.ctl.commands import root, run
-from kvstore.ctl.completions import SHELLS, PowerShellComplete
+from kvstore.ctl.commands.completions import SHELLS, PowerShellComplete
 from kvstore.ctl.failure import Exit
 
 

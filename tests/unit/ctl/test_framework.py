@@ -4,7 +4,7 @@ import click
 import pytest
 
 from kvstore.ctl.commands import root, run
-from kvstore.ctl.locks import lock
+from kvstore.ctl.commands.locks import lock
 from kvstore.ctl.settings import settings_from
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from kvstore.base.errors import OutcomeUnknown, PermissionDenied
 from kvstore.client import Delete, KeyValue, Put
-from kvstore.ctl.mirrors import Mirror
+from kvstore.ctl.commands.mirrors import Mirror
 
 
 class Destination:

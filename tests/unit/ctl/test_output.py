@@ -2,10 +2,10 @@
 
 import pytest
 
+from kvstore.ctl.commands.txn_grammar import operation
 from kvstore.ctl.output.fields_format import fields_lines
 from kvstore.ctl.output.json_format import json_text
 from kvstore.ctl.output.table_format import table_lines
-from kvstore.ctl.txn_grammar import operation
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
 HEADER = rpc_pb2.ResponseHeader(cluster_id=0xAB, member_id=0xC, raft_term=2)

@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 
 from kvstore.base.key_range import KeyRange
 from kvstore.client import Header, KeyValue, RangeResult
+from kvstore.ctl.output.terminal import meant, visible
 from kvstore.ctl.paths import as_folder, children, resolved
-from kvstore.ctl.people import meant, visible
 
 
 class Keys:

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from kvstore.ctl.commands.snapshots import _save
 from kvstore.ctl.failure import Stop
-from kvstore.ctl.snapshots import _save
 
 WHOLE = b"d" * 32
 """A backup is whole blocks, and a digest."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvstore.ctl.streamed_order import put_in_order, to_stream
+from kvstore.ctl.commands.streamed_order import put_in_order, to_stream
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
 Request = rpc_pb2.RangeRequest

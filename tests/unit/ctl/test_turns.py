@@ -1,7 +1,7 @@
 """Who leads, as the keys of an election come and go."""
 
 from kvstore.client.values import Event, KeyValue
-from kvstore.ctl.turns import Leaders
+from kvstore.ctl.lock_queue import Leaders
 
 
 def candidate(name: bytes, created: int, *, value: bytes = b"", changed: int = 0) -> KeyValue:

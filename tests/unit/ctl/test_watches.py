@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvstore.ctl import watches
+from kvstore.ctl.commands import watches
 from kvstore.ctl.failure import Stop
 
 

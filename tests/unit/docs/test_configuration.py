@@ -5,8 +5,8 @@ from pathlib import Path
 
 import yaml
 
-from kvstore.server.config_file import read_config_file
-from kvstore.server.flags import FLAGS
+from kvstore.server.config.file import read_config_file
+from kvstore.server.config.flags import FLAGS
 from tools import write_configuration_page as writer
 
 

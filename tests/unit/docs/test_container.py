@@ -3,7 +3,7 @@
 import json
 import re
 
-from kvstore.server.config import load
+from kvstore.server.config.settings import load
 from tests.support.readme import ROOT
 
 TEXT = (ROOT / "Containerfile").read_text().replace("\\\n", "")

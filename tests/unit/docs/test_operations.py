@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 from kvstore.cli.tls import tls
-from kvstore.server.config import load
+from kvstore.server.config.settings import load
 from tests.support.readme import ROOT, blocks
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from kvstore.local.topology import LocalState, Topology, UnknownState
-from kvstore.server.config import load
+from kvstore.server.config.settings import load
 
 TOPOLOGY = Topology(directory=Path("/d"), base_port=2379, size=3)
 

@@ -16,9 +16,9 @@ from kvstore.base.errors import SpaceExceeded
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import GIB, MIB
-from kvstore.member.admission import Admission
-from kvstore.member.proposals import DoneEach
-from kvstore.member.proposed_room import ProposedRoom
+from kvstore.member.loop.admission import Admission
+from kvstore.member.loop.proposals import DoneEach
+from kvstore.member.loop.proposed_room import ProposedRoom
 from kvstore.wal import WriteAheadLog
 from kvstore.wire.pb import rpc_pb2
 from tests.support.entries import batch_of

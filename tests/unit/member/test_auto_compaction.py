@@ -1,7 +1,7 @@
 """Compaction by itself, on virtual time."""
 
-from kvstore.member.auto_compaction import AutoCompaction
 from kvstore.member.config import AutoCompactionConfig
+from kvstore.member.maintenance.auto_compaction import AutoCompaction
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 

@@ -6,7 +6,7 @@ from kvstore.apply.alarms import CORRUPT
 from kvstore.backend.schema import REVISIONS
 from kvstore.base.ids import MemberId
 from kvstore.member.config import CorruptionConfig
-from kvstore.member.corruption import NOBODY, Answer, CorruptionCheck, contradicted
+from kvstore.member.maintenance.corruption import NOBODY, Answer, CorruptionCheck, contradicted
 from kvstore.mvcc import HashResult
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.machine import Machine

@@ -8,8 +8,8 @@ from kvstore.base.errors import (
 )
 from kvstore.base.ids import Term
 from kvstore.base.limits import Limits
-from kvstore.raft import peer_message as wire
-from kvstore.raft.peer_session import Channel
+from kvstore.raft import messages as wire
+from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Answer, Status
 from tests.simulation.members.machine import Machine

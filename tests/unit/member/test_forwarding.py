@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from kvstore.apply.command import BatchId, OperationKind, encode_batch
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import MemberId
-from kvstore.member.forwarding import Relay, batch_message, decode, refusal_message
+from kvstore.member.loop.forwarding import Relay, batch_message, decode, refusal_message
 
 SENDER = MemberId(3)
 BATCH = encode_batch(BatchId(SENDER, 1, 2), [(OperationKind.PUT, [b"x"])])

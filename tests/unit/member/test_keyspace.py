@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.message import Message
 
 import kvstore
-from kvstore.server.restore import summary
+from kvstore.server.restore.backup import summary
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Answer, Status, StreamRequest, Wire
 from tests.simulation.members.machine import Machine

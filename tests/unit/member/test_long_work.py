@@ -4,7 +4,7 @@ import pytest
 
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
-from kvstore.raft.peer_session import Channel
+from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Answer
 from tests.support.sim_member import SimLinks

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.member.pacing import FIRST_PART_S, REST_S, SECOND_PART_S, Pacing
+from kvstore.member.loop.pacing import FIRST_PART_S, REST_S, SECOND_PART_S, Pacing
 from kvstore.wire.pb import rpc_pb2
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.hot_path import HotPath

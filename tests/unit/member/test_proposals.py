@@ -22,7 +22,7 @@ from kvstore.base.errors import (
 )
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import MIB, Limits
-from kvstore.member.proposals import Proposals
+from kvstore.member.loop.proposals import Proposals
 from kvstore.mvcc.fast.plan import Plan
 
 ME, LEADER = MemberId(1), MemberId(2)

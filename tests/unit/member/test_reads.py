@@ -8,7 +8,7 @@ from kvstore.base.errors import (
     Stopped,
 )
 from kvstore.base.ids import LogIndex
-from kvstore.member.reads import Reads
+from kvstore.member.loop.reads import Reads
 from kvstore.raft.consensus import ReadIndexCallback
 
 

@@ -217,7 +217,7 @@ def test_a_former_keyspace_stays_for_its_readers_and_is_gone_after_a_minute(
 def test_a_member_without_space_is_sent_few_snapshots_and_both_sides_log_it_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    caplog.set_level("INFO", "kvstore.member.snapshots")
+    caplog.set_level("INFO", "kvstore.member.maintenance.snapshots")
     lab, follower = lab_with_one_left_behind()
     follower.keyspaces.fill(is_full=True)
     lab.network.heal()

@@ -7,7 +7,7 @@ import pytest
 from kvstore.base.ids import LogIndex
 from kvstore.base.limits import MIB
 from kvstore.raft.consensus import EntryKind
-from kvstore.rpc.health_checks import HealthChecks
+from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Answer
 from tests.simulation.members.machine import Machine

@@ -1,7 +1,7 @@
 """When followers hear of a commit: with an append, at once if asked, by heartbeat at the latest."""
 
 from kvstore.base.ids import LogIndex
-from kvstore.raft import peer_message as wire
+from kvstore.raft import messages as wire
 from kvstore.raft.consensus import EntryKind
 from tests.support.raft_lab import Lab
 

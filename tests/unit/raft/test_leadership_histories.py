@@ -12,7 +12,7 @@ from kvstore.base.errors import (
     TooManyRequests,
 )
 from kvstore.base.ids import LogIndex, MemberId, Term
-from kvstore.raft import peer_message as wire
+from kvstore.raft import messages as wire
 from kvstore.raft.consensus import Entry, Membership, Role
 from kvstore.raft.journal import Applied
 from tests.support.raft_lab import Lab, cut, led

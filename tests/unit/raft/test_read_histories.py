@@ -6,7 +6,7 @@ from kvstore.base.errors import (
     RpcError,
 )
 from kvstore.base.ids import LogIndex, MemberId, Term
-from kvstore.raft import peer_message as wire
+from kvstore.raft import messages as wire
 from kvstore.raft.consensus import Membership
 from tests.support.raft_lab import Lab, cut, led
 

@@ -5,7 +5,7 @@ import pytest
 from kvstore.base.errors import Diverged, ProtocolError
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
-from kvstore.raft import peer_message as wire
+from kvstore.raft import messages as wire
 from kvstore.raft.consensus import Entry, EntryKind
 from tests.support.raft_lab import Lab, led
 

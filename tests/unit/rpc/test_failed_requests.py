@@ -11,11 +11,11 @@ from kvstore.apply import deferred
 from kvstore.base import fast_paths
 from kvstore.base.errors import Code, RequestFailed
 from kvstore.mvcc import ReadView
-from kvstore.rpc import auth, kv, range_stream
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.health_checks import HealthChecks
-from kvstore.rpc.http import HttpRoutes
-from kvstore.server.listener import Connection
+from kvstore.rpc.http.endpoints import HttpRoutes
+from kvstore.rpc.http.health_checks import HealthChecks
+from kvstore.rpc.services import auth, kv, range_stream
+from kvstore.server.net.listener import Connection
 from kvstore.wire.pb import rpc_pb2
 from tests.support.fake_calls import FakeStreamCall
 from tests.support.fast_paths import needs_fast_paths

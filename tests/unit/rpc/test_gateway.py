@@ -16,8 +16,8 @@ from kvstore.rpc.call import (
     UnaryCall,
     UnaryMethod,
 )
-from kvstore.rpc.gateway import Gateway
-from kvstore.rpc.gateway_json import json_of
+from kvstore.rpc.gateway.handler import Gateway
+from kvstore.rpc.gateway.protojson import json_of
 from kvstore.wire.grpc.tallies import SlowCalls, Tallies, Tally
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from kvstore.wire.plain import Body, BodyEvents

@@ -6,8 +6,8 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.base.errors import RpcError
-from kvstore.rpc.gateway_json import json_of
-from kvstore.rpc.gateway_output import SLICE_BYTES, JsonWriter
+from kvstore.rpc.gateway.protojson import json_of
+from kvstore.rpc.gateway.responses import SLICE_BYTES, JsonWriter
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 from tests.support.manual_scheduler import ManualScheduler
 

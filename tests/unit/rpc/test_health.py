@@ -1,7 +1,7 @@
 """The gRPC health service, as load balancers ask it."""
 
-from kvstore.rpc import health
 from kvstore.rpc.call import UnaryMethod
+from kvstore.rpc.services import health
 from kvstore.wire.pb import health_pb2
 from tests.support.fake_calls import FakeUnaryCall
 

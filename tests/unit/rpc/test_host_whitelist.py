@@ -1,7 +1,7 @@
 import pytest
 
 from kvstore.rpc.call import HttpRequest, HttpResponse, Respond
-from kvstore.rpc.host_whitelist import HostWhitelist
+from kvstore.rpc.http.host_whitelist import HostWhitelist
 from kvstore.wire.plain import Body, BodyEvents
 
 

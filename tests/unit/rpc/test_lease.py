@@ -14,8 +14,8 @@ from kvstore.base.errors import (
 from kvstore.base.ids import LeaseId
 from kvstore.lease import TimeToLive
 from kvstore.rpc.call import StreamCall, StreamHandler, StreamMethod, UnaryMethod
-from kvstore.rpc.lease import LeaseLife, LeaseService
 from kvstore.rpc.pipeline import Pipeline
+from kvstore.rpc.services.lease import LeaseLife, LeaseService
 from kvstore.rpc.stream_guard import EndStream
 from kvstore.wire.pb import rpc_pb2
 from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall

@@ -10,7 +10,8 @@ import pytest
 
 from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.member import keyspace
-from kvstore.rpc import kv, list_reply
+from kvstore.rpc import list_reply
+from kvstore.rpc.services import kv
 from kvstore.wire.http2.frames import rst_stream_frame, window_update_frame
 from kvstore.wire.pb import rpc_pb2
 from tests.support.hot_path import HotPath

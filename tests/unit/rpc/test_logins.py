@@ -35,7 +35,7 @@ def compared(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         seen.append(password)
         return matches(password, stored)
 
-    monkeypatch.setattr("kvstore.rpc.auth.matches", noted)
+    monkeypatch.setattr("kvstore.rpc.services.auth.matches", noted)
     return seen
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from kvstore.base.errors import WrongDowngradeFormat
 from kvstore.base.limits import KIB, MIB
-from kvstore.rpc.maintenance import _check_downgrade, size_in_use
+from kvstore.rpc.services.maintenance import _check_downgrade, size_in_use
 
 
 @pytest.mark.parametrize(

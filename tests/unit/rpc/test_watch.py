@@ -8,8 +8,8 @@ from kvstore.base.limits import Limits
 from kvstore.rpc.access import Caller
 from kvstore.rpc.call import StreamCall, StreamHandler
 from kvstore.rpc.pipeline import Pipeline
+from kvstore.rpc.services.watch import WatchService
 from kvstore.rpc.stream_guard import EndStream
-from kvstore.rpc.watch import WatchService
 from kvstore.watch import WatchHub
 from kvstore.wire.pb import rpc_pb2
 from tests.support.fake_calls import FakeStreamCall

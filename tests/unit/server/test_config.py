@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from kvstore.base.limits import GIB, MIB
-from kvstore.server.config import ConfigurationRefused, ServerConfig, load
-from kvstore.server.flags import FlagError
-from kvstore.server.log_settings import Rotation
+from kvstore.server.config.flags import FlagError
+from kvstore.server.config.log import Rotation
+from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 
 
 def problems(*arguments: str) -> list[str]:

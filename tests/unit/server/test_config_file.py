@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.server.config import ConfigurationRefused, ServerConfig, load
-from kvstore.server.config_file import read_config_file
-from kvstore.server.flags import FLAGS, FlagError
+from kvstore.server.config.file import read_config_file
+from kvstore.server.config.flags import FLAGS, FlagError
+from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 
 # Every setting of etcd's file: versions, the line as etcd takes it, our flag and its value.
 # An empty flag: it is taken, and has no meaning here.

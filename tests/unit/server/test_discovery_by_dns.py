@@ -8,9 +8,9 @@ import pytest
 from kvstore.base.ids import MemberId
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.settings import settings_from
-from kvstore.server.discovery import discovered
-from kvstore.server.discovery_by_dns import urls_by_dns
-from kvstore.server.discovery_settings import DiscoveryRefused, DiscoverySettings
+from kvstore.server.config.discovery import DiscoveryRefused, DiscoverySettings
+from kvstore.server.discovery.initial_cluster import discovered
+from kvstore.server.discovery.srv import urls_by_dns
 from tests.support.name_server import name_server
 
 RECORDS = {

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from kvstore.apply import StateMachine
 from kvstore.backend.memory_backend import MemoryBackend
-from kvstore.server import etcd_backup
+from kvstore.server.restore import etcd_backup
 from kvstore.wire.pb import kv_pb2
 
 

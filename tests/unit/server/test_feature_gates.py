@@ -2,9 +2,9 @@
 
 import pytest
 
-from kvstore.server import flags
-from kvstore.server.config import ConfigurationRefused, load
-from kvstore.server.feature_gates import DEFAULTS, FEATURES
+from kvstore.server.config import flags
+from kvstore.server.config.feature_gates import DEFAULTS, FEATURES
+from kvstore.server.config.settings import ConfigurationRefused, load
 
 
 def problems(*arguments: str) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 import pytest
 
 from kvstore.base.go_values import duration_s
-from kvstore.server import flags
+from kvstore.server.config import flags
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
-"""kvstore.server.joining: which member of a running cluster a newcomer is."""
+"""kvstore.server.discovery.join: which member of a running cluster a newcomer is."""
 
 from kvstore.base.ids import MemberId
-from kvstore.server.joining import matched
+from kvstore.server.discovery.join import matched
 
 ONE, TWO = MemberId(1), MemberId(2)
 

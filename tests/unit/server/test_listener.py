@@ -24,10 +24,10 @@ from kvstore.rpc.call import (
     UnaryCall,
     UnaryMethod,
 )
-from kvstore.server.listener import Connection, Listener
-from kvstore.server.listening import listening_sockets
-from kvstore.server.open_files import RESERVED_FROM_CLIENTS
-from kvstore.server.rpc_tallies import rpc_tallies
+from kvstore.server.metrics.rpc_counters import rpc_tallies
+from kvstore.server.net.listener import Connection, Listener
+from kvstore.server.net.open_files import RESERVED_FROM_CLIENTS
+from kvstore.server.net.sockets import listening_sockets
 from kvstore.wire.http2.errors import ErrorCode
 from kvstore.wire.http2.frames import (
     END_HEADERS,

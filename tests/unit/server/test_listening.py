@@ -1,4 +1,4 @@
-"""kvstore.server.listening: which sockets an address means."""
+"""kvstore.server.net.sockets: which sockets an address means."""
 
 import contextlib
 import errno
@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvstore.base.urls import urls
-from kvstore.server.listening import ListeningSockets, listening_sockets, reserved
+from kvstore.server.net.sockets import ListeningSockets, listening_sockets, reserved
 from tests.support.ports import free_base_port
 
 HERE, ELSEWHERE = "127.0.0.1", "192.0.2.1"

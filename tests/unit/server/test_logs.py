@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.server.log_settings import LogConfig, Rotation
+from kvstore.server.config.log import LogConfig, Rotation
 from kvstore.server.logs import JsonFormatter, logging_to
 
 logger = logging.getLogger(__name__)

@@ -4,8 +4,8 @@ import asyncio
 
 from kvstore.base.errors import Code
 from kvstore.rpc.call import StreamMethod, UnaryMethod
-from kvstore.server.metrics import as_go_writes
-from kvstore.server.metrics_of_rpcs import RpcCollector
+from kvstore.server.metrics.registry import as_go_writes
+from kvstore.server.metrics.rpcs import RpcCollector
 from kvstore.wire.grpc.tallies import Tallies
 
 UNARY = UnaryMethod(lambda call, _: call.fail(1, ""))

@@ -1,4 +1,4 @@
-"""kvstore.server.names: which URLs lead to one place, and questions that take long."""
+"""kvstore.server.net.resolver: which URLs lead to one place, and questions that take long."""
 
 import asyncio
 import threading
@@ -6,8 +6,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from kvstore.server.names import Places, addresses_of, answer_of, names_in_dns
-from kvstore.server.tls import TlsFiles
+from kvstore.server.net.resolver import Places, addresses_of, answer_of, names_in_dns
+from kvstore.server.tls.contexts import TlsFiles
 from kvstore.server.tls_setup import objection_to_peer
 from tests.support.manual_clock import ManualClock
 from tests.support.name_server import name_server

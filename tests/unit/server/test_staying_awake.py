@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.server.staying_awake import ROUNDS_IN_A_ROW, StayingAwake, has_processor_to_spare
+from kvstore.server.busy_poll import ROUNDS_IN_A_ROW, StayingAwake, has_processor_to_spare
 from tests.support.manual_clock import ManualClock
 
 AWAKE_S = 0.0005
@@ -119,6 +119,6 @@ def test_it_needs_two_processors_also_in_a_container(
     file = tmp_path / "cpu.max"
     if limit is not None:
         file.write_text(limit)
-    monkeypatch.setattr("kvstore.server.staying_awake._CONTAINER_LIMIT", file)
+    monkeypatch.setattr("kvstore.server.busy_poll._CONTAINER_LIMIT", file)
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(processors)))
     assert has_processor_to_spare() is has_one

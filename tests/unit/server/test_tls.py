@@ -6,8 +6,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from kvstore.server.revocations import revoked_serials
-from kvstore.server.tls import (
+from kvstore.server.tls.contexts import (
     Reloading,
     TlsFiles,
     TlsRules,
@@ -17,6 +16,7 @@ from kvstore.server.tls import (
     revocations,
     server_context,
 )
+from kvstore.server.tls.revocations import revoked_serials
 from kvstore.server.tls_setup import objection_to_peer
 from tests.support.handshake import handshake
 from tests.support.tls_files import TlsFiles as Made

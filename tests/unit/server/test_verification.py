@@ -12,8 +12,8 @@ import pytest
 from cryptography import x509
 
 from kvstore.base.clock import SystemClock
-from kvstore.server import openssl
-from kvstore.server.tls import Reloading, TlsFiles, TlsRules, client_context
+from kvstore.server.tls import openssl
+from kvstore.server.tls.contexts import Reloading, TlsFiles, TlsRules, client_context
 from kvstore.server.tls_setup import make_tls
 from tests.support.certificate_chains import (
     ANY_USAGE,

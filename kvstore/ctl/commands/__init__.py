@@ -1,0 +1,149 @@
+"""The command tree, and how a command's end becomes an exit code."""
+
+import contextlib
+import sys
+from collections.abc import Sequence
+from importlib import import_module
+
+import click
+
+from kvstore.ctl.complaints import lines_about
+from kvstore.ctl.failure import Exit, Stop, text_of_file
+from kvstore.ctl.framework import GoGroup
+
+_SECTIONS = {
+    "Keys and values": {
+        "put": "keys:put",
+        "get": "keys:get",
+        "del": "keys:delete",
+        "txn": "transactions:txn",
+        "watch": "watches:watch",
+        "lease": "leases:lease",
+        "compaction": "keys:compaction",
+    },
+    "The past, and files": {
+        "history": "history:history",
+        "diff": "history:diff",
+        "revert": "history:revert",
+        "edit": "edit:edit",
+        "export": "files:export",
+        "import": "files:import_",
+        "context": "contexts:context",
+    },
+    "The cluster": {
+        "member": "members:member",
+        "endpoint": "cluster:endpoint",
+        "alarm": "cluster:alarm",
+        "snapshot": "snapshots:snapshot",
+        "defrag": "maintenance:defrag",
+        "move-leader": "maintenance:move_leader",
+        "downgrade": "maintenance:downgrade",
+        "check": "checks:check",
+    },
+    "One at a time": {
+        "lock": "locks:lock",
+        "elect": "locks:elect",
+    },
+    "Who may do what": {
+        "auth": "users:auth",
+        "user": "users:user",
+        "role": "roles:role",
+    },
+    "Others": {
+        "make-mirror": "mirrors:make_mirror",
+        "completion": "completions:completion",
+        "options": "help:options",
+        "help": "help:help_",
+        "version": "cluster:version",
+    },
+}
+_SUMMARY = 100
+"""Characters of a command's help that the list of all commands shows."""
+_COMMANDS = {name: place for section in _SECTIONS.values() for name, place in section.items()}
+_OURS = _SECTIONS["The past, and files"]
+"""Commands that etcdctl has not."""
+
+
+class _Root(GoGroup):
+    """All commands; the module of one is imported when it is asked for."""
+
+    def list_commands(self, ctx: click.Context) -> list[str]:
+        """Return the names, without importing anything."""
+        return list(_COMMANDS)
+
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        """Return the command of that name."""
+        if cmd_name not in _COMMANDS:
+            return None
+        module, _, name = _COMMANDS[cmd_name].partition(":")
+        command = getattr(import_module(f"{__name__}.{module}"), name)
+        assert isinstance(command, click.Command)
+        return command
+
+    def shortened(self, ctx: click.Context) -> list[str]:
+        """Return etcdctl's commands: `co` goes on meaning what it does there."""
+        return [name for name in self.list_commands(ctx) if name not in _OURS]
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands by subject."""
+        for title, section in _SECTIONS.items():
+            found = [(name, self.get_command(ctx, name)) for name in section]
+            with formatter.section(title):
+                formatter.write_dl(
+                    [(name, one.get_short_help_str(_SUMMARY)) for name, one in found if one]
+                )
+
+
+@click.group(
+    cls=_Root,
+    name="kvstorectl",
+    help="A command line client for kvstore and etcd.",
+    epilog="put greeting hello\nget greeting\nput --help",
+)
+def root() -> None:
+    """Hold all commands."""
+
+
+def run(arguments: Sequence[str]) -> int:  # noqa: PLR0911  one way out an exit code
+    """Run a command line; return its exit code."""
+    try:
+        root.main(list(arguments), prog_name="kvstorectl", standalone_mode=False)
+        sys.stdout.flush()
+    except Stop as stop:
+        if stop.message:
+            _complain(stop.message)
+        _help_with(stop.why)
+        return stop.code
+    except click.exceptions.NoArgsIsHelpError as error:
+        click.echo(error.format_message())
+        return Exit.OK
+    except click.UsageError as error:
+        if error.ctx is not None and error.message == "Missing command.":
+            click.echo(error.ctx.get_help())
+            return Exit.OK
+        sys.stdout.flush()
+        sys.stderr.write("\n".join(lines_about(error)) + "\n")
+        return Exit.ERROR
+    except (BrokenPipeError, SystemExit):  # click exits where nobody reads what it prints
+        return Exit.IO
+    except OSError as problem:
+        _complain(text_of_file(problem))
+        return Exit.ERROR
+    except (KeyboardInterrupt, click.Abort):
+        return 130
+    return Exit.OK
+
+
+def _help_with(error: str) -> None:
+    """Tell a person at a terminal what to do next."""
+    if sys.stderr.isatty():
+        from kvstore.ctl.hints import hint_for
+
+        if hint := hint_for(error):
+            sys.stderr.write(f"Hint: {hint}\n")
+
+
+def _complain(message: str) -> None:
+    with contextlib.suppress(BrokenPipeError):
+        sys.stdout.flush()
+    sys.stderr.write(f"Error: {message}\n")

@@ -1,0 +1,115 @@
+"""export and import: keys and values as files."""
+
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from kvstore.ctl.commands.history import below
+from kvstore.ctl.documents import FORMATS, format_of, read, written
+from kvstore.ctl.failure import Exit, Stop
+from kvstore.ctl.framework import GoCommand, session
+from kvstore.ctl.output.terminal import say
+from kvstore.ctl.past import keys_at, revision_at
+from kvstore.ctl.session import write
+
+if TYPE_CHECKING:
+    from kvstore.client import Client
+
+_OPERATIONS_MAX = 128
+"""etcd's --max-txn-ops."""
+_BYTES_MAX = 1_000_000
+"""Less than etcd's --max-request-bytes."""
+
+Pair = tuple[bytes, bytes]
+
+
+@click.command(
+    cls=GoCommand,
+    help="""Writes all keys that begin with PREFIX, and their values, as JSON, YAML or .env.
+
+    In .env, names are without the prefix, and have only letters, digits and underscores.
+    """,
+    epilog="export app/ > app.json\nexport app/ --format env > .env",
+)
+@click.argument("prefix", default="", metavar="[PREFIX]")
+@click.option(
+    "--format", "format_", type=click.Choice(FORMATS), default="json", help="what to write"
+)
+@click.option("--at", "moment", default="now", metavar="MOMENT", help="as of a revision or a time")
+@click.pass_context
+def export(context: click.Context, prefix: str, format_: str, moment: str) -> None:
+    running = session(context)
+    revision = revision_at(running, moment)
+    with running.client() as client:
+        keys = below(prefix)
+        revision = revision or client.range(keys, count_only=True).header.revision
+        pairs = [(kv.key, kv.value) for kv in keys_at(client, keys, revision)]
+    try:
+        write(written(pairs, format_, os.fsencode(prefix)).rstrip("\n"))
+    except ValueError as error:
+        raise Stop(Exit.ERROR, str(error)) from error
+
+
+@click.command(
+    "import",
+    cls=GoCommand,
+    help="""Puts the keys and values of a file: JSON, YAML or .env, as `export` writes them.
+
+    Keys that have their value already are left alone, and none is deleted. `-` reads standard
+    input.
+    """,
+    epilog="import app.json\nimport .env --prefix app/",
+)
+@click.argument("file", metavar="FILE")
+@click.option("--format", "format_", type=click.Choice(FORMATS), help="default: as FILE is named")
+@click.option("--prefix", default="", help="what comes before each name")
+@click.option("--dry-run", is_flag=True, help="only say what would be put")
+@click.pass_context
+def import_(
+    context: click.Context, file: str, format_: str | None, prefix: str, *, dry_run: bool
+) -> None:
+    running = session(context)
+    data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
+    try:
+        wanted = read(data.decode("utf-8-sig"), format_ or format_of(file), os.fsencode(prefix))
+    except ValueError as error:
+        raise Stop(Exit.INVALID_INPUT, f"{file}: {error}") from error
+    if b"" in wanted:
+        raise Stop(Exit.INVALID_INPUT, f"{file}: a key is empty")
+    with running.client() as client:
+        new = [pair for pair in wanted.items() if not _has(client, pair)]
+        if not dry_run:
+            for part in _parts(new):
+                _put(client, part)
+    write(f"{len(new)} put, {len(wanted) - len(new)} as they were")
+    if dry_run:
+        say("nothing was put: --dry-run")
+
+
+def _has(client: "Client", pair: Pair) -> bool:
+    found = client.get(pair[0])
+    return found is not None and found.value == pair[1]
+
+
+def _parts(pairs: Sequence[Pair]) -> Iterator[list[Pair]]:
+    """Yield parts that fit into a transaction."""
+    rest = iter(pairs)
+    while part := list(islice(rest, _OPERATIONS_MAX)):
+        size, start = 0, 0
+        for position, pair in enumerate(part):
+            size += len(pair[0]) + len(pair[1])
+            if size > _BYTES_MAX and position > start:
+                yield part[start:position]
+                start, size = position, len(pair[0]) + len(pair[1])
+        yield part[start:]
+
+
+def _put(client: "Client", pairs: Sequence[Pair]) -> None:
+    from kvstore.client import Put
+
+    client.txn(success=[Put(key, value) for key, value in pairs])

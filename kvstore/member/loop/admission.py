@@ -1,0 +1,256 @@
+"""Admission control: a member refuses its clients' requests if its disk could not hold them.
+
+A committed entry must be applied, so the time to refuse is before it is proposed. Each request is
+judged by itself, where it arrives: one that is too large does not fail those that share its entry.
+While the disk has ample space, that takes a subtraction. Where space is scarce the leader also
+judges the batches that others forward: only it sees what all members have admitted together.
+A leader also refuses data for which no quorum has space (`quorum_space`).
+"""
+
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from kvstore.apply import Outcome
+from kvstore.apply.command import BatchId, OperationKind, decode_entry, encode_entry
+from kvstore.apply.demand import SMALL_REQUEST_BYTES, Demand
+from kvstore.backend.backend import Backend
+from kvstore.base.clock import Clock
+from kvstore.base.errors import SpaceExceeded
+from kvstore.base.limits import GIB, KIB, MIB
+from kvstore.member.loop.proposals import DoneEach
+from kvstore.mvcc.fast.plan import Plan
+
+logger = logging.getLogger(__name__)
+
+_PLAIN_PUT: Final = int(OperationKind.PLAIN_PUT)
+_BYTES_PER_BYTE: Final = 6
+_BYTES_PER_CHANGE: Final = 64 * KIB
+"""Far more than a write takes, and quick to work out."""
+_DELETE_OF_ALL_FACTOR: Final = 3
+"""Deleting every key copies each page once at most, and adds a tombstone for each head."""
+_LOOKUP_BYTES_MAX: Final = 16 * MIB
+"""How much of the keyspace is read at once to judge requests: some 100,000 keys."""
+_LOOKUP_BYTES_PER_TICK: Final = MIB
+"""How fast that allowance is restored: retries of a refused delete must not occupy the loop."""
+_AMPLE_BYTES: Final = GIB
+"""With as much to spare after a delete of all keys, a leader does not decode forwarded batches."""
+_TRANSFER_INTERVAL_S: Final = 30.0
+"""If all disks are full, leadership would otherwise move on with each refused request."""
+_LOG_INTERVAL_S: Final = 10.0
+
+
+class Admission:
+    """Accounts for the disk space of this member's requests."""
+
+    def __init__(
+        self, clock: Clock, request_bytes_max: int, *, transfer_leadership: Callable[[], None]
+    ) -> None:
+        """`transfer_leadership` is called if the disk has no space even for a small write."""
+        self._clock = clock
+        self._request_bytes_max = request_bytes_max
+        self._transfer_leadership = transfer_leadership
+        self._spare_bytes = 0
+        """What the disk had to spare at the last look, less all that was admitted since."""
+        self.quorum_bytes: int | None = None
+        """How much more data a quorum has space for; None if that is no limit. Set each tick."""
+        self._is_ample: bool | None = None
+        self._lookup_bytes = _LOOKUP_BYTES_MAX
+        self._held_size = self._held_changes = self._held_deletes = self._held_adding = 0
+        """The sums of the requests that were judged one by one, and are not applied yet."""
+        self._held_longest: dict[int, int] = {}
+        """How many of them have each `Demand.longest`, if that is not small."""
+        self._forwarded: dict[BatchId, list[Demand]] = {}
+        self._transfer_not_before = self._log_not_before = 0.0
+
+    def tick(self) -> None:
+        """Look at the disk again for the next request: others write to it, too."""
+        self._spare_bytes = 0
+        self._is_ample = None
+        self._lookup_bytes = min(self._lookup_bytes + _LOOKUP_BYTES_PER_TICK, _LOOKUP_BYTES_MAX)
+
+    def admit(
+        self,
+        backend: Backend,
+        kind: int,
+        payloads: list[bytes],
+        plans: list[Plan] | None,
+        done: DoneEach,
+    ) -> DoneEach:
+        """Admit requests; return what is to be called with their outcomes, in place of `done`.
+
+        Raises:
+            SpaceExceeded: the disk has no space for them, or those of a quorum have none.
+        """
+        if self.quorum_bytes is not None and not self._quorum_admits([(kind, payloads)]):
+            raise SpaceExceeded
+        if kind == _PLAIN_PUT or plans is not None:
+            changes = len(payloads) if plans is None else sum([plan.longest for plan in plans])
+            size = sum(map(len, payloads))
+            if self._take_spare(backend, size, changes):
+                if size <= SMALL_REQUEST_BYTES or max(map(len, payloads)) <= SMALL_REQUEST_BYTES:
+                    return done
+                return self._holding(Demand(_PLAIN_PUT, payloads), done)  # for its length alone
+        demand = Demand(kind, payloads)
+        if not self._is_admitted(backend, demand):
+            raise self._refusal(backend)
+        return self._holding(demand, done)
+
+    def quorum_admits_forwarded(self, batch: bytes) -> bool:
+        """Whether a quorum has space for a forwarded batch."""
+        if self.quorum_bytes is None:
+            return True
+        [(_, operations)] = decode_entry(encode_entry([batch]))
+        return self._quorum_admits(operations)
+
+    def admit_forwarded(self, backend: Backend, batch: bytes) -> bool:
+        """Whether this leader has space for a forwarded batch; it counts until `release`."""
+        if self._is_ample is None:
+            needed = _DELETE_OF_ALL_FACTOR * backend.live_bytes + _AMPLE_BYTES
+            self._is_ample = backend.spare_bytes >= needed
+        if self._is_ample:
+            return True
+        [(batch_id, operations)] = decode_entry(encode_entry([batch]))
+        held = self._forwarded.setdefault(batch_id, [])
+        for kind, payloads in operations:
+            demand = Demand(kind, payloads)
+            if not self._is_admitted(backend, demand):
+                self.release(batch_id)
+                if not backend.has_space(0, 1, 0):
+                    self._transfer_leadership()  # the sender has admitted it, so it has more space
+                return False
+            self._hold(demand, 1)
+            held.append(demand)
+        return True
+
+    def release(self, batch_id: BatchId) -> None:
+        """Stop counting a batch, if it was forwarded: it is applied, or refused."""
+        if batch_id in self._forwarded:
+            for demand in self._forwarded.pop(batch_id):
+                self._hold(demand, -1)
+
+    def release_forwarded(self) -> None:
+        """Stop counting all forwarded batches: the leader has changed, and they may be lost."""
+        for batch_id in list(self._forwarded):
+            self.release(batch_id)
+
+    def is_overcommitted(self, backend: Backend) -> bool:
+        """Whether the admitted requests no longer fit: those of others have taken their space."""
+        return self._held_size > 0 and not backend.has_space(
+            self._held_size,
+            self._held_changes,
+            self._held_deletes,
+            frees_space=not self._held_adding,
+        )
+
+    def _quorum_admits(self, operations: Sequence[tuple[int, list[bytes]]]) -> bool:
+        left = self.quorum_bytes
+        assert left is not None
+        for kind, payloads in operations:
+            left -= sum(map(len, payloads))
+            if left < 0 and adds_data(kind, payloads):
+                if self._is_log_due():
+                    logger.warning(
+                        "a request was refused: too few members have disk space for it."
+                        " Free space on the followers, or delete keys and compact"
+                    )
+                return False
+        self.quorum_bytes = left
+        return True
+
+    def _is_admitted(self, backend: Backend, demand: Demand) -> bool:
+        if demand.compacts and demand.changes == 1:
+            return True  # the only way out once tombstones have taken all that deletes may take
+        counts_deletes = demand.deletes_many and (
+            _DELETE_OF_ALL_FACTOR * backend.live_bytes > backend.spare_bytes
+        )
+        if counts_deletes or demand.kept_values:
+            self._look_up(backend, demand, counts_deletes=counts_deletes)
+        elif self._take_spare(backend, demand.size, demand.changes):
+            return True
+        return backend.has_space(
+            self._held_size + demand.size,
+            self._held_changes + demand.changes,
+            self._held_deletes + demand.deletes,
+            frees_space=not demand.adds_data,
+        )
+
+    def _take_spare(self, backend: Backend, size: int, changes: int) -> bool:
+        cost = _BYTES_PER_BYTE * size + _BYTES_PER_CHANGE * changes
+        if cost >= self._spare_bytes:
+            # This forgets the requests that were admitted here and are not applied yet. However
+            # many they are, a transaction copies each page once at most.
+            taken = backend.live_bytes + _BYTES_PER_BYTE * self._held_size
+            self._spare_bytes = backend.spare_bytes - taken
+            if cost >= self._spare_bytes:
+                return False
+        self._spare_bytes -= cost
+        return True
+
+    def _look_up(self, backend: Backend, demand: Demand, *, counts_deletes: bool) -> None:
+        """Complete `demand` from the keyspace; assume the worst if that would take too long."""
+        txn = backend.look()
+        try:
+            pending_bytes = max(self._held_longest, default=0)
+            if not self._reads_all(demand.look_up_kept_values(txn, pending_bytes)):
+                demand.assume_longest_values(self._request_bytes_max)
+            if counts_deletes and not self._reads_all(demand.look_up_deletes(txn)):
+                demand.assume_all_deleted(txn, backend.head_bytes)
+        finally:
+            txn.close()
+
+    def _reads_all(self, steps: Iterator[int]) -> bool:
+        for size in steps:
+            if self._lookup_bytes <= 0:
+                return False
+            self._lookup_bytes -= size
+        return True
+
+    def _holding(self, demand: Demand, done: DoneEach) -> DoneEach:
+        """Count `demand` until the first of its outcomes is known."""
+        is_held = True
+        self._hold(demand, 1)
+
+        def released(first: int, outcomes: Sequence[Outcome]) -> None:
+            nonlocal is_held
+            if is_held:
+                is_held = False
+                self._hold(demand, -1)
+            done(first, outcomes)
+
+        return released
+
+    def _hold(self, demand: Demand, sign: int) -> None:
+        self._held_size += sign * demand.size
+        self._held_changes += sign * demand.changes
+        self._held_deletes += sign * demand.deletes
+        self._held_adding += sign * demand.adds_data
+        if demand.longest > SMALL_REQUEST_BYTES:
+            count = self._held_longest.pop(demand.longest, 0) + sign
+            if count:
+                self._held_longest[demand.longest] = count
+
+    def _is_log_due(self) -> bool:
+        now = self._clock.monotonic()
+        if now < self._log_not_before:
+            return False
+        self._log_not_before = now + _LOG_INTERVAL_S
+        return True
+
+    def _refusal(self, backend: Backend) -> SpaceExceeded:
+        now = self._clock.monotonic()
+        if self._is_log_due():
+            logger.warning(
+                "a request was refused for lack of disk space: free some,"
+                " or delete keys in smaller ranges and compact",
+                extra={"spare_bytes": backend.spare_bytes},
+            )
+        if now >= self._transfer_not_before and not backend.has_space(0, 1, 0):
+            self._transfer_not_before = now + _TRANSFER_INTERVAL_S
+            self._transfer_leadership()
+        return SpaceExceeded()
+
+
+def adds_data(kind: int, payloads: list[bytes]) -> bool:
+    """Whether any of these requests may put a key or grant a lease."""
+    return Demand(kind, payloads).adds_data

@@ -1,0 +1,444 @@
+"""Snapshots: a member whose log is too far behind is sent the whole keyspace.
+
+    message := "c" stream (u64) number (u32) chunk       (leader -> member; numbers count from 0)
+             | "a" stream (u64) number (u32)             (member -> leader: taken)
+             | "f" stream (u64)                          (member -> leader: this stream has failed)
+             | "n" stream (u64)                          (the same, for lack of disk space)
+
+A few chunks are under way at a time, each taken in a step of its own on both sides, so heartbeats
+and requests go on. The receiver builds the next generation beside its present keyspace, makes it
+durable, and then the log's reset record is the switch: a crash on either side of it finds one
+whole keyspace. Watchers go on at their next revision, from the new history.
+"""
+
+import logging
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from struct import Struct
+
+from kvstore.apply import StateMachine, meta
+from kvstore.apply.snapshot import CorruptSnapshot, SnapshotBuilder, head_of, snapshot_chunks
+from kvstore.backend.backend import Backend, ReadTxn
+from kvstore.base import failpoint
+from kvstore.base.errors import ProtocolError, StorageFull
+from kvstore.base.ids import LogIndex, MemberId
+from kvstore.member.maintenance.housekeeping import Housekeeping
+from kvstore.member.member import Member
+from kvstore.member.ports import Keyspaces, Worker
+from kvstore.raft.membership import decode_membership
+from kvstore.transport.session import Channel
+from kvstore.watch import History, WatchHub
+
+logger = logging.getLogger(__name__)
+
+_CHUNK, _TAKEN, _FAILED, _NO_SPACE = b"c", b"a", b"f", b"n"
+_NUMBERED = Struct("<cQI")
+_FAILURE = Struct("<cQ")
+_CHUNKS_UNDER_WAY_MAX = 8
+_BACKOFF_MIN_S, _BACKOFF_MAX_S = 0.5, 30.0
+_FRAME_OVERHEAD_BYTES = 64
+_SILENCE_MAX_S = 30.0
+_SETTLING_S = 3.0
+"""A member that took all of it and still asks after this long has lost it, and is sent another."""
+_AGAIN_S = 0.05
+_FORMER_KEYSPACE_S = 60.0
+"""How long a former keyspace stays open after a switch, at least: reads may still use it."""
+
+
+@dataclass(slots=True)
+class _Outgoing:
+    stream: int
+    index: LogIndex
+    """The last entry that the sent keyspace has applied."""
+    txn: ReadTxn | None
+    """Open until all chunks are sent."""
+    chunks: Iterator[bytes]
+    linked_since: float | None
+    """When the link that carries it came up; chunks under way on an earlier link may be lost."""
+    sent: int = 0
+    taken: int = 0
+    is_all_sent: bool = False
+    heard_at: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Backoff:
+    """The pause before the next snapshot for a member that had no space for the last one."""
+
+    failed: _Outgoing
+    pause_s: float
+    until: float
+
+
+@dataclass(slots=True)
+class _Incoming:
+    stream: int
+    sender: MemberId
+    generation: int
+    backend: Backend
+    builder: SnapshotBuilder
+    next_number: int = 0
+    heard_at: float = 0.0
+    is_finishing: bool = False
+
+
+class Snapshots:
+    """Both sides of one member's snapshot transfers."""
+
+    def __init__(
+        self,
+        member: Member,
+        keyspaces: Keyspaces,
+        generation: int,
+        housekeeping: Housekeeping,
+        disk_worker: Worker,
+    ) -> None:
+        self._member = member
+        self._keyspaces = keyspaces
+        self._generation = self._last_generation = generation
+        self._housekeeping = housekeeping
+        self._disk = disk_worker
+        self._outgoing: dict[MemberId, _Outgoing] = {}
+        self._backoffs: dict[MemberId, _Backoff] = {}
+        self._incoming: _Incoming | None = None
+        self._is_no_space_logged = False
+        self._next_stream = member.incarnation
+        self.before_receiving: Callable[[], None] = _nothing
+        """Called before a snapshot is received."""
+        self._hub: WatchHub | None = None
+        self._history: History | None = None
+        member.receivers[Channel.SNAPSHOT] = self._receive
+        member.snapshot_requests = self._wanted
+        housekeeping.sent_index = self._sent_index
+
+    @property
+    def generation(self) -> int:
+        """The generation of the keyspace in force."""
+        return self._generation
+
+    def next_generation(self) -> int:
+        """Return an unused generation, for a keyspace to be built."""
+        self._last_generation += 1
+        return self._last_generation
+
+    @property
+    def is_receiving(self) -> bool:
+        """Whether a snapshot is being received."""
+        return self._incoming is not None
+
+    def moved_to(self, generation: int, former: Backend) -> None:
+        """Note that a copy is the keyspace in force now, and remove the former one."""
+        self._retire(former, self._generation)
+        self._generation = generation
+
+    def rebase_watches(self, hub: WatchHub, history: History) -> None:
+        """Name the watch hub that goes on from the new keyspace after a switch."""
+        self._hub, self._history = hub, history
+
+    def tick(self) -> None:
+        """Send the next chunks, and give up silent transfers."""
+        now = self._member.clock.monotonic()
+        for to, outgoing in list(self._outgoing.items()):
+            is_silent = now - outgoing.heard_at > _SILENCE_MAX_S
+            has_link = self._member.roster.linked_since.get(to) == outgoing.linked_since
+            if not self._member.is_leader or is_silent or not has_link:
+                self._end_outgoing(to)
+            else:
+                self._send_chunks(to, outgoing)
+        for to, backoff in list(self._backoffs.items()):
+            # After a restart, the member may have a larger disk.
+            has_link = self._member.roster.linked_since.get(to) == backoff.failed.linked_since
+            if not has_link or self._member.consensus.match_index(to) >= backoff.failed.index:
+                del self._backoffs[to]
+        incoming = self._incoming
+        if (
+            incoming is not None
+            and not incoming.is_finishing
+            and now - incoming.heard_at > _SILENCE_MAX_S
+        ):
+            self._drop_incoming("the sender fell silent")
+
+    def close(self) -> None:
+        """Let go of all transfers."""
+        for to in list(self._outgoing):
+            self._end_outgoing(to)
+        if self._incoming is not None and not self._incoming.is_finishing:
+            self._drop_incoming("this member stops")
+
+    # --- the leader's side
+
+    def _wanted(self, to: MemberId) -> None:
+        # Not at once: consensus asks in the middle of its turn, in which nothing can be applied.
+        self._member.scheduler.soon(partial(self._begin_sending, to))
+
+    def _begin_sending(self, to: MemberId) -> None:
+        if not self._member.links.is_linked(to) or self._is_on_its_way(to):
+            return
+        if to in self._backoffs and self._member.clock.monotonic() < self._backoffs[to].until:
+            return
+        if to in self._outgoing:
+            self._end_outgoing(to)
+        config = self._member.config
+        txn = self._member.keyspace.open_trees(is_for_client=False)
+        head = head_of(txn, config.cluster_id, meta.membership(txn))
+        chunk_bytes = config.limits.peer_frame_bytes_max - _FRAME_OVERHEAD_BYTES
+        self._next_stream += 1
+        outgoing = self._outgoing[to] = _Outgoing(
+            self._next_stream,
+            head.index,
+            txn,
+            snapshot_chunks(txn, head, chunk_bytes_max=chunk_bytes),
+            self._member.roster.linked_since.get(to),
+            heard_at=self._member.clock.monotonic(),
+        )
+        self._member.meters.snapshots_sent.begin(to, outgoing.heard_at)
+        logger.info("sending a snapshot", extra={"to": f"{to:x}", "index": head.index})
+        self._send_chunks(to, outgoing)
+
+    def _sent_index(self) -> LogIndex | None:
+        """Return the lowest index of a snapshot whose receiver has not gone on from it yet."""
+        match_index = self._member.consensus.match_index
+        return min(
+            (sent.index for to, sent in self._outgoing.items() if match_index(to) < sent.index),
+            default=None,
+        )
+
+    def _is_on_its_way(self, to: MemberId) -> bool:
+        """Whether a snapshot for `to` travels, or has just arrived and is being made durable."""
+        outgoing = self._outgoing.get(to)
+        if outgoing is None:
+            return False
+        if not outgoing.is_all_sent or outgoing.taken < outgoing.sent:
+            return True
+        return self._member.clock.monotonic() - outgoing.heard_at < _SETTLING_S
+
+    def _send_chunks(self, to: MemberId, outgoing: _Outgoing) -> None:
+        links = self._member.links
+        while (
+            not outgoing.is_all_sent
+            and outgoing.sent - outgoing.taken < _CHUNKS_UNDER_WAY_MAX
+            and links.has_room(to, Channel.SNAPSHOT)
+        ):
+            chunk = next(outgoing.chunks, None)
+            if chunk is None:
+                outgoing.is_all_sent = True
+                self._close(outgoing)
+                return
+            message = _NUMBERED.pack(_CHUNK, outgoing.stream, outgoing.sent) + chunk
+            outgoing.sent += 1
+            if not links.send(to, Channel.SNAPSHOT, message):
+                self._end_outgoing(to)
+                return
+
+    def _taken(self, sender: MemberId, stream: int, number: int) -> None:
+        outgoing = self._outgoing.get(sender)
+        if outgoing is None or outgoing.stream != stream:
+            return
+        outgoing.taken = max(outgoing.taken, number + 1)
+        outgoing.heard_at = self._member.clock.monotonic()
+        # One step for each acknowledgement, so that reading chunks does not hold the loop.
+        self._member.scheduler.soon(partial(self._go_on, sender, outgoing))
+
+    def _go_on(self, to: MemberId, outgoing: _Outgoing) -> None:
+        if self._outgoing.get(to) is not outgoing:
+            return
+        self._send_chunks(to, outgoing)
+        if outgoing.is_all_sent and outgoing.taken >= outgoing.sent:
+            self._member.meters.snapshots_sent.end(to, outgoing.heard_at, has_arrived=True)
+
+    def _back_off(self, to: MemberId, failed: _Outgoing) -> None:
+        last = self._backoffs.get(to)
+        if last is None:
+            logger.warning(
+                "a member has no disk space for a snapshot, and stays behind: free space there",
+                extra={"to": f"{to:x}", "needed_bytes": self._member.machine.backend.live_bytes},
+            )
+        pause_s = _BACKOFF_MIN_S if last is None else min(2 * last.pause_s, _BACKOFF_MAX_S)
+        self._backoffs[to] = _Backoff(failed, pause_s, self._member.clock.monotonic() + pause_s)
+
+    def _end_outgoing(self, to: MemberId) -> None:
+        self._close(self._outgoing.pop(to))
+        now = self._member.clock.monotonic()
+        self._member.meters.snapshots_sent.end(to, now, has_arrived=False)
+
+    def _close(self, outgoing: _Outgoing) -> None:
+        """Let go of the keyspace, if that has not happened yet."""
+        txn, outgoing.txn = outgoing.txn, None
+        if txn is not None:
+            self._member.keyspace.close(txn)
+
+    # --- the receiver's side
+
+    def _receive(self, sender: MemberId, message: bytes) -> None:
+        kind = message[:1]
+        if kind == _CHUNK and len(message) > _NUMBERED.size:
+            _, stream, number = _NUMBERED.unpack_from(message)
+            self._take(sender, stream, number, message[_NUMBERED.size :])
+        elif kind == _TAKEN and len(message) == _NUMBERED.size:
+            _, stream, number = _NUMBERED.unpack(message)
+            self._taken(sender, stream, number)
+        elif kind in {_FAILED, _NO_SPACE} and len(message) == _FAILURE.size:
+            _, stream = _FAILURE.unpack(message)
+            outgoing = self._outgoing.get(sender)
+            if outgoing is not None and outgoing.stream == stream:
+                self._end_outgoing(sender)
+                if kind == _NO_SPACE:
+                    self._back_off(sender, outgoing)
+        else:
+            raise ProtocolError("unknown message on the snapshot channel")
+
+    def _take(self, sender: MemberId, stream: int, number: int, chunk: bytes) -> None:
+        incoming = self._incoming
+        if number == 0:
+            if incoming is not None and incoming.is_finishing:
+                return  # that one is nearly in force; the leader asks again if it needs to
+            if incoming is not None:
+                self._drop_incoming("another one begins")
+            try:
+                incoming = self._incoming = self._begin(sender, stream)
+            except StorageFull as problem:
+                self._refuse_for_space(sender, stream, problem)
+                return
+        if incoming is None or (incoming.sender, incoming.stream) != (sender, stream):
+            self._tell_failed(sender, stream)
+            return
+        try:
+            if number != incoming.next_number:
+                raise CorruptSnapshot(f"chunk {number} in place of {incoming.next_number}")  # noqa: TRY301
+            incoming.builder.add(chunk)
+        except StorageFull as problem:
+            self._refuse_for_space(sender, stream, problem)
+            return
+        except CorruptSnapshot as problem:
+            self._drop_incoming(str(problem))
+            self._tell_failed(sender, stream)
+            return
+        incoming.next_number += 1
+        incoming.heard_at = self._member.clock.monotonic()
+        taken = _NUMBERED.pack(_TAKEN, stream, number)
+        self._member.links.send(sender, Channel.SNAPSHOT, taken)
+        if incoming.builder.is_complete:
+            self._make_durable(incoming)
+
+    def _begin(self, sender: MemberId, stream: int) -> _Incoming:
+        config = self._member.config
+        self.before_receiving()
+        generation = self.next_generation()
+        self._keyspaces.remove(generation)
+        backend = self._keyspaces.open(generation)
+        builder = SnapshotBuilder(
+            backend,
+            config.cluster_id,
+            keyspace_format=self._member.machine.store.format_version,
+        )
+        logger.info("receiving a snapshot", extra={"from": f"{sender:x}"})
+        now = self._member.clock.monotonic()
+        self._member.meters.snapshots_received.begin(sender, now)
+        return _Incoming(stream, sender, generation, backend, builder, heard_at=now)
+
+    def _make_durable(self, incoming: _Incoming) -> None:
+        incoming.is_finishing = True
+        checkpoint = incoming.backend.begin_checkpoint()
+
+        def finished(result: object) -> None:
+            if self._member.failure is not None:
+                incoming.backend.close()
+            elif isinstance(result, StorageFull):
+                self._refuse_for_space(incoming.sender, incoming.stream, result)
+            elif isinstance(result, BaseException):
+                self._member.stop(result)
+            else:
+                checkpoint.finish()
+                self._switch(incoming)
+
+        self._disk.submit(checkpoint.make_durable, finished)
+
+    def _switch(self, incoming: _Incoming) -> None:
+        """Make the new generation the one in force: the log's reset record decides."""
+        head = incoming.builder.head
+        assert head is not None
+        member = self._member
+        if member.is_applying:
+            member.scheduler.later(_AGAIN_S, partial(self._switch, incoming))
+            return
+        failpoint.hit("snapshot_before_switch")
+        membership = decode_membership(head.membership)
+        try:
+            is_installed = member.consensus.install_snapshot(
+                head.index, head.term, membership, incoming.generation
+            )
+        except StorageFull as problem:
+            self._refuse_for_space(incoming.sender, incoming.stream, problem)
+            return
+        failpoint.hit("snapshot_after_switch")
+        self._is_no_space_logged = False
+        self._incoming = None
+        now = member.clock.monotonic()
+        member.meters.snapshots_received.end(incoming.sender, now, has_arrived=is_installed)
+        if not is_installed:
+            logger.info("discarded a snapshot: the log has caught up", extra={"index": head.index})
+            self._discard(incoming)
+            return
+        former, former_generation = member.machine.backend, self._generation
+        self._generation = incoming.generation
+        member.replace_machine(StateMachine(incoming.backend), membership)
+        self._housekeeping.keyspace_replaced(head.index)
+        if self._hub is not None and self._history is not None:
+            self._hub.rebase(self._history)
+        logger.info("installed a snapshot", extra={"index": head.index, "term": head.term})
+        self._retire(former, former_generation)
+
+    def _retire(self, former: Backend, generation: int) -> None:
+        """Remove a former keyspace once its readers have had their time."""
+
+        def forget() -> None:
+            if self._member.keyspace.readers:
+                self._member.scheduler.later(_FORMER_KEYSPACE_S, forget)
+                return
+            former.close()
+            self._disk.submit(partial(self._keyspaces.remove, generation, in_steps=True), _ignore)
+
+        self._member.scheduler.later(_FORMER_KEYSPACE_S, forget)
+
+    def _refuse_for_space(self, sender: MemberId, stream: int, problem: StorageFull) -> None:
+        if not self._is_no_space_logged:
+            self._is_no_space_logged = True
+            logger.error(
+                "no disk space for a snapshot, which is a second copy of the data: free space or"
+                " enlarge the disk, or remove this member and add it with an empty data directory",
+                extra={"why": str(problem)},
+            )
+        if self._incoming is not None:
+            self._end_incoming()
+        kind = _NO_SPACE if self._member.links.knows_disk_space(sender) else _FAILED
+        self._member.links.send(sender, Channel.SNAPSHOT, _FAILURE.pack(kind, stream))
+
+    def _drop_incoming(self, why: str) -> None:
+        logger.warning("dropped a snapshot", extra={"why": why})
+        self._end_incoming()
+
+    def _end_incoming(self) -> None:
+        incoming = self._incoming
+        assert incoming is not None
+        self._incoming = None
+        now = self._member.clock.monotonic()
+        self._member.meters.snapshots_received.end(incoming.sender, now, has_arrived=False)
+        self._discard(incoming)
+
+    def _discard(self, incoming: _Incoming) -> None:
+        incoming.backend.close()
+        self._keyspaces.remove(incoming.generation)
+
+    def _tell_failed(self, sender: MemberId, stream: int) -> None:
+        message = _FAILURE.pack(_FAILED, stream)
+        self._member.links.send(sender, Channel.SNAPSHOT, message)
+
+
+def _nothing() -> None:
+    """Do nothing."""
+
+
+def _ignore(result: object) -> None:
+    """Ignore a failed removal: the next start removes the rest."""
+    del result

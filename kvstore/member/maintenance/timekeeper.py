@@ -1,0 +1,108 @@
+"""Knows which revision was current when, to the second.
+
+While something is written, the leader notes the present revision and its clock's time in the log,
+once a second (`noted_times`). So all members give the same answers, whenever they joined, and a
+backup holds the times, too.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from kvstore.apply import Outcome
+from kvstore.apply.command import OperationKind
+from kvstore.backend.schema import Tree
+from kvstore.member.maintenance.revision_times import (
+    HOURS,
+    MINUTES,
+    SECONDS,
+    Note,
+    Series,
+    stored_key,
+)
+from kvstore.member.member import Member
+
+_INTERVAL_S: Final = 1.0
+
+
+class Timekeeper:
+    """Notes times while its member leads, and looks them up on every member."""
+
+    def __init__(self, member: Member) -> None:
+        self._member = member
+        self._series = [Series(measures, self._load) for measures in (SECONDS, MINUTES, HOURS)]
+        """From the finest to the one that goes back furthest."""
+        self._noted_revision = 0
+        self._next_note_at = 0.0
+        self._is_noting = False
+
+    def tick(self) -> None:
+        """Note the present revision, if this is a leader's turn to do so."""
+        member = self._member
+        now = member.clock.monotonic()
+        if (
+            now < self._next_note_at
+            or self._is_noting
+            or not member.is_leader
+            # Of the leader before, something may still have to be applied.
+            or member.machine.applied.term != member.consensus.term
+            or member.machine.store.revision == self._noted_revision
+        ):
+            return
+        self._next_note_at = now + _INTERVAL_S
+        self._note(Note(int(1000 * member.clock.unix()), member.keyspace.revision))
+
+    def at(self, moments: Sequence[int]) -> list[Note | None]:
+        """Return the last note of each moment or before; None before the first note."""
+        self._catch_up()
+        return [self._at(moment) for moment in moments]
+
+    def made(self, revisions: Sequence[int]) -> list[Note | None]:
+        """Return the first note at which each revision was there; None if that is not known."""
+        self._catch_up()
+        first = self._series[-1].oldest
+        found = map(self._since, revisions)
+        # Whatever was there at the very first note may be much older.
+        return [None if note == first else note for note in found]
+
+    def oldest(self, revision: int) -> Note | None:
+        """Return the first note of `revision` or a later one."""
+        self._catch_up()
+        first = self._series[-1].oldest
+        return first if first is not None and first.revision >= revision else self._since(revision)
+
+    def _at(self, moment: int) -> Note | None:
+        found = (series.at(moment) for series in self._series)
+        return next((note for note in found if note is not None), None)
+
+    def _since(self, revision: int) -> Note | None:
+        found = (series.since(revision) for series in self._series)
+        return next((note for note in found if note is not None), None)
+
+    def _note(self, note: Note) -> None:
+        self._catch_up()
+        newest = self._series[0].newest
+        if newest is not None and newest.revision == note.revision:
+            self._noted_revision = note.revision
+            return
+        parts = [part for series in self._series if (part := series.with_note(note)) is not None]
+        if not parts:
+            return
+        self._is_noting = True
+
+        def done(_: int, outcomes: Sequence[Outcome]) -> None:
+            del outcomes  # the next note is due in a second, whatever became of this one
+            self._is_noting = False
+
+        self._member.propose_each(
+            OperationKind.MEMBER_ATTRIBUTES,
+            [stored_key(id_) + content for id_, content in parts],
+            done,
+            is_leaders=True,
+        )
+
+    def _catch_up(self) -> None:
+        for series in self._series:
+            series.catch_up()
+
+    def _load(self, id_: int) -> bytes | None:
+        return self._member.keyspace.trees().get(Tree.MEMBERS, stored_key(id_))

@@ -1,0 +1,305 @@
+"""The calls that the JSON gateway hands to the services, and their responses in JSON."""
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from kvstore.base.errors import Code, RpcError
+from kvstore.member.ports import Scheduler
+from kvstore.rpc.call import HttpResponse, Respond, StreamHandler, StreamMethod, WholeReply
+from kvstore.rpc.gateway.protojson import json_of, json_text
+from kvstore.rpc.gateway.responses import SLICE_BYTES, JsonWriter
+from kvstore.rpc.gateway.routes import GatewayRoute
+from kvstore.rpc.steps import step_soon
+from kvstore.wire.grpc.tallies import Tally
+from kvstore.wire.plain import Body, BodyEvents
+
+_REQUESTS_PER_STEP: Final = 256
+_STATUS = {
+    Code.OK: 200,
+    Code.CANCELLED: 499,
+    Code.UNKNOWN: 500,
+    Code.INVALID_ARGUMENT: 400,
+    Code.DEADLINE_EXCEEDED: 504,
+    Code.NOT_FOUND: 404,
+    Code.ALREADY_EXISTS: 409,
+    Code.PERMISSION_DENIED: 403,
+    Code.RESOURCE_EXHAUSTED: 429,
+    Code.FAILED_PRECONDITION: 400,
+    Code.ABORTED: 409,
+    Code.OUT_OF_RANGE: 400,
+    Code.UNIMPLEMENTED: 501,
+    Code.INTERNAL: 500,
+    Code.UNAVAILABLE: 503,
+    Code.DATA_LOSS: 500,
+    Code.UNAUTHENTICATED: 401,
+}
+_CLIENT = "gateway"
+"""The address of the client with which slow requests are logged."""
+_JSON = "application/json"
+_HEADERS = {"grpc-metadata-content-type": "application/grpc"}
+_HEAD = HttpResponse(status=200, content_type=_JSON, headers=_HEADERS)
+
+
+def error_response(code: int, text: str, *, is_stream: bool = False) -> HttpResponse:
+    """Return a gRPC status as etcd's gateway writes it."""
+    status = {"code": int(code), "message": text}
+    body = json_text({"error": status} if is_stream else status).encode()
+    return HttpResponse(status=_STATUS.get(Code(code), 500), body=body, content_type=_JSON)
+
+
+class CallContext(NamedTuple):
+    """What a call of either kind is made of."""
+
+    route: GatewayRoute
+    metadata: Mapping[str, str]
+    respond: Respond
+    tally: Tally
+    scheduler: Scheduler
+
+
+def _begin(tally: Tally) -> float:
+    """Count a call; return when it began, if its time is measured."""
+    tally.started += 1
+    return 0.0 if tally.clock is None else tally.clock()
+
+
+class JsonUnaryCall:
+    """`UnaryCall` that is answered in JSON: a short response whole, a long one in chunks."""
+
+    timeout_s: float | None = None
+    client_name = ""
+    """Clients of the gateway are known by their token only."""
+
+    def __init__(self, context: CallContext) -> None:
+        self.metadata = context.metadata
+        self._context = context
+        self._started = _begin(context.tally)
+        self._writer: JsonWriter | None = None
+        self._source: BodyEvents | None = None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a response can still reach the client."""
+        return self._context.respond.is_open
+
+    def reply(self, message: bytes) -> None:
+        """End the call with OK and `message`."""
+        self._end(Code.OK)
+        if len(message) <= SLICE_BYTES:
+            body = json_of(self._context.route.reply.FromString(message)).encode()
+            self._context.respond(
+                HttpResponse(status=200, body=body, content_type=_JSON, headers=_HEADERS)
+            )
+        elif self.is_open:
+            writer = self._begin_chunks(len(message))
+            writer.write(message)
+            writer.end()
+
+    def begin(self, message_bytes: int, events: BodyEvents) -> Body:
+        """End the call with OK and a message that follows in pieces."""
+        if message_bytes <= SLICE_BYTES:
+            return WholeReply(self.reply)
+        self._end(Code.OK)
+        if not self.is_open:
+            self._context.scheduler.soon(events.closed)
+            return WholeReply(lambda _: None)
+        self._source = events
+        return self._begin_chunks(message_bytes)
+
+    def fail(self, code: int, text: str) -> None:
+        """End the call with an error; after a part of the response, that becomes invalid JSON."""
+        response = error_response(code, text)
+        if self._writer is None:
+            self._end(code)
+            self._context.respond(response)
+        else:
+            self._writer.abort(f"\n{response.body.decode()}\n")
+
+    def drained(self) -> None:
+        """Continue: the client has caught up."""
+        if self._writer is not None:
+            self._writer.proceed()
+
+    def closed(self) -> None:
+        """Stop: the client has gone."""
+        if self._writer is not None:
+            self._writer.close()
+        source, self._source = self._source, None
+        if source is not None:
+            source.closed()
+
+    def _begin_chunks(self, message_bytes: int) -> JsonWriter:
+        context = self._context
+        body = context.respond.begin(_HEAD, self)
+        self._writer = JsonWriter(body, context.scheduler, self._writer_drained, self._failed)
+        self._writer.message(context.route.reply, message_bytes)
+        return self._writer
+
+    def _writer_drained(self) -> None:
+        if self._source is not None:
+            self._source.drained()
+
+    def _failed(self, error: RpcError) -> None:
+        self.fail(error.code, error.message)
+        self.closed()
+
+    def _end(self, code: int) -> None:
+        tally = self._context.tally
+        if tally.clock is not None:
+            tally.took(tally.clock() - self._started, _CLIENT)
+        if not self.is_open:
+            tally.ended[Code.CANCELLED] += 1
+        elif code:
+            tally.ended[code] += 1
+        else:
+            tally.sent += 1
+
+
+class JsonStreamCall:
+    """`StreamCall` whose messages go out as lines of JSON."""
+
+    client_name = ""
+
+    def __init__(self, context: CallContext) -> None:
+        self.metadata = context.metadata
+        self.is_open = True
+        self._context = context
+        self._started = _begin(context.tally)
+        self._writer: JsonWriter | None = None
+        self._handler: StreamHandler | None = None
+        self._requests: deque[bytes] = deque()
+        """Those that have arrived and are not delivered yet."""
+        self._delivered: Callable[[], None] | None = None
+        self._is_paused = False
+
+    def open(self, method: StreamMethod) -> None:
+        """Start the handler."""
+        self._handler = method.open(self)
+
+    def receive(self, requests: list[bytes] | RpcError, then: Callable[[], None]) -> None:
+        """Deliver requests in slices and call `then`; an error ends the stream instead."""
+        if isinstance(requests, RpcError):
+            self._refuse(requests)
+        elif self.is_open:
+            self._requests.extend(requests)
+            self._delivered = then
+            self._deliver()
+
+    def half_close(self) -> None:
+        """Tell the handler that no further request comes."""
+        assert self._handler is not None
+        self._handler.half_closed()
+
+    # --- calls of the handler
+
+    @property
+    def unsent_bytes(self) -> int:
+        """Bytes that the client has not taken yet."""
+        return 0 if self._writer is None else self._writer.unsent_bytes
+
+    def send(self, *heads: bytes, body: bytes = b"") -> None:
+        """Queue a message for each of `heads`, all with the same `body` after it."""
+        if not self.is_open or (writer := self._begun()) is None:
+            return
+        self._context.tally.sent += len(heads)
+        for head in heads:
+            writer.text('{"result":')
+            writer.message(self._context.route.reply, len(head) + len(body))
+            writer.write(head)
+            writer.write(body)
+            writer.text("}\n")
+
+    def finish(self, code: int = 0, text: str = "") -> None:
+        """End the stream with a status, after everything queued."""
+        if not self.is_open:
+            return
+        self._end(code)
+        if code and self._writer is None:
+            self._context.respond(error_response(code, text, is_stream=True))
+        elif (writer := self._begun()) is not None:
+            if code:
+                writer.text(error_response(code, text, is_stream=True).body.decode() + "\n")
+            writer.end()
+
+    def pause_reading(self) -> None:
+        """Deliver no further request."""
+        self._is_paused = True
+
+    def resume_reading(self) -> None:
+        """Deliver requests again, from the next iteration of the loop on."""
+        if self._is_paused:
+            self._is_paused = False
+            self._deliver_soon()
+
+    # --- events of the body
+
+    def drained(self) -> None:
+        """Continue: the client has caught up."""
+        if self._writer is not None:
+            self._writer.proceed()
+
+    def closed(self) -> None:
+        """Stop: the client has gone."""
+        if self._writer is not None:
+            self._writer.close()
+        if self.is_open:
+            self._end(Code.CANCELLED)
+            if self._handler is not None:
+                self._handler.closed()
+
+    # --- inside
+
+    def _deliver(self) -> None:
+        assert self._handler is not None
+        for _ in range(_REQUESTS_PER_STEP):
+            if not self._requests:
+                delivered, self._delivered = self._delivered, None
+                if delivered is not None:
+                    delivered()
+                return
+            if self._is_paused:
+                return
+            self._context.tally.received += 1
+            self._handler.message_received(self._requests.popleft())
+        self._deliver_soon()
+
+    def _deliver_soon(self) -> None:
+        step_soon(self._context.scheduler, self._deliver, self._refuse)
+
+    def _refuse(self, error: RpcError) -> None:
+        if self.is_open and self._handler is not None:
+            self._handler.closed()
+        self.finish(error.code, error.message)
+
+    def _writer_drained(self) -> None:
+        if self.is_open and self._handler is not None:
+            self._handler.drained()
+
+    def _writer_failed(self, error: RpcError) -> None:
+        assert self._writer is not None
+        response = error_response(error.code, error.message, is_stream=True)
+        self._writer.abort(f"\n{response.body.decode()}\n")
+        self._refuse(error)
+
+    def _end(self, code: int) -> None:
+        self.is_open = False
+        self._requests.clear()
+        self._delivered = None
+        tally = self._context.tally
+        tally.ended[code] += 1
+        if tally.clock is not None:
+            tally.seconds.observe(tally.clock() - self._started)
+
+    def _begun(self) -> JsonWriter | None:
+        """Return the writer of the body; None if the client left before there was one."""
+        context = self._context
+        if self._writer is None:
+            if not context.respond.is_open:
+                context.scheduler.soon(self.closed)  # not now: the handler is in mid-step
+                return None
+            body = context.respond.begin(_HEAD, self)
+            self._writer = JsonWriter(
+                body, context.scheduler, self._writer_drained, self._writer_failed
+            )
+        return self._writer

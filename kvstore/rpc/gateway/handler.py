@@ -1,0 +1,141 @@
+"""The JSON gateway: every rpc as `POST /v3/...`, with JSON in and out as etcd's gateway writes it.
+
+A request calls the same handlers as gRPC does, and counts in the same metrics. A stream's messages
+come as one JSON object a line, `{"result":{...}}`, as they happen; the body of a watch may hold
+several requests. Every path can also be opened as a websocket, which carries the same lines.
+"""
+
+from collections.abc import Mapping
+from functools import partial
+
+from kvstore.base.errors import Code, RpcError
+from kvstore.member.ports import Scheduler
+from kvstore.rpc.access import AccessControl
+from kvstore.rpc.call import HttpRequest, HttpResponse, Method, Respond, UnaryMethod
+from kvstore.rpc.gateway.calls import (
+    CallContext,
+    JsonStreamCall,
+    JsonUnaryCall,
+    error_response,
+)
+from kvstore.rpc.gateway.requests import RequestParser
+from kvstore.rpc.gateway.routes import ROUTES, GatewayRoute
+from kvstore.rpc.gateway.websocket import WebSocketExchange, with_token
+from kvstore.wire.grpc.tallies import UNKNOWN, Tallies
+from kvstore.wire.plain import Upgrade
+
+_METADATA_PREFIX = "grpc-metadata-"
+_FROM_GATEWAY = "grpcgateway-accept"
+_NAMED_CLIENT = HttpResponse(
+    status=400,
+    body=b"CommonName of client sending a request against gateway will be ignored and not used "
+    b"as expected\n",
+    headers={"x-content-type-options": "nosniff"},
+)
+
+
+class Gateway:
+    """Serves requests below `/v3/` by the methods of a member."""
+
+    def __init__(  # noqa: PLR0913 - its collaborators, and two settings
+        self,
+        methods: Mapping[str, Method],
+        access: AccessControl,
+        tallies: Tallies,
+        scheduler: Scheduler,
+        *,
+        trusts_certificates: bool,
+        message_bytes_max: int = 2**31 - 1,
+    ) -> None:
+        """`message_bytes_max` limits a request in its protobuf form."""
+        self._parser = RequestParser(scheduler, message_bytes_max)
+        self._methods = methods
+        self._access = access
+        self._tallies = tallies
+        self._scheduler = scheduler
+        self._trusts_certificates = trusts_certificates
+
+    def __call__(self, request: HttpRequest, respond: Respond) -> None:
+        """Answer one request: whole, or a stream in pieces."""
+        path = request.path
+        if path.startswith("/v3beta/"):
+            path = "/v3/" + path.removeprefix("/v3beta/")
+        route = ROUTES.get(path)
+        if route is None:
+            respond(error_response(Code.NOT_FOUND, "Not Found"))
+        elif request.method != "POST" and request.upgrade is None:
+            respond(error_response(Code.UNIMPLEMENTED, "Method Not Allowed"))
+        elif self._trusts_certificates and request.client_name and self._access.is_on:
+            respond(_NAMED_CLIENT)
+        elif route.method not in self._methods:
+            service, _, name = route.method.removeprefix("/").partition("/")
+            text = f"unknown method {name} for service {service}"
+            respond(error_response(Code.UNIMPLEMENTED, text))
+        elif request.upgrade is None:
+            self._serve(route, request.headers, request.body, respond)
+        else:
+            self._serve_websocket(route, request.headers, request.upgrade)
+
+    def _serve(
+        self, route: GatewayRoute, headers: Mapping[str, str], body: bytes, respond: Respond
+    ) -> None:
+        """Serve a call whose requests are all in `body`."""
+
+        def parsed(requests: list[bytes] | RpcError) -> None:
+            if isinstance(requests, RpcError):
+                respond(error_response(requests.code, requests.message))
+                return
+            method, context = self._methods[route.method], self._context(route, headers, respond)
+            if isinstance(method, UnaryMethod):
+                method.handle(JsonUnaryCall(context), requests[0])
+            else:
+                call = JsonStreamCall(context)
+                call.open(method)
+                call.receive(requests, then=call.half_close)
+
+        self._parser.parse(route, body, parsed, lambda: respond.is_open)
+
+    def _serve_websocket(
+        self, route: GatewayRoute, headers: Mapping[str, str], upgrade: Upgrade
+    ) -> None:
+        exchange = WebSocketExchange()
+        socket = exchange.accept(upgrade, headers)
+        if socket is None:
+            return
+        headers, method = with_token(headers), self._methods[route.method]
+        if isinstance(method, UnaryMethod) or not route.has_request_stream:
+
+            def serve_first(body: bytes) -> None:
+                exchange.received = lambda _: None
+                self._serve(route, headers, body, exchange)
+
+            exchange.received = serve_first
+            return
+        call = JsonStreamCall(self._context(route, headers, exchange))
+
+        def receive(body: bytes) -> None:
+            socket.pause_reading()  # until the handler has taken the requests of this message
+            parsed = partial(call.receive, then=socket.resume_reading)
+            self._parser.parse(route, body, parsed, lambda: call.is_open)
+
+        exchange.events, exchange.received = call, receive
+        call.open(method)
+
+    def _context(
+        self, route: GatewayRoute, headers: Mapping[str, str], respond: Respond
+    ) -> CallContext:
+        tally = self._tallies.of(route.method, UNKNOWN, is_stream=route.is_stream)
+        return CallContext(route, _metadata(headers), respond, tally, self._scheduler)
+
+
+def _metadata(headers: Mapping[str, str]) -> Mapping[str, str]:
+    """Return the metadata of a call that comes through the gateway."""
+    metadata = {
+        name.removeprefix(_METADATA_PREFIX): value
+        for name, value in headers.items()
+        if name.startswith(_METADATA_PREFIX)
+    }
+    if "authorization" in headers:
+        metadata["authorization"] = headers["authorization"]
+    metadata[_FROM_GATEWAY] = headers.get("accept", "")
+    return metadata

@@ -1,0 +1,102 @@
+"""Turns JSON request bodies into protobuf; long ones in slices that do not hold the loop."""
+
+from collections import deque
+from collections.abc import Callable, Generator
+from typing import Final
+
+from kvstore.base.errors import Code, RpcError
+from kvstore.base.limits import KIB
+from kvstore.member.guarded import request_failed, tell_request
+from kvstore.member.ports import Scheduler
+from kvstore.rpc.gateway.protojson import SPACE, read_message, work_of
+from kvstore.rpc.gateway.routes import GatewayRoute
+from kvstore.rpc.local_calls import CallFailed
+
+_SHORT_BODY_BYTES: Final = 8 * KIB
+_STEP_WORK: Final = 2000
+"""In the units of `gateway_json.work_of`: about 10 ms."""
+
+Parsed = Callable[[list[bytes] | RpcError], None]
+"""Gets the requests of a body, at least one, or the refusal of the body."""
+_Parsing = Generator[int, None, list[bytes]]
+
+
+class RequestParser:
+    """Parses short bodies at once, and long ones one after the other.
+
+    Parsed JSON can take thirty times the memory of its text, so only one long body is in that form.
+    """
+
+    def __init__(self, scheduler: Scheduler, message_bytes_max: int) -> None:
+        """`message_bytes_max` limits a request in its protobuf form."""
+        self._scheduler = scheduler
+        self._message_bytes_max = message_bytes_max
+        self._queue: deque[tuple[_Parsing, Parsed, Callable[[], bool]]] = deque()
+
+    def parse(
+        self, route: GatewayRoute, body: bytes, done: Parsed, is_wanted: Callable[[], bool]
+    ) -> None:
+        """Call `done` now or later; never if the client has gone, as `is_wanted` tells."""
+        parsing = self._requests(route, body)
+        if len(body) <= _SHORT_BODY_BYTES:
+            while (outcome := _advance(parsing)) is None:
+                pass
+            tell_request(done, outcome)
+            return
+        if not self._queue:
+            self._scheduler.soon(self._step)
+        self._queue.append((parsing, done, is_wanted))
+
+    def _step(self) -> None:
+        parsing, done, is_wanted = self._queue[0]
+        is_abandoned = not is_wanted()
+        outcome = None if is_abandoned else _advance(parsing)
+        if is_abandoned or outcome is not None:
+            self._queue.popleft()
+        if self._queue:
+            self._scheduler.soon(self._step)
+        if outcome is not None:
+            tell_request(done, outcome)
+
+    def _requests(self, route: GatewayRoute, body: bytes) -> _Parsing:
+        """Return the requests in a body: one, or as many as there are for a stream.
+
+        Raises:
+            ValueError: the body is not the JSON of this rpc's requests.
+            CallFailed: a request is too large.
+        """
+        try:
+            text = body.decode().strip(SPACE)
+        except UnicodeDecodeError as problem:
+            raise ValueError(f"invalid UTF-8: {problem}") from problem
+        requests, position = [], 0
+        while position < len(text):
+            message = route.request()
+            position = yield from read_message(text, position, message)
+            raw, most = message.SerializeToString(), self._message_bytes_max
+            if len(raw) > most:
+                refusal = f"grpc: received message larger than max ({len(raw)} vs. {most})"
+                raise CallFailed(Code.RESOURCE_EXHAUSTED, refusal)
+            requests.append(raw)
+            yield work_of(len(raw))
+            if not route.is_stream:
+                break  # as in etcd, text after the first object is ignored
+            while position < len(text) and text[position] in SPACE:
+                position += 1
+        return requests or [b""]
+
+
+def _advance(parsing: _Parsing) -> list[bytes] | RpcError | None:
+    """Do one step's work; return the outcome, or None if there is more to do."""
+    work = 0
+    try:
+        while work < _STEP_WORK:
+            work += next(parsing)
+    except StopIteration as end:
+        requests: list[bytes] = end.value
+        return requests
+    except ValueError as problem:
+        return CallFailed(Code.INVALID_ARGUMENT, f"proto: {problem}")
+    except Exception as cause:  # any error ends this call only
+        return request_failed(cause)
+    return None

@@ -1,0 +1,237 @@
+"""Turns protobuf responses into JSON in slices, so that a long one does not hold the loop.
+
+Input and output both flow: a list is encoded while it is read, as fast as the client takes it.
+"""
+
+import base64
+from collections import deque
+from collections.abc import Callable, Generator, Iterator
+from typing import Final, cast
+
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
+
+from kvstore.base.limits import KIB, Limits
+from kvstore.member.ports import Scheduler
+from kvstore.rpc.gateway.protojson import dict_of, json_text
+from kvstore.rpc.steps import Failed, step_soon
+from kvstore.wire.plain import Body
+from kvstore.wire.protobuf import WireType, decode_varint
+
+SLICE_BYTES: Final = 8 * KIB
+"""Protobuf that is converted in one call; at most about 500 keys, which take 10 ms."""
+_BASE64_BYTES: Final = 3 * 64 * KIB
+"""A multiple of three, so that the pieces need no padding."""
+_FIELD_HEAD_BYTES_MAX: Final = 15
+_STEP_FIELDS: Final = 1000
+_STEP_BYTES: Final = 256 * KIB
+_DRAIN_MARK: Final = Limits().watch_unsent_bytes_max // 4
+"""The wire calls `drained` only for a body that had more unsent than this."""
+
+Pieces = Iterator[str | None]
+"""JSON text in pieces; None means that more input is needed."""
+
+
+class JsonWriter:
+    """Writes messages to an HTTP body as JSON, in order; applies back-pressure to their source."""
+
+    def __init__(
+        self, body: Body, scheduler: Scheduler, drained: Callable[[], None], failed: Failed
+    ) -> None:
+        """`drained` is called when `unsent_bytes` is low again, `failed` if a step raises."""
+        self._body = body
+        self._scheduler = scheduler
+        self._drained = drained
+        self._failed = failed
+        self._input = _Input()
+        self._queue: deque[Pieces] = deque()
+        self._is_due = False
+        self._is_ending = False
+        self._is_closed = False
+        self._was_full = False
+
+    @property
+    def unsent_bytes(self) -> int:
+        """Bytes that wait here, and those of the body if it is what they wait for."""
+        in_body = self._body.unsent_bytes
+        unsent = self._input.held_bytes + (in_body if in_body > _DRAIN_MARK else 0)
+        self._was_full |= unsent > _DRAIN_MARK
+        return unsent
+
+    def text(self, text: str) -> None:
+        """Queue text as it is."""
+        self._queue.append(iter((text,)))
+        self.proceed()
+
+    def message(self, kind: type[Message], size: int) -> None:
+        """Queue a message, whose `size` bytes follow by `write`."""
+        self._queue.append(_object(self._input, kind, size))
+
+    def write(self, data: bytes) -> None:
+        """Take bytes of the queued messages, cut anywhere."""
+        if not self._is_closed:
+            self._input.add(data)
+            self.proceed()
+
+    def end(self) -> None:
+        """End the body after everything queued."""
+        self._is_ending = True
+        self.proceed()
+
+    def abort(self, text: str) -> None:
+        """End the body now with `text`; a message that has begun stays invalid JSON."""
+        if not self._is_closed:
+            self.close()
+            self._body.write(text.encode())
+            self._body.end()
+
+    def close(self) -> None:
+        """Drop everything: nothing can be sent any more."""
+        self._is_closed = True
+        self._queue.clear()
+        self._input = _Input()
+
+    def proceed(self) -> None:
+        """Continue in the next iteration of the loop; to be called when the body has drained."""
+        if not self._is_due and not self._is_closed:
+            self._is_due = True
+            step_soon(self._scheduler, self._step, self._failed)
+
+    def _step(self) -> None:
+        self._is_due = False
+        if self._is_closed or self._body.unsent_bytes > _DRAIN_MARK:
+            return
+        if text := self._encode():
+            self._body.write(text.encode())
+        if self._is_ending and not self._queue:
+            self.close()
+            self._body.end()
+        elif self._was_full and self.unsent_bytes <= _DRAIN_MARK:
+            self._was_full = False
+            self._drained()
+
+    def _encode(self) -> str:
+        """Return the next slice of text; schedule another step if there is more."""
+        pieces: list[str] = []
+        fields = size = 0
+        while self._queue:
+            if fields >= _STEP_FIELDS or size >= _STEP_BYTES:
+                self.proceed()
+                break
+            try:
+                piece = next(self._queue[0])
+            except StopIteration:
+                self._queue.popleft()
+                continue
+            if piece is None:
+                break
+            pieces.append(piece)
+            fields += 1 + piece.count(",")  # time goes by fields, much more than by bytes
+            size += len(piece)
+        return "".join(pieces)
+
+
+class _Input:
+    """A queue of bytes that never copies more than is asked for."""
+
+    def __init__(self) -> None:
+        self.held_bytes = 0
+        self._pieces: deque[memoryview] = deque()
+
+    def add(self, data: bytes) -> None:
+        if data:
+            self._pieces.append(memoryview(data))
+            self.held_bytes += len(data)
+
+    def take(self, size: int) -> Generator[None, None, bytes]:
+        """Return the next `size` bytes; yields until they have arrived."""
+        while self.held_bytes < size:
+            yield None
+        self.held_bytes -= size
+        taken = []
+        while size:
+            piece = self._pieces.popleft()
+            if len(piece) > size:
+                self._pieces.appendleft(piece[size:])
+                piece = piece[:size]
+            taken.append(piece)
+            size -= len(piece)
+        return b"".join(taken)
+
+    def put_back(self, data: bytes) -> None:
+        if data:
+            self._pieces.appendleft(memoryview(data))
+            self.held_bytes += len(data)
+
+
+class _Members:
+    """The punctuation of one JSON object, whose lists may continue from slice to slice."""
+
+    def __init__(self) -> None:
+        self._last: str | None = None
+        self._is_list = False
+
+    def before(self, name: str, *, is_list: bool) -> str:
+        """Return what precedes a value of field `name`, or further items if it is a list."""
+        if is_list and name == self._last:
+            return ","
+        separator = "{" if self._last is None else "]," if self._is_list else ","
+        self._last, self._is_list = name, is_list
+        return f'{separator}"{name}":{"[" if is_list else ""}'
+
+    def end(self) -> str:
+        return "{}" if self._last is None else "]}" if self._is_list else "}"
+
+
+def _object(source: _Input, kind: type[Message], size: int) -> Pieces:
+    """Yield the JSON of a message of `size` bytes, whose fields are in ascending order."""
+    members = _Members()
+    while size:
+        window = yield from source.take(min(size, SLICE_BYTES + _FIELD_HEAD_BYTES_MAX))
+        whole = size if len(window) == size else _whole_fields_bytes(window)
+        if not whole:
+            key, start = decode_varint(window, 0)
+            length, start = decode_varint(window, start)
+            field = kind.DESCRIPTOR.fields_by_number[key >> 3]
+            if field.type in (FieldDescriptor.TYPE_MESSAGE, FieldDescriptor.TYPE_BYTES):
+                source.put_back(window[start:])
+                size -= start + length
+                yield members.before(field.name, is_list=field.is_repeated)
+                if field.message_type is None:
+                    yield from _base64(source, length)
+                else:
+                    inner = GetMessageClass(cast("Descriptor", field.message_type))
+                    yield from _object(source, inner, length)
+                continue
+            whole = start + length  # a long string, such as a name
+            window += yield from source.take(max(0, whole - len(window)))
+        source.put_back(window[whole:])
+        size -= whole
+        for name, value in dict_of(kind.FromString(window[:whole])).items():
+            text, is_list = json_text(value), isinstance(value, list)
+            yield members.before(name, is_list=is_list) + (text[1:-1] if is_list else text)
+    yield members.end()
+
+
+def _base64(source: _Input, size: int) -> Pieces:
+    yield '"'
+    for start in range(0, size, _BASE64_BYTES):
+        data = yield from source.take(min(size - start, _BASE64_BYTES))
+        yield base64.b64encode(data).decode()
+    yield '"'
+
+
+def _whole_fields_bytes(window: bytes) -> int:
+    """Return the length of the whole fields at the start of a full window."""
+    end = 0
+    while end < SLICE_BYTES:
+        key, position = decode_varint(window, end)
+        value, position = decode_varint(window, position)
+        if key & 7 != WireType.VARINT:
+            assert key & 7 == WireType.LENGTH_DELIMITED, "etcd's API has no fixed-size fields"
+            position += value
+        if position > len(window):
+            break
+        end = position
+    return end

@@ -1,0 +1,198 @@
+"""The HTTP side of the client port: health, version, metrics, as probes expect them.
+
+Texts, headers and the order of checks are etcd's: scripts look for them.
+"""
+
+import html
+import json
+import posixpath
+from collections.abc import Callable, Mapping
+from functools import partial
+from urllib.parse import parse_qs, quote
+
+from kvstore.base.errors import RpcError
+from kvstore.base.version import ETCD_VERSION, STORAGE_VERSION
+from kvstore.member import Member
+from kvstore.rpc.call import HttpRequest, HttpResponse, Respond
+from kvstore.rpc.http.health_checks import HealthChecks
+from kvstore.rpc.services.maintenance import ALARM_NAMES
+from kvstore.rpc.steps import run_step
+
+Route = Callable[[HttpRequest, Respond], None]
+
+VERSIONS = {"etcdserver": ETCD_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION}
+"""The document at `/version`."""
+
+NOT_FOUND = HttpResponse(
+    status=404, body=b"404 page not found\n", headers={"x-content-type-options": "nosniff"}
+)
+_FAILED = HttpResponse(status=500, body=b"Internal Server Error\n")
+_METHOD_NOT_ALLOWED = HttpResponse(
+    status=405,
+    body=b"Method Not Allowed\n",
+    headers={"allow": "GET", "x-content-type-options": "nosniff"},
+)
+
+
+class HttpRoutes:
+    """One route table for HTTP/1.1 and HTTP/2."""
+
+    def __init__(
+        self,
+        member: Member,
+        checks: HealthChecks,
+        metrics: Callable[[], bytes],
+        variables: Callable[[], Mapping[str, object]],
+        gateway: Route | None,
+    ) -> None:
+        """`gateway` serves everything below `/v3/`; None: it is switched off."""
+        self._member = member
+        self._checks = checks
+        self._metrics = metrics
+        self._variables = variables
+        self._gateway = gateway
+        self._probes: dict[str, Route] = {
+            "/health": self._health,
+            "/metrics": self._serve_metrics,
+            **{
+                path: self._readiness
+                for kind, names in checks.names.items()
+                for path in (f"/{kind}", *(f"/{kind}/{name}" for name in names))
+            },
+        }
+        self._routes: dict[str, Route] = {
+            **self._probes,
+            "/version": self._version,
+            "/debug/vars": self._serve_variables,
+        }
+
+    def handle(self, request: HttpRequest, respond: Respond) -> None:
+        """Answer one request of a client, now or later."""
+        if (redirect := _redirect(request)) is not None:
+            respond(redirect)
+        elif self._gateway is not None and request.path.startswith(("/v3/", "/v3beta/")):
+            run_step(partial(self._gateway, request, respond), lambda _: respond(_FAILED))
+        else:
+            self._dispatch(self._routes, request, respond)
+
+    def handle_probe(self, request: HttpRequest, respond: Respond) -> None:
+        """Answer one request on a port that serves metrics and health only."""
+        if (redirect := _redirect(request)) is not None:
+            respond(redirect)
+        else:
+            self._dispatch(self._probes, request, respond)
+
+    @staticmethod
+    def refuse(_: HttpRequest, respond: Respond) -> None:
+        """Answer a request on a port where only gRPC is spoken."""
+        respond(NOT_FOUND)
+
+    def _dispatch(
+        self, routes: Mapping[str, Route], request: HttpRequest, respond: Respond
+    ) -> None:
+        route = routes.get(request.path)
+        if route is None:
+            respond(NOT_FOUND)
+        elif request.method not in ("GET", "HEAD"):
+            respond(_METHOD_NOT_ALLOWED)
+        else:
+            run_step(partial(route, request, respond), lambda _: respond(_FAILED))
+
+    def _health(self, request: HttpRequest, respond: Respond) -> None:
+        parameters = parse_qs(request.query)
+        excluded = parameters.get("exclude", [])
+
+        def answer(problem: str) -> None:
+            self._checks.count_health(is_healthy=not problem)
+            respond(_health_response(problem))
+
+        for _, alarm in self._member.keyspace.tables.alarms.raised():
+            if ALARM_NAMES[alarm] not in excluded:
+                answer(f"ALARM {ALARM_NAMES[alarm]}")
+                return
+        if parameters.get("serializable") == ["true"]:
+            answer("")
+            return
+        if self._member.consensus.leader is None:
+            answer("RAFT NO LEADER")
+            return
+
+        def confirmed(error: RpcError | None) -> None:
+            answer("" if error is None else f"RANGE ERROR:{error.message}")
+
+        self._member.read(confirmed)
+
+    def _readiness(self, request: HttpRequest, respond: Respond) -> None:
+        """`/livez` and `/readyz`, whole or one check of them."""
+        _, kind, *rest = request.path.split("/")
+        parameters = parse_qs(request.query, keep_blank_values=True)
+        names = rest or [
+            name for name in self._checks.names[kind] if name not in parameters.get("exclude", [])
+        ]
+
+        def done(lines: list[str], *, has_failed: bool) -> None:
+            if has_failed:
+                body, status = "".join(lines) + "\n", 503
+            else:
+                shown = "".join(lines) if "verbose" in parameters else ""
+                body, status = f"{shown}ok\n", 200
+            headers = {"x-content-type-options": "nosniff"}
+            respond(HttpResponse(status=status, body=body.encode(), headers=headers))
+
+        self._checks.run(kind, names, done)
+
+    def _version(self, _: HttpRequest, respond: Respond) -> None:
+        body = json.dumps(VERSIONS, separators=(",", ":")).encode()
+        respond(HttpResponse(status=200, body=body, content_type="application/json"))
+
+    def _serve_metrics(self, _: HttpRequest, respond: Respond) -> None:
+        respond(
+            HttpResponse(
+                status=200,
+                body=self._metrics(),
+                content_type="text/plain; version=0.0.4; charset=utf-8",
+            )
+        )
+
+    def _serve_variables(self, _: HttpRequest, respond: Respond) -> None:
+        variables = self._variables()
+        lines = ",\n".join(
+            f"{json.dumps(name)}: {json.dumps(value)}" for name, value in sorted(variables.items())
+        )
+        body = f"{{\n{lines}\n}}\n".encode()
+        respond(HttpResponse(status=200, body=body, content_type="application/json; charset=utf-8"))
+
+
+def _redirect(request: HttpRequest) -> HttpResponse | None:
+    """Redirect a path with `//`, `.` or `..` to its clean form, as Go's router does.
+
+    A base URL that ends with a slash makes such paths. 307 keeps the method and the body.
+    """
+    path = request.path
+    if not path.startswith("/"):
+        return None
+    clean = posixpath.normpath("/" + path.lstrip("/"))
+    if path.endswith("/") and clean != "/":
+        clean += "/"
+    if clean == path:
+        return None
+    # Quoted, because browsers read `/\name` as another host.
+    location = quote(clean, safe="/%:@$&+,;=", encoding="latin-1")
+    if request.query:
+        location += f"?{request.query}"
+    link = f'<a href="{html.escape(location)}">Temporary Redirect</a>.\n\n'
+    return HttpResponse(
+        status=307,
+        body=link.encode() if request.method == "GET" else b"",
+        content_type="text/html; charset=utf-8",
+        headers={"location": location},
+    )
+
+
+def _health_response(problem: str) -> HttpResponse:
+    content = {"health": "false" if problem else "true", "reason": problem}
+    body = json.dumps(content, separators=(",", ":")).encode()
+    if problem:
+        headers = {"x-content-type-options": "nosniff"}
+        return HttpResponse(status=503, body=body + b"\n", headers=headers)
+    return HttpResponse(status=200, body=body)

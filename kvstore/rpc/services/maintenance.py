@@ -1,0 +1,290 @@
+"""The Maintenance service, without its backups: one member's own state (rpc.proto Maintenance)."""
+
+import re
+from collections.abc import Callable, Generator
+from functools import partial
+from typing import Generic, TypeVar
+
+from google.protobuf.message import DecodeError
+
+from kvstore.apply import Outcome, Reply
+from kvstore.apply.alarms import CORRUPT, NOSPACE
+from kvstore.apply.command import OperationKind
+from kvstore.base.errors import (
+    InvalidDowngradeTarget,
+    NoLeader,
+    NotLeader,
+    RpcError,
+    TransferTimedOut,
+    UnknownMethod,
+    WrongDowngradeFormat,
+)
+from kvstore.base.ids import MemberId
+from kvstore.base.limits import MIB
+from kvstore.base.version import ETCD_SERIES, ETCD_VERSION, STORAGE_VERSION
+from kvstore.member import Member
+from kvstore.member.maintenance.defragmentation import Defragmentation
+from kvstore.mvcc import HashResult, ReadView
+from kvstore.rpc.access import AccessControl, Need
+from kvstore.rpc.call import Method, UnaryCall
+from kvstore.rpc.header import ResponseHeaders
+from kvstore.rpc.pipeline import Pipeline, decoded, malformed
+from kvstore.rpc.steps import run_step, step_later, step_soon
+from kvstore.wire.pb import rpc_pb2
+
+_Hash = TypeVar("_Hash")
+
+_TRANSFER_ELECTIONS = 3
+"""For how many election timeouts MoveLeader waits to see the new leader, as in etcd."""
+_TRANSFER_LOOK_S = 0.02
+_CIRCULATING_BYTES = MIB
+"""Free space that every keyspace needs for its next writes."""
+ALARM_NAMES = {NOSPACE: "NOSPACE", CORRUPT: "CORRUPT"}
+
+
+class MaintenanceService:
+    """The handlers of `/etcdserverpb.Maintenance/*`, but for Snapshot."""
+
+    def __init__(
+        self,
+        member: Member,
+        headers: ResponseHeaders,
+        pipeline: Pipeline,
+        access: AccessControl,
+        defragmentation: Defragmentation,
+    ) -> None:
+        self._defragmentation = defragmentation
+        self._member = member
+        self._headers = headers
+        self._pipeline = pipeline
+        self._access = access
+
+    def methods(self) -> dict[str, Method]:
+        """Return the routes of this service."""
+        unary = self._pipeline.unary
+        return {
+            "/etcdserverpb.Maintenance/Status": unary(
+                self._status, on_learner=True, needs=Need.IDENTITY
+            ),
+            "/etcdserverpb.Maintenance/HashKV": unary(self._hash_kv, needs=Need.ROOT),
+            "/etcdserverpb.Maintenance/Hash": unary(self._hash, needs=Need.ROOT),
+            "/etcdserverpb.Maintenance/Alarm": unary(self._alarm),
+            "/etcdserverpb.Maintenance/Defragment": unary(self._defragment, needs=Need.ROOT),
+            "/etcdserverpb.Maintenance/MoveLeader": unary(self._move_leader, needs=Need.ROOT),
+            "/etcdserverpb.Maintenance/Downgrade": unary(self._downgrade, needs=Need.ROOT),
+        }
+
+    def _header(self) -> bytes:
+        member = self._member
+        return self._headers.field(member.keyspace.revision, member.consensus.term)
+
+    def _status(self, call: UnaryCall, raw: bytes) -> None:
+        decoded(rpc_pb2.StatusRequest, raw)
+        call.reply(self._header() + status(self._member).SerializeToString())
+
+    def _hash_kv(self, call: UnaryCall, raw: bytes) -> None:
+        try:
+            request = rpc_pb2.HashKVRequest.FromString(raw)
+        except DecodeError as error:
+            raise malformed(error) from error
+
+        def answered(found: HashResult, seconds: float) -> None:
+            self._member.meters.hash_at_revision.observe(seconds)
+            body = rpc_pb2.HashKVResponse(
+                hash=found.crc,
+                compact_revision=found.compact_revision,
+                hash_revision=found.hash_revision,
+            )
+            call.reply(self._header() + body.SerializeToString())
+
+        _Hashing(self._member, call, lambda view: view.hash_kv(request.revision), answered).begin()
+
+    def _hash(self, call: UnaryCall, raw: bytes) -> None:
+        decoded(rpc_pb2.HashRequest, raw)
+
+        def answered(found: int, seconds: float) -> None:
+            self._member.meters.hash.observe(seconds)
+            call.reply(self._header() + rpc_pb2.HashResponse(hash=found).SerializeToString())
+
+        _Hashing(self._member, call, ReadView.hash_all, answered).begin()
+
+    def _defragment(self, call: UnaryCall, raw: bytes) -> None:
+        decoded(rpc_pb2.DefragmentRequest, raw)
+
+        def done(error: RpcError | None) -> None:
+            if error is None:
+                call.reply(b"")  # without a header, as etcd's
+            else:
+                call.fail(error.code, error.message)
+
+        self._defragmentation.start(done)
+
+    def _move_leader(self, call: UnaryCall, raw: bytes) -> None:
+        target = MemberId(decoded(rpc_pb2.MoveLeaderRequest, raw).targetID)
+        member = self._member
+        if not member.is_leader:
+            raise NotLeader
+        if target == member.id:
+            call.reply(b"")
+            return
+        member.consensus.transfer_leadership(target)
+        member.schedule_turn()
+        deadline = member.clock.monotonic() + _TRANSFER_ELECTIONS * member.config.election_timeout_s
+
+        def look() -> None:
+            leader = member.consensus.leader
+            if leader is not None and leader != member.id:
+                call.reply(b"")
+            elif member.clock.monotonic() >= deadline:
+                call.fail(TransferTimedOut.code, TransferTimedOut.message)
+            else:
+                step_later(member.scheduler, _TRANSFER_LOOK_S, look, failed)
+
+        def failed(error: RpcError) -> None:
+            call.fail(error.code, error.message)
+
+        look()
+
+    def _downgrade(self, call: UnaryCall, raw: bytes) -> None:
+        request = decoded(rpc_pb2.DowngradeRequest, raw)
+        if request.action not in rpc_pb2.DowngradeRequest.DowngradeAction.values():
+            raise UnknownMethod
+        if request.action != rpc_pb2.DowngradeRequest.CANCEL:
+            _check_downgrade(request.version)
+            if request.action == rpc_pb2.DowngradeRequest.ENABLE:
+                raise InvalidDowngradeTarget  # there is no older version of this server to run
+
+        def ready(error: RpcError | None) -> None:
+            if error is not None:
+                call.fail(error.code, error.message)
+                return
+            body = rpc_pb2.DowngradeResponse(version=ETCD_SERIES)
+            call.reply(self._header() + body.SerializeToString())
+
+        self._member.read(ready)
+
+    def _alarm(self, call: UnaryCall, raw: bytes) -> None:
+        try:
+            request = rpc_pb2.AlarmRequest.FromString(raw)
+        except DecodeError as error:
+            raise malformed(error) from error
+        is_read = request.action == rpc_pb2.AlarmRequest.GET
+        self._access.require(call, Need.IDENTITY if is_read else Need.ROOT)
+        _check_alarm(request)
+        self._member.propose(OperationKind.ALARM, raw, partial(self._finish_alarm, call))
+
+    def _finish_alarm(self, call: UnaryCall, outcome: Outcome) -> None:
+        if isinstance(outcome, Reply):
+            header = self._headers.field(outcome.revision, self._member.consensus.term)
+            call.reply(header + outcome.body)
+        else:
+            call.fail(outcome.code, outcome.message)
+
+
+class _Hashing(Generic[_Hash]):
+    """Hashes a keyspace that has all writes answered before the request.
+
+    It works in steps, and holds its view until the last one.
+    """
+
+    def __init__(
+        self,
+        member: Member,
+        call: UnaryCall,
+        hash_: Callable[[ReadView], Generator[None, None, _Hash]],
+        answered: Callable[[_Hash, float], None],
+    ) -> None:
+        """`answered` gets the hash, and how many seconds it took."""
+        self._member = member
+        self._call = call
+        self._hash = hash_
+        self._answered = answered
+        self._view: ReadView | None = None
+        self._slices: Generator[None, None, _Hash] | None = None
+        self._started = 0.0
+
+    def begin(self) -> None:
+        """Wait for the writes that other members have answered, then hash step by step."""
+        self._member.read_anyway(partial(run_step, self._open, self._fail))
+
+    def _open(self) -> None:
+        self._started = self._member.clock.monotonic()
+        self._view = self._member.keyspace.open_view()
+        self._slices = self._hash(self._view)
+        self._step()
+
+    def _step(self) -> None:
+        if not self._call.is_open:
+            self._let_go()
+            return
+        assert self._slices is not None
+        try:
+            next(self._slices)
+        except StopIteration as end:
+            self._answered(end.value, self._member.clock.monotonic() - self._started)
+            self._let_go()
+        else:
+            step_soon(self._member.scheduler, self._step, self._fail)
+
+    def _fail(self, error: RpcError) -> None:
+        self._let_go()
+        self._call.fail(error.code, error.message)
+
+    def _let_go(self) -> None:
+        view, self._view = self._view, None
+        if self._slices is not None:
+            self._slices.close()
+        if view is not None:
+            self._member.keyspace.close(view)
+
+
+_VERSION_PART = re.compile(r"[0-9]{1,18}")
+
+
+def _check_downgrade(target: str) -> None:
+    """Refuse a target that is not the version before the cluster's."""
+    parts = target.split(".")
+    if len(parts) not in {2, 3} or not all(map(_VERSION_PART.fullmatch, parts)):
+        raise WrongDowngradeFormat
+    major, minor = map(int, ETCD_SERIES.split("."))
+    if (int(parts[0]), int(parts[1])) != (major, minor - 1):
+        raise InvalidDowngradeTarget
+
+
+def _check_alarm(request: rpc_pb2.AlarmRequest) -> None:
+    """Refuse a request on which etcd would panic: it must never reach the log."""
+    known = request.action in rpc_pb2.AlarmRequest.AlarmAction.values()
+    if not known or request.alarm not in rpc_pb2.AlarmType.values():
+        raise malformed(ValueError("unknown alarm action or type"))
+
+
+def size_in_use(size_bytes: int, live_bytes: int) -> int:
+    """Return the size that a defragmentation would leave, with room for the next writes.
+
+    Writes always go to free pages. If those counted as unused, a small store would seem nearly
+    empty, and be defragmented again and again.
+    """
+    return min(size_bytes, live_bytes + _CIRCULATING_BYTES)
+
+
+def status(member: Member) -> rpc_pb2.StatusResponse:
+    """Return a member's status without its header."""
+    consensus, keyspace = member.consensus, member.keyspace
+    answer = rpc_pb2.StatusResponse(
+        version=ETCD_VERSION,
+        dbSize=keyspace.size_bytes,
+        dbSizeInUse=size_in_use(keyspace.size_bytes, keyspace.live_bytes),
+        leader=consensus.leader or 0,
+        raftIndex=consensus.commit_index,
+        raftAppliedIndex=keyspace.applied_index,
+        raftTerm=consensus.term,
+        isLearner=member.is_learner,
+        storageVersion=STORAGE_VERSION,
+        dbSizeQuota=member.config.limits.quota_bytes,
+    )
+    answer.downgradeInfo.SetInParent()
+    if consensus.leader is None:
+        answer.errors.append(NoLeader.message)
+    for member_id, alarm in keyspace.tables.alarms.raised():
+        answer.errors.append(f"memberID:{member_id} alarm:{ALARM_NAMES[alarm]}")
+    return answer

@@ -1,0 +1,62 @@
+"""The Revisions service, which etcd has not: which revision was current when."""
+
+from kvstore.base.errors import TooManyTimes
+from kvstore.member import Member
+from kvstore.member.maintenance.revision_times import Note
+from kvstore.member.maintenance.timekeeper import Timekeeper
+from kvstore.rpc.access import Need
+from kvstore.rpc.call import Method, UnaryCall
+from kvstore.rpc.header import ResponseHeaders
+from kvstore.rpc.pipeline import Pipeline, decoded
+from kvstore.wire.pb import revisions_pb2
+
+_QUESTIONS_MAX = 1000
+"""In one request: some milliseconds' work. The refusal names this number."""
+
+
+class RevisionsService:
+    """The handlers of `/kvstorepb.Revisions/*`."""
+
+    def __init__(
+        self,
+        member: Member,
+        timekeeper: Timekeeper,
+        headers: ResponseHeaders,
+        pipeline: Pipeline,
+    ) -> None:
+        self._member = member
+        self._timekeeper = timekeeper
+        self._headers = headers
+        self._pipeline = pipeline
+
+    def methods(self) -> dict[str, Method]:
+        """Return the routes of this service."""
+        times = self._pipeline.unary(self._times, on_learner=True, needs=Need.IDENTITY)
+        return {"/kvstorepb.Revisions/Times": times}
+
+    def _times(self, call: UnaryCall, raw: bytes) -> None:
+        request = decoded(revisions_pb2.TimesRequest, raw)
+        if len(request.moments) + len(request.revisions) > _QUESTIONS_MAX:
+            raise TooManyTimes
+        keyspace, timekeeper = self._member.keyspace, self._timekeeper
+        compact_revision = max(keyspace.compact_revision, 0)
+        oldest = timekeeper.oldest(compact_revision)
+        body = revisions_pb2.TimesResponse(
+            compact_revision=compact_revision,
+            oldest=None if oldest is None else _shown(oldest),
+            moments=map(_shown, timekeeper.at(request.moments)),
+            revisions=[
+                revisions_pb2.RevisionTime(revision=revision, unix_ms=note.unix_ms if note else 0)
+                for revision, note in zip(
+                    request.revisions, timekeeper.made(request.revisions), strict=True
+                )
+            ],
+        )
+        header = self._headers.field(keyspace.revision, self._member.consensus.term)
+        call.reply(header + body.SerializeToString())
+
+
+def _shown(note: Note | None) -> revisions_pb2.RevisionTime:
+    if note is None:
+        return revisions_pb2.RevisionTime()
+    return revisions_pb2.RevisionTime(revision=note.revision, unix_ms=note.unix_ms)

@@ -1,0 +1,70 @@
+"""The `--discovery-*` flags: they tell a new member where to find the other founders."""
+
+from dataclasses import dataclass, field
+from typing import Self
+
+from kvstore.server.config.flags import FlagValues
+
+
+class DiscoveryRefused(Exception):
+    """The service has no place for this member; waiting would not help."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DiscoverySettings:
+    """The discovery service, and how this member logs in to it."""
+
+    endpoints: tuple[str, ...] = ()
+    """Empty: the founders are named by `--initial-cluster`."""
+    token: str = ""
+    domain: str = ""
+    """A domain whose SRV records name the founders; no service is needed then."""
+    service_name: str = ""
+    """The name of the service in these records."""
+    is_tls: bool = False
+    ca: str = ""
+    certificate: str = ""
+    key: str = ""
+    verifies: bool = True
+    user: str = ""
+    password: str = field(default="", repr=False)
+    connect_timeout_s: float = 2.0
+    timeout_s: float = 5.0
+    """For one request."""
+    keepalive_time_s: float = 2.0
+    keepalive_timeout_s: float = 6.0
+
+    @classmethod
+    def of(cls, values: FlagValues) -> Self:
+        """Read the flags; a certificate of any kind means TLS, as for etcd."""
+        files = [values.text(f"discovery-{name}") for name in ("cacert", "cert", "key")]
+        verifies = not values.boolean("discovery-insecure-skip-tls-verify")
+        user, _, password = values.text("discovery-user").partition(":")
+        return cls(
+            endpoints=values.names("discovery-endpoints"),
+            token=values.text("discovery-token"),
+            domain=values.text("discovery-srv"),
+            service_name=values.text("discovery-srv-name"),
+            is_tls=any(files) or not verifies or not values.boolean("discovery-insecure-transport"),
+            ca=files[0],
+            certificate=files[1],
+            key=files[2],
+            verifies=verifies,
+            user=user,
+            password=values.text("discovery-password") or password,
+            connect_timeout_s=values.duration_s("discovery-dial-timeout"),
+            timeout_s=values.duration_s("discovery-request-timeout"),
+            keepalive_time_s=values.duration_s("discovery-keepalive-time"),
+            keepalive_timeout_s=values.duration_s("discovery-keepalive-timeout"),
+        )
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether the founders have to be discovered."""
+        return bool(self.endpoints or self.domain)
+
+    def problems(self) -> list[str]:
+        """Return all problems, in etcd's words."""
+        if bool(self.endpoints) != bool(self.token):
+            return ["both --discovery-token and --discovery-endpoints must be set"]
+        return []

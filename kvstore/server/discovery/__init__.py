@@ -1,0 +1,1 @@
+"""Finds the other members of a cluster."""

@@ -1,0 +1,71 @@
+"""Joins a running cluster: asks for its id, and finds the member as which this one was added.
+
+As in etcd at `--initial-cluster-state existing`, the members in `--initial-cluster` are matched by
+their peer URLs with those that the others name.
+"""
+
+import ssl
+from collections.abc import Callable, Mapping
+
+from kvstore.base.ids import ClusterId, MemberId
+from kvstore.base.urls import url_texts
+from kvstore.raft.consensus import Membership
+from kvstore.server.config.settings import ConfigurationRefused, ServerConfig
+from kvstore.server.net.resolver import Places, answer_of
+from kvstore.transport.address import PeerAddress
+from kvstore.transport.discovery import CannotDescribe, describe_cluster
+
+_ASK_TIMEOUT_S = 5.0
+
+
+async def joined(
+    config: ServerConfig, context_for: Callable[[PeerAddress], ssl.SSLContext | None]
+) -> tuple[MemberId, ClusterId, Membership]:
+    """Return this member's id, its cluster's, and the members that it has now.
+
+    Raises:
+        ConfigurationRefused: no other member answers, or they know other members than the flags.
+    """
+    listed = {name: url_texts(urls) for name, urls in config.cluster.initial_members.items()}
+    others = [text for name, texts in listed.items() if name != config.name for text in texts]
+    try:
+        found = await describe_cluster(others, context_for, timeout_s=_ASK_TIMEOUT_S)
+    except CannotDescribe as problem:
+        raise ConfigurationRefused(
+            [
+                "cannot fetch cluster info from peer urls: could not retrieve cluster information "
+                f"from the given URLs ({problem})"
+            ]
+        ) from problem
+    known = {urls: member for member, urls in found.membership.peer_urls.items()}
+    ids, problems = await answer_of(lambda: matched(listed, known))
+    if problems:
+        raise ConfigurationRefused(problems)
+    return ids[config.name], found.cluster_id, found.membership
+
+
+def matched(
+    listed: Mapping[str, tuple[str, ...]], known: Mapping[tuple[str, ...], MemberId]
+) -> tuple[dict[str, MemberId], list[str]]:
+    """Return the ids of the members that the flags list, or the problem with the list."""
+    if len(listed) != len(known):
+        texts = ", ".join(sorted(",".join(sorted(urls)) for urls in known))
+        return {}, [
+            "error validating peerURLs: member count is unequal: "
+            f"--initial-cluster names {len(listed)}, the cluster has {len(known)} ({texts}). "
+            "Add this member first (kvstorectl member add), and use the list that it prints"
+        ]
+    places, ids, problems = Places(), {}, []
+    for name, urls in listed.items():
+        # Equal texts first: they need no look-up.
+        candidates = sorted(known, key=lambda other: sorted(other) != sorted(urls))
+        match = next((other for other in candidates if places.are_same(urls, other)), None)
+        if match is not None:
+            ids[name] = known[match]
+            continue
+        why = places.difference and f", last resolver error ({places.difference})"
+        problems.append(
+            f"error validating peerURLs: PeerURLs: no match found for existing member "
+            f"({name}, [{' '.join(urls)}]){why}"
+        )
+    return ids, problems

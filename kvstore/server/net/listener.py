@@ -1,0 +1,568 @@
+"""The client port: carries bytes between sockets and the protocols of `kvstore.wire`.
+
+One port serves gRPC and HTTP: the first bytes, or ALPN under TLS, tell HTTP/2 from HTTP/1.1. The
+answers of one loop iteration leave in one write for each connection. All decisions about the
+protocols are in `kvstore.wire`; this shell owns sockets, timers and the number of connections.
+"""
+
+import asyncio
+import contextlib
+import logging
+import socket
+import ssl
+from collections.abc import Callable, Mapping, Sequence
+from email.utils import formatdate
+from enum import Enum
+from functools import partial
+from pathlib import Path
+from typing import Final, cast
+
+from kvstore.base import fast_paths
+from kvstore.base.clock import Clock
+from kvstore.base.limits import Limits
+from kvstore.rpc.call import (
+    HttpHandler,
+    HttpRequest,
+    HttpResponse,
+    Method,
+    UnaryMethod,
+)
+from kvstore.server.net.acceptor import Port, log_rejected, unix_socket
+from kvstore.server.tls.contexts import name_of
+from kvstore.wire.grpc.calls import StreamRoute, UnaryRoute
+from kvstore.wire.grpc.dispatch import Dispatcher, OpenPlain, Routes
+from kvstore.wire.grpc.fast.dispatch import FastDispatcher
+from kvstore.wire.grpc.replies import FREQUENT
+from kvstore.wire.grpc.tallies import Tallies
+from kvstore.wire.http1 import Http1Connection, starts_http1
+from kvstore.wire.http2.connection import ServerConnection
+from kvstore.wire.http2.fast import FastConnection
+from kvstore.wire.http2.frames import PREFACE
+from kvstore.wire.http2.plain import PlainConsumer
+from kvstore.wire.http2.request_head import RequestHead
+from kvstore.wire.http2.sender import Sender
+from kvstore.wire.http2.stream import Consumer, Stream
+from kvstore.wire.plain import Body, BodyEvents, PlainRequest, PlainResponse, Respond
+
+logger = logging.getLogger(__name__)
+
+_CONNECTION: Final[type[ServerConnection]] = (
+    FastConnection if fast_paths.ARE_ON else ServerConnection
+)
+_DISPATCHER: Final[type[Dispatcher]] = FastDispatcher if fast_paths.ARE_ON else Dispatcher
+
+TICK_S: Final = 1.0
+_PIECE_BYTES: Final = 2048
+"""Larger pieces, on average, go to the socket one by one: joining them costs more."""
+KEEPALIVE_INTERVAL_S: Final = 7200.0
+KEEPALIVE_TIMEOUT_S: Final = 20.0
+"""etcd's --grpc-keepalive-interval and --grpc-keepalive-timeout."""
+SHUTDOWN_ROUND_S: Final = 1.0
+"""How long a client may take to answer the PING between the two GOAWAYs of a shutdown."""
+SOCKET_BUFFER_BYTES: Final = 1 << 20
+"""Above this unsent in the socket's buffer, a connection's data wait in its streams."""
+
+
+class Listener:
+    """Serves `routes` and `http` on any number of addresses until `close`.
+
+    Must be made and used on the running loop's thread.
+    """
+
+    def __init__(  # noqa: PLR0913 - the last two are etcd's flags, for tests and operators
+        self,
+        routes: Mapping[str, Method],
+        http: HttpHandler,
+        *,
+        limits: Limits,
+        clock: Clock,
+        keepalive_interval_s: float = KEEPALIVE_INTERVAL_S,
+        keepalive_timeout_s: float = KEEPALIVE_TIMEOUT_S,
+        admits: Callable[[Mapping[str, object] | None], bool] = lambda _: True,
+        tallies: Tallies | None = None,
+    ) -> None:
+        """`admits` says whether a client with this verified certificate may connect.
+
+        `tallies` counts calls; other listeners may use it, too.
+        """
+        self.admits = admits
+        self.bytes_received = 0
+        """Of gRPC: connections with other requests are not counted."""
+        self.bytes_sent = 0
+        self.limits = limits
+        self.clock = clock
+        self.keepalive_interval_s = keepalive_interval_s
+        self.keepalive_timeout_s = keepalive_timeout_s
+        self.pings_clients = keepalive_interval_s > 0 and keepalive_timeout_s > 0
+        self.message_bytes_max = limits.request_bytes_max + limits.request_overhead_bytes
+        self.routes = Routes(
+            {
+                path: UnaryRoute(method.handle, method.handle_each, method.only_reads)
+                if isinstance(method, UnaryMethod)
+                else StreamRoute(method.open)
+                for path, method in routes.items()
+            },
+            tallies,
+        )
+        self._http = http
+        self._connections: set[Connection] = set()
+        self._to_flush: dict[Connection, None] = {}
+        self._ports: list[Port] = []
+        self._loop = asyncio.get_running_loop()
+        self._is_closing = False
+        self._is_empty = asyncio.Event()
+        self._tick_timer = self._loop.call_later(TICK_S, self._tick)
+
+    async def listen(self, sockets: Sequence[socket.socket]) -> None:
+        """Serve on sockets that listen already and do not block; they are taken over."""
+        self._open(sockets)
+
+    def listen_tls(
+        self,
+        sockets: Sequence[socket.socket],
+        tls: Callable[[], ssl.SSLContext],
+        *,
+        serves_plain: bool = False,
+    ) -> None:
+        """Serve on sockets as `listen` does, with TLS.
+
+        `tls` returns the context for the next connection. With `serves_plain`, clients without TLS
+        are served as well.
+        """
+        self._open(sockets, tls, serves_plain=serves_plain)
+
+    async def listen_unix(
+        self, path: Path, *, tls: Callable[[], ssl.SSLContext] | None = None
+    ) -> None:
+        """Serve on a unix socket, in place of one that somebody left behind."""
+        self._open([unix_socket(path)], tls)
+
+    def _open(
+        self,
+        sockets: Sequence[socket.socket],
+        tls: Callable[[], ssl.SSLContext] | None = None,
+        *,
+        serves_plain: bool = False,
+    ) -> None:
+        self._ports.append(
+            Port(
+                sockets,
+                self._protocol,
+                endpoint="client",
+                tls=tls,
+                handshake_timeout_s=self.limits.handshake_timeout_s,
+                serves_plain=serves_plain,
+            )
+        )
+
+    async def close(self, *, grace_s: float = 5.0) -> None:
+        """Accept nothing new, let clients finish for at most `grace_s`, then cut them off."""
+        self._is_closing = True
+        for port in self._ports:
+            port.close()
+        for connection in list(self._connections):
+            connection.begin_shutdown()
+        round_timer = self._loop.call_later(min(SHUTDOWN_ROUND_S, grace_s), self._finish_shutdown)
+        if self._connections:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._is_empty.wait(), grace_s)
+        round_timer.cancel()
+        for connection in list(self._connections):
+            connection.abort()
+        if self._connections:
+            await self._is_empty.wait()
+        self._tick_timer.cancel()
+
+    def _finish_shutdown(self) -> None:
+        for connection in list(self._connections):
+            connection.finish_shutdown()
+
+    @property
+    def connections_count(self) -> int:
+        """How many clients are connected."""
+        return len(self._connections)
+
+    def flush(self) -> None:
+        """Write for every connection now, not at the end of the iteration."""
+        to_flush, self._to_flush = self._to_flush, {}
+        for connection in to_flush:
+            try:
+                connection.flush()
+            except Exception as cause:  # after any error, here and below, the others are served
+                connection.fail(cause)
+
+    # --- for connections
+
+    def flush_soon(self, connection: "Connection") -> None:
+        """Flush `connection` at the end of this loop iteration."""
+        if not self._to_flush:
+            self._loop.call_soon(self.flush)
+        self._to_flush[connection] = None
+
+    def admit(self, connection: "Connection") -> bool:
+        """Count a new connection; False if it came too late."""
+        if self._is_closing:
+            return False
+        self._connections.add(connection)
+        return True
+
+    def leave(self, connection: "Connection") -> None:
+        """Count a connection out."""
+        self._connections.discard(connection)
+        if self._is_closing and not self._connections:
+            self._is_empty.set()
+
+    def requests_of(self, sender: Sender, open_plain: OpenPlain) -> Dispatcher:
+        """Return the dispatcher of one HTTP/2 connection."""
+        return _DISPATCHER(
+            sender, self.routes, open_plain, message_bytes_max=self.message_bytes_max
+        )
+
+    def serve_plain(self, request: PlainRequest, respond: Respond) -> None:
+        """Serve a request that is not gRPC."""
+        path, _, query = request.target.partition("?")
+
+        self._http(
+            HttpRequest(
+                method=request.method,
+                path=path,
+                query=query,
+                headers=request.headers,
+                body=request.body,
+                client_name=request.client_name,
+                is_secure=request.is_secure,
+                upgrade=request.upgrade,
+            ),
+            _HttpExchange(respond, self.clock),
+        )
+
+    def open_plain(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
+        """Serve a request over HTTP/2 that is not gRPC."""
+        return PlainConsumer(
+            sender, stream, head, self.serve_plain, body_bytes_max=self.body_bytes_max
+        )
+
+    @property
+    def body_bytes_max(self) -> int:
+        """The largest body that is not gRPC: base64 and JSON take more room than protobuf."""
+        return 2 * self.message_bytes_max
+
+    def _protocol(self) -> "Connection":
+        return Connection(self)
+
+    def _tick(self) -> None:
+        now = self.clock.monotonic()
+        for connection in list(self._connections):
+            try:
+                connection.tick(now)
+            except Exception as cause:
+                connection.fail(cause)
+        self._tick_timer = self._loop.call_later(TICK_S, self._tick)
+
+
+class Pause(Enum):
+    """Why a client is not read for a while."""
+
+    READS_NOTHING = "reads nothing"
+    """It has many answers to read, and does not read them."""
+    GIVES_UP_TOO_MUCH = "gives up too much"
+    """It opens streams and resets them, faster than it may; read again at the next tick."""
+    INPUT_WAITS = "input waits"
+    """Pipelined HTTP/1.1 requests or websocket messages have arrived and are not served yet."""
+
+
+class Connection(asyncio.Protocol):
+    """One client's socket."""
+
+    def __init__(self, listener: Listener) -> None:
+        self._listener = listener
+        self._clock = listener.clock
+        self._limits = listener.limits
+        self._transport: asyncio.Transport | None = None
+        self._http2: ServerConnection | None = None
+        self._http1: Http1Connection | None = None
+        self._first_bytes = b""
+        self._connected_at = self._clock.monotonic()
+        self._is_blocked = False
+        """Whether the socket takes nothing more."""
+        self._pauses: set[Pause] = set()
+        """Why it is not read now."""
+        self._client_name = ""
+        """The common name in its verified certificate."""
+        self._is_secure = False
+        self._speaks_grpc = False
+
+    # --- asyncio.Protocol
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        if not self._listener.admit(self):
+            self._transport.abort()
+            return
+        sock = transport.get_extra_info("socket")
+        if sock is not None and sock.family in {socket.AF_INET, socket.AF_INET6}:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._transport.set_write_buffer_limits(high=SOCKET_BUFFER_BYTES)
+        tls = transport.get_extra_info("ssl_object")
+        if tls is not None:
+            self._secured(tls)
+
+    def data_received(self, data: bytes) -> None:
+        http2 = self._http2
+        if http2 is not None:
+            if self._speaks_grpc:
+                self._listener.bytes_received += len(data)
+            http2.receive(data, self._clock.monotonic())
+            if not http2.accepts_streams and http2.is_finished:
+                self._wake()
+            elif (
+                self._is_blocked
+                and http2.sender.queued_bytes > self._limits.connection_unsent_bytes_max
+            ):
+                self._pause_reading(Pause.READS_NOTHING)
+        elif self._http1 is not None:
+            self._http1.receive(data, self._clock.monotonic())
+            self._pace(self._http1)
+        else:
+            self._choose_protocol(self._first_bytes + data)
+
+    def eof_received(self) -> bool:
+        if self._http1 is not None:
+            self._http1.receive(b"", self._clock.monotonic())
+            return not self._http1.is_idle  # an answer may still be under way
+        return False
+
+    def pause_writing(self) -> None:
+        self._is_blocked = True
+        if self._http2 is not None:
+            self._http2.sender.set_writable(is_writable=False)
+        if self._http1 is not None:
+            self._http1.set_writable(is_writable=False)
+
+    def resume_writing(self) -> None:
+        self._is_blocked = False
+        if self._http2 is not None:
+            self._http2.sender.set_writable(is_writable=True)
+        if self._http1 is not None:
+            self._http1.set_writable(is_writable=True)
+        self._read_again(Pause.READS_NOTHING)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        del exc  # why a client left changes nothing for us
+        self._listener.leave(self)
+        if self._http2 is not None:
+            self._http2.lost()
+        if self._http1 is not None:
+            self._http1.lost()
+        # They refer back to this object. As cycles, thousands of closed connections would wait for
+        # the collector, which then holds the loop for a tenth of a second.
+        self._transport = None
+        self._http2 = None
+        self._http1 = None
+
+    # --- calls of the listener
+
+    def flush(self) -> None:
+        """Write the bytes that wait, and close if they were the last."""
+        transport = self._transport
+        if transport is None or transport.is_closing():
+            return
+        if self._http2 is not None:
+            pieces = self._http2.sender.take_pieces()
+            is_closing = not self._http2.accepts_streams and self._http2.is_finished
+        else:
+            assert self._http1 is not None
+            pieces = [self._http1.take()]
+            is_closing = self._http1.is_closing
+        if size := sum(map(len, pieces)):
+            if self._speaks_grpc:
+                self._listener.bytes_sent += size
+            if size > _PIECE_BYTES * len(pieces):
+                transport.writelines(pieces)
+            else:
+                transport.write(b"".join(pieces))
+        if is_closing:
+            transport.close()
+        elif (http1 := self._http1) is not None:
+            http1.flushed()
+            self._pace(http1)
+
+    def tick(self, now: float) -> None:
+        """Judge every timeout of this connection."""
+        limits = self._limits
+        if not self._is_ready() and now - self._connected_at >= limits.handshake_timeout_s:
+            self.abort()
+            return
+        if self._http1 is not None:
+            self._http1.tick(
+                now,
+                stalled_timeout_s=limits.stalled_request_timeout_s,
+                idle_timeout_s=limits.idle_http1_timeout_s,
+            )
+        if self._http2 is not None:
+            self._read_again(Pause.GIVES_UP_TOO_MUCH)
+            self._http2.tick(now)
+            if self._listener.pings_clients and not self._http2.keep_alive(
+                now,
+                interval_s=self._listener.keepalive_interval_s,
+                timeout_s=self._listener.keepalive_timeout_s,
+            ):
+                self.abort()
+
+    def begin_shutdown(self) -> None:
+        """Tell the client that it should leave."""
+        if self._http2 is not None:
+            self._http2.begin_shutdown()
+        elif self._http1 is not None:
+            self._http1.begin_shutdown()
+        else:
+            self.abort()
+
+    def finish_shutdown(self) -> None:
+        """Accept no further stream."""
+        if self._http2 is not None:
+            self._http2.finish_shutdown()
+
+    def fail(self, cause: Exception) -> None:
+        """Cut the connection after a fault of this server."""
+        logger.error("a connection failed", exc_info=cause)
+        self.abort()
+
+    def abort(self) -> None:
+        """Cut the connection."""
+        if self._transport is not None:
+            self._transport.abort()
+
+    # --- inside
+
+    def _wake(self) -> None:
+        self._listener.flush_soon(self)
+
+    def _secured(self, tls: ssl.SSLObject) -> None:
+        """After a handshake, check the client's certificate and choose the protocol."""
+        self._is_secure = True
+        certificate = tls.getpeercert()
+        if not self._listener.admits(certificate):
+            assert self._transport is not None
+            log_rejected(
+                "client", _address(self._transport), "client certificate authentication failed"
+            )
+            self._transport.set_protocol(_Refused(self._listener, self))
+            self.abort()
+            return
+        if tls.context.verify_mode is ssl.CERT_REQUIRED:
+            self._client_name = name_of(certificate)
+        if tls.selected_alpn_protocol() == "h2":
+            self._start_http2()
+
+    def _is_ready(self) -> bool:
+        if self._http2 is not None:
+            return self._http2.is_ready
+        return self._http1 is not None and self._http1.is_ready
+
+    def _choose_protocol(self, data: bytes) -> None:
+        if len(data) < len(PREFACE) and PREFACE.startswith(data):
+            self._first_bytes = data
+            return
+        if data.startswith(PREFACE):
+            self._start_http2()
+        else:
+            is_http1 = starts_http1(data)
+            if is_http1 is None:
+                self._first_bytes = data
+                return
+            if not is_http1:
+                self.abort()
+                return
+            self._http1 = Http1Connection(
+                self._listener.serve_plain,
+                body_bytes_max=self._listener.body_bytes_max,
+                header_bytes_max=self._limits.header_list_bytes_max,
+                wake=self._wake,
+                client_name=self._client_name,
+                is_secure=self._is_secure,
+            )
+        self._first_bytes = b""
+        self.data_received(data)
+
+    def _start_http2(self) -> None:
+        self._speaks_grpc = True
+        self._http2 = _CONNECTION(
+            lambda sender: self._listener.requests_of(sender, self._open_plain),
+            limits=self._limits,
+            frequent=FREQUENT,
+            wake=self._wake,
+            rest=partial(self._pause_reading, Pause.GIVES_UP_TOO_MUCH),
+            now=self._clock.monotonic(),
+        )
+        self._http2.sender.client_name = self._client_name
+        self._http2.sender.is_secure = self._is_secure
+        assert self._transport is not None
+        self._http2.sender.client_address = _address(self._transport)
+
+    def _open_plain(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
+        self._speaks_grpc = False
+        return self._listener.open_plain(sender, stream, head)
+
+    def _pace(self, http1: Http1Connection) -> None:
+        """Read the socket only while `http1` keeps up; HTTP/1.1 has no other flow control."""
+        if self._transport is None or self._transport.is_closing():
+            return
+        if http1.wants_input:
+            self._read_again(Pause.INPUT_WAITS)
+        else:
+            self._pause_reading(Pause.INPUT_WAITS)
+
+    def _pause_reading(self, why: "Pause") -> None:
+        assert self._transport is not None
+        if not self._pauses:
+            self._transport.pause_reading()
+        self._pauses.add(why)
+
+    def _read_again(self, why: "Pause") -> None:
+        """Go on reading, if `why` was the last reason not to."""
+        if why in self._pauses:
+            self._pauses.remove(why)
+            if not self._pauses and self._transport is not None:
+                self._transport.resume_reading()
+
+
+class _HttpExchange:
+    """Turns the responses of HTTP handlers into those of the wire."""
+
+    def __init__(self, respond: Respond, clock: Clock) -> None:
+        self._respond = respond
+        self._clock = clock
+
+    @property
+    def is_open(self) -> bool:
+        return self._respond.is_open
+
+    def __call__(self, response: HttpResponse) -> None:
+        self._respond(PlainResponse(response.status, self._headers(response), response.body))
+
+    def begin(self, head: HttpResponse, events: BodyEvents) -> Body:
+        return self._respond.begin(head.status, self._headers(head), events)
+
+    def _headers(self, head: HttpResponse) -> dict[str, str]:
+        """Return the headers with the date, which a server must send (RFC 9110, 6.6.1)."""
+        date = formatdate(self._clock.unix(), usegmt=True)
+        return {"content-type": head.content_type, "date": date, **head.headers}
+
+
+class _Refused(asyncio.Protocol):
+    """Ignores bytes that a refused client has sent together with the end of its handshake."""
+
+    def __init__(self, listener: Listener, connection: Connection) -> None:
+        self._listener = listener
+        self._connection = connection
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        del exc
+        self._listener.leave(self._connection)
+
+
+def _address(transport: asyncio.Transport) -> str:
+    """Return the client's address; a unix socket's client has none."""
+    name = transport.get_extra_info("peername")
+    return f"{name[0]}:{name[1]}" if isinstance(name, tuple) else "unix"

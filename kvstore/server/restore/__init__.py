@@ -1,0 +1,1 @@
+"""Restores a data directory from a backup."""

@@ -1,0 +1,352 @@
+"""A member's data directory from a backup: checked first, built aside, then moved into place.
+
+The data directory may be a mount point, so the data are built in a staging directory inside it. One
+rename makes them the member's. A member does not start on what a crash leaves before that rename,
+and the next restore replaces it.
+"""
+
+import contextlib
+import logging
+import os
+import shutil
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from kvstore.apply import meta
+from kvstore.apply.backup_file import Progress, check_digest, chunks_of
+from kvstore.apply.snapshot import SnapshotBuilder, SnapshotHead
+from kvstore.backend.backend import Backend, WriteTxn
+from kvstore.backend.directory_lock import KeyspaceInUse, lock_directory
+from kvstore.backend.lmdb_backend import LmdbBackend
+from kvstore.backend.memory_backend import MemoryBackend, MemoryWriteTxn
+from kvstore.backend.schema import Tree
+from kvstore.base.entropy import SystemEntropy
+from kvstore.base.etcd_ids import cluster_id, member_id
+from kvstore.base.ids import ClusterId, MemberId
+from kvstore.base.limits import MIB, Limits
+from kvstore.base.urls import cluster_urls, url_texts, urls
+from kvstore.base.version import STORAGE_VERSION
+from kvstore.member.bootstrap import Identity, store_identity
+from kvstore.member.maintenance.revision_times import holds_times
+from kvstore.mvcc import meta as keyspace_meta
+from kvstore.mvcc.layout import ABRIDGED, LIVE
+from kvstore.mvcc.long_values import HEADS
+from kvstore.mvcc.revision import FRESH_REVISION, NEVER_COMPACTED
+from kvstore.raft.consensus import Membership
+from kvstore.raft.membership import encode_membership
+from kvstore.server.data_directory import RESTORE_STAGING
+from kvstore.server.restore.bolt_file import is_bolt_file
+from kvstore.server.restore.etcd_backup import fill_from_etcd, summary_of_etcd
+from kvstore.wal import RealDisk, WalIdentity, WriteAheadLog
+
+logger = logging.getLogger(__name__)
+
+GENERATION = 1
+"""The generation of the keyspace in a new directory."""
+_BIRTH_BITS = 63
+_LOST_AND_FOUND = "lost+found"
+"""The root of a new ext4 file system has it, and counts as empty."""
+
+
+class RestoreRefused(Exception):
+    """The flags or the directory do not fit; nothing was written."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """The member that a restore makes, and its cluster."""
+
+    data_dir: Path
+    wal_dir: Path | None
+    founders: Membership
+    member_id: MemberId
+    skips_hash_check: bool = False
+    revision_bump: int = 0
+    marks_compacted: bool = False
+
+    @classmethod
+    def of(  # noqa: PLR0913 - etcdutl's flags
+        cls,
+        *,
+        data_dir: Path,
+        wal_dir: Path | None,
+        name: str,
+        initial_cluster: str,
+        token: str,
+        advertised_peer_urls: str,
+        skips_hash_check: bool,
+        revision_bump: int,
+        marks_compacted: bool,
+    ) -> "Plan":
+        """Decode etcdutl's flags.
+
+        Raises:
+            ValueError: a URL is none.
+            RestoreRefused: they contradict each other.
+        """
+        advertised = url_texts(urls(advertised_peer_urls))
+        alone = ",".join(f"{name}={url}" for url in advertised)
+        members = cluster_urls(initial_cluster or alone)
+        if name not in members:
+            raise RestoreRefused(
+                f'couldn\'t find local name "{name}" in the initial cluster configuration'
+            )
+        if bool(revision_bump) != marks_compacted:
+            raise RestoreRefused(
+                "--mark-compacted required if --revision-bump"
+                if revision_bump
+                else "--mark-compacted needs --bump-revision"
+            )
+        if revision_bump < 0:
+            raise RestoreRefused("--bump-revision must not be negative")
+        peer_urls = {
+            member_id(url_texts(addresses), token=token): url_texts(addresses)
+            for addresses in members.values()
+        }
+        return cls(
+            data_dir=data_dir,
+            wal_dir=wal_dir,
+            founders=Membership(voters=frozenset(peer_urls), peer_urls=peer_urls),
+            member_id=member_id(url_texts(members[name]), token=token),
+            skips_hash_check=skips_hash_check,
+            revision_bump=revision_bump,
+            marks_compacted=marks_compacted,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """The member in a restored directory."""
+
+    member_id: MemberId
+    cluster_id: ClusterId
+    revision: int
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """The figures of a backup."""
+
+    hash: int
+    """Of the whole stream: equal for equal backups only."""
+    revision: int
+    keys: int
+    """Keys that exist at `revision`."""
+    bytes: int
+    version: str
+    """The storage version; empty for a backup of etcd before 3.6."""
+
+
+def restore(path: Path, plan: Plan, progress: Progress) -> Restored:
+    """Make the data directory of a member of a new cluster, which begins with this backup.
+
+    Every member of it is restored from the same file.
+
+    Raises:
+        RestoreRefused: there is data already.
+        CorruptSnapshot: the backup is damaged; nothing was left behind.
+    """
+    _require_empty(plan)
+    if not plan.skips_hash_check:
+        check_digest(path, progress)
+    disk, staging = RealDisk(), plan.data_dir / RESTORE_STAGING
+    with contextlib.ExitStack() as on_failure:
+        for directory in filter(None, (plan.data_dir, plan.wal_dir)):
+            if not directory.exists() and not _is_in_member(directory, plan):
+                _make_durably(directory)
+                on_failure.callback(_remove_if_empty, directory)
+        _make_durably(staging)
+        with _owned(staging):
+            _require_empty(plan)  # another restore may have finished meanwhile
+            shutil.rmtree(staging / "member", ignore_errors=True)  # of an interrupted restore
+            restored = _build(path, plan, staging, progress)
+            disk.sync_directory(staging / "member")
+            (staging / "member").rename(plan.data_dir / "member")
+            on_failure.pop_all()
+            disk.sync_directory(plan.data_dir)
+    return restored
+
+
+def _require_empty(plan: Plan) -> None:
+    for directory in filter(None, (plan.data_dir, plan.wal_dir)):
+        found = {*directory.iterdir()} if directory.exists() else set()
+        found -= {directory / _LOST_AND_FOUND, plan.data_dir / RESTORE_STAGING, plan.wal_dir}
+        if found:
+            raise RestoreRefused(
+                f'data-dir "{directory}" not empty or could not be read: it holds {min(found).name}'
+            )
+
+
+def _is_in_member(directory: Path, plan: Plan) -> bool:
+    return directory.resolve().is_relative_to(plan.data_dir.resolve() / "member")
+
+
+def _wal_directory(plan: Plan, staging: Path) -> Path:
+    """Return where to write the log: in the staging directory if the rename moves it along."""
+    if plan.wal_dir is None:
+        return staging / "member" / "wal"
+    if _is_in_member(plan.wal_dir, plan):
+        return staging / plan.wal_dir.resolve().relative_to(plan.data_dir.resolve())
+    return plan.wal_dir
+
+
+def _make_durably(directory: Path) -> None:
+    missing = [one for one in (directory, *directory.parents) if not one.exists()]
+    disk = RealDisk()
+    disk.make_directory(directory)
+    for made in missing:
+        disk.sync_directory(made.parent)
+
+
+@contextlib.contextmanager
+def _owned(staging: Path) -> Iterator[None]:
+    """Keep other restores out of the staging directory, and remove it at the end."""
+    try:
+        lock = lock_directory(staging)
+    except KeyspaceInUse as error:
+        raise RestoreRefused(f"another restore into {staging.parent} is running") from error
+    try:
+        yield
+    finally:
+        shutil.rmtree(staging, ignore_errors=True)
+        os.close(lock)
+
+
+def _remove_if_empty(directory: Path) -> None:
+    if not any(directory.iterdir()):
+        directory.rmdir()
+
+
+def _build(path: Path, plan: Plan, directory: Path, progress: Progress) -> Restored:
+    entropy = SystemEntropy()
+    cluster = cluster_id(plan.founders.voters)
+    birth = entropy.bits(_BIRTH_BITS) or 1
+    store_identity(directory, Identity(cluster_id=cluster, member_id=plan.member_id, birth=birth))
+    keyspace = directory / "member" / f"keyspace.{GENERATION}"
+    room_bytes = max(Limits().quota_bytes, path.stat().st_size)
+    backend = LmdbBackend(keyspace, quota_bytes=room_bytes)
+    try:
+        head, revision = fill_keyspace(path, plan, backend, progress)
+    finally:
+        backend.close()
+    # Last, because a --wal-dir is outside the staging directory: a crash from here to the rename
+    # leaves files there that the operator has to remove.
+    wal_dir = _wal_directory(plan, directory)
+    before = {*wal_dir.glob("*")}
+    try:
+        wal, _ = WriteAheadLog.open(
+            wal_dir,
+            disk=RealDisk(),
+            limits=Limits(),
+            identity=WalIdentity(cluster, plan.member_id),
+            entropy=entropy,
+        )
+        begin_log(wal, plan, head)
+    except BaseException:
+        for file in {*wal_dir.glob("*")} - before:
+            file.unlink()
+        raise
+    return Restored(plan.member_id, cluster, revision)
+
+
+def fill_keyspace(
+    path: Path, plan: Plan, backend: Backend, progress: Progress
+) -> tuple[SnapshotHead, int]:
+    """Fill an empty keyspace for a new cluster, durably; return the backup's head and the revision.
+
+    Raises:
+        CorruptSnapshot: the backup is damaged.
+    """
+    if is_bolt_file(path):
+        head = fill_from_etcd(path, backend, progress)
+    else:
+        builder = SnapshotBuilder(backend, None)
+        for chunk in chunks_of(path):
+            builder.add(chunk)
+            progress(len(chunk))
+        head = builder.require_complete()
+    backend.reserve(MIB, 1)
+    txn = backend.begin_write()
+    revision = _adopt(txn, plan)
+    txn.commit()
+    checkpoint = backend.begin_checkpoint()
+    checkpoint.make_durable()
+    checkpoint.finish()
+    return head, revision
+
+
+def _adopt(txn: WriteTxn, plan: Plan) -> int:
+    """Make the keyspace that of a new cluster; return its revision."""
+    meta.set_membership(txn, encode_membership(plan.founders))
+    for key in [key for key, _ in txn.scan(Tree.MEMBERS)]:
+        if not holds_times(key):
+            txn.delete(Tree.MEMBERS, key)
+    revision = keyspace_meta.get(txn, keyspace_meta.REVISION, FRESH_REVISION)
+    if plan.revision_bump:
+        revision += plan.revision_bump
+        keyspace_meta.put(txn, keyspace_meta.REVISION, revision)
+        compacted = keyspace_meta.get(txn, keyspace_meta.COMPACT_REVISION, NEVER_COMPACTED)
+        assert revision > compacted
+        # Watchers from before the restore are told that their revisions are compacted.
+        keyspace_meta.put(txn, keyspace_meta.COMPACT_REVISION, revision)
+    return revision
+
+
+def begin_log(wal: WriteAheadLog, plan: Plan, head: SnapshotHead) -> None:
+    """Let an empty log begin after the keyspace's last entry, durably, and close it."""
+    try:
+        # The first term of the new cluster must be above every one in the backup.
+        wal.append_hard_state(head.term, 0)
+        wal.append_reset(head.index, head.term, encode_membership(plan.founders), GENERATION)
+        wal.sync()
+    finally:
+        wal.close()
+
+
+# --- the figures of a backup ----------------------------------------------------------------------
+
+
+class _SummaryTxn(MemoryWriteTxn):
+    """Keeps single values only, and counts the keys."""
+
+    def append(self, tree: Tree, key: bytes, value: bytes) -> None:
+        if tree is Tree.META:
+            super().append(tree, key, value)
+        elif tree in HEADS and value and value[0] in (LIVE, ABRIDGED):
+            assert isinstance(self._backend, _SummaryBackend)
+            self._backend.live_keys += 1
+
+
+class _SummaryBackend(MemoryBackend):
+    """Takes a whole keyspace, and keeps its single values only."""
+
+    live_keys = 0
+
+    def begin_write(self, *, is_short: bool = False) -> MemoryWriteTxn:
+        assert not self._is_writing
+        self._is_writing = True
+        self._is_short = is_short
+        return _SummaryTxn(self, dict(self._trees))
+
+
+def summary(path: Path, progress: Progress) -> Summary:
+    """Check a whole backup, and return its figures.
+
+    Raises:
+        CorruptSnapshot: it is damaged.
+    """
+    check_digest(path, progress)
+    if is_bolt_file(path):
+        found = summary_of_etcd(path, progress)
+        return Summary(found.hash, found.revision, found.keys, found.bytes, found.version)
+    backend = _SummaryBackend()
+    builder = SnapshotBuilder(backend, None)
+    for chunk in chunks_of(path):
+        builder.add(chunk)
+        progress(len(chunk))
+    builder.require_complete()
+    txn = backend.begin_read()
+    revision = keyspace_meta.get(txn, keyspace_meta.REVISION, FRESH_REVISION)
+    txn.close()
+    return Summary(builder.crc, revision, backend.live_keys, path.stat().st_size, STORAGE_VERSION)

@@ -1,0 +1,284 @@
+"""Starts a cluster from a backup of etcd, with its history, leases, users and roles.
+
+`etcdctl snapshot save` writes a bbolt file, followed by its SHA-256. Revisions stay the same, so
+that clients go on where they were: watches, Kubernetes' resource versions, HashKV. Data of the old
+cluster itself (members, alarms, its version) are left out.
+
+    key    main (8) "_" sub (8), "t" after it for a deletion -> KeyValue, which then has a key only
+    lease  id (8) -> leasepb.Lease       authUsers, authRoles  name -> authpb.User, authpb.Role
+    meta, auth   single values, below
+
+Source: etcd's server/storage/schema, and mvcc/kvstore.go for its restore.
+"""
+
+from collections.abc import Iterable, Iterator
+from itertools import chain
+from pathlib import Path
+from struct import Struct
+from typing import NamedTuple
+
+import google_crc32c
+from google.protobuf.message import DecodeError
+
+from kvstore.apply import meta
+from kvstore.apply.backup_file import Progress
+from kvstore.apply.snapshot import CorruptSnapshot, SnapshotHead
+from kvstore.auth.store import AuthStore
+from kvstore.backend.backend import Backend, WriteTxn
+from kvstore.backend.schema import FORMAT_VERSION, REVISIONS
+from kvstore.base.errors import StorageFull
+from kvstore.base.ids import ClusterId, LeaseId, LogIndex, Term
+from kvstore.base.limits import MIB
+from kvstore.lease.lease_keys import attach, store_lease
+from kvstore.mvcc import meta as keyspace_meta
+from kvstore.mvcc.key_value import encode_key_value, encode_tombstone, key_of
+from kvstore.mvcc.layout import (
+    HEAD,
+    HEAD_BYTES,
+    HISTORY,
+    LIVE,
+    TOMBSTONE,
+    get_head,
+    put_head,
+    scan_heads,
+)
+from kvstore.mvcc.long_values import abridged, head_bytes_max
+from kvstore.mvcc.revision import FRESH_REVISION, NEVER_COMPACTED, Revision, encode_revision
+from kvstore.server.restore.bolt_file import BoltFile
+from kvstore.wire.pb import auth_pb2, kv_pb2
+from kvstore.wire.protobuf import MalformedProtobuf, encode_varint, fields, to_int64
+
+_REVISION = Struct(">QcQ")
+_NUMBER = Struct(">Q")
+_DELETED = b"t"
+_COMPACTIONS = (b"finishedCompactRev", b"scheduledCompactRev")
+_TTL_FIELD = 2
+_MAIN_MAX, _SUB_MAX = 1 << 63, 1 << 32
+_BATCH_BYTES = 4 * MIB
+_HEAD_BYTES_MAX = head_bytes_max(FORMAT_VERSION)
+
+
+class _Record(NamedTuple):
+    """One change of one key; or, without a key, a revision at which nothing changed."""
+
+    revision: Revision
+    is_deletion: bool
+    kv: kv_pb2.KeyValue
+    bytes: int
+
+
+def fill_from_etcd(path: Path, backend: Backend, progress: Progress) -> SnapshotHead:
+    """Write a backup of etcd into an empty keyspace; return where that stands.
+
+    Raises:
+        CorruptSnapshot: it is damaged.
+        StorageFull: the disk has no room for it.
+    """
+    with BoltFile(path) as file:
+        try:
+            return _fill(file, backend, progress)
+        except (DecodeError, MalformedProtobuf, UnicodeDecodeError) as problem:
+            raise CorruptSnapshot(f"{path}: {problem}") from problem
+
+
+class EtcdSummary(NamedTuple):
+    """The output of `etcdutl snapshot status`."""
+
+    hash: int
+    revision: int
+    keys: int
+    """Keys that exist at `revision`."""
+    bytes: int
+    version: str
+    """Empty before etcd 3.6."""
+
+
+def summary_of_etcd(path: Path, progress: Progress) -> EtcdSummary:
+    """Read a whole backup; return its summary.
+
+    Raises:
+        CorruptSnapshot: it is damaged.
+    """
+    crc, revision = 0, 0
+    live: set[bytes] = set()
+    with BoltFile(path) as file:
+        for bucket in file.buckets:
+            crc = google_crc32c.extend(crc, bucket)
+            for key, value in file.items(bucket):
+                crc = google_crc32c.extend(crc, key + value)
+                progress(len(key) + len(value))
+                if bucket == b"key":
+                    (revision, _), is_deletion = _revision(key)
+                    try:
+                        name = kv_pb2.KeyValue.FromString(value).key
+                    except DecodeError as problem:
+                        raise CorruptSnapshot(f"{path}: {problem}") from problem
+                    if is_deletion:
+                        live.discard(name)
+                    else:
+                        live.add(name)
+        version = dict(file.items(b"meta")).get(b"storageVersion", b"").decode(errors="replace")
+        return EtcdSummary(crc, revision, len(live), file.size_bytes, version)
+
+
+def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHead:
+    revision = FRESH_REVISION
+    for batch in _batches(_records(file)):
+        size = sum(record.bytes for record in batch)
+        txn = backend.begin_write()
+        for record in batch:
+            if record.kv.key:
+                _add(txn, record)
+        _commit(backend, txn)
+        progress(size)
+        revision = batch[-1].revision.main
+    single = dict(file.items(b"meta"))
+    compacted = max(
+        _revision(single[name])[0].main if name in single else NEVER_COMPACTED
+        for name in _COMPACTIONS
+    )
+    head = SnapshotHead(
+        cluster_id=ClusterId(0),
+        index=LogIndex(max(_number(single, b"consistent_index"), meta.FIRST_INDEX)),
+        term=Term(max(_number(single, b"term"), 1)),
+        membership=b"",
+    )
+    leases = {_lease_id(key): _ttl_s(value) for key, value in file.items(b"lease")}
+    held = _held_keys(backend, leases)
+    txn = backend.begin_write()
+    for lease_id, ttl_s in leases.items():
+        store_lease(txn, lease_id, ttl_s)
+    for lease_id, key in held:
+        attach(txn, lease_id, key)
+    _adopt_auth(txn, file)
+    keyspace_meta.set_format(txn)
+    meta.set_applied(txn, meta.Applied(head.index, head.term))
+    keyspace_meta.put(txn, keyspace_meta.REVISION, max(revision, compacted))
+    if compacted != NEVER_COMPACTED:
+        # Compacted versions are removed once more, by our own rules.
+        keyspace_meta.put(txn, keyspace_meta.COMPACT_REVISION, compacted)
+    _commit(backend, txn)
+    return head
+
+
+def _commit(backend: Backend, txn: WriteTxn) -> None:
+    """Commit a batch, and let later ones reuse the pages that it has replaced.
+
+    Raises:
+        StorageFull: the disk cannot hold it.
+    """
+    try:
+        backend.reserve_written()
+    except StorageFull:
+        txn.abort()
+        raise
+    txn.commit()
+    if backend.needs_checkpoint:
+        checkpoint = backend.begin_checkpoint()
+        checkpoint.make_durable()
+        checkpoint.finish()
+
+
+def _records(file: BoltFile) -> Iterator[_Record]:
+    last = Revision(0, 0)
+    for place, value in file.items(b"key"):
+        revision, is_deletion = _revision(place)
+        kv = kv_pb2.KeyValue.FromString(value)
+        is_in_order = last < revision and revision.main < _MAIN_MAX and revision.sub < _SUB_MAX
+        if is_deletion:
+            is_sound = bool(kv.key)
+        elif value:
+            created, changed = kv.create_revision, kv.mod_revision
+            is_sound = 0 < created <= changed == revision.main and kv.version > 0 and bool(kv.key)
+        else:
+            is_sound = True  # no change: a restore with --bump-revision has left it
+        if not (is_in_order and is_sound):
+            raise CorruptSnapshot(f"what stands at revision {revision.main} cannot be")
+        last = revision
+        yield _Record(revision, is_deletion, kv, len(place) + len(value))
+
+
+def _batches(records: Iterable[_Record]) -> Iterator[list[_Record]]:
+    batch: list[_Record] = []
+    size = 0
+    for record in records:
+        batch.append(record)
+        size += record.bytes
+        if size >= _BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
+
+
+def _add(txn: WriteTxn, record: _Record) -> None:
+    """Write one change after the earlier ones."""
+    (main, sub), is_deletion, kv, _ = record
+    former = get_head(txn, kv.key)
+    before = (0, 0) if former is None else HEAD.unpack_from(former)[1:3]
+    if is_deletion:
+        encoded = encode_tombstone(kv.key, encode_varint(main))
+        head = HEAD.pack(TOMBSTONE, main, sub, 0, 0, 0)
+    else:
+        create, mod = encode_varint(kv.create_revision), encode_varint(kv.mod_revision)
+        encoded = encode_key_value(kv.key, create, mod, kv.version, kv.value, kv.lease)
+        head = HEAD.pack(LIVE, main, sub, kv.create_revision, kv.version, kv.lease)
+    put_head(txn, kv.key, abridged(head + encoded, _HEAD_BYTES_MAX))
+    kind = TOMBSTONE if is_deletion else LIVE
+    txn.append(REVISIONS, encode_revision(main, sub), HISTORY.pack(kind, *before) + encoded)
+
+
+def _held_keys(backend: Backend, leases: dict[LeaseId, int]) -> list[tuple[LeaseId, bytes]]:
+    """Return the keys that leases hold, each with its lease."""
+    txn = backend.begin_read()
+    try:
+        heads = chain.from_iterable(scan_heads(txn, b"", None)) if leases else ()
+        found = []
+        for head in heads:
+            lease_id = LeaseId(HEAD.unpack_from(head)[5])
+            if lease_id in leases:
+                found.append((lease_id, key_of(head[HEAD_BYTES:])))
+        return found
+    finally:
+        txn.close()
+
+
+def _adopt_auth(txn: WriteTxn, file: BoltFile) -> None:
+    single = dict(file.items(b"auth"))
+    AuthStore().adopt(
+        txn,
+        [auth_pb2.User.FromString(value) for _, value in file.items(b"authUsers")],
+        [auth_pb2.Role.FromString(value) for _, value in file.items(b"authRoles")],
+        revision=max(_number(single, b"authRevision"), 1),
+        is_enabled=single.get(b"authEnabled") == b"\x01",
+    )
+
+
+def _revision(place: bytes) -> tuple[Revision, bool]:
+    """Return a revision as etcd writes it, and whether it is a deletion's."""
+    text, rest = place[: _REVISION.size], place[_REVISION.size :]
+    if len(text) < _REVISION.size or rest not in {b"", _DELETED}:
+        raise CorruptSnapshot(f"{place.hex()} is no revision")
+    main, _, sub = _REVISION.unpack(text)
+    return Revision(main, sub), rest == _DELETED
+
+
+def _number(found: dict[bytes, bytes], name: bytes) -> int:
+    value = found.get(name, b"").rjust(_NUMBER.size, b"\0")
+    if len(value) != _NUMBER.size:
+        raise CorruptSnapshot(f"{name.decode()} is no number")
+    number: int = _NUMBER.unpack(value)[0]
+    return number
+
+
+def _lease_id(key: bytes) -> LeaseId:
+    if len(key) != _NUMBER.size:
+        raise CorruptSnapshot(f"{key.hex()} is no lease")
+    return LeaseId(int.from_bytes(key, signed=True))
+
+
+def _ttl_s(lease: bytes) -> int:
+    for field in fields(lease):
+        if field.number == _TTL_FIELD and isinstance(field.value, int):
+            return to_int64(field.value)
+    return 0

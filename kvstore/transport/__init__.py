@@ -1,0 +1,1 @@
+"""The peer transport: connections between members, which carry Raft's messages."""

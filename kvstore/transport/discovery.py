@@ -1,0 +1,112 @@
+"""Lets a member that joins ask for its cluster: one question on a peer port, before any hello.
+
+    question := kind 5 (u8) magic (8 bytes) version (u16)
+    answer   := kind 6 (u8) cluster id (u64) membership     (kvstore.raft.membership)
+
+Both are control messages in the frames of `peer_session`. The asked member answers with the
+membership that it has applied, which is therefore committed. The joining member is in it if it was
+added before.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Callable, Iterable
+from struct import Struct
+from typing import NamedTuple
+
+from kvstore.base.errors import ProtocolError
+from kvstore.base.ids import ClusterId
+from kvstore.raft.consensus import Membership
+from kvstore.raft.membership import decode_membership, encode_membership
+from kvstore.transport.address import PeerAddress
+from kvstore.transport.dialing import connect
+from kvstore.transport.session import (
+    DESCRIPTION_KIND,
+    FRAME,
+    QUESTION,
+    Channel,
+    control_frame,
+    frame_payload,
+)
+
+_CLUSTER = Struct("<Q")
+_ANSWER_BYTES_MAX = 256 * 1024
+_END_OF_HTTP_HEAD = b"\r\n\r\n"
+"""Makes an HTTP server reject the question at once. A member waits for the rest of a frame."""
+_IS_ETCD = (
+    "this is an HTTP server, probably etcd. kvstore cannot join an etcd cluster, since their "
+    "members speak different protocols: take a snapshot there, and start a new cluster with "
+    "`kvstorectl snapshot restore`. If the cluster is kvstore's, give its peer URL, not its "
+    "client URL"
+)
+
+
+class ClusterDescription(NamedTuple):
+    """The id and the membership of a cluster."""
+
+    cluster_id: ClusterId
+    membership: Membership
+
+    def encode(self) -> bytes:
+        """Return the bytes of the answer that follow its kind."""
+        return _CLUSTER.pack(self.cluster_id) + encode_membership(self.membership)
+
+    @classmethod
+    def decode(cls, data: bytes) -> "ClusterDescription":
+        """Decode an answer.
+
+        Raises:
+            ProtocolError: `data` is malformed.
+        """
+        if len(data) < _CLUSTER.size:
+            raise ProtocolError("malformed description of a cluster")
+        (cluster_id,) = _CLUSTER.unpack_from(data)
+        return cls(ClusterId(cluster_id), decode_membership(data[_CLUSTER.size :]))
+
+
+class CannotDescribe(Exception):
+    """No member answered; the text says why, for each."""
+
+
+async def describe_cluster(
+    urls: Iterable[str],
+    context_for: Callable[[PeerAddress], ssl.SSLContext | None],
+    *,
+    timeout_s: float,
+) -> ClusterDescription:
+    """Ask the members at `urls`, one after the other; `timeout_s` is for each.
+
+    Raises:
+        CannotDescribe: none of them answers.
+    """
+    problems = []
+    for url in urls:
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await _ask(PeerAddress.of(url), context_for)
+        except TimeoutError:
+            problems.append(f"{url}: no response within {timeout_s:g} s")
+        except (OSError, EOFError, ProtocolError, ValueError) as problem:
+            problems.append(f"{url}: {str(problem) or type(problem).__name__}")
+    raise CannotDescribe("; ".join(problems) or "there is no other member to ask")
+
+
+async def _ask(
+    address: PeerAddress, context_for: Callable[[PeerAddress], ssl.SSLContext | None]
+) -> ClusterDescription:
+    reader = asyncio.StreamReader()
+    transport = await connect(address, context_for(address), asyncio.StreamReaderProtocol(reader))
+    try:
+        transport.write(control_frame(QUESTION) + _END_OF_HTTP_HEAD)
+        head = await reader.readexactly(FRAME.size)
+        if head.startswith(b"HTTP/"):
+            raise ProtocolError(_IS_ETCD)
+        length = FRAME.unpack(head)[0]
+        if length > _ANSWER_BYTES_MAX:
+            raise ProtocolError(f"description of {length} bytes")
+        channel, payload = frame_payload(head, await reader.readexactly(length))
+        if channel != Channel.CONTROL or payload[:1] != bytes([DESCRIPTION_KIND]):
+            raise ProtocolError("it does not describe its cluster")
+        return ClusterDescription.decode(payload[1:])
+    finally:
+        transport.abort()
