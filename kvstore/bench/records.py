@@ -27,20 +27,20 @@ def value(number: int) -> bytes:
     return _values[number % _VALUES]
 
 
-def _made_folders(dice: Random) -> list[bytes]:
-    lengths = [round(192 * dice.random() ** 3) for _ in range(_FOLDERS - 2)]
-    return [_path(dice)[:length] + b"/" for length in (0, *lengths, 192)]
+def _made_folders(rng: Random) -> list[bytes]:
+    lengths = [round(192 * rng.random() ** 3) for _ in range(_FOLDERS - 2)]
+    return [_path(rng)[:length] + b"/" for length in (0, *lengths, 192)]
 
 
-def _path(dice: Random) -> bytes:
-    return b"".join(b"/" + dice.choice(_WORDS) for _ in range(60))
+def _path(rng: Random) -> bytes:
+    return b"".join(b"/" + rng.choice(_WORDS) for _ in range(60))
 
 
-def _made_values(dice: Random) -> list[bytes]:
+def _made_values(rng: Random) -> list[bytes]:
     text = b"".join(
-        b'{"%s":"%016x"},' % (dice.choice(_WORDS), dice.getrandbits(64)) for _ in range(400)
+        b'{"%s":"%016x"},' % (rng.choice(_WORDS), rng.getrandbits(64)) for _ in range(400)
     )
-    lengths = [round(20 * 200 ** dice.random()) for _ in range(_VALUES - 2)]
+    lengths = [round(20 * 200 ** rng.random()) for _ in range(_VALUES - 2)]
     return [text[:length] for length in (20, *lengths, 4000)]
 
 

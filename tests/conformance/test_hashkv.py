@@ -111,35 +111,35 @@ def both(reference_etcd: Program) -> Iterator[Both]:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_both_have_the_same_hash_after_the_same_history(both: Both, seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     compared = compacted = 0
     for _ in range(_STEPS):
-        choice = dice.random()
+        choice = rng.random()
         current, oldest = both.store.revision, both.store.compact_revision
         if choice < 0.75:
-            both.execute(_request(dice))
+            both.execute(_request(rng))
         elif choice < 0.80:
             both.execute([("delete", KeyRange(b"\x00", None), b"", 0)])
         elif choice < 0.87 and oldest < current:
-            both.compact(dice.randint(oldest + 1, current), dice.randint(0, 4))
+            both.compact(rng.randint(oldest + 1, current), rng.randint(0, 4))
             compacted += 1
         elif max(oldest, 0) < current:
             # At the compact revision itself 3.5.1 refuses; its successors and we do not.
-            both.compare(dice.randint(max(oldest, 0) + 1, current))
+            both.compare(rng.randint(max(oldest, 0) + 1, current))
             compared += 1
     assert compared > 10
     assert compacted > 3
 
 
-def _request(dice: random.Random) -> list[Operation]:
+def _request(rng: random.Random) -> list[Operation]:
     """A valid transaction: every key at most once."""
-    keys = dice.sample(_KEYS, dice.randint(1, 4))
+    keys = rng.sample(_KEYS, rng.randint(1, 4))
     operations: list[Operation] = []
     for key in keys:
-        if dice.random() < 0.7:
-            lease = dice.choice([0, 0, *_LEASES])
+        if rng.random() < 0.7:
+            lease = rng.choice([0, 0, *_LEASES])
             operations.append(
-                ("put", KeyRange.single(key), dice.randbytes(dice.randint(0, 9)), lease)
+                ("put", KeyRange.single(key), rng.randbytes(rng.randint(0, 9)), lease)
             )
         else:
             operations.append(("delete", KeyRange.single(key), b"", 0))

@@ -71,20 +71,20 @@ def call(rpc: AnyRpc, path: str, request: Message, who: Metadata = ()) -> Messag
 
 def live_through(rpc: AnyRpc) -> tuple[int, int]:
     """Put, delete and compact; return the revision, and the compacted one."""
-    dice = random.Random(5)
+    rng = random.Random(5)
     for number in LEASES:
         call(rpc, "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(ID=number, TTL=100_000))
     revision = compacted = 0
     for step in range(CHANGES):
         request = rpc_pb2.TxnRequest()
-        for key in dice.sample(KEYS, dice.randint(1, 3)):
+        for key in rng.sample(KEYS, rng.randint(1, 3)):
             operation = request.success.add()
-            if dice.random() < 0.3:
+            if rng.random() < 0.3:
                 operation.request_delete_range.key = key
             else:
                 put = operation.request_put
-                put.key, put.value = key, dice.choice(VALUES)
-                put.lease = dice.choice([0, 0, *LEASES])
+                put.key, put.value = key, rng.choice(VALUES)
+                put.lease = rng.choice([0, 0, *LEASES])
         answer = call(rpc, "KV/Txn", request)
         assert isinstance(answer, rpc_pb2.TxnResponse)
         revision = answer.header.revision
@@ -187,11 +187,11 @@ def test_a_damaged_backup_of_etcd_s_is_refused_or_read(
     world: World, tmp_path: Path, seed: int
 ) -> None:
     """Whatever it holds: nothing but our own error comes out, and it comes soon."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     content = bytearray(world.backup.read_bytes())
-    for _ in range(dice.choice([1, 10, 1000])):
-        content[dice.randrange(len(content))] = dice.randrange(256)
+    for _ in range(rng.choice([1, 10, 1000])):
+        content[rng.randrange(len(content))] = rng.randrange(256)
     damaged = tmp_path / "damaged.db"
-    damaged.write_bytes(content[: dice.choice([len(content), dice.randrange(1, len(content))])])
+    damaged.write_bytes(content[: rng.choice([len(content), rng.randrange(1, len(content))])])
     with contextlib.suppress(CorruptSnapshot):
         fill_from_etcd(damaged, MemoryBackend(), lambda _: None)

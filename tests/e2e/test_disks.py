@@ -42,7 +42,7 @@ def require(kind: str) -> None:
 
 def lose_a_volume(program: Program, directory: Path, seed: int) -> str:
     """Lose a member's volume during a checkpoint, and mount it again; return what was wrong."""
-    dice = Random(seed)
+    rng = Random(seed)
     directory.mkdir()
     with LoopDisk(directory, "ext4", 512) as disk:
         cluster = ClusterProcess(program, directory=directory, data_dirs=[disk.path / "data"])
@@ -52,11 +52,11 @@ def lose_a_volume(program: Program, directory: Path, seed: int) -> str:
             target = Target("candidate", cluster.endpoints)
             with WritingLoad(target) as load:
                 load.wait_for_progress(200)
-                point = member.failpoint(f"checkpoint_before_{dice.choice(['sync', 'save'])}")
+                point = member.failpoint(f"checkpoint_before_{rng.choice(['sync', 'save'])}")
                 point.arm("hold")
-                time.sleep(dice.uniform(5.0, 6.0))  # a checkpoint has begun, and puts go on
+                time.sleep(rng.uniform(5.0, 6.0))  # a checkpoint has begun, and puts go on
                 point.release()
-                time.sleep(dice.choice([0, dice.uniform(0, 0.05)]))
+                time.sleep(rng.choice([0, rng.uniform(0, 0.05)]))
                 disk.lose()
                 time.sleep(0.2)
             if member.is_running:

@@ -98,25 +98,25 @@ def leader_of(cluster: ClusterProcess) -> MemberProcess:
                 return member
 
 
-def check_all(member: MemberProcess, writes: NotedWrites, dice: random.Random) -> None:
+def check_all(member: MemberProcess, writes: NotedWrites, rng: random.Random) -> None:
     first, last = writes.answered[0] + SLACK_MS, writes.answered[-1]
-    moments = [dice.randint(first, last) for _ in range(MOMENTS)]
+    moments = [rng.randint(first, last) for _ in range(MOMENTS)]
     for moment, found in zip(moments, times(member, moments=moments)["moments"], strict=True):
         writes.check(moment, int(found["revision"]))
 
 
-def check_as_people_ask(member: MemberProcess, writes: NotedWrites, dice: random.Random) -> None:
+def check_as_people_ask(member: MemberProcess, writes: NotedWrites, rng: random.Random) -> None:
     """Find revisions as `get --at` does, from the oldest moment that can be read on."""
     running = Session(settings_from({"endpoints": member.endpoint}, {}))
     first, last = int(times(member)["oldest"]["unix_ms"]), writes.answered[-1]
     for _ in range(MOMENTS):
-        moment = dice.randint(first, last)
+        moment = rng.randint(first, last)
         text = datetime.fromtimestamp(moment / 1000, UTC).isoformat()
         writes.check(moment, revision_at(running, text))
 
 
 def test_a_thousand_moments_find_their_revisions_whatever_happened_since(tmp_path: Path) -> None:
-    dice = random.Random(4)
+    rng = random.Random(4)
     with ClusterProcess(KVSTORED, 3) as cluster:
         with NotedWrites(cluster.endpoints) as writes:
             writes.wait_for(40)
@@ -134,11 +134,11 @@ def test_a_thousand_moments_find_their_revisions_whatever_happened_since(tmp_pat
         with NotedWrites(cluster.endpoints) as later:  # one more note, which all have to apply
             later.wait_for(30)
         for member in cluster.members:
-            check_all(member, writes, dice)
+            check_all(member, writes, rng)
             found = times(member)
             assert int(found["compact_revision"]) == compacted
             assert int(found["oldest"]["revision"]) >= compacted
-        check_as_people_ask(cluster.members[1], writes, dice)
+        check_as_people_ask(cluster.members[1], writes, rng)
         backup = tmp_path / "backup"
         ctl("--endpoints", cluster.endpoints[0], "snapshot", "save", str(backup))
     with ClusterProcess(KVSTORED) as alone:
@@ -152,7 +152,7 @@ def test_a_thousand_moments_find_their_revisions_whatever_happened_since(tmp_pat
         member.data_dir.rename(tmp_path / "former")
         (tmp_path / "data").rename(member.data_dir)
         alone.start()
-        check_all(member, writes, dice)
+        check_all(member, writes, rng)
 
 
 def test_a_revision_knows_when_it_was_made() -> None:

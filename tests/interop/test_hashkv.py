@@ -20,22 +20,22 @@ KEYS = [b"a", b"b", b"c", b"d"]
 
 def hashes_at_compact_revisions(program: Program, seed: int) -> list[tuple[int, int, int]]:
     """Some history, compacted, then restarted; repeated."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     hashes = []
     with ClusterProcess(program) as cluster:
         (member,) = cluster.members
         target = Target(program.name, cluster.endpoints)
         for _ in range(ROUNDS):
-            for _ in range(dice.randrange(1, 8)):
-                key = dice.choice(KEYS)
-                if dice.random() < 0.5:
+            for _ in range(rng.randrange(1, 8)):
+                key = rng.choice(KEYS)
+                if rng.random() < 0.5:
                     request = rpc_pb2.DeleteRangeRequest(key=key)
                     assert target.call("DeleteRange", request).is_ok
                 else:
-                    value = dice.randbytes(3)
+                    value = rng.randbytes(3)
                     assert target.call("Put", rpc_pb2.PutRequest(key=key, value=value)).is_ok
             revision = target.barrier(0)
-            if dice.random() < 0.3:
+            if rng.random() < 0.3:
                 continue
             compaction = rpc_pb2.CompactionRequest(revision=revision, physical=True)
             target.call("Compact", compaction)  # refused where the round changed nothing

@@ -50,7 +50,7 @@ def named(count: int) -> set[str]:
 def test_claims_go_with_their_pods_or_their_set_where_the_policy_says_so(
     seed: int, before: int, after: int, when_scaled: str, when_deleted: str
 ) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     with World(
         lambda one: [StatefulSetController(one), FollowingCollector(one, FOLLOWED)]
     ) as world:
@@ -62,13 +62,13 @@ def test_claims_go_with_their_pods_or_their_set_where_the_policy_says_so(
 
         live = world.api.objects(STATEFUL_SETS)[0]
         world.api.put(STATEFUL_SETS, {**live, "spec": {**live["spec"], "replicas": after}})
-        chaos(world, dice, 100, kills=True)
+        chaos(world, rng, 100, kills=True)
         settle(world)
         kept = after if when_scaled == "Delete" else max(before, after)
         assert claims(world) == named(kept) | {STRANGER}
 
         world.delete(STATEFUL_SETS, key_of(owner))
-        chaos(world, dice, 60, kills=False)
+        chaos(world, rng, 60, kills=False)
         settle(world)
         assert not world.api.objects(PODS)
         assert claims(world) == named(0 if when_deleted == "Delete" else kept) | {STRANGER}

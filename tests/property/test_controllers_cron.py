@@ -36,8 +36,8 @@ from tests.support.kube_world import World
 SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 12, deadline=None)
 
 
-def faults(world: World, dice: random.Random) -> None:
-    world.api.fault = lambda _verb, _resource: dice.choice([""] * 8 + ["refuse", "lose"])
+def faults(world: World, rng: random.Random) -> None:
+    world.api.fault = lambda _verb, _resource: rng.choice([""] * 8 + ["refuse", "lose"])
 
 
 def cron_job(policy: str, **spec: Any) -> JsonObject:
@@ -62,11 +62,11 @@ def running(world: World) -> list[JsonObject]:
     return [job for job in world.api.objects(JOBS) if not is_over(job)]
 
 
-def chaos(world: World, dice: random.Random) -> None:
-    faults(world, dice)
+def chaos(world: World, rng: random.Random) -> None:
+    faults(world, rng)
     for _ in range(250):
-        choice = dice.randrange(1 << 16)
-        match dice.randrange(10):
+        choice = rng.randrange(1 << 16)
+        match rng.randrange(10):
             case 0 | 1 | 2:
                 world.deliver(choice)
             case 3 | 4 | 5:
@@ -74,7 +74,7 @@ def chaos(world: World, dice: random.Random) -> None:
             case 6 | 7:
                 world.elapse(choice % 30)
             case 8 if jobs := running(world):
-                end_job(world, dice.choice(jobs), dice.choice(["Complete", "Failed"]))
+                end_job(world, rng.choice(jobs), rng.choice(["Complete", "Failed"]))
             case 9 if choice % 8 == 0:
                 world.restart()
             case _:
@@ -84,7 +84,7 @@ def chaos(world: World, dice: random.Random) -> None:
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32), policy=st.sampled_from(["Allow", "Forbid", "Replace"]))
 def test_every_minute_has_one_job_at_most_and_policies_are_kept(seed: int, policy: str) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     made: set[str] = set()
     with World(lambda environment: [CronJobController(environment)]) as world:
         world.api.put(CRON_JOBS, cron_job(policy))
@@ -99,7 +99,7 @@ def test_every_minute_has_one_job_at_most_and_policies_are_kept(seed: int, polic
             world.api.writes.clear()
 
         world.check = kept
-        chaos(world, dice)
+        chaos(world, rng)
         assert made
         for job in running(world):
             end_job(world, job, "Complete")
@@ -135,23 +135,23 @@ async def discover() -> Sequence[Resource]:
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
 def test_a_quota_ends_with_what_is_used(seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     hard = {"pods": "10", "requests.cpu": "8", "configmaps": "5", "count/jobs.batch": "4"}
     with World(lambda environment: [ResourceQuotaController(environment, discover)]) as world:
         quota = {"metadata": {"namespace": "default", "name": "q"}, "spec": {"hard": hard}}
         world.api.put(RESOURCE_QUOTAS, quota)
         for number in range(4):
             world.api.put(JOBS, {"metadata": {"namespace": "default", "name": f"j{number}"}})
-        faults(world, dice)
+        faults(world, rng)
         for number in range(120):
-            choice = dice.randrange(1 << 16)
-            match dice.randrange(8):
+            choice = rng.randrange(1 << 16)
+            match rng.randrange(8):
                 case 0 | 1:
                     world.api.put(PODS, pod(f"p{number}", cpu="500m"))
                 case 2 if pods := world.api.objects(PODS):
-                    world.api.remove(PODS, key_of(dice.choice(pods)))
+                    world.api.remove(PODS, key_of(rng.choice(pods)))
                 case 3 if pods := world.api.objects(PODS):
-                    one = dice.choice(pods)
+                    one = rng.choice(pods)
                     world.api.put(PODS, {**one, "status": {"phase": "Succeeded"}})
                 case 4 if choice % 8 == 0:
                     world.restart()
@@ -188,14 +188,14 @@ def test_a_token_secret_is_filled_once_and_goes_with_its_account() -> None:
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
 def test_endpoints_of_somebody_are_mirrored_until_they_go(seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     with World(lambda environment: [SliceMirroringController(environment)]) as world:
         metadata = {"namespace": "default", "name": "db"}
         world.api.put(SERVICES, {"metadata": metadata, "spec": {"ports": [{"port": 80}]}})
-        faults(world, dice)
+        faults(world, rng)
         for _ in range(60):
-            choice = dice.randrange(1 << 16)
-            match dice.randrange(6):
+            choice = rng.randrange(1 << 16)
+            match rng.randrange(6):
                 case 0:
                     subsets = [
                         {

@@ -93,11 +93,11 @@ def test_a_stateful_set_ends_with_its_numbers_and_its_template(
 ) -> None:
     claim = {"metadata": {"name": "data"}, "spec": {"resources": {"requests": {"storage": "1Gi"}}}}
     with make_world() as world:
-        dice = random.Random(seed)
+        rng = random.Random(seed)
         world.api.put(STATEFUL_SETS, stateful_set(replicas, policy, volumeClaimTemplates=[claim]))
-        chaos(world, dice, 120, kills=True)
+        chaos(world, rng, 120, kills=True)
         change(world, STATEFUL_SETS, replicas=then, template=template("2"))
-        chaos(world, dice, 120, kills=True)
+        chaos(world, rng, 120, kills=True)
         settle(world)
         names = [string_at(pod, "metadata", "name") for pod in ready(world)]
         assert names == [f"db-{number}" for number in range(then)]
@@ -165,11 +165,11 @@ def test_a_rollout_takes_one_pod_at_a_time_and_stops_at_the_partition(
 )
 def test_daemons_run_once_on_every_node_they_are_for(seed: int, limits: tuple[Any, Any]) -> None:
     with make_world() as world:
-        dice = random.Random(seed)
+        rng = random.Random(seed)
         world.api.put(DAEMON_SETS, daemon_set(maxSurge=limits[0], maxUnavailable=limits[1]))
         for number in range(4):
             world.api.put(NODES, node(f"n{number}"))
-        chaos(world, dice, 120, kills=True)
+        chaos(world, rng, 120, kills=True)
         taint = {"key": "out", "effect": "NoExecute"}
         world.api.put(NODES, node("n0", taints=[taint]))
         world.api.put(NODES, node("n4"))
@@ -182,7 +182,7 @@ def test_daemons_run_once_on_every_node_they_are_for(seed: int, limits: tuple[An
             ),
         )
         change(world, DAEMON_SETS, template=template("2"))
-        chaos(world, dice, 150, kills=True)
+        chaos(world, rng, 150, kills=True)
         settle(world)
         places = sorted(string_at(pod, "spec", "nodeName") for pod in ready(world))
         assert places == ["n1", "n2", "n3", "n4"]

@@ -39,17 +39,17 @@ def pod(number: int, port: int, app: str) -> JsonObject:
     }
 
 
-def happen(world: World, dice: random.Random, count: int) -> None:
+def happen(world: World, rng: random.Random, count: int) -> None:
     def fault(_verb: str, _resource: object) -> str:
-        return dice.choice([""] * 8 + ["refuse", "lose"])
+        return rng.choice([""] * 8 + ["refuse", "lose"])
 
     world.api.fault = fault
     for _ in range(count):
-        choice = dice.randrange(1 << 16)
-        match dice.randrange(10):
+        choice = rng.randrange(1 << 16)
+        match rng.randrange(10):
             case 0:
-                app = dice.choice(["web", "web", "other"])
-                world.api.put(PODS, pod(choice % 8, dice.choice([8080, 9090]), app))
+                app = rng.choice(["web", "web", "other"])
+                world.api.put(PODS, pod(choice % 8, rng.choice([8080, 9090]), app))
             case 1 if pods := world.api.objects(PODS):
                 set_pod_status(world, pods[choice % len(pods)], "Running", ready=bool(choice & 256))
             case 2 if pods := world.api.objects(PODS):
@@ -86,9 +86,9 @@ def in_subsets(value: JsonObject) -> list[tuple[str, int, bool]]:
 @given(seed=st.integers(0, 1 << 32))
 def test_both_forms_end_equal_to_the_pods_that_a_service_selects(seed: int) -> None:
     with make_world() as world:
-        dice = random.Random(seed)
+        rng = random.Random(seed)
         world.api.put(SERVICES, SERVICE)
-        happen(world, dice, 150)
+        happen(world, rng, 150)
         world.settle()
         expected = sorted(
             (

@@ -39,9 +39,9 @@ def job(**spec: Any) -> JsonObject:
 class Node:
     """Ends pods, and knows how often each end was seen."""
 
-    def __init__(self, world: World, dice: random.Random, failures: int) -> None:
+    def __init__(self, world: World, rng: random.Random, failures: int) -> None:
         self.world = world
-        self.dice = dice
+        self.rng = rng
         self.failures = failures
         self.succeeded: set[str] = set()
         self.failed: set[str] = set()
@@ -54,12 +54,12 @@ class Node:
         ]
         if not pods:
             return False
-        pod = self.dice.choice(pods)
+        pod = self.rng.choice(pods)
         if is_deleting(pod):
             return self._vanish(pod)
         if not string_at(pod, "spec", "nodeName"):
             self.world.api.put(PODS, {**pod, "spec": {**pod["spec"], "nodeName": "n1"}})
-        elif self.failures and self.dice.random() < 0.4:
+        elif self.failures and self.rng.random() < 0.4:
             self.failures -= 1
             self.failed.add(pod["metadata"]["uid"])
             set_pod_status(self.world, pod, "Failed", ready=False)
@@ -105,7 +105,7 @@ def test_a_job_completes_and_counts_every_end_once(
             assert len(active) <= parallelism
 
         world.check = never_too_many
-        chaos(world, node.dice, 200, kills=False, node_step=lambda _, __: node.step())
+        chaos(world, node.rng, 200, kills=False, node_step=lambda _, __: node.step())
         world.settle(between=node.step)
         found = the_job(world)
         assert job_plan.is_said(found, "Complete")
@@ -126,7 +126,7 @@ def test_a_job_whose_pods_fail_too_often_fails_and_leaves_nothing_running(
     with make_world() as world:
         node = Node(world, random.Random(seed), 1000)
         world.api.put(JOBS, job(completions=50, parallelism=2, backoffLimit=limit))
-        chaos(world, node.dice, 150, kills=False, node_step=lambda _, __: node.step())
+        chaos(world, node.rng, 150, kills=False, node_step=lambda _, __: node.step())
         world.settle(between=node.step)
         found = the_job(world)
         assert job_plan.is_said(found, "Failed")
@@ -142,7 +142,7 @@ def test_a_suspended_job_runs_nothing_and_what_it_ended_did_not_fail(seed: int) 
     with make_world() as world:
         node = Node(world, random.Random(seed), 0)
         world.api.put(JOBS, job(completions=4, parallelism=4))
-        chaos(world, node.dice, 15, kills=False, node_step=lambda _, __: node.step())
+        chaos(world, node.rng, 15, kills=False, node_step=lambda _, __: node.step())
         live = the_job(world)
         world.api.put(JOBS, {**live, "spec": {**live["spec"], "suspend": True}})
         world.settle(between=node.step)

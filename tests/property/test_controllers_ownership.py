@@ -65,26 +65,26 @@ def everything(world: World) -> dict[str, JsonObject]:
     return {uid_of(one): one for resource in FOLLOWED for one in world.api.objects(resource)}
 
 
-def happen(world: World, dice: random.Random, count: int) -> None:
+def happen(world: World, rng: random.Random, count: int) -> None:
     """Objects come with owners that are or were there, and are deleted in one of three ways."""
 
     def fault(_verb: str, _resource: object) -> str:
-        return dice.choice([""] * 8 + ["refuse", "lose"])
+        return rng.choice([""] * 8 + ["refuse", "lose"])
 
     ever: list[JsonObject] = []
     for number in range(count):
-        choice = dice.randrange(1 << 16)
+        choice = rng.randrange(1 << 16)
         world.api.fault = lambda _verb, _resource: ""
-        match dice.randrange(8):
+        match rng.randrange(8):
             case 0 | 1:
-                owners = dice.sample(ever, min(len(ever), dice.choice([0, 1, 1, 2])))
-                resource = dice.choice(FOLLOWED)
+                owners = rng.sample(ever, min(len(ever), rng.choice([0, 1, 1, 2])))
+                resource = rng.choice(FOLLOWED)
                 one = thing(resource, f"o{number}", *owners, blocks=bool(choice & 1))
                 ever.append(world.api.put(resource, one))
             case 2 if present := everything(world):
-                one = dice.choice(list(present.values()))
+                one = rng.choice(list(present.values()))
                 resource = next(each for each in FOLLOWED if each.kind == one["kind"])
-                policy = dice.choice(["Background", "Foreground", "Orphan"])
+                policy = rng.choice(["Background", "Foreground", "Orphan"])
                 deleting = world.api.delete(
                     ref_to(resource, one), DeleteOptions(propagation=policy)
                 )
@@ -177,7 +177,7 @@ def test_an_owner_may_be_named_by_any_version() -> None:
 def test_a_namespace_that_goes_takes_everything_with_it_and_the_others_have_their_own(
     seed: int,
 ) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
 
     def make(environment: Environment) -> list[object]:
         return [
@@ -190,11 +190,11 @@ def test_a_namespace_that_goes_takes_everything_with_it_and_the_others_have_thei
         for name in ("default", "going", "other"):
             spec = {"finalizers": ["kubernetes"]}
             world.api.put(NAMESPACES, {"metadata": {"name": name}, "spec": spec})
-        world.api.fault = lambda _verb, _resource: dice.choice([""] * 8 + ["refuse", "lose"])
+        world.api.fault = lambda _verb, _resource: rng.choice([""] * 8 + ["refuse", "lose"])
         is_going = False
         for number in range(100):
-            choice = dice.randrange(1 << 16)
-            match dice.randrange(7):
+            choice = rng.randrange(1 << 16)
+            match rng.randrange(7):
                 case 0 if not is_going:
                     one = {"metadata": {"namespace": "going", "name": f"c{number}"}, "data": {}}
                     world.api.put(CONFIG_MAPS, one)

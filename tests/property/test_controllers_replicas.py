@@ -80,7 +80,7 @@ def test_a_replica_set_ends_with_the_wanted_pods_and_never_had_more(
     seed: int, replicas: int, then: int
 ) -> None:
     with make_world() as world:
-        dice = random.Random(seed)
+        rng = random.Random(seed)
         world.api.put(REPLICA_SETS, replica_set(replicas))
 
         def never_more() -> None:
@@ -88,10 +88,10 @@ def test_a_replica_set_ends_with_the_wanted_pods_and_never_had_more(
             assert len(active_pods(world)) <= max(replicas, then)
 
         world.check = never_more
-        chaos(world, dice, 120, kills=True)
+        chaos(world, rng, 120, kills=True)
         owner = world.api.objects(REPLICA_SETS)[0]
         world.api.put(REPLICA_SETS, {**owner, "spec": {**owner["spec"], "replicas": then}})
-        chaos(world, dice, 60, kills=True)
+        chaos(world, rng, 60, kills=True)
         settle(world)
         assert_rests_at(world, then)
         status = world.api.objects(REPLICA_SETS)[0]["status"]
@@ -112,7 +112,7 @@ def test_a_rollout_keeps_within_surge_and_availability(
     seed: int, replicas: int, limits: tuple[Any, Any]
 ) -> None:
     with make_world() as world:
-        dice = random.Random(seed)
+        rng = random.Random(seed)
         world.api.put(DEPLOYMENTS, deployment(replicas, "1", *limits))
         settle(world)
         assert_rests_at(world, replicas)
@@ -129,7 +129,7 @@ def test_a_rollout_keeps_within_surge_and_availability(
             world.api.put(
                 DEPLOYMENTS, {**live, "spec": {**live["spec"], "template": template(version)}}
             )
-            chaos(world, dice, 150, kills=False)
+            chaos(world, rng, 150, kills=False)
         settle(world)
         assert_rests_at(world, replicas)
         images = {member(pod, "spec", "containers")[0]["image"] for pod in active_pods(world)}

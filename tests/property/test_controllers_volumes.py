@@ -163,7 +163,7 @@ def test_a_claim_that_nothing_fits_says_why() -> None:
 @settings(max_examples=EXAMPLES, deadline=None)
 @given(st.integers(0, 2**32))
 def test_no_volume_has_two_claims_and_all_that_can_be_bound_are(seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     with World(controllers) as world:
 
         def check() -> None:
@@ -171,13 +171,13 @@ def test_no_volume_has_two_claims_and_all_that_can_be_bound_are(seed: int) -> No
             assert len(taken) == len(set(taken)), "two claims have one volume"
 
         world.check = check
-        world.api.fault = lambda _verb, _resource: dice.choice([""] * 8 + ["refuse", "lose"])
+        world.api.fault = lambda _verb, _resource: rng.choice([""] * 8 + ["refuse", "lose"])
         for number in range(4):
             world.api.put(PERSISTENT_VOLUMES, volume(f"v{number}", f"{number + 1}Gi"))
             world.api.put(PERSISTENT_VOLUME_CLAIMS, claim(f"c{number}", f"{number + 1}Gi"))
         for _ in range(60):
-            choice = dice.randrange(1 << 16)
-            match dice.randrange(8):
+            choice = rng.randrange(1 << 16)
+            match rng.randrange(8):
                 case 0 | 1 | 2:
                     world.deliver(choice)
                 case 3 | 4 | 5:

@@ -161,12 +161,12 @@ class History:
         self.states.append(after(self.states[-1], seed))
         apply(self.backend, index, seed, self.note_write)
         self.note_write()
-        dice = self.random.random()
+        rng = self.random.random()
         if self.checkpoint is None:
-            if dice < 0.3:
+            if rng < 0.3:
                 self.checkpoint = self.backend.begin_checkpoint()
                 self.release_pins(self.checkpoint)
-        elif dice < 0.4:
+        elif rng < 0.4:
             self.checkpoint.make_durable()
             self.checkpoint.finish()
             self.checkpoint = None

@@ -55,12 +55,12 @@ class World:
     """One cluster, its clients' writes, and the model of what must be there."""
 
     def __init__(self, directory: Path, seed: int, members: int, *, is_pinned: bool = True) -> None:
-        self.dice = dice = Random(seed)
+        self.rng = rng = Random(seed)
         self.keyspaces: list[PowerCutKeyspaces] = []
 
         def make(member: MemberId) -> PowerCutKeyspaces:
             place = directory / f"member.{member}"
-            made = PowerCutKeyspaces(place, _LIMITS, dice, is_pinned=is_pinned)
+            made = PowerCutKeyspaces(place, _LIMITS, rng, is_pinned=is_pinned)
             self.keyspaces.append(made)
             return made
 
@@ -76,10 +76,10 @@ class World:
         lab = self.lab
         for _ in range(cuts):
             lab.leader()
-            for _ in range(self.dice.randint(3, 40)):
+            for _ in range(self.rng.randint(3, 40)):
                 self._write()
-                lab.elapse(self.dice.choice((0.0001, 0.002, 0.02)))
-            victims = list(lab.machines) if of_all else [self.dice.choice(lab.machines)]
+                lab.elapse(self.rng.choice((0.0001, 0.002, 0.02)))
+            victims = list(lab.machines) if of_all else [self.rng.choice(lab.machines)]
             for victim in victims:
                 self._cut(victim)
             for victim in victims:
@@ -90,18 +90,18 @@ class World:
             keyspaces.kill()
 
     def _write(self) -> None:
-        machine = self.dice.choice(self.lab.machines)
-        key = self.dice.choice(KEYS)
+        machine = self.rng.choice(self.lab.machines)
+        key = self.rng.choice(KEYS)
         self._numbers += 1
-        if self.dice.random() < 0.1:
+        if self.rng.random() < 0.1:
             revision = self.lab.oracle.last_revision - 5
             self.lab.ask(machine, "KV/Compact", rpc_pb2.CompactionRequest(revision=revision), [])
         request = rpc_pb2.TxnRequest()
         put = request.success.add().request_put
         put.key = key
-        put.value = b"%d " % self._numbers + self.dice.randbytes(self.dice.choice(SIZES))
-        if self.dice.random() < 0.2:
-            request.success.add().request_delete_range.key = self.dice.choice(KEYS) + b"/none"
+        put.value = b"%d " % self._numbers + self.rng.randbytes(self.rng.choice(SIZES))
+        if self.rng.random() < 0.2:
+            request.success.add().request_delete_range.key = self.rng.choice(KEYS) + b"/none"
         noted = _Acknowledged(self.acknowledged[key], put.value)
         self.lab.ask(machine, "KV/Txn", request, noted)
 

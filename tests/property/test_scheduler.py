@@ -27,7 +27,7 @@ class Desk:
     def __init__(self, seed: int) -> None:
         self.clock = SettableClock()
         self.api = ApiTwin(self.clock)
-        self.dice = random.Random(seed)
+        self.rng = random.Random(seed)
         self.restart()
 
     def restart(self) -> None:
@@ -41,7 +41,7 @@ class Desk:
     def deliver(self) -> bool:
         behind = self.informers.behind()
         if behind:
-            self.informers.deliver(self.dice.choice(behind))
+            self.informers.deliver(self.rng.choice(behind))
         return bool(behind)
 
     def used(self) -> dict[str, int]:
@@ -63,26 +63,26 @@ class Desk:
 
 async def scenario(seed: int) -> None:
     desk = Desk(seed)
-    dice = desk.dice
+    rng = desk.rng
     for number in range(3):
-        desk.api.put(NODES, node(f"n{number}", cpu=str(dice.choice([1, 2, 4]))))
+        desk.api.put(NODES, node(f"n{number}", cpu=str(rng.choice([1, 2, 4]))))
 
     def fault(_verb: str, _resource: object) -> str:
-        return dice.choice([""] * 6 + ["refuse", "lose"])
+        return rng.choice([""] * 6 + ["refuse", "lose"])
 
     desk.api.fault = fault
     for number in range(150):
-        match dice.randrange(9):
+        match rng.randrange(9):
             case 0 | 1:
-                cpu = f"{dice.choice([100, 500, 900, 1500])}m"
-                desk.api.put(PODS, pod(f"p{number}", cpu=cpu, priority=dice.choice([0, 0, 5])))
+                cpu = f"{rng.choice([100, 500, 900, 1500])}m"
+                desk.api.put(PODS, pod(f"p{number}", cpu=cpu, priority=rng.choice([0, 0, 5])))
             case 2 if pods := desk.api.objects(PODS):
-                one = dice.choice(pods)
+                one = rng.choice(pods)
                 desk.api.remove(PODS, f"default/{one['metadata']['name']}")
             case 3 if number % 5 == 0:
                 desk.restart()
             case 4:
-                desk.clock.now += dice.choice([0.5, 2, 11])
+                desk.clock.now += rng.choice([0.5, 2, 11])
             case 5 | 6:
                 desk.deliver()
             case _:

@@ -61,30 +61,30 @@ class Model:
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
 def test_a_kept_snapshot_equals_one_made_anew(seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     cache, model = Cache(dict), Model()
     names = [f"n{number}" for number in range(4)]
     for step in range(80):
-        uid = f"uid-p{dice.randrange(8)}"
-        match dice.randrange(8):
+        uid = f"uid-p{rng.randrange(8)}"
+        match rng.randrange(8):
             case 0:
-                one = node(dice.choice(names), cpu=dice.choice(["1", "4"]), labels={"z": str(step)})
+                one = node(rng.choice(names), cpu=rng.choice(["1", "4"]), labels={"z": str(step)})
                 model.nodes[one["metadata"]["name"]] = one
                 cache.set_node(one)
             case 1:
-                name = dice.choice(names)
+                name = rng.choice(names)
                 model.nodes.pop(name, None)
                 cache.remove_node(name)
             case 2 | 3 if uid not in model.pods:
                 one = pod(
-                    uid.removeprefix("uid-"), cpu=dice.choice(["100m", "1"]), host_port=step + 1
+                    uid.removeprefix("uid-"), cpu=rng.choice(["100m", "1"]), host_port=step + 1
                 )
-                one["spec"]["priority"] = dice.choice([0, 5])
-                one["status"] = {"nominatedNodeName": dice.choice(["", *names])}
+                one["spec"]["priority"] = rng.choice([0, 5])
+                one["status"] = {"nominatedNodeName": rng.choice(["", *names])}
                 model.pods[uid] = one
                 cache.set_pod(one)
             case 4 if uid in model.pods and not string_at(model.pods[uid], "spec", "nodeName"):
-                model.assumed[uid] = dice.choice(names)
+                model.assumed[uid] = rng.choice(names)
                 cache.assume(PodInfo(model.pods[uid], model.assumed[uid]))
             case 5 if uid in model.assumed:
                 del model.assumed[uid]
@@ -93,7 +93,7 @@ def test_a_kept_snapshot_equals_one_made_anew(seed: int) -> None:
             case 6 if uid in model.pods:
                 one = model.pods[uid]
                 name = string_at(one, "spec", "nodeName") or model.assumed.pop(uid, "n0")
-                phase = dice.choice(["Running", "Running", "Succeeded"])
+                phase = rng.choice(["Running", "Running", "Succeeded"])
                 model.assumed.pop(uid, None)
                 one = {**one, "spec": {**one["spec"], "nodeName": name}, "status": {"phase": phase}}
                 model.pods[uid] = one
@@ -104,5 +104,5 @@ def test_a_kept_snapshot_equals_one_made_anew(seed: int) -> None:
                 cache.remove_pod(uid)
             case _:
                 pass
-        asking = PodInfo(pod("asking", priority=dice.choice([0, 3])))
+        asking = PodInfo(pod("asking", priority=rng.choice([0, 3])))
         assert shown(cache.snapshot(asking)) == shown(model.snapshot(asking))

@@ -58,7 +58,7 @@ class Machine:
     def __init__(self, seed: int) -> None:
         self.clock = SettableClock()
         self.api = ApiTwin(self.clock)
-        self.dice = random.Random(seed)
+        self.rng = random.Random(seed)
         self.start()
 
     def start(self) -> None:
@@ -78,7 +78,7 @@ class Machine:
     def deliver(self) -> bool:
         late = [(view, one) for view in self.views for one in view.behind()]
         if late:
-            view, one = self.dice.choice(late)
+            view, one = self.rng.choice(late)
             view.deliver(one)
         return bool(late)
 
@@ -108,7 +108,7 @@ class Machine:
 
 async def scenario(seed: int) -> None:
     machine = Machine(seed)
-    dice = machine.dice
+    rng = machine.rng
     late = {"volumeBindingMode": "WaitForFirstConsumer"}
     storage_class = {"metadata": {"name": "local"}, **late}
     provisioner = {"provisioner": "kubernetes.io/no-provisioner"}
@@ -120,13 +120,13 @@ async def scenario(seed: int) -> None:
         machine.api.put(PODS, pod(f"p{number}", volumes=volumes))
     for number in (1, 2):
         machine.api.put(PERSISTENT_VOLUMES, volume(number))
-    machine.api.fault = lambda _verb, _resource: dice.choice([""] * 8 + ["refuse", "lose"])
+    machine.api.fault = lambda _verb, _resource: rng.choice([""] * 8 + ["refuse", "lose"])
     for number in range(80):
-        match dice.randrange(8):
+        match rng.randrange(8):
             case 0 if number % 5 == 0:
                 machine.start()
             case 1:
-                machine.clock.now += dice.choice([0.5, 2, 11])
+                machine.clock.now += rng.choice([0.5, 2, 11])
             case 2 | 3 | 4:
                 machine.deliver()
             case 5:

@@ -37,7 +37,7 @@ class Cluster:
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
         self.world = World(seed, is_traced=is_traced)
         self.checkers = Checkers(self.world)
-        self.profile = Profile.draw(self.world.dice)
+        self.profile = Profile.draw(self.world.rng)
         self.network = SimNetwork(
             self.world,
             delay_s=self.profile.delay_s,
@@ -77,7 +77,7 @@ class Cluster:
     # --- machines
 
     def _add(self, node_id: MemberId, first: Membership) -> HashChainMember:
-        dice = self.world.dice
+        rng = self.world.rng
         member = HashChainMember(
             node_id,
             self.world,
@@ -85,7 +85,7 @@ class Cluster:
             self.checkers,
             self.profile,
             first,
-            SectorDisk(node_id, dice) if self.profile.real_log else MemoryDisk(dice),
+            SectorDisk(node_id, rng) if self.profile.real_log else MemoryDisk(rng),
         )
         member.on_crash = lambda member, why: self._check_durability(why)
         member.on_commit = self._committed
@@ -113,7 +113,7 @@ class Cluster:
         self._check_durability(f"commit by {member.node_id}")
         for gone in member.state.membership.removed:
             removed = self.members[gone]
-            if not removed.is_removed and self.world.dice.random() < 0.1:
+            if not removed.is_removed and self.world.rng.random() < 0.1:
                 # A peer refuses it, and it stops for good.
                 removed.is_removed = True
                 self.world.after(0.0, removed.crash)
@@ -141,7 +141,7 @@ class Cluster:
 
     def _at_rate(self, rate: float, action: Callable[[], None]) -> None:
         if rate:
-            self._every(partial(self.world.dice.expovariate, rate), action)
+            self._every(partial(self.world.rng.expovariate, rate), action)
 
     def _every(
         self, wait_s: Callable[[], float], action: Callable[[], None], *, is_for_ever: bool = False
@@ -160,7 +160,7 @@ class Cluster:
         for leader in self._leaders:
             if leader.backlog > _BACKLOG_MAX:
                 continue
-            for _ in range(self.world.dice.randint(1, self.profile.burst)):
+            for _ in range(self.world.rng.randint(1, self.profile.burst)):
                 leader.propose(self._next_command())
 
     def _next_command(self) -> bytes:
@@ -169,16 +169,16 @@ class Cluster:
 
     def _read(self) -> None:
         # Half of them at whoever believes to lead: an old leader must not answer.
-        asked = self._leaders if self.world.dice.random() < 0.5 else self._awake
+        asked = self._leaders if self.world.rng.random() < 0.5 else self._awake
         if asked:
-            member = self.world.dice.choice(asked)
-            for _ in range(self.world.dice.randint(1, _READS_AT_ONCE)):
+            member = self.world.rng.choice(asked)
+            for _ in range(self.world.rng.randint(1, _READS_AT_ONCE)):
                 member.read()
 
     def _compact(self) -> None:
         for member in self._awake:
-            if self.world.dice.random() < 0.5:
-                member.compact(self.world.dice.randint(0, self.profile.retained_entries))
+            if self.world.rng.random() < 0.5:
+                member.compact(self.world.rng.randint(0, self.profile.retained_entries))
 
     def _transfer(self) -> None:
         for leader in self._leaders:
@@ -188,14 +188,14 @@ class Cluster:
     # --- membership
 
     def _change_membership(self) -> None:
-        dice = self.world.dice
+        rng = self.world.rng
         if not self._leaders:
             return
-        leader = dice.choice(self._leaders)
+        leader = rng.choice(self._leaders)
         now = leader.membership
         voters, learners, removed = now.voters, now.learners, now.removed
         newcomer: MemberId | None = None
-        what = dice.random()
+        what = rng.random()
         if what < 0.5 and len(now.members) < _MEMBERS_MAX:
             newcomer = MemberId(max(self.members) + 1)
             if what < 0.3:
@@ -203,10 +203,10 @@ class Cluster:
             else:
                 voters |= {newcomer}
         elif what < 0.75 and learners:
-            promoted = dice.choice(sorted(learners))
+            promoted = rng.choice(sorted(learners))
             voters, learners = voters | {promoted}, learners - {promoted}
         elif len(voters) > 1:
-            gone = dice.choice(sorted(now.members))
+            gone = rng.choice(sorted(now.members))
             voters, learners, removed = voters - {gone}, learners - {gone}, removed | {gone}
         else:
             return
@@ -215,19 +215,19 @@ class Cluster:
             return
         if newcomer is not None:
             self._add(newcomer, Membership()).start()
-        if dice.random() < self.profile.change_crashes:
+        if rng.random() < self.profile.change_crashes:
             self.checkers.note("fault: change_cut_short")
             leader.stall_disk(_CUT_SHORT_S)
-            self.world.after(dice.uniform(0.0, _CUT_SHORT_S), self._crash, [leader])
+            self.world.after(rng.uniform(0.0, _CUT_SHORT_S), self._crash, [leader])
 
     # --- faults
 
     def _fault(self) -> None:
-        dice, weights = self.world.dice, self.profile.weights
+        rng, weights = self.world.rng, self.profile.weights
         is_late = self.world.now - START > self.faults_for_s
-        if is_late and faults_in(self.counts) >= FAULTS_MIN and dice.random() < _MERCY:
+        if is_late and faults_in(self.counts) >= FAULTS_MIN and rng.random() < _MERCY:
             return
-        kind = dice.choice([name for name, weight in weights.items() for _ in range(weight)])
+        kind = rng.choice([name for name, weight in weights.items() for _ in range(weight)])
         present = sorted(node_id for node_id, each in self.members.items() if not each.is_removed)
         if not self._alive or (len(present) < 2 and kind not in _LONELY_FAULTS):
             return
@@ -235,63 +235,63 @@ class Cluster:
         self._faults[kind](present)
 
     def _crash_one(self, present: list[MemberId]) -> None:
-        dice = self.world.dice
-        victim = dice.choice(self._alive)
-        if self._leaders and dice.random() < 0.5:
-            victim = dice.choice(self._leaders)
+        rng = self.world.rng
+        victim = rng.choice(self._alive)
+        if self._leaders and rng.random() < 0.5:
+            victim = rng.choice(self._leaders)
         self._crash([victim])
 
     def _crash_all(self, present: list[MemberId]) -> None:
         self._crash(self._alive)
 
     def _break(self, present: list[MemberId]) -> None:
-        self.network.break_link(*self.world.dice.sample(present, 2))
+        self.network.break_link(*self.world.rng.sample(present, 2))
 
     def _stall(self, present: list[MemberId]) -> None:
-        dice = self.world.dice
-        sender, receiver = dice.sample(present, 2)
-        until = self.world.now + dice.choice((0.1, 1.0, 5.0)) * dice.random()
+        rng = self.world.rng
+        sender, receiver = rng.sample(present, 2)
+        until = self.world.now + rng.choice((0.1, 1.0, 5.0)) * rng.random()
         self.network.stall(sender, receiver, until)
 
     def _slow_disk(self, present: list[MemberId]) -> None:
-        dice = self.world.dice
-        dice.choice(self._alive).stall_disk(dice.choice((0.1, 1.0, 3.0)) * dice.random())
+        rng = self.world.rng
+        rng.choice(self._alive).stall_disk(rng.choice((0.1, 1.0, 3.0)) * rng.random())
 
     def _pause(self, present: list[MemberId]) -> None:
-        dice = self.world.dice
-        dice.choice(self._alive).pause(dice.choice((0.1, 1.0, 3.0)) * dice.random())
+        rng = self.world.rng
+        rng.choice(self._alive).pause(rng.choice((0.1, 1.0, 3.0)) * rng.random())
 
     def _crash(self, victims: list[HashChainMember]) -> None:
-        dice = self.world.dice
+        rng = self.world.rng
         for victim in victims:
             victim.crash()
-            down_s = dice.choice((0.01, 0.5, 3.0)) * (0.5 + dice.random())
+            down_s = rng.choice((0.01, 0.5, 3.0)) * (0.5 + rng.random())
             self.world.after(down_s, self._restart, victim)
 
     def _partition(self, present: list[MemberId]) -> None:
-        dice = self.world.dice
-        side = sorted(dice.sample(present, dice.randint(1, len(present) - 1)))
-        loses_all = dice.random() < 0.5
-        is_partial = dice.random() < 0.3
+        rng = self.world.rng
+        side = sorted(rng.sample(present, rng.randint(1, len(present) - 1)))
+        loses_all = rng.random() < 0.5
+        is_partial = rng.random() < 0.3
         for one in side:
             for two in present:
-                if two not in side and (not is_partial or dice.random() < 0.6):
+                if two not in side and (not is_partial or rng.random() < 0.6):
                     self.network.cut(one, two, loses_all=loses_all)
-        self.world.after(dice.choice((0.2, 1.0, 6.0)) * (0.5 + dice.random()), self.network.heal)
+        self.world.after(rng.choice((0.2, 1.0, 6.0)) * (0.5 + rng.random()), self.network.heal)
 
     def _leave_with_old_leader(self, present: list[MemberId]) -> None:
         """Cut a leader off with one follower, whose answers are stuck on their way."""
-        dice = self.world.dice
+        rng = self.world.rng
         if not self._leaders:
             return
-        leader = dice.choice(self._leaders).node_id
-        follower = dice.choice([node_id for node_id in present if node_id != leader])
-        self.network.stall(follower, leader, self.world.now + dice.uniform(1.0, 8.0))
+        leader = rng.choice(self._leaders).node_id
+        follower = rng.choice([node_id for node_id in present if node_id != leader])
+        self.network.stall(follower, leader, self.world.now + rng.uniform(1.0, 8.0))
         for one in (leader, follower):
             for two in present:
                 if two not in {leader, follower}:
                     self.network.cut(one, two)
-        self.world.after(dice.uniform(1.0, 5.0), self.network.heal)
+        self.world.after(rng.uniform(1.0, 5.0), self.network.heal)
 
     # --- the end
 

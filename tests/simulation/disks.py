@@ -47,8 +47,8 @@ class NodeDisk(Protocol):
 class MemoryDisk:
     """A log in memory: some first part of the records not yet synced survives a crash."""
 
-    def __init__(self, dice: Random) -> None:
-        self._dice = dice
+    def __init__(self, rng: Random) -> None:
+        self._rng = rng
         self._image = Image()
         self._log = MemoryLog(self._image)
 
@@ -57,7 +57,7 @@ class MemoryDisk:
         return self._log, self._log.recovered()  # type: ignore[return-value]  # its twin
 
     def crash(self, journal: Journal, unfinished: SyncJob | None) -> None:
-        self._log.crash(self._dice)
+        self._log.crash(self._rng)
 
     def holds(self, journal: Journal, index: LogIndex, term: Term) -> bool:
         image = self._image
@@ -70,8 +70,8 @@ class MemoryDisk:
 class SectorDisk:
     """The real log on a disk that loses any part of what was not synced."""
 
-    def __init__(self, node_id: MemberId, dice: Random) -> None:
-        self._entropy = SeededEntropy(dice)
+    def __init__(self, node_id: MemberId, rng: Random) -> None:
+        self._entropy = SeededEntropy(rng)
         self._disk = SimDisk()
         self._identity = WalIdentity(ClusterId(1), node_id)
         self._promised: dict[LogIndex, Term] = {}

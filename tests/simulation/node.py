@@ -74,7 +74,7 @@ class HashChainMember:
         self.node_id = node_id
         self.is_alive = False
         self.is_removed = False
-        self.rate = 1.0 + world.dice.uniform(-profile.drift, profile.drift)
+        self.rate = 1.0 + world.rng.uniform(-profile.drift, profile.drift)
         self._world = world
         self._network = network
         self._checkers = checkers
@@ -119,7 +119,7 @@ class HashChainMember:
             self.journal,
             self,
             DriftingClock(world, rate=self.rate),
-            SeededEntropy(Random(world.dice.getrandbits(64))),
+            SeededEntropy(Random(world.rng.getrandbits(64))),
             RaftTiming(heartbeat_s=profile.heartbeat_s, election_s=profile.election_s),
             applied=Applied(
                 self.state.index, self.state.term, self.state.membership, self._generation
@@ -129,7 +129,7 @@ class HashChainMember:
             ),
         )
         world.log(self.node_id, "starts at", self.state.index, "log to", self.journal.last_index)
-        world.after(world.dice.random() * profile.tick_s, self._tick, self._incarnation)
+        world.after(world.rng.random() * profile.tick_s, self._tick, self._incarnation)
         self._after_step()
 
     def crash(self) -> None:
@@ -249,8 +249,8 @@ class HashChainMember:
     # --- ConsensusHost
 
     def apply(self, entries: Sequence[Entry]) -> bool:
-        checkers, dice = self._checkers, self._world.dice
-        if dice.random() < _BUSY:
+        checkers, rng = self._checkers, self._world.rng
+        if rng.random() < _BUSY:
             self._turn_soon()
             return False
         for entry in entries:
@@ -264,7 +264,7 @@ class HashChainMember:
             pending = self._pending.pop(entry.index, None)
             if pending is not None and pending[0] == entry.term:
                 checkers.acknowledges(self.node_id, pending[1])
-            if dice.random() < self._profile.checkpoint:
+            if rng.random() < self._profile.checkpoint:
                 self.checkpoint()
         return True
 
@@ -278,8 +278,8 @@ class HashChainMember:
                     self._checkers.vote_sent(self.node_id, term, self.node_id)
                 case _:
                     pass
-            if self._world.dice.random() < self._profile.vote_crashes:
-                delay = self._world.dice.uniform(0.0, 2 * self._profile.disk_s[1])
+            if self._world.rng.random() < self._profile.vote_crashes:
+                delay = self._world.rng.uniform(0.0, 2 * self._profile.disk_s[1])
                 self._world.after(delay, self._crash_after_vote, self._incarnation)
         self._network.send(self.node_id, member, _RAFT + message)
 
@@ -298,7 +298,7 @@ class HashChainMember:
         content = b"".join(
             number.to_bytes(8, "little") for number in (state.index, state.term, state.chain)
         ) + encode_membership(state.membership)
-        delay = self._world.dice.uniform(0.005, 0.4)
+        delay = self._world.rng.uniform(0.005, 0.4)
         self._network.send_aside(self.node_id, member, _SNAPSHOT + content, delay)
 
     # --- Endpoint
@@ -348,7 +348,7 @@ class HashChainMember:
         except PowerCut:
             self._checkers.note("power cut inside an installation")
             self.crash()
-            self._world.after(0.05 + self._world.dice.random(), self._restart)
+            self._world.after(0.05 + self._world.rng.random(), self._restart)
             return
         self._after_step()
         if is_turn_due:
@@ -375,14 +375,14 @@ class HashChainMember:
             del self._generations[older]
 
     def _crash_point(self) -> None:
-        if self._world.dice.random() < self._profile.crash_points:
+        if self._world.rng.random() < self._profile.crash_points:
             raise PowerCut
 
     def _crash_after_vote(self, incarnation: int) -> None:
         if self.is_alive and incarnation == self._incarnation:
             self._checkers.note("fault: crash after a vote")
             self.crash()
-            self._world.after(0.05 * self._world.dice.random(), self._restart)
+            self._world.after(0.05 * self._world.rng.random(), self._restart)
 
     def _restart(self) -> None:
         if not self.is_alive and not self.is_removed:
@@ -393,7 +393,7 @@ class HashChainMember:
     def _tick(self, incarnation: int) -> None:
         if not self.is_alive or incarnation != self._incarnation:
             return
-        pause = self._profile.tick_s * self._world.dice.uniform(0.7, 1.3)
+        pause = self._profile.tick_s * self._world.rng.uniform(0.7, 1.3)
         self._world.after(pause, self._tick, incarnation)
         self._turn()
 
@@ -430,7 +430,7 @@ class HashChainMember:
         while (job := self._wal.begin_sync()) is not None:
             world = self._world
             begun = max(world.now, self._disk_stalled_until, self._last_sync_at)
-            self._last_sync_at = begun + world.dice.uniform(*self._profile.disk_s)
+            self._last_sync_at = begun + world.rng.uniform(*self._profile.disk_s)
             self._under_way.append(job)
             world.at(self._last_sync_at, self._synced, job, self._incarnation)
 

@@ -44,17 +44,17 @@ def kubelet_step(world: World, choice: int) -> bool:
 
 def chaos(
     world: World,
-    dice: random.Random,
+    rng: random.Random,
     steps: int,
     *,
     kills: bool,
     node_step: Callable[[World, int], bool] = kubelet_step,
 ) -> None:
     """Let things happen, with faults; `kills`: pods fail, too. `node_step` is what nodes do."""
-    world.api.fault = lambda _verb, _resource: dice.choice([""] * 8 + ["refuse", "lose"])
+    world.api.fault = lambda _verb, _resource: rng.choice([""] * 8 + ["refuse", "lose"])
     for _ in range(steps):
-        choice = dice.randrange(1 << 16)
-        match dice.randrange(12):
+        choice = rng.randrange(1 << 16)
+        match rng.randrange(12):
             case 0 | 1 | 2 | 3:
                 world.deliver(choice)
             case 4 | 5 | 6:

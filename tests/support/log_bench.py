@@ -26,11 +26,11 @@ class Bench:
 
     disk: SimDisk = field(default_factory=SimDisk)
     limits: Limits = field(default_factory=lambda: Limits(wal_segment_bytes=2000))
-    dice: Dice = field(default_factory=Dice)
+    rng: Dice = field(default_factory=Dice)
 
     def open(self, identity: WalIdentity = IDENTITY) -> tuple[WriteAheadLog, Recovered]:
         return WriteAheadLog.open(
-            DIRECTORY, disk=self.disk, limits=self.limits, identity=identity, entropy=self.dice
+            DIRECTORY, disk=self.disk, limits=self.limits, identity=identity, entropy=self.rng
         )
 
     def paths(self) -> list[Path]:

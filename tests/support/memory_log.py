@@ -134,9 +134,9 @@ class MemoryLog:
         del self._pending[:count]
         self._played = upto
 
-    def crash(self, dice: Random) -> None:
+    def crash(self, rng: Random) -> None:
         """Lose power: some first part of what was not synced has reached the disk."""
-        self.play(self._played + dice.randint(0, len(self._pending)))
+        self.play(self._played + rng.randint(0, len(self._pending)))
         self._pending.clear()
 
     def _append(self, record: Callable[[], None]) -> int:

@@ -57,27 +57,27 @@ class DataFile:
             if page != (known[-1] if known else self._synced_page(number)):
                 known.append(page)
 
-    def image(self, dice: Random) -> bytes:
+    def image(self, rng: Random) -> bytes:
         """Return what a power cut now could leave."""
-        mode = dice.choice(_MODES)
-        data = b"".join(self._after_cut(n, mode, dice) for n in range(len(self.versions)))
-        ending = dice.choice(("as it is", "short", "long"))
+        mode = rng.choice(_MODES)
+        data = b"".join(self._after_cut(n, mode, rng) for n in range(len(self.versions)))
+        ending = rng.choice(("as it is", "short", "long"))
         if ending == "short":
-            data = data[: max(len(self.synced) * PAGE, dice.randrange(len(data) + 1))]
+            data = data[: max(len(self.synced) * PAGE, rng.randrange(len(data) + 1))]
         elif ending == "long":
-            data += dice.randbytes(SECTOR) * dice.randrange(40)
+            data += rng.randbytes(SECTOR) * rng.randrange(40)
         return data
 
-    def _after_cut(self, number: int, mode: str, dice: Random) -> bytes:
+    def _after_cut(self, number: int, mode: str, rng: Random) -> bytes:
         possible = [self._synced_page(number), *self.versions[number]]
         if mode == "new" or (mode == "new metas" and number < 2):
             return possible[-1]
         if mode in {"old", "new metas"}:
             return possible[0]
-        if mode == "any" and dice.random() < 0.7:
-            return dice.choice(possible)
+        if mode == "any" and rng.random() < 0.7:
+            return rng.choice(possible)
         sectors = range(0, PAGE, SECTOR)
-        return b"".join(dice.choice(possible)[start : start + SECTOR] for start in sectors)
+        return b"".join(rng.choice(possible)[start : start + SECTOR] for start in sectors)
 
     def _synced_page(self, number: int) -> bytes:
         return self.synced[number] if number < len(self.synced) else bytes(PAGE)
@@ -158,19 +158,19 @@ class ImagedBackend(LmdbBackend):
 class PowerCutKeyspaces(LmdbKeyspaces):
     """One machine's keyspaces; stands in for `SimKeyspaces`."""
 
-    def __init__(self, directory: Path, limits: Limits, dice: Random, *, is_pinned: bool) -> None:
+    def __init__(self, directory: Path, limits: Limits, rng: Random, *, is_pinned: bool) -> None:
         super().__init__(directory, limits)
         directory.mkdir()
         self.is_pinned = is_pinned
         self.is_cutting = False
         """Whether the power is about to go: then it may do so during a checkpoint."""
         self.images = 0
-        self._dice = dice
+        self._rng = rng
         self._open: dict[int, ImagedBackend] = {}
 
     def open(self, generation: int) -> LmdbBackend:
         backend = ImagedBackend(self._path(generation), self, self._limits)
-        backend.shared_pages_max = self._dice.choice(_SHARED_PAGES_MAX)
+        backend.shared_pages_max = self._rng.choice(_SHARED_PAGES_MAX)
         self._open[generation] = backend
         return backend
 
@@ -180,7 +180,7 @@ class PowerCutKeyspaces(LmdbKeyspaces):
 
     def point_of_cut(self) -> str:
         """Return at which point of the checkpoint under way the power goes, if it does."""
-        return self._dice.choice(("", *CUT_POINTS)) if self.is_cutting else ""
+        return self._rng.choice(("", *CUT_POINTS)) if self.is_cutting else ""
 
     def kill(self) -> None:
         """End the process; the page cache stays."""
@@ -197,8 +197,8 @@ class PowerCutKeyspaces(LmdbKeyspaces):
             if directory.exists():
                 self.images += 1
                 (directory / DATA_FILE).unlink()
-                (directory / DATA_FILE).write_bytes(data_file.image(self._dice))
-                is_volume_lost = self._dice.random() < 0.5
+                (directory / DATA_FILE).write_bytes(data_file.image(self._rng))
+                is_volume_lost = self._rng.random() < 0.5
                 run = trusted_by_former_versions(directory / DATA_FILE)
                 (directory / RUN_FILE).write_bytes(run if is_volume_lost else b"a boot\n")
 

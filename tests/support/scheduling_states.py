@@ -69,18 +69,18 @@ class State:
 
 def drawn_state(seed: int) -> State:
     """Return the state of a seed."""
-    dice = _Dice(seed)
-    nodes = [_node(dice, f"n{number}") for number in range(3 + dice.below(5))]
+    rng = _Dice(seed)
+    nodes = [_node(rng, f"n{number}") for number in range(3 + rng.below(5))]
     placed = [
-        _pod(dice, f"{one['metadata']['name']}-{number}", one["metadata"]["name"])
+        _pod(rng, f"{one['metadata']['name']}-{number}", one["metadata"]["name"])
         for one in nodes
-        for number in range(dice.below(5))
+        for number in range(rng.below(5))
     ]
     for second, one in enumerate(placed):
-        one["spec"]["priority"] = dice.one((0, 0, 10, -5))
+        one["spec"]["priority"] = rng.one((0, 0, 10, -5))
         one["status"] = {"startTime": f"2026-01-01T00:00:{second:02}Z"}
-    state = State(nodes, placed, _pod(dice, f"pod-{seed}"))
-    state.pod["spec"]["priority"] = dice.one((0, 5, 100))
+    state = State(nodes, placed, _pod(rng, f"pod-{seed}"))
+    state.pod["spec"]["priority"] = rng.one((0, 5, 100))
     for one in (*placed, state.pod):
         compare_label_keys(one)  # as an API server does before anybody sees them
     return state
@@ -105,152 +105,152 @@ class _Dice:
         return [thing for thing in things if self.happens(chance)]
 
 
-def _node(dice: _Dice, name: str) -> JsonObject:
+def _node(rng: _Dice, name: str) -> JsonObject:
     labels = {HOSTNAME: name}
-    if dice.happens(0.85):
-        labels[ZONE] = dice.one("abc")
-    if dice.happens(0.6):
-        labels["disk"] = dice.one(("ssd", "hdd"))
-    if dice.happens(0.5):
-        labels["age"] = str(dice.below(9))
-    more: JsonObject = {"taints": dice.some(_TAINTS, 0.08)}
-    if dice.happens(0.05):
+    if rng.happens(0.85):
+        labels[ZONE] = rng.one("abc")
+    if rng.happens(0.6):
+        labels["disk"] = rng.one(("ssd", "hdd"))
+    if rng.happens(0.5):
+        labels["age"] = str(rng.below(9))
+    more: JsonObject = {"taints": rng.some(_TAINTS, 0.08)}
+    if rng.happens(0.05):
         more["unschedulable"] = True
-    cpu, memory = dice.one(("2", "4", "7500m", "16")), dice.one(("4Gi", "15000Mi", "32Gi"))
-    made = node(name, cpu=cpu, memory=memory, pods=dice.one(("4", "20", "110", "110")), **more)
+    cpu, memory = rng.one(("2", "4", "7500m", "16")), rng.one(("4Gi", "15000Mi", "32Gi"))
+    made = node(name, cpu=cpu, memory=memory, pods=rng.one(("4", "20", "110", "110")), **more)
     made["metadata"]["labels"] = labels
     status = made["status"]
-    status["allocatable"]["ephemeral-storage"] = dice.one(("1Gi", "100Gi"))
-    if dice.happens(0.2):
+    status["allocatable"]["ephemeral-storage"] = rng.one(("1Gi", "100Gi"))
+    if rng.happens(0.2):
         status["allocatable"]["example.com/gpu"] = "2"
     status["capacity"] = dict(status["allocatable"])
     status["images"] = [
-        {"names": [image], "sizeBytes": _IMAGES[image]} for image in dice.some(list(_IMAGES), 0.3)
+        {"names": [image], "sizeBytes": _IMAGES[image]} for image in rng.some(list(_IMAGES), 0.3)
     ]
     return made
 
 
-def _pod(dice: _Dice, name: str, node_name: str = "") -> JsonObject:
+def _pod(rng: _Dice, name: str, node_name: str = "") -> JsonObject:
     """Return a pod; one that waits is choosier than those that have their node."""
     choosy = 0.25 if node_name else 1.5
-    labels = {"app": dice.one(_APPS)} if dice.happens(0.85) else {}
-    if dice.happens(0.3):
-        labels["release"] = dice.one(("1", "2"))
+    labels = {"app": rng.one(_APPS)} if rng.happens(0.85) else {}
+    if rng.happens(0.3):
+        labels["release"] = rng.one(("1", "2"))
     spec: JsonObject = {"nodeName": node_name} if node_name else {}
-    spec["affinity"] = _affinity(dice, choosy)
+    spec["affinity"] = _affinity(rng, choosy)
     if not node_name:
-        spec |= _own_wishes(dice)
-    made = pod(name, namespace="other" if dice.happens(0.2) else "default", labels=labels, **spec)
+        spec |= _own_wishes(rng)
+    made = pod(name, namespace="other" if rng.happens(0.2) else "default", labels=labels, **spec)
     made["spec"]["containers"] = [
-        _container(dice, f"c{number}") for number in range(1 + dice.below(2))
+        _container(rng, f"c{number}") for number in range(1 + rng.below(2))
     ]
-    if dice.happens(0.15 * choosy):
-        made["spec"]["initContainers"] = [_container(dice, "i0"), _container(dice, "i1")]
-        made["spec"]["initContainers"][dice.below(2)]["restartPolicy"] = "Always"
+    if rng.happens(0.15 * choosy):
+        made["spec"]["initContainers"] = [_container(rng, "i0"), _container(rng, "i1")]
+        made["spec"]["initContainers"][rng.below(2)]["restartPolicy"] = "Always"
     return made
 
 
-def _container(dice: _Dice, name: str) -> JsonObject:
-    made: JsonObject = {"name": name, "image": dice.one(("python:3.13", "nginx", "model:1"))}
+def _container(rng: _Dice, name: str) -> JsonObject:
+    made: JsonObject = {"name": name, "image": rng.one(("python:3.13", "nginx", "model:1"))}
     requests = {}
-    if dice.happens(0.7):
-        requests["cpu"] = dice.one(("50m", "300m", "0.7", "1"))
-    if dice.happens(0.7):
-        requests["memory"] = dice.one(("64Mi", "500M", "1Gi"))
-    if dice.happens(0.1):
+    if rng.happens(0.7):
+        requests["cpu"] = rng.one(("50m", "300m", "0.7", "1"))
+    if rng.happens(0.7):
+        requests["memory"] = rng.one(("64Mi", "500M", "1Gi"))
+    if rng.happens(0.1):
         requests["ephemeral-storage"] = "600Mi"
     made["resources"] = {"requests": requests}
-    if dice.happens(0.04):
+    if rng.happens(0.04):
         made["resources"] = {
             "requests": {**requests, "example.com/gpu": "1"},
             "limits": {"example.com/gpu": "1"},
         }
-    if dice.happens(0.15):
-        port: JsonObject = {"containerPort": 80, "hostPort": dice.one((80, 81))}
-        port["protocol"] = dice.one(("TCP", "TCP", "UDP"))
-        if dice.happens(0.3):
-            port["hostIP"] = dice.one(("127.0.0.1", "10.0.0.1"))
+    if rng.happens(0.15):
+        port: JsonObject = {"containerPort": 80, "hostPort": rng.one((80, 81))}
+        port["protocol"] = rng.one(("TCP", "TCP", "UDP"))
+        if rng.happens(0.3):
+            port["hostIP"] = rng.one(("127.0.0.1", "10.0.0.1"))
         made["ports"] = [port]
     return made
 
 
-def _own_wishes(dice: _Dice) -> JsonObject:
-    spec: JsonObject = {"tolerations": dice.some(_TOLERATIONS, 0.15)}
-    if dice.happens(0.1):
-        spec["nodeSelector"] = {"disk": dice.one(("ssd", "hdd"))}
-    keys = dice.some((HOSTNAME, ZONE), 0.3)
-    spec["topologySpreadConstraints"] = [_spread(dice, key) for key in keys]
+def _own_wishes(rng: _Dice) -> JsonObject:
+    spec: JsonObject = {"tolerations": rng.some(_TOLERATIONS, 0.15)}
+    if rng.happens(0.1):
+        spec["nodeSelector"] = {"disk": rng.one(("ssd", "hdd"))}
+    keys = rng.some((HOSTNAME, ZONE), 0.3)
+    spec["topologySpreadConstraints"] = [_spread(rng, key) for key in keys]
     return spec
 
 
-def _spread(dice: _Dice, key: str) -> JsonObject:
-    must = dice.happens(0.5)
+def _spread(rng: _Dice, key: str) -> JsonObject:
+    must = rng.happens(0.5)
     made: JsonObject = {
         "topologyKey": key,
-        "maxSkew": 1 + dice.below(3),
+        "maxSkew": 1 + rng.below(3),
         "whenUnsatisfiable": "DoNotSchedule" if must else "ScheduleAnyway",
-        "labelSelector": _selector(dice),
+        "labelSelector": _selector(rng),
     }
-    if must and dice.happens(0.2):
+    if must and rng.happens(0.2):
         made["minDomains"] = 3
-    if dice.happens(0.2):
+    if rng.happens(0.2):
         made["nodeAffinityPolicy"] = "Ignore"
-    if dice.happens(0.2):
+    if rng.happens(0.2):
         made["nodeTaintsPolicy"] = "Honor"
-    if dice.happens(0.2):
+    if rng.happens(0.2):
         made["matchLabelKeys"] = ["release"]
     return made
 
 
-def _affinity(dice: _Dice, choosy: float) -> JsonObject:
+def _affinity(rng: _Dice, choosy: float) -> JsonObject:
     required, preferred = (
         f"{when}DuringSchedulingIgnoredDuringExecution" for when in ("required", "preferred")
     )
     made: JsonObject = {}
-    if dice.happens(0.1 * choosy):
+    if rng.happens(0.1 * choosy):
         made["nodeAffinity"] = {
-            required: {"nodeSelectorTerms": [_node_term(dice) for _ in range(1 + dice.below(2))]}
+            required: {"nodeSelectorTerms": [_node_term(rng) for _ in range(1 + rng.below(2))]}
         }
-    if dice.happens(0.25 * choosy):
+    if rng.happens(0.25 * choosy):
         made.setdefault("nodeAffinity", {})[preferred] = [
-            {"weight": 1 + dice.below(100), "preference": _node_term(dice)}
-            for _ in range(1 + dice.below(2))
+            {"weight": 1 + rng.below(100), "preference": _node_term(rng)}
+            for _ in range(1 + rng.below(2))
         ]
     for kind, chance in (("podAffinity", 0.1), ("podAntiAffinity", 0.15)):
-        if dice.happens(chance * choosy):
-            made.setdefault(kind, {})[required] = [_pod_term(dice)]
-        if dice.happens(0.2 * choosy):
+        if rng.happens(chance * choosy):
+            made.setdefault(kind, {})[required] = [_pod_term(rng)]
+        if rng.happens(0.2 * choosy):
             made.setdefault(kind, {})[preferred] = [
-                {"weight": 1 + dice.below(100), "podAffinityTerm": _pod_term(dice)}
-                for _ in range(1 + dice.below(2))
+                {"weight": 1 + rng.below(100), "podAffinityTerm": _pod_term(rng)}
+                for _ in range(1 + rng.below(2))
             ]
     return made
 
 
-def _node_term(dice: _Dice) -> JsonObject:
-    if dice.happens(0.1):
-        field = {"key": "metadata.name", "operator": dice.one(("In", "NotIn")), "values": ["n1"]}
+def _node_term(rng: _Dice) -> JsonObject:
+    if rng.happens(0.1):
+        field = {"key": "metadata.name", "operator": rng.one(("In", "NotIn")), "values": ["n1"]}
         return {"matchFields": [field]}
-    return {"matchExpressions": [dice.one(_NODE_EXPRESSIONS) for _ in range(1 + dice.below(2))]}
+    return {"matchExpressions": [rng.one(_NODE_EXPRESSIONS) for _ in range(1 + rng.below(2))]}
 
 
-def _pod_term(dice: _Dice) -> JsonObject:
+def _pod_term(rng: _Dice) -> JsonObject:
     term: JsonObject = {
-        "topologyKey": dice.one((HOSTNAME, ZONE, ZONE)),
-        "labelSelector": _selector(dice),
+        "topologyKey": rng.one((HOSTNAME, ZONE, ZONE)),
+        "labelSelector": _selector(rng),
     }
-    if dice.happens(0.2):
+    if rng.happens(0.2):
         term["namespaces"] = ["other"]
-    if dice.happens(0.2):
-        term["namespaceSelector"] = dice.one(({}, {"matchLabels": {"team": "b"}}))
-    if dice.happens(0.15):
-        term[dice.one(("matchLabelKeys", "mismatchLabelKeys"))] = ["release"]
+    if rng.happens(0.2):
+        term["namespaceSelector"] = rng.one(({}, {"matchLabels": {"team": "b"}}))
+    if rng.happens(0.15):
+        term[rng.one(("matchLabelKeys", "mismatchLabelKeys"))] = ["release"]
     return term
 
 
-def _selector(dice: _Dice) -> JsonObject:
-    if dice.happens(0.8):
-        return {"matchLabels": {"app": dice.one(_APPS)}}
-    operator = dice.one(("In", "NotIn"))
+def _selector(rng: _Dice) -> JsonObject:
+    if rng.happens(0.8):
+        return {"matchLabels": {"app": rng.one(_APPS)}}
+    operator = rng.one(("In", "NotIn"))
     expression = {"key": "app", "operator": operator, "values": ["web", "db"]}
     return {"matchExpressions": [expression]}

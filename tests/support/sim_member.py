@@ -222,7 +222,7 @@ class SimLinks:
         self.refused = members
 
     def send(self, member: MemberId, channel: Channel, payload: bytes) -> bool:
-        if self.loss and self._world.dice.random() < self.loss:
+        if self.loss and self._world.rng.random() < self.loss:
             self.dropped += 1
             return False
         message, is_urgent = bytes((channel,)) + payload, has_priority(channel, payload)

@@ -109,12 +109,12 @@ class SimNetwork:
         pair = pair_of(one, two)
         if self._up.pop(pair, None) is None:
             return
-        dice, now = self._world.dice, self._world.now
+        rng, now = self._world.rng, self._world.now
         for direction_of in (*_lanes(one, two), *_lanes(two, one)):
             direction = self._direction(direction_of)
-            if not loses_all and direction.queue and dice.random() < self._leftovers:
-                lag = dice.random() * dice.choice((0.0, 0.1, 1.0))
-                kept = dice.randint(0, len(direction.queue))
+            if not loses_all and direction.queue and rng.random() < self._leftovers:
+                lag = rng.random() * rng.choice((0.0, 0.1, 1.0))
+                kept = rng.randint(0, len(direction.queue))
                 for due, epoch, message in list(direction.queue)[:kept]:
                     arrival = max(due, direction.stalled_until, now) + lag
                     self._world.at(arrival, self._hand, direction_of, epoch, message)
@@ -163,16 +163,16 @@ class SimNetwork:
         if epoch is None:
             return False
         self.messages_sent += 1
-        world, dice = self._world, self._world.dice
-        delay = dice.uniform(*self._delay_s)
+        world, rng = self._world, self._world.rng
+        delay = rng.uniform(*self._delay_s)
         lane = (sender, receiver, has_priority)
         direction = self._direction(lane)
         if bytes_per_s := self._bytes_per_s.get(sender):
             direction.busy_until = max(direction.busy_until, world.now) + len(message) / bytes_per_s
             delay += direction.busy_until - world.now
         if self._unordered:
-            for _ in range(2 if dice.random() < 0.05 else 1):
-                late = 1 if dice.random() < 0.97 else dice.choice((3, 10, 50))
+            for _ in range(2 if rng.random() < 0.05 else 1):
+                late = 1 if rng.random() < 0.97 else rng.choice((3, 10, 50))
                 due = max(world.now + delay * late, direction.stalled_until)
                 world.at(due, self._hand, lane, epoch, message)
             return True

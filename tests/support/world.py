@@ -12,7 +12,7 @@ class World:
     """Runs events in order of time, then of scheduling: a seed decides everything."""
 
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
-        self.dice = Random(seed)
+        self.rng = Random(seed)
         self.now = START
         self.events_run = 0
         self.trace: list[str] | None = [] if is_traced else None
@@ -63,11 +63,11 @@ class DriftingClock:
 class SeededEntropy:
     """An `Entropy` from a seed."""
 
-    def __init__(self, dice: Random) -> None:
-        self._dice = dice
+    def __init__(self, rng: Random) -> None:
+        self._rng = rng
 
     def fraction(self) -> float:
-        return self._dice.random()
+        return self._rng.random()
 
     def bits(self, count: int) -> int:
-        return self._dice.getrandbits(count)
+        return self._rng.getrandbits(count)

@@ -137,8 +137,8 @@ class ServerContext:
     def generated_name(self, base: str) -> str:
         """Return a name from `metadata.generateName`."""
         alphabet = len(GENERATED_ALPHABET)
-        dice = [int(self.entropy.fraction() * alphabet) for _ in range(GENERATED_SUFFIX_CHARS)]
-        return generated(base, dice)
+        rng = [int(self.entropy.fraction() * alphabet) for _ in range(GENERATED_SUFFIX_CHARS)]
+        return generated(base, rng)
 
     async def mutate(self, attributes: Attributes) -> None:
         """Let every plugin change the object; once more if webhooks changed it."""

@@ -198,8 +198,8 @@ GENERATED_SUFFIX_CHARS = 5
 GENERATED_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
-def generated(base: str, dice: Sequence[int]) -> str:
-    """Return `base` with a suffix made of `dice`, five numbers below 27."""
-    assert len(dice) == GENERATED_SUFFIX_CHARS
-    suffix = "".join(GENERATED_ALPHABET[number] for number in dice)
+def generated(base: str, rng: Sequence[int]) -> str:
+    """Return `base` with a suffix made of `rng`, five numbers below 27."""
+    assert len(rng) == GENERATED_SUFFIX_CHARS
+    suffix = "".join(GENERATED_ALPHABET[number] for number in rng)
     return base[:GENERATED_BASE_CHARS_MAX] + suffix

@@ -47,7 +47,7 @@ class ChaosClient(ABC):
     ) -> None:
         """`members` are clients by endpoint; `pause_s` is the average pause between requests."""
         self.name = name
-        self.dice = random.Random(f"client {name} {seed}")
+        self.rng = random.Random(f"client {name} {seed}")
         self._pause_s = pause_s
         self._by_member = [
             RecordingClient(client, recorder, name, endpoint=endpoint)
@@ -62,7 +62,7 @@ class ChaosClient(ABC):
     @property
     def client(self) -> RecordingClient:
         """A client of any member."""
-        return self.dice.choice(self._by_member)
+        return self.rng.choice(self._by_member)
 
     def start(self) -> None:
         """Begin."""
@@ -78,13 +78,11 @@ class ChaosClient(ABC):
 
     def rest(self, seconds: float | None = None) -> None:
         """Wait a while, or until it has to stop."""
-        self._stopping.wait(
-            self.dice.expovariate(1 / self._pause_s) if seconds is None else seconds
-        )
+        self._stopping.wait(self.rng.expovariate(1 / self._pause_s) if seconds is None else seconds)
 
     def chance(self, probability: float) -> bool:
         """Return True with this probability."""
-        return self.dice.random() < probability
+        return self.rng.random() < probability
 
     @property
     def is_stopping(self) -> bool:
@@ -142,11 +140,11 @@ class KeyClient(ChaosClient):
 
     def act(self) -> None:
         """Make one request."""
-        _, request = self.dice.choices(self._kinds, self._weights)[0]
+        _, request = self.rng.choices(self._kinds, self._weights)[0]
         request()
 
     def _key(self) -> str:
-        return f"k/{self.dice.randrange(_KEY_COUNT)}"
+        return f"k/{self.rng.randrange(_KEY_COUNT)}"
 
     def _learn(self, kvs: Sequence[KeyValue]) -> None:
         for kv in kvs:
@@ -168,7 +166,7 @@ class KeyClient(ChaosClient):
         self._learn(self.client.range(KEYS).kvs)
 
     def _list_the_past(self) -> None:
-        revision = max(1, self._revision - self.dice.choice((0, 1, 10, 50)))
+        revision = max(1, self._revision - self.rng.choice((0, 1, 10, 50)))
         self.client.range(KEYS, revision=revision)
 
     def _compare_and_set(self) -> None:
@@ -184,7 +182,7 @@ class KeyClient(ChaosClient):
 
     def _transfer(self) -> None:
         """Write two keys, delete a third, and read it, in one transaction."""
-        first, second, third = self.dice.sample(range(_KEY_COUNT), 3)
+        first, second, third = self.rng.sample(range(_KEY_COUNT), 3)
         operations: list[Operation] = [
             Put(f"k/{first}", self.new_value()),
             Delete(f"k/{third}"),
@@ -200,7 +198,7 @@ class KeyClient(ChaosClient):
         self.client.delete(KEYS)
 
     def _compact(self) -> None:
-        self.client.compact(max(1, self._revision - self.dice.choice((20, 100, 300))))
+        self.client.compact(max(1, self._revision - self.rng.choice((20, 100, 300))))
 
 
 class LeaseClient(ChaosClient):
@@ -208,17 +206,17 @@ class LeaseClient(ChaosClient):
 
     def act(self) -> None:
         """Use one lease from its grant to its end."""
-        lease = self.dice.getrandbits(40) + 1
-        ttl_s = self.client.grant(self.dice.choice(_TTLS_S), lease_id=lease).ttl_s
+        lease = self.rng.getrandbits(40) + 1
+        ttl_s = self.client.grant(self.rng.choice(_TTLS_S), lease_id=lease).ttl_s
         self.client.put(f"l/{self.name}", self.new_value(), lease=lease)
-        for _ in range(self.dice.choice((0, 1, 4, 10))):
-            self.rest(ttl_s * self.dice.choice((0.1, 0.4, 0.9, 1.3)))
+        for _ in range(self.rng.choice((0, 1, 4, 10))):
+            self.rest(ttl_s * self.rng.choice((0.1, 0.4, 0.9, 1.3)))
             if self.is_stopping or self.client.keep_alive_once(lease) <= 0:
                 return
         if self.chance(0.3):
             self.client.revoke(lease)
             return
-        self.rest(ttl_s * self.dice.choice((0.5, 1.0, 1.5)))
+        self.rest(ttl_s * self.rng.choice((0.5, 1.0, 1.5)))
         self.client.time_to_live(lease)
 
 
@@ -227,18 +225,18 @@ class LockClient(ChaosClient):
 
     def act(self) -> None:
         """Try to take a lock, hold it for a while, give it back."""
-        name = f"lock/{self.dice.randrange(_LOCKS)}"
-        lease = self.dice.getrandbits(40) + 1
+        name = f"lock/{self.rng.randrange(_LOCKS)}"
+        lease = self.rng.getrandbits(40) + 1
         mine = self.new_value()
-        ttl_s = self.client.grant(self.dice.choice(_TTLS_S), lease_id=lease).ttl_s
+        ttl_s = self.client.grant(self.rng.choice(_TTLS_S), lease_id=lease).ttl_s
 
         def acquire() -> int | None:
             result = self.client.txn([Version(name) == 0], [Put(name, mine, lease=lease)])
             return result.header.revision if result.succeeded else None
 
         if self.client.lock(name, acquire, lease=lease):
-            for _ in range(self.dice.choice((0, 1, 3))):
-                self.rest(ttl_s * self.dice.choice((0.2, 0.5)))
+            for _ in range(self.rng.choice((0, 1, 3))):
+                self.rest(ttl_s * self.rng.choice((0.2, 0.5)))
                 if self.client.keep_alive_once(lease) <= 0:
                     return
             if self.chance(0.7):

@@ -90,7 +90,7 @@ class Load:
             )
             for number in range(max(len(cluster.members), 2))
         ]
-        self._dice = random.Random(f"watches {seed}")
+        self._rng = random.Random(f"watches {seed}")
         self._moves = 0
         self._leadership = Leadership(cluster, self.recorder)
 
@@ -124,7 +124,7 @@ class Load:
     def move_a_watch(self) -> None:
         """Move the next watch to another member, and let all watches ask for their progress."""
         self._watches[self._moves % len(self._watches)].move(
-            away_s=self._dice.choice(_AWAY_S), back=self._dice.choice(_BACK)
+            away_s=self._rng.choice(_AWAY_S), back=self._rng.choice(_BACK)
         )
         self._moves += 1
         for watch in self._watches if self._asks_progress else ():

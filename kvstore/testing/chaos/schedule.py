@@ -76,23 +76,23 @@ def schedule(
         possible = [kind for kind in possible if kind not in _WANTS_SEVERAL]
     if not possible:
         return
-    dice = random.Random(f"faults {seed}")
-    bag: Iterator[FaultKind] = _shuffled_for_ever(dice, possible)
+    rng = random.Random(f"faults {seed}")
+    bag: Iterator[FaultKind] = _shuffled_for_ever(rng, possible)
     now = _FIRST_S
     while True:
-        lasts_s = round(dice.uniform(*_LASTS_S), 2)
-        faults = [_fault(dice, next(bag), _member(dice, members))]
-        if members > 1 and dice.random() < _TWO_AT_ONCE_CHANCE and _leaves_room(faults[0]):
+        lasts_s = round(rng.uniform(*_LASTS_S), 2)
+        faults = [_fault(rng, next(bag), _member(rng, members))]
+        if members > 1 and rng.random() < _TWO_AT_ONCE_CHANCE and _leaves_room(faults[0]):
             second = next(bag)
             other = 1 + faults[0].member % members
             if _leaves_room(Fault(kind=second, member=other)):
-                faults.append(_fault(dice, second, other))
+                faults.append(_fault(rng, second, other))
             else:
                 bag = chain([second], bag)
         if now + lasts_s >= duration_s:
             return
         yield Step(starts_s=round(now, 2), lasts_s=lasts_s, faults=tuple(faults))
-        now += lasts_s + dice.uniform(*_CALM_S)
+        now += lasts_s + rng.uniform(*_CALM_S)
 
 
 def _leaves_room(fault: Fault) -> bool:
@@ -100,23 +100,23 @@ def _leaves_room(fault: Fault) -> bool:
     return fault.kind is not FaultKind.KILL_ALL and fault.member != LEADER
 
 
-def _shuffled_for_ever(dice: random.Random, kinds: list[FaultKind]) -> Iterator[FaultKind]:
+def _shuffled_for_ever(rng: random.Random, kinds: list[FaultKind]) -> Iterator[FaultKind]:
     while True:
-        yield from dice.sample(kinds, len(kinds))
+        yield from rng.sample(kinds, len(kinds))
 
 
-def _member(dice: random.Random, members: int) -> int:
-    if members == 1 or dice.random() < _LEADER_CHANCE:
+def _member(rng: random.Random, members: int) -> int:
+    if members == 1 or rng.random() < _LEADER_CHANCE:
         return LEADER
-    return dice.randint(1, members)
+    return rng.randint(1, members)
 
 
-def _fault(dice: random.Random, kind: FaultKind, member: int) -> Fault:
+def _fault(rng: random.Random, kind: FaultKind, member: int) -> Fault:
     match kind:
         case FaultKind.SKEW:
-            return Fault(kind=kind, member=member, amount=dice.choice(_SKEWS_S))
+            return Fault(kind=kind, member=member, amount=rng.choice(_SKEWS_S))
         case FaultKind.SLOW_DISK:
-            return Fault(kind=kind, member=member, amount=dice.choice(_SYNC_DELAYS_S))
+            return Fault(kind=kind, member=member, amount=rng.choice(_SYNC_DELAYS_S))
         case FaultKind.KILL_ALL:
             return Fault(kind=kind, member=LEADER)
         case _:

@@ -10,7 +10,7 @@ from tests.conformance.any_request.contents import contents
 from tests.conformance.any_request.differences import Decision, explained
 from tests.conformance.any_request.making import Request, draw
 from tests.conformance.any_request.servers import Answer, Server
-from tests.conformance.any_request.values import Dice
+from tests.conformance.any_request.values import FieldSampler
 from tests.conformance.any_request.world import advance, empty, look_after, prepare, revision
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 
@@ -63,8 +63,8 @@ def series(seed: str, count: int) -> Iterator[str]:
 def asked(servers: Sequence[Server], seed: str) -> Iterator[tuple[Request, list[Answer]]]:
     """Ask all servers the same, one request after the other, and empty them at the end."""
     level = max(map(revision, servers))
-    dice = Dice(seed)
-    has_users = dice.chance(0.4)
+    rng = FieldSampler(seed)
+    has_users = rng.chance(0.4)
     for server in servers:
         advance(server, level)
         prepare(server, has_users=has_users)
@@ -72,7 +72,7 @@ def asked(servers: Sequence[Server], seed: str) -> Iterator[tuple[Request, list[
         for number in range(SERIES):
             if number % _LOOK == 0:
                 level = revision(servers[0]) or level
-            request = draw(dice, level)
+            request = draw(rng, level)
             waiting = [server.begin(request) for server in servers]
             answers = [finish() for finish in waiting]
             for server, answer in zip(servers, answers, strict=True):

@@ -8,7 +8,7 @@ from typing import Final
 from google.protobuf.descriptor import FieldDescriptor
 
 from kvstore.wire.protobuf import encode_varint
-from tests.conformance.any_request.values import Dice, Field, Value
+from tests.conformance.any_request.values import Field, FieldSampler, Value
 
 _VARINT, _BYTES = 0, 2
 _UNKNOWN_FIELDS: Final = (
@@ -29,55 +29,55 @@ _BROKEN: Final = (
 _ODD_JSON: Final = (None, True, -1.5, "x", [], {}, [1], 1e400, "1e3", "0x10", " 1")
 
 
-def wire_form(dice: Dice, fields: list[Field]) -> bytes:
+def wire_form(rng: FieldSampler, fields: list[Field]) -> bytes:
     """Return a message's bytes; one in fifty has something that its type does not know."""
-    parts = [_encoded(dice, *field) for field in fields]
-    if dice.chance(0.02):
-        parts.insert(dice.below(len(parts) + 1), dice.one_of(_UNKNOWN_FIELDS))
-    if dice.chance(0.01):
-        parts.insert(dice.below(len(parts) + 1), dice.one_of(_BROKEN))
+    parts = [_encoded(rng, *field) for field in fields]
+    if rng.chance(0.02):
+        parts.insert(rng.below(len(parts) + 1), rng.one_of(_UNKNOWN_FIELDS))
+    if rng.chance(0.01):
+        parts.insert(rng.below(len(parts) + 1), rng.one_of(_BROKEN))
     return b"".join(parts)
 
 
-def _encoded(dice: Dice, field: FieldDescriptor, value: Value) -> bytes:
+def _encoded(rng: FieldSampler, field: FieldDescriptor, value: Value) -> bytes:
     if isinstance(value, int):
         return encode_varint(field.number << 3 | _VARINT) + encode_varint(value)
     if isinstance(value, list):
-        value = wire_form(dice, value)
+        value = wire_form(rng, value)
     elif isinstance(value, str):
-        value = b"\xff\xfe" if dice.chance(0.01) else value.encode()
+        value = b"\xff\xfe" if rng.chance(0.01) else value.encode()
     return encode_varint(field.number << 3 | _BYTES) + encode_varint(len(value)) + value
 
 
-def json_form(dice: Dice, fields: list[Field]) -> str:
+def json_form(rng: FieldSampler, fields: list[Field]) -> str:
     """Return a message's JSON; a few are of wrong types, or end too early."""
-    text = json.dumps(_object(dice, fields), ensure_ascii=dice.chance(0.5))
-    if dice.chance(0.01):
-        return text[: dice.below(len(text))]
+    text = json.dumps(_object(rng, fields), ensure_ascii=rng.chance(0.5))
+    if rng.chance(0.01):
+        return text[: rng.below(len(text))]
     return text
 
 
-def _object(dice: Dice, fields: list[Field]) -> dict[str, object]:
+def _object(rng: FieldSampler, fields: list[Field]) -> dict[str, object]:
     found: dict[str, object] = {}
     for field, value in fields:
-        name = field.name if dice.chance(0.7) else field.json_name
-        shown = _shown(dice, field, value)
+        name = field.name if rng.chance(0.7) else field.json_name
+        shown = _shown(rng, field, value)
         if field.is_repeated:
             so_far = found.setdefault(name, [])
             if isinstance(so_far, list):
                 so_far.append(shown)
         else:
             found[name] = shown
-        if dice.chance(0.01):
-            found[name] = deepcopy(dice.one_of(_ODD_JSON))
-    if dice.chance(0.02):
-        found["unknown"] = deepcopy(dice.one_of(_ODD_JSON))
+        if rng.chance(0.01):
+            found[name] = deepcopy(rng.one_of(_ODD_JSON))
+    if rng.chance(0.02):
+        found["unknown"] = deepcopy(rng.one_of(_ODD_JSON))
     return found
 
 
-def _shown(dice: Dice, field: FieldDescriptor, value: Value) -> object:
+def _shown(rng: FieldSampler, field: FieldDescriptor, value: Value) -> object:
     if isinstance(value, list):
-        return _object(dice, value)
+        return _object(rng, value)
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     if isinstance(value, str):
@@ -86,5 +86,5 @@ def _shown(dice: Dice, field: FieldDescriptor, value: Value) -> object:
         return bool(value)
     if field.type == FieldDescriptor.TYPE_ENUM:
         known = field.enum_type.values_by_number.get(value)
-        return value if known is None or dice.chance(0.3) else known.name
-    return str(value) if dice.chance(0.6) else value
+        return value if known is None or rng.chance(0.3) else known.name
+    return str(value) if rng.chance(0.6) else value

@@ -5,7 +5,7 @@ from typing import Final
 
 from kvstore.rpc.gateway.routes import ROUTES
 from tests.conformance.any_request.forms import json_form, wire_form
-from tests.conformance.any_request.values import Dice, fields
+from tests.conformance.any_request.values import FieldSampler, fields
 from tests.support.any_rpc import METHODS
 
 CALLERS: Final = ("", "root", "root", "reader", "nobody", "a token of nobody")
@@ -51,12 +51,12 @@ def _methods() -> list[str]:
 _WEIGHTED: Final = _methods()
 
 
-def draw(dice: Dice, revision: int) -> Request:
+def draw(rng: FieldSampler, revision: int) -> Request:
     """Draw a request to a store that stands near `revision`."""
-    method = dice.one_of(_WEIGHTED)
+    method = rng.one_of(_WEIGHTED)
     descriptor = METHODS[method]
-    content = fields(dice, descriptor.input_type, revision)
-    caller = dice.one_of(CALLERS)
-    if method in _PATHS and not descriptor.server_streaming and dice.chance(0.25):
-        return Request(method, caller, _PATHS[method], json_form(dice, content).encode())
-    return Request(method, caller, method, wire_form(dice, content))
+    content = fields(rng, descriptor.input_type, revision)
+    caller = rng.one_of(CALLERS)
+    if method in _PATHS and not descriptor.server_streaming and rng.chance(0.25):
+        return Request(method, caller, _PATHS[method], json_form(rng, content).encode())
+    return Request(method, caller, method, wire_form(rng, content))

@@ -34,7 +34,7 @@ Value = int | bytes | str | list["Field"]
 Field = tuple[FieldDescriptor, Value]
 
 
-class Dice:
+class FieldSampler:
     """Chance from a seed; the same on every version of Python."""
 
     def __init__(self, seed: str) -> None:
@@ -53,59 +53,59 @@ class Dice:
         return values[self.below(len(values))]
 
 
-def fields(dice: Dice, message: Descriptor, revision: int, depth: int = 0) -> list[Field]:
+def fields(rng: FieldSampler, message: Descriptor, revision: int, depth: int = 0) -> list[Field]:
     """Draw the fields of a message; the store is thought to stand near `revision`."""
     found: list[Field] = []
     for oneof in message.oneofs:
-        if dice.chance(0.95):
-            member = dice.one_of(oneof.fields)
-            found.append((member, _value(dice, member, revision, depth)))
+        if rng.chance(0.95):
+            member = rng.one_of(oneof.fields)
+            found.append((member, _value(rng, member, revision, depth)))
     for field in message.fields:
-        if field.containing_oneof is not None or not dice.chance(0.6):
+        if field.containing_oneof is not None or not rng.chance(0.6):
             continue
-        count = _count(dice, depth) if field.is_repeated else 1
-        found += [(field, _value(dice, field, revision, depth)) for _ in range(count)]
+        count = _count(rng, depth) if field.is_repeated else 1
+        found += [(field, _value(rng, field, revision, depth)) for _ in range(count)]
     return found
 
 
-def _count(dice: Dice, depth: int) -> int:
-    if depth == 0 and dice.chance(0.01):
-        return _OPERATIONS_MAX + dice.below(2)
-    return dice.below(4 if depth < _DEPTH_MAX else 1)
+def _count(rng: FieldSampler, depth: int) -> int:
+    if depth == 0 and rng.chance(0.01):
+        return _OPERATIONS_MAX + rng.below(2)
+    return rng.below(4 if depth < _DEPTH_MAX else 1)
 
 
-def _value(dice: Dice, field: FieldDescriptor, revision: int, depth: int) -> Value:
+def _value(rng: FieldSampler, field: FieldDescriptor, revision: int, depth: int) -> Value:
     value: Value
     match field.type:
         case _Fields.TYPE_MESSAGE:
-            value = fields(dice, field.message_type, revision, depth + 1)
+            value = fields(rng, field.message_type, revision, depth + 1)
         case _Fields.TYPE_BYTES:
-            value = b"x" * dice.one_of(_LONG) if dice.chance(0.001) else dice.one_of(_KEYS)
+            value = b"x" * rng.one_of(_LONG) if rng.chance(0.001) else rng.one_of(_KEYS)
         case _Fields.TYPE_STRING:
-            value = _text(dice, field)
+            value = _text(rng, field)
         case _Fields.TYPE_BOOL:
-            value = dice.below(2)
+            value = rng.below(2)
         case _Fields.TYPE_ENUM:
             known = [value.number for value in field.enum_type.values]
-            may_be_unknown = field.full_name != _ENDS_ETCD and dice.chance(0.03)
-            value = dice.one_of(_ENUM_ENDS if may_be_unknown else known)
+            may_be_unknown = field.full_name != _ENDS_ETCD and rng.chance(0.03)
+            value = rng.one_of(_ENUM_ENDS if may_be_unknown else known)
         case _Fields.TYPE_UINT64:
-            value = dice.one_of(_UINT64)
+            value = rng.one_of(_UINT64)
         case _:
-            value = _integer(dice, field.name, revision)
+            value = _integer(rng, field.name, revision)
     return value
 
 
-def _text(dice: Dice, field: FieldDescriptor) -> str:
+def _text(rng: FieldSampler, field: FieldDescriptor) -> str:
     texts = _TEXTS_OF.get(field.name, _STRINGS)
     if field.name == "name" and field.containing_type.name in _KEEP_ROOT:
         texts = [text for text in texts if text != "root"]
-    return dice.one_of(texts)
+    return rng.one_of(texts)
 
 
-def _integer(dice: Dice, name: str, revision: int) -> int:
+def _integer(rng: FieldSampler, name: str, revision: int) -> int:
     if name == "TTL":
-        return dice.one_of(_TTLS)
-    if "revision" in name and dice.chance(0.6):
-        return revision - 3 + dice.below(6)
-    return dice.one_of(_INT64)
+        return rng.one_of(_TTLS)
+    if "revision" in name and rng.chance(0.6):
+        return revision - 3 + rng.below(6)
+    return rng.one_of(_INT64)

@@ -85,7 +85,7 @@ class Generator:
     """An endless series of operations; equal seeds and equal answers give equal series."""
 
     def __init__(self, seed: int, known: Known) -> None:
-        self._dice = random.Random(seed)
+        self._rng = random.Random(seed)
         self._known = known
         self._values = 0
         weighted: list[tuple[int, Callable[[], list[Operation]]]] = [
@@ -118,18 +118,18 @@ class Generator:
 
     def next(self) -> list[Operation]:
         """Return the next operations; more than one where they only make sense together."""
-        return self._dice.choices(self._makers, self._weights)[0]()
+        return self._rng.choices(self._makers, self._weights)[0]()
 
     # --- alphabets
 
     def _chance(self, probability: float) -> bool:
-        return self._dice.random() < probability
+        return self._rng.random() < probability
 
     def _member(self) -> int:
-        return self._dice.randrange(self._known.member_count)
+        return self._rng.randrange(self._known.member_count)
 
     def _key(self) -> bytes:
-        return self._dice.choice(PLAIN_KEYS if self._chance(0.8) else ODD_KEYS)
+        return self._rng.choice(PLAIN_KEYS if self._chance(0.8) else ODD_KEYS)
 
     def _request_key(self) -> bytes:
         return b"" if self._chance(0.02) else self._key()
@@ -142,28 +142,28 @@ class Generator:
             self._key,
             lambda: key + b"\0",
         ]
-        return self._dice.choices(shapes, (45, 20, 8, 22, 5))[0]()
+        return self._rng.choices(shapes, (45, 20, 8, 22, 5))[0]()
 
     def _value(self) -> bytes:
-        shape = self._dice.random()
+        shape = self._rng.random()
         if shape < 0.1:
             return b""
         if shape < 0.5:
-            return self._dice.choice((b"x", b"y", b"z", b"\0\xff"))
+            return self._rng.choice((b"x", b"y", b"z", b"\0\xff"))
         self._values += 1
         if shape < 0.95:
             return b"v%d" % self._values
-        return self._dice.randbytes(self._dice.choice((127, 128, 1000, 17000)))
+        return self._rng.randbytes(self._rng.choice((127, 128, 1000, 17000)))
 
     def _lease(self) -> int:
         if self._known.leases and self._chance(0.85):
-            return self._dice.choice(sorted(self._known.leases))
-        lease: int = self._dice.choice((*LEASES, UNKNOWN_LEASE))
+            return self._rng.choice(sorted(self._known.leases))
+        lease: int = self._rng.choice((*LEASES, UNKNOWN_LEASE))
         return lease
 
     def _past_revision(self) -> int:
         compacted = max(self._known.compact_revision, 1)
-        return self._dice.randint(compacted, max(compacted, self._known.revision))
+        return self._rng.randint(compacted, max(compacted, self._known.revision))
 
     def _revision(self) -> int:
         known = self._known
@@ -172,10 +172,10 @@ class Generator:
             self._past_revision,
             lambda: known.compact_revision - 1,
             lambda: known.compact_revision,
-            lambda: known.revision + self._dice.randint(1, 5),
-            lambda: -self._dice.randint(1, 3),
+            lambda: known.revision + self._rng.randint(1, 5),
+            lambda: -self._rng.randint(1, 3),
         ]
-        revision: int = self._dice.choices(shapes, (60, 28, 4, 3, 3, 2))[0]()
+        revision: int = self._rng.choices(shapes, (60, 28, 4, 3, 3, 2))[0]()
         return revision
 
     # --- kv
@@ -191,12 +191,12 @@ class Generator:
             count_only=self._chance(0.1),
         )
         if self._chance(0.35):
-            request.limit = self._dice.choice((1, 2, 3, 10, -1))
+            request.limit = self._rng.choice((1, 2, 3, 10, -1))
         if self._chance(0.35):
-            request.sort_order = self._dice.choice(SORT_ORDERS)
-            request.sort_target = self._dice.choice(SORT_TARGETS)
+            request.sort_order = self._rng.choice(SORT_ORDERS)
+            request.sort_target = self._rng.choice(SORT_TARGETS)
         if self._chance(0.25):
-            bound = self._dice.choice(
+            bound = self._rng.choice(
                 (
                     *("min_mod_revision", "max_mod_revision"),
                     *("min_create_revision", "max_create_revision"),
@@ -260,21 +260,21 @@ class Generator:
     def _compare(self) -> rpc_pb2.Compare:
         compare = rpc_pb2.Compare(
             key=self._request_key() if self._chance(0.3) else self._key(),
-            result=self._dice.choice(COMPARE_RESULTS),
-            target=self._dice.choice(COMPARE_TARGETS),
+            result=self._rng.choice(COMPARE_RESULTS),
+            target=self._rng.choice(COMPARE_TARGETS),
         )
-        union = compare.target if self._chance(0.95) else self._dice.choice(COMPARE_TARGETS)
+        union = compare.target if self._chance(0.95) else self._rng.choice(COMPARE_TARGETS)
         match union:
             case rpc_pb2.Compare.VERSION:
-                compare.version = self._dice.randrange(4)
+                compare.version = self._rng.randrange(4)
             case rpc_pb2.Compare.CREATE:
-                compare.create_revision = self._dice.choice((0, self._past_revision()))
+                compare.create_revision = self._rng.choice((0, self._past_revision()))
             case rpc_pb2.Compare.MOD:
-                compare.mod_revision = self._dice.choice((0, self._past_revision()))
+                compare.mod_revision = self._rng.choice((0, self._past_revision()))
             case rpc_pb2.Compare.VALUE:
                 compare.value = self._value()
             case _:
-                compare.lease = self._dice.choice((0, self._lease()))
+                compare.lease = self._rng.choice((0, self._lease()))
         if self._chance(0.2):
             compare.range_end = self._range_end(compare.key)
         if self._chance(0.02):
@@ -284,15 +284,15 @@ class Generator:
     def _txn_request(self, depth: int, keys: list[bytes] | None) -> rpc_pb2.TxnRequest:
         """A transaction; `keys` holds what may still be written once, None means anything goes."""
         request = rpc_pb2.TxnRequest(
-            compare=[self._compare() for _ in range(self._dice.choice((0, 0, 1, 1, 2, 3)))]
+            compare=[self._compare() for _ in range(self._rng.choice((0, 0, 1, 1, 2, 3)))]
         )
         for branch in (request.success, request.failure):
-            for _ in range(self._dice.choice((0, 1, 1, 2, 3, 5))):
+            for _ in range(self._rng.choice((0, 1, 1, 2, 3, 5))):
                 self._add_op(branch.add(), depth, keys)
         return request
 
     def _add_op(self, op: rpc_pb2.RequestOp, depth: int, keys: list[bytes] | None) -> None:
-        shape = self._dice.random()
+        shape = self._rng.random()
         if shape < 0.3:
             op.request_range.CopyFrom(self._range_request())
         elif shape < 0.65:
@@ -313,7 +313,7 @@ class Generator:
         keys: list[bytes] | None = None
         if self._chance(0.75):
             keys = [*PLAIN_KEYS, *ODD_KEYS]
-            self._dice.shuffle(keys)
+            self._rng.shuffle(keys)
         request = self._txn_request(0, keys)
         if self._known.member_count > 1:
             if self._chance(0.03):
@@ -351,9 +351,9 @@ class Generator:
 
     def _long_txn(self) -> rpc_pb2.TxnRequest:
         """Just at, or just over, the limit of operations, flat or nested."""
-        count = TXN_OPS_MAX + self._dice.randrange(2)
+        count = TXN_OPS_MAX + self._rng.randrange(2)
         request = rpc_pb2.TxnRequest()
-        branch = self._dice.choice((request.success, request.failure))
+        branch = self._rng.choice((request.success, request.failure))
         nested = self._chance(0.4)
         for _ in range(count - 2 if nested else count):
             branch.add().request_range.key = b"a"
@@ -366,13 +366,13 @@ class Generator:
     def _compact(self) -> list[Operation]:
         known = self._known
         shapes: list[Callable[[], int]] = [
-            lambda: max(self._past_revision(), known.revision - self._dice.randint(10, 60)),
+            lambda: max(self._past_revision(), known.revision - self._rng.randint(10, 60)),
             lambda: known.revision,
             lambda: known.compact_revision,
-            lambda: known.revision + self._dice.randint(1, 3),
-            lambda: self._dice.choice((0, -1)),
+            lambda: known.revision + self._rng.randint(1, 3),
+            lambda: self._rng.choice((0, -1)),
         ]
-        revision = self._dice.choices(shapes, (55, 8, 15, 15, 7))[0]()
+        revision = self._rng.choices(shapes, (55, 8, 15, 15, 7))[0]()
         return [
             Unary(
                 rpc="Compact",
@@ -390,23 +390,23 @@ class Generator:
             lambda: max(1, known.compact_revision),
             lambda: known.revision + 1,
         ]
-        request = rpc_pb2.HashKVRequest(revision=self._dice.choices(shapes, (40, 35, 8, 8, 8))[0]())
+        request = rpc_pb2.HashKVRequest(revision=self._rng.choices(shapes, (40, 35, 8, 8, 8))[0]())
         return [Unary(rpc="HashKV", request=request, member=self._member())]
 
     # --- leases
 
     def _grant(self) -> list[Operation]:
         request = rpc_pb2.LeaseGrantRequest(
-            ID=self._dice.choice(LEASES), TTL=FAR_TTL_S + self._dice.randrange(1000)
+            ID=self._rng.choice(LEASES), TTL=FAR_TTL_S + self._rng.randrange(1000)
         )
         if self._chance(0.1):
-            request.TTL = self._dice.choice((LEASE_TTL_MAX_S, LEASE_TTL_MAX_S + 1, 2**62))
+            request.TTL = self._rng.choice((LEASE_TTL_MAX_S, LEASE_TTL_MAX_S + 1, 2**62))
         return [Unary(rpc="LeaseGrant", request=request, member=self._member())]
 
     def _grant_at_the_minimum(self) -> list[Operation]:
         """A grant whose TTL the server raises, revoked before time decides anything."""
-        lease = 1000 + self._dice.randrange(3)
-        ttl = self._dice.choice((-1, 0, 1, 2))
+        lease = 1000 + self._rng.randrange(3)
+        ttl = self._rng.choice((-1, 0, 1, 2))
         return [
             Unary(
                 rpc="LeaseGrant",
@@ -427,7 +427,7 @@ class Generator:
 
     def _any_lease(self) -> int:
         if self._known.chosen_leases and self._chance(0.2):
-            return self._dice.choice(self._known.chosen_leases)
+            return self._rng.choice(self._known.chosen_leases)
         return self._lease()
 
     def _revoke(self) -> list[Operation]:
@@ -443,63 +443,63 @@ class Generator:
         return [Unary(rpc="LeaseLeases", request=request, member=self._member())]
 
     def _keep_alive(self) -> list[Operation]:
-        leases = tuple(self._any_lease() for _ in range(self._dice.randint(1, 4)))
+        leases = tuple(self._any_lease() for _ in range(self._rng.randint(1, 4)))
         return [KeepAlive(leases=leases, member=self._member())]
 
     # --- watches
 
     def _open_watch(self) -> list[Operation]:
-        stream = self._dice.randrange(STREAMS)
+        stream = self._rng.randrange(STREAMS)
         used = self._known.watch_ids[stream]
         before: list[Operation] = []
         if len(used) >= WATCHERS_PER_STREAM_MAX:
-            before = [CancelWatch(stream=stream, watch_id=self._dice.choice(used))]
+            before = [CancelWatch(stream=stream, watch_id=self._rng.choice(used))]
         key = b"" if self._chance(0.05) else self._key()
         shapes: list[Callable[[], int]] = [
             lambda: 0,
             self._past_revision,
             lambda: max(1, self._known.compact_revision - 1),
             lambda: max(1, self._known.compact_revision),
-            lambda: self._known.revision + self._dice.randint(1, 8),
-            lambda: -self._dice.randint(1, 2),
+            lambda: self._known.revision + self._rng.randint(1, 8),
+            lambda: -self._rng.randint(1, 2),
         ]
         request = rpc_pb2.WatchCreateRequest(
             key=key,
             range_end=self._range_end(key),
-            start_revision=self._dice.choices(shapes, (40, 35, 6, 8, 8, 3))[0](),
+            start_revision=self._rng.choices(shapes, (40, 35, 6, 8, 8, 3))[0](),
             progress_notify=self._chance(0.2),
             prev_kv=self._chance(0.5),
             fragment=self._chance(0.2),
         )
         if self._chance(0.25):
             filters = ([NOPUT], [NODELETE], [NOPUT, NODELETE], [NODELETE, NODELETE])
-            request.filters.extend(self._dice.choice(filters))
+            request.filters.extend(self._rng.choice(filters))
         if self._chance(0.3):
-            request.watch_id = self._dice.choice((1, 2, 7, -3, 2**40, *used[:1]))
+            request.watch_id = self._rng.choice((1, 2, 7, -3, 2**40, *used[:1]))
         return [*before, OpenWatch(stream=stream, request=request)]
 
     def _cancel_watch(self) -> list[Operation]:
-        stream = self._dice.randrange(STREAMS)
+        stream = self._rng.randrange(STREAMS)
         used = self._known.watch_ids[stream]
-        watch_id = self._dice.choice(used) if used and self._chance(0.85) else 12345
+        watch_id = self._rng.choice(used) if used and self._chance(0.85) else 12345
         return [CancelWatch(stream=stream, watch_id=watch_id)]
 
     def _progress(self) -> list[Operation]:
-        return [AskProgress(stream=self._dice.randrange(STREAMS))]
+        return [AskProgress(stream=self._rng.randrange(STREAMS))]
 
     def _reopen(self) -> list[Operation]:
-        return [ReopenStream(stream=self._dice.randrange(STREAMS))]
+        return [ReopenStream(stream=self._rng.randrange(STREAMS))]
 
     def _fragments(self) -> list[Operation]:
         """Revisions of more than a message each, watched in fragments, then removed."""
-        stream = self._dice.randrange(STREAMS)
+        stream = self._rng.randrange(STREAMS)
         start = self._known.revision + 1
         puts: list[Operation] = []
         for _ in range(3):
             request = rpc_pb2.TxnRequest()
             for key in HUGE_KEYS:
                 put = request.success.add().request_put
-                put.key, put.value = key, self._dice.randbytes(700_000)
+                put.key, put.value = key, self._rng.randbytes(700_000)
             puts.append(Unary(rpc="Txn", request=request, member=self._member()))
         watch_id = 4242
         create = rpc_pb2.WatchCreateRequest(
@@ -531,11 +531,11 @@ class Generator:
         return [Unary(rpc="Alarm", request=rpc_pb2.AlarmRequest(), member=self._member())]
 
     def _unknown_method(self) -> list[Operation]:
-        rpc = self._dice.choice(("NoSuchMethod", "NoSuchService"))
+        rpc = self._rng.choice(("NoSuchMethod", "NoSuchService"))
         return [Unary(rpc=rpc, request=rpc_pb2.RangeRequest(key=b"a"), member=self._member())]
 
     def _too_large(self) -> list[Operation]:
-        size = self._dice.choice(
+        size = self._rng.choice(
             (REQUEST_BYTES_MAX, REQUEST_BYTES_MAX + 1000, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX + 9)
         )
         request = rpc_pb2.PutRequest(key=b"huge", value=bytes(size))

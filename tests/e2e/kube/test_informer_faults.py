@@ -40,7 +40,7 @@ class Writer(threading.Thread):
     def __init__(self, url: str, letter: str) -> None:
         super().__init__(name=f"writer-{letter}", daemon=True)
         self._client = KubeClient(url)
-        self._dice = random.Random(letter)
+        self._rng = random.Random(letter)
         self._names = [f"{letter}{number}" for number in range(NAMES)]
         self._finishing = threading.Event()
         self.written: list[tuple[str, int]] = []
@@ -56,10 +56,10 @@ class Writer(threading.Thread):
         while not self._finishing.is_set():
             count += 1
             with contextlib.suppress(*LOST):
-                self._write(self._dice.choice(self._names), str(count))
+                self._write(self._rng.choice(self._names), str(count))
 
     def _write(self, name: str, value: str) -> None:
-        if self._dice.random() < 0.2:
+        if self._rng.random() < 0.2:
             self._client.request("DELETE", f"{MAPS}/{name}")
             return
         body = {"metadata": {"name": name}, "data": {"x": value}}

@@ -43,9 +43,9 @@ class Addresses:
         """Tell the cluster a wrong address of a member, or its true one."""
         if not self._moving:
             return
-        member = self._world.dice.choice(self._moving)
+        member = self._world.rng.choice(self._moving)
         url = self._true[member]
-        if self._world.dice.random() < 0.6:
+        if self._world.rng.random() < 0.6:
             self._typos += 1
             url = f"http://typo-{self._typos}:2380"
         self._update(member, url)

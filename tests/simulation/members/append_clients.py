@@ -60,18 +60,18 @@ class AppendClient:
         self._recorder = recorder
         self._records = records
         self._world = recorder.world
-        self._dice = recorder.world.dice
+        self._rng = recorder.world.rng
         self._next = number * _ELEMENTS_A_CLIENT
         self._again_soon()
 
     def _again_soon(self) -> None:
-        self._world.after(self._dice.uniform(0.1, 2.5), self._read)
+        self._world.after(self._rng.uniform(0.1, 2.5), self._read)
 
     def _read(self) -> None:
         if self._recorder.cluster.is_quiet:
             return
         keys = [_PREFIX + b"%d" % number for number in range(_LISTS)]
-        chosen = self._dice.sample(keys, self._dice.choice((1, 2, 3)))
+        chosen = self._rng.sample(keys, self._rng.choice((1, 2, 3)))
         request = rpc_pb2.TxnRequest()
         for key in chosen:
             request.success.add().request_range.key = key
@@ -87,7 +87,7 @@ class AppendClient:
                 key: kvs[0] if kvs else kv_pb2.KeyValue()
                 for key, kvs in zip(chosen, found, strict=True)
             }
-            if self._dice.random() < 0.3:
+            if self._rng.random() < 0.3:
                 ops = [["r", key.decode(), _elements(value)] for key, value in held.items()]
                 self._records.note(operation, Outcome.OK, invoked, ops)
                 self._again_soon()
@@ -99,7 +99,7 @@ class AppendClient:
     def _append(self, held: dict[bytes, kv_pb2.KeyValue], invoked: float) -> None:
         request = rpc_pb2.TxnRequest()
         ops: list[Json] = []
-        count = min(len(held), self._dice.choice((1, 2)))
+        count = min(len(held), self._rng.choice((1, 2)))
         for position, (key, value) in enumerate(held.items()):
             request.compare.add(
                 key=key,

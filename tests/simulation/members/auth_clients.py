@@ -115,9 +115,9 @@ class Administrator:
         self._permission = permission
         self._cluster = recorder.cluster
         self._world = recorder.world
-        self._dice = recorder.world.dice
+        self._rng = recorder.world.rng
         self._has_granted = False
-        self._world.after(self._dice.uniform(0.5, 10.0), self._set_up, 0)
+        self._world.after(self._rng.uniform(0.5, 10.0), self._set_up, 0)
 
     def _set_up(self, number: int) -> None:
         if self._cluster.is_quiet:
@@ -152,7 +152,7 @@ class Administrator:
             else:
                 change.fate = Fate.OK
                 self._has_granted = is_grant
-            self._world.after(self._dice.uniform(0.5, 5.0), self._change)
+            self._world.after(self._rng.uniform(0.5, 5.0), self._change)
 
         rpc = "RoleGrantPermission" if is_grant else "RoleRevokePermission"
         self._ask(rpc, _GRANT if is_grant else _TAKE, done)
@@ -169,13 +169,13 @@ class Worker:
         self._permission = permission
         self._cluster = recorder.cluster
         self._world = recorder.world
-        self._dice = recorder.world.dice
+        self._rng = recorder.world.rng
         self._token = ""
         self._number = 0
         self._go_on_soon()
 
     def _go_on_soon(self) -> None:
-        self._world.after(self._dice.uniform(0.1, 1.0), self._go_on)
+        self._world.after(self._rng.uniform(0.1, 1.0), self._go_on)
 
     def _go_on(self) -> None:
         if self._cluster.is_quiet:
@@ -199,7 +199,7 @@ class Worker:
 
     def _put(self) -> None:
         self._number += 1
-        key = _PREFIX + b"%d" % self._dice.randrange(3)
+        key = _PREFIX + b"%d" % self._rng.randrange(3)
         request = rpc_pb2.PutRequest(key=key, value=b"worker.%d" % self._number)
 
         def done(operation: Operation) -> None:

@@ -51,7 +51,7 @@ class BackupClient:
         self._wire = recorder.wire
         self._cluster = recorder.cluster
         self._world = recorder.world
-        self._dice = recorder.world.dice
+        self._rng = recorder.world.rng
         self._backups = backups
         self._recorder = recorder
         self._blobs: list[bytes] = []
@@ -59,7 +59,7 @@ class BackupClient:
         LookClient(f"{name}'s twin", recorder)
 
     def _again_soon(self) -> None:
-        self._world.after(self._dice.uniform(1.0, 15.0), self._begin)
+        self._world.after(self._rng.uniform(1.0, 15.0), self._begin)
 
     def _begin(self) -> None:
         if self._cluster.is_quiet:
@@ -73,7 +73,7 @@ class BackupClient:
             machine,
             "/etcdserverpb.Maintenance/Snapshot",
             self,
-            message_s=self._dice.choice((0.001, 0.5)),
+            message_s=self._rng.choice((0.001, 0.5)),
         )
         stream.request(rpc_pb2.SnapshotRequest().SerializeToString())
 

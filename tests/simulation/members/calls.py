@@ -41,7 +41,7 @@ class Wire:
         self._delay_s = delay_s
 
     def later(self, action: Callable[..., None], *arguments: object) -> None:
-        self.world.after(self.world.dice.uniform(*self._delay_s), action, *arguments)
+        self.world.after(self.world.rng.uniform(*self._delay_s), action, *arguments)
 
 
 Answer = bytes | Status

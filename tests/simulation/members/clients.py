@@ -102,7 +102,7 @@ class Client:
         self._recorder = recorder
         self._world = recorder.world
         self._profile = recorder.cluster.profile
-        self._dice = recorder.world.dice
+        self._rng = recorder.world.rng
         self._number = 0
         self._known: dict[bytes, int] = {}
         """key -> mod revision, as last read."""
@@ -128,7 +128,7 @@ class Client:
         think_s, wave_s = self._profile.think_s, self._profile.waves_s
         if is_ahead(self._recorder.cluster):
             think_s *= _AT_EASE
-        pause_s = self._dice.expovariate(1 / think_s)
+        pause_s = self._rng.expovariate(1 / think_s)
         if not wave_s:
             return pause_s
         now = self._world.now
@@ -138,7 +138,7 @@ class Client:
         if self._recorder.cluster.is_quiet:
             return
         self._number += 1
-        _, make = self._dice.choices(self._kinds, self._weights)[0]
+        _, make = self._rng.choices(self._kinds, self._weights)[0]
         self._recorder.ask(self._name, make(), self._done)
 
     def _done(self, operation: Operation) -> None:
@@ -157,7 +157,7 @@ class Client:
     # --- requests
 
     def _key(self) -> bytes:
-        number = self._dice.randrange(self._profile.keys)
+        number = self._rng.randrange(self._profile.keys)
         return _PREFIX + b"%d" % number + (_LONG if number == 3 else b"")
 
     def _value(self, suffix: bytes = b"") -> bytes:
@@ -165,7 +165,7 @@ class Client:
         return b"%s.%d%s%s" % (self._name.encode(), self._number, suffix, padding)
 
     def _put(self) -> Request:
-        is_asking = self._dice.random() < 0.3
+        is_asking = self._rng.random() < 0.3
         return rpc_pb2.PutRequest(key=self._key(), value=self._value(), prev_kv=is_asking)
 
     def _get(self) -> Request:
@@ -178,20 +178,20 @@ class Client:
         return rpc_pb2.RangeRequest(key=_PREFIX, range_end=prefix_end(_PREFIX))
 
     def _list_the_past(self) -> Request:
-        revision = max(1, self._revision - self._dice.choice((0, 1, 10, 50)))
-        if self._dice.random() < _LAST_READABLE:
+        revision = max(1, self._revision - self._rng.choice((0, 1, 10, 50)))
+        if self._rng.random() < _LAST_READABLE:
             revision = self._compacted
         return rpc_pb2.RangeRequest(key=_PREFIX, range_end=prefix_end(_PREFIX), revision=revision)
 
     def _delete(self) -> Request:
-        return rpc_pb2.DeleteRangeRequest(key=self._key(), prev_kv=self._dice.random() < 0.3)
+        return rpc_pb2.DeleteRangeRequest(key=self._key(), prev_kv=self._rng.random() < 0.3)
 
     def _delete_all(self) -> Request:
         return rpc_pb2.DeleteRangeRequest(key=_PREFIX, range_end=prefix_end(_PREFIX))
 
     def _compact(self) -> Request:
-        revision = max(1, self._revision - self._dice.choice((0, 0, 5, 20)))
-        return rpc_pb2.CompactionRequest(revision=revision, physical=self._dice.random() < 0.3)
+        revision = max(1, self._revision - self._rng.choice((0, 0, 5, 20)))
+        return rpc_pb2.CompactionRequest(revision=revision, physical=self._rng.random() < 0.3)
 
     def _compare_and_set(self) -> Request:
         key = self._key()
@@ -209,7 +209,7 @@ class Client:
     def _transfer(self) -> Request:
         """Write two keys and delete a third in one transaction, and look at it from inside."""
         keys = [_PREFIX + b"%d" % number for number in range(self._profile.keys + 2)]
-        first, second, third = self._dice.sample(keys, 3)
+        first, second, third = self._rng.sample(keys, 3)
         request = rpc_pb2.TxnRequest()
         operations = request.success
         operations.add().request_put.CopyFrom(

@@ -73,7 +73,7 @@ class Cluster:
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
         self.world = World(seed, is_traced=is_traced)
         self.oracle = Oracle(self.world)
-        self.profile = profile = Profile.draw(self.world.dice)
+        self.profile = profile = Profile.draw(self.world.rng)
         self.records = Records()
         self.is_quiet = False
         self._network = SimNetwork(self.world, delay_s=profile.delay_s, leftovers=profile.leftovers)
@@ -165,7 +165,7 @@ class Cluster:
 
     def any_member(self) -> MemberId:
         """Return the member that a client talks to next."""
-        return self.world.dice.choice(self._present)
+        return self.world.rng.choice(self._present)
 
     def join(self, member_id: MemberId, membership: Membership) -> None:
         """Start a member that was added, with what another one told it of its cluster."""
@@ -199,7 +199,7 @@ class Cluster:
         if profile.has_authentication:
             Administrator(self._recorder, self._permission)
             Worker(self._recorder, self._permission)
-        world.after(world.dice.expovariate(profile.faults), self._fault)
+        world.after(world.rng.expovariate(profile.faults), self._fault)
 
     def _connect(self) -> None:
         self._network.connect_all()
@@ -232,9 +232,9 @@ class Cluster:
     def _fault(self) -> None:
         if self.is_quiet:
             return
-        dice, profile = self.world.dice, self.profile
-        self.world.after(dice.expovariate(profile.faults), self._fault)
-        kind = dice.choice(self._fault_bag)
+        rng, profile = self.world.rng, self.profile
+        self.world.after(rng.expovariate(profile.faults), self._fault)
+        kind = rng.choice(self._fault_bag)
         if not self._alive or (len(self._present) < 2 and kind in _FAULTS_BETWEEN):
             return
         self.world.log("fault:", kind)
@@ -242,11 +242,11 @@ class Cluster:
         self._faults[kind]()
 
     def _victim(self) -> Machine:
-        dice = self.world.dice
-        return dice.choice(self._leaders if self._leaders and dice.random() < 0.5 else self._alive)
+        rng = self.world.rng
+        return rng.choice(self._leaders if self._leaders and rng.random() < 0.5 else self._alive)
 
     def _span_s(self, *typical_s: float) -> float:
-        return self.world.dice.choice(typical_s) * (0.5 + self.world.dice.random())
+        return self.world.rng.choice(typical_s) * (0.5 + self.world.rng.random())
 
     def _kill(self) -> None:
         victim = self._victim()
@@ -281,27 +281,27 @@ class Cluster:
         self.world.after(self._span_s(0.5, 5.0), victim.free_disk)
 
     def _cut(self, side: list[MemberId], chance: float, *, for_s: float | None = None) -> None:
-        loses_all = self.world.dice.random() < 0.5
+        loses_all = self.world.rng.random() < 0.5
         for one in side:
             for two in self.machines:
-                if two not in side and self.world.dice.random() < chance:
+                if two not in side and self.world.rng.random() < chance:
                     self._network.cut(one, two, loses_all=loses_all)
         self.world.after(for_s or self._span_s(0.2, 2.0, 8.0), self._network.heal)
 
     def _partition(self) -> None:
-        dice, present = self.world.dice, self._present
-        side = sorted(dice.sample(present, dice.randint(1, len(present) - 1)))
+        rng, present = self.world.rng, self._present
+        side = sorted(rng.sample(present, rng.randint(1, len(present) - 1)))
         self._cut(side, 1.0)
 
     def _partial_partition(self) -> None:
-        self._cut(sorted(self.world.dice.sample(self._present, 1)), 0.6)
+        self._cut(sorted(self.world.rng.sample(self._present, 1)), 0.6)
 
     def _one_way(self) -> None:
-        sender, receiver = self.world.dice.sample(self._present, 2)
+        sender, receiver = self.world.rng.sample(self._present, 2)
         self._network.stall(sender, receiver, self.world.now + self._span_s(0.2, 1.0, 4.0))
 
     def _break(self) -> None:
-        self._network.break_link(*self.world.dice.sample(self._present, 2))
+        self._network.break_link(*self.world.rng.sample(self._present, 2))
 
     def _leave_with_old_leader(self) -> None:
         """Cut a leader off from a majority; its clients stay with it."""
@@ -321,12 +321,12 @@ class Cluster:
         for leader in self._leaders[:1]:
             span_s = self._span_s(3.0, 8.0)
             leader.pause(span_s)
-            self._cut([leader.id], 1.0, for_s=span_s + self.world.dice.random())
+            self._cut([leader.id], 1.0, for_s=span_s + self.world.rng.random())
 
     def _answer_late(self) -> None:
         for leader in self._leaders[:1]:
             if others := [machine for machine in self._alive if machine is not leader]:
-                LateAnswers(self._recorder, leader, self.world.dice.choice(others)).begin()
+                LateAnswers(self._recorder, leader, self.world.rng.choice(others)).begin()
 
     def _isolate(self, machine: Machine) -> None:
         if not self.is_quiet:
@@ -335,7 +335,7 @@ class Cluster:
     def _transfer(self) -> None:
         for leader in self._leaders:
             consensus = leader.node.member.consensus
-            target = self.world.dice.choice([None, *sorted(consensus.membership.voters)])
+            target = self.world.rng.choice([None, *sorted(consensus.membership.voters)])
             leader.post(0.0, self._hand_over, leader, target)
 
     def _hand_over(self, leader: Machine, target: MemberId | None) -> None:

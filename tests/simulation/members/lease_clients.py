@@ -16,21 +16,21 @@ class LeaseClient:
         self._recorder = recorder
         self._cluster = recorder.cluster
         self.world = recorder.world
-        self._dice = recorder.world.dice
+        self._rng = recorder.world.rng
         self._number = 0
         self._renewals_left = 0
         self._next_lease_soon()
 
     def _next_lease_soon(self) -> None:
-        self.world.after(self._dice.uniform(0.1, 2.0), self._grant)
+        self.world.after(self._rng.uniform(0.1, 2.0), self._grant)
 
     def _grant(self) -> None:
         if self._cluster.is_quiet:
             return
         self._number += 1
-        lease = self._dice.getrandbits(40) + 1
+        lease = self._rng.getrandbits(40) + 1
         asked = self.world.now
-        request = rpc_pb2.LeaseGrantRequest(ID=lease, TTL=self._dice.choice((1, 3, 5)))
+        request = rpc_pb2.LeaseGrantRequest(ID=lease, TTL=self._rng.choice((1, 3, 5)))
 
         def granted(operation: Operation) -> None:
             response = operation.response
@@ -39,7 +39,7 @@ class LeaseClient:
                 return
             record = LeaseRecord(lease, response.TTL, asked)
             self._recorder.records.leases[lease] = record
-            self._renewals_left = self._dice.choice((0, 1, 4, 10))
+            self._renewals_left = self._rng.choice((0, 1, 4, 10))
             self._put(record)
 
         self._recorder.ask(self._name, request, granted)
@@ -57,9 +57,9 @@ class LeaseClient:
     def _hold_on(self, record: LeaseRecord) -> None:
         if self._renewals_left > 0 and not self._cluster.is_quiet:
             self._renewals_left -= 1
-            pause = record.ttl_s * self._dice.choice((0.1, 0.4, 0.95, 1.4))
+            pause = record.ttl_s * self._rng.choice((0.1, 0.4, 0.95, 1.4))
             self.world.after(pause, self._renew, record)
-        elif self._dice.random() < 0.2:
+        elif self._rng.random() < 0.2:
             record.may_be_revoked = True
             request = rpc_pb2.LeaseRevokeRequest(ID=record.lease)
             self._recorder.ask(self._name, request, self._revoked)

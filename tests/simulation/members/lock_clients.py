@@ -67,18 +67,18 @@ class LockClient:
         self._records = records
         self._cluster = recorder.cluster
         self._world = recorder.world
-        self._dice = recorder.world.dice
+        self._rng = recorder.world.rng
         self._lease = 0
         self._again_soon()
 
     def _again_soon(self) -> None:
-        self._world.after(self._dice.uniform(0.1, 2.0), self._grant)
+        self._world.after(self._rng.uniform(0.1, 2.0), self._grant)
 
     def _grant(self) -> None:
         if self._cluster.is_quiet:
             return
-        self._lease = self._dice.getrandbits(40) + 1
-        request = rpc_pb2.LeaseGrantRequest(ID=self._lease, TTL=self._dice.choice((2, 5)))
+        self._lease = self._rng.getrandbits(40) + 1
+        request = rpc_pb2.LeaseGrantRequest(ID=self._lease, TTL=self._rng.choice((2, 5)))
         invoked = self._world.now
 
         def granted(answer: Answer) -> None:
@@ -112,12 +112,12 @@ class LockClient:
             result = {"key": key, "revision": response.header.revision}
             self._note("lock", arguments, invoked, answer, result)
             self._cluster.oracle.note("lock taken")
-            self._world.after(self._dice.choice((0.0, 0.5, 4.0)), self._let_go, key)
+            self._world.after(self._rng.choice((0.0, 0.5, 4.0)), self._let_go, key)
 
         self._recorder.send(self._name, "/v3lockpb.Lock/Lock", request, locked)
 
     def _let_go(self, key: str) -> None:
-        if self._cluster.is_quiet or self._dice.random() < 0.3:
+        if self._cluster.is_quiet or self._rng.random() < 0.3:
             self._again_soon()  # as one that died: the lease has to end by itself
             return
         invoked = self._world.now

@@ -57,18 +57,18 @@ class LookClient:
         self._name = name
         self._recorder = recorder
         self._world = recorder.world
-        self._dice = recorder.world.dice
+        self._rng = recorder.world.rng
         self._go_on()
 
     def _go_on(self) -> None:
-        self._world.after(self._dice.uniform(0.1, 2.0), self._look)
+        self._world.after(self._rng.uniform(0.1, 2.0), self._look)
 
     def _look(self) -> None:
         cluster = self._recorder.cluster
         if cluster.is_quiet:
             return
         machine = cluster.machines[cluster.any_member()]
-        if self._dice.random() < 0.5:
+        if self._rng.random() < 0.5:
             self._hash(machine)
         else:
             _Streamed(self._recorder, machine, self._go_on)

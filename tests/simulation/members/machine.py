@@ -106,7 +106,7 @@ class Machine:
         self._founders = founders
         self._disk = SimDisk()
         self.keyspaces = keyspaces or SimKeyspaces()
-        self._rate = 1.0 + world.dice.uniform(-profile.drift, profile.drift)
+        self._rate = 1.0 + world.rng.uniform(-profile.drift, profile.drift)
         self._life = 0
         self._paused_until = 0.0
         self._hangs_until = 0.0
@@ -123,10 +123,10 @@ class Machine:
     def start(self) -> None:
         """Start the member's process; the power may be cut while it starts."""
         self._life += 1
-        dice, profile = self._world.dice, self._profile
-        entropy = SeededEntropy(Random(dice.getrandbits(64)))
-        if not self._is_healed and dice.random() < profile.start_cuts:
-            self._start_cut_after = dice.randint(1, 12)
+        rng, profile = self._world.rng, self._profile
+        entropy = SeededEntropy(Random(rng.getrandbits(64)))
+        if not self._is_healed and rng.random() < profile.start_cuts:
+            self._start_cut_after = rng.randint(1, 12)
         self._disk.fault = self._fault
         self._disk.free_bytes = None
         self.keyspaces.fill(is_full=False)
@@ -168,7 +168,7 @@ class Machine:
             disk=self._disk,
             limits=self._profile.limits,
             identity=WalIdentity(CLUSTER, self.id),
-            entropy=SeededEntropy(self._world.dice),
+            entropy=SeededEntropy(self._world.rng),
         )
         begin_log(wal, plan, head)
 
@@ -181,12 +181,12 @@ class Machine:
     def cut_power(self) -> None:
         """End everything; what was not synced may be lost, or torn."""
         self._end()
-        self._start_cut_after = self._world.dice.randint(1, 4)
+        self._start_cut_after = self._world.rng.randint(1, 4)
         self._log_worker.cut_off()
         self._disk_worker.cut_off()
         self._start_cut_after = None
         self._disk.fault = None
-        self._disk.crash(SeededEntropy(self._world.dice))
+        self._disk.crash(SeededEntropy(self._world.rng))
         self.keyspaces.crash()
 
     def restart(self) -> None:
@@ -260,7 +260,7 @@ class Machine:
     def fill_disk(self) -> None:
         """Leave hardly any space, until `free_disk` or the next start."""
         self._may_fail = True
-        self._disk.free_bytes = self._world.dice.randint(0, _FULL_DISK_BYTES)
+        self._disk.free_bytes = self._world.rng.randint(0, _FULL_DISK_BYTES)
         self.keyspaces.fill(is_full=True)
 
     def fill_log_disk(self) -> None:
@@ -287,11 +287,11 @@ class Machine:
         log = recover(_WAL, names, self._disk, WalIdentity(CLUSTER, self.id))
         if log is None or log.watermark <= log.segments[0].start:
             return False
-        dice = self._world.dice
-        position = dice.randrange(log.segments[0].start, log.watermark)
+        rng = self._world.rng
+        position = rng.randrange(log.segments[0].start, log.watermark)
         segment = next(each for each in log.segments if position < each.end)
         offset = HEADER_BYTES + position - segment.start
-        self._rot = (_WAL / segment.name, offset, 1 << dice.randrange(8))
+        self._rot = (_WAL / segment.name, offset, 1 << rng.randrange(8))
         self._disk.rot(*self._rot)
         return True
 
@@ -337,7 +337,7 @@ class Machine:
         self._machine.has_fast_paths = fast_paths.ARE_ON and member_id != _PLAIN_MEMBER
         self.journal = opened.journal
         clock = DriftingClock(world, rate=self._rate)
-        duration = partial(world.dice.uniform, *profile.disk_s)
+        duration = partial(world.rng.uniform, *profile.disk_s)
         self._log_worker = SimWorker(world, self, duration)
         self._disk_worker = SimWorker(world, self, duration)
         self._links = SimLinks(member_id, world, self._network, profile.message_loss)
@@ -396,9 +396,9 @@ class Machine:
         if self.node.member.machine is not self._machine:
             self._machine = self.node.member.machine
             self._oracle.note("snapshot installed")
-            if not self._is_healed and self._world.dice.random() < self._profile.switch_cuts:
+            if not self._is_healed and self._world.rng.random() < self._profile.switch_cuts:
                 self._oracle.note("fault: power_cut_after_snapshot")
-                self.post(self._world.dice.uniform(0.0, 0.3), self._cut_power_by_chance)
+                self.post(self._world.rng.uniform(0.0, 0.3), self._cut_power_by_chance)
         interval = self._profile.timing.heartbeat_s / self._profile.ticks
         self.set_timer(interval / self._rate, self._tick)
 
@@ -474,7 +474,7 @@ class Machine:
             self._restart_later()
 
     def _restart_later(self) -> None:
-        self._world.after(_RESTART_S * (1 + self._world.dice.random()), self.restart)
+        self._world.after(_RESTART_S * (1 + self._world.rng.random()), self.restart)
 
     def _end(self) -> None:
         self._life += 1

@@ -28,13 +28,13 @@ class Operator:
         self._recorder = recorder
         self._cluster = recorder.cluster
         self._world = recorder.world
-        self._dice = recorder.world.dice
+        self._rng = recorder.world.rng
         self._addresses = 0
         self._usual = len(self._cluster.machines)
         self._look_soon()
 
     def _look_soon(self) -> None:
-        self._world.after(self._dice.uniform(*_PATIENCE_S), self._look)
+        self._world.after(self._rng.uniform(*_PATIENCE_S), self._look)
 
     def _look(self) -> None:
         if self._cluster.is_quiet:
@@ -67,16 +67,16 @@ class Operator:
                 self._cluster.join(member, membership)
 
     def _wanted(self, present: Mapping[MemberId, rpc_pb2.Member]) -> Message:
-        dice = self._dice
+        rng = self._rng
         learners = [member for member in present if present[member].isLearner]
-        if learners and dice.random() < 0.7:
+        if learners and rng.random() < 0.7:
             return rpc_pb2.MemberPromoteRequest(ID=learners[0])
         has_room = len(present) < self._usual + _MORE_MAX
-        if len(present) < self._usual or (has_room and dice.random() < 0.5):
+        if len(present) < self._usual or (has_room and rng.random() < 0.5):
             self._addresses += 1
             url = f"http://added-{self._addresses}:2380"
-            return rpc_pb2.MemberAddRequest(peerURLs=[url], isLearner=dice.random() < 0.5)
-        return rpc_pb2.MemberRemoveRequest(ID=dice.choice(sorted(present)))
+            return rpc_pb2.MemberAddRequest(peerURLs=[url], isLearner=rng.random() < 0.5)
+        return rpc_pb2.MemberRemoveRequest(ID=rng.choice(sorted(present)))
 
     def _change(self, request: Message) -> None:
         name = _NAMES[type(request)]

@@ -25,11 +25,11 @@ class WatchClient:
         self._records = recorder.records
         self._cluster = recorder.cluster
         self._world = recorder.world
-        self._dice = dice = recorder.world.dice
-        self._key, self._range_end = dice.choice(_RANGES)
-        self._message_s = dice.choice((0.0001, 0.02, 0.2))
-        self._has_second = dice.random() < 0.3
-        self._next_revision = dice.choice((0, 1))
+        self._rng = rng = recorder.world.rng
+        self._key, self._range_end = rng.choice(_RANGES)
+        self._message_s = rng.choice((0.0001, 0.02, 0.2))
+        self._has_second = rng.random() < 0.3
+        self._next_revision = rng.choice((0, 1))
         self._reader = StreamClient()
         self._stream: StreamRequest | None = None
         self.finished: list[WatchRecord] = []
@@ -53,19 +53,19 @@ class WatchClient:
         self._cluster.oracle.note("watch opened")
         self._watch(self._next_revision)
         if self._has_second:
-            ahead = self._dice.choice((0, 0, 3))
+            ahead = self._rng.choice((0, 0, 3))
             self._watch(self._next_revision + ahead if self._next_revision else 0)
 
     def _watch(self, start_revision: int) -> None:
         assert self._stream is not None
-        dice = self._dice
+        rng = self._rng
         spec = WatchSpec(
             keys=KeyRange.of(self._key, self._range_end),
             start_revision=start_revision,
-            prev_kv=dice.random() < 0.5,
-            progress_notify=dice.random() < 0.3,
-            fragment=dice.random() < 0.3,
-            no_delete=dice.random() < 0.1,
+            prev_kv=rng.random() < 0.5,
+            progress_notify=rng.random() < 0.3,
+            fragment=rng.random() < 0.3,
+            no_delete=rng.random() < 0.1,
         )
         self._reader.requested.append(spec)
         request = rpc_pb2.WatchRequest()
@@ -82,10 +82,10 @@ class WatchClient:
         """Ask for progress, or go elsewhere, from time to time."""
         if self._cluster.is_quiet:
             return
-        self._world.after(self._dice.uniform(0.5, 4.0), self._restless)
+        self._world.after(self._rng.uniform(0.5, 4.0), self._restless)
         if self._stream is None:
             return
-        if self._dice.random() < 0.2:
+        if self._rng.random() < 0.2:
             self._stream.cancel()
             self._begin_again()
         else:
@@ -96,7 +96,7 @@ class WatchClient:
     def _begin_again(self) -> None:
         self.finished += self._reader.all_watches
         self._stream = None
-        self._world.after(self._dice.uniform(0.01, 0.5), self._open)
+        self._world.after(self._rng.uniform(0.01, 0.5), self._open)
 
     # --- what the stream says
 

@@ -31,7 +31,7 @@ class Client:
         context = SimpleNamespace(
             cache=cache,
             clock=clock,
-            entropy=SeededEntropy(world.dice),
+            entropy=SeededEntropy(world.rng),
             prefix=lambda *_: "/r/pods/",
         )
         call: Any = SimpleNamespace(context=context, resource=PODS, namespace="")

@@ -23,7 +23,7 @@ class Filled:
     def __init__(self, directory: Path) -> None:
         self.backend = backend = LmdbBackend(directory, quota_bytes=GIB)
         backend.shared_pages_max = RATION
-        self._dice = Random(1)
+        self._rng = Random(1)
         txn = backend.begin_write()
         txn.append_many(Tree.KEYS, [(b"%08d" % number, bytes(250)) for number in range(KEYS)])
         txn.commit()
@@ -35,7 +35,7 @@ class Filled:
             self.backend.reserve(PUTS_TOGETHER * value_bytes, PUTS_TOGETHER)
             txn = self.backend.begin_write(is_short=True)
             for _ in range(PUTS_TOGETHER):
-                txn.put(Tree.KEYS, b"%08d" % self._dice.randrange(keys), bytes(value_bytes))
+                txn.put(Tree.KEYS, b"%08d" % self._rng.randrange(keys), bytes(value_bytes))
             txn.commit()
 
     @property

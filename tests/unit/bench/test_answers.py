@@ -64,9 +64,9 @@ def answered(order: str, *, lengths: int = 3, failed: int | None = None) -> byte
 
 
 def in_pieces(data: bytes, bytes_max: int) -> list[bytes]:
-    dice, pieces = Random(bytes_max), []
+    rng, pieces = Random(bytes_max), []
     while data:
-        size = dice.randint(1, bytes_max)
+        size = rng.randint(1, bytes_max)
         pieces.append(data[:size])
         data = data[size:]
     return pieces

@@ -226,7 +226,7 @@ def test_what_finds_no_room_is_written_later_and_nothing_has_failed(bench: Bench
     append(wal, 101, 1)
     wal.sync()
     assert FAILURE_NAME not in bench.disk.names(DIRECTORY)
-    bench.disk.crash(bench.dice)
+    bench.disk.crash(bench.rng)
     assert indexes(bench.open()[1]) == list(range(1, 102))
 
 
@@ -270,7 +270,7 @@ def test_a_write_without_room_is_repeated_whatever_kind_of_room_it_lacks(
         wal.sync()
     bench.disk.fault = None
     wal.sync()
-    bench.disk.crash(bench.dice)
+    bench.disk.crash(bench.rng)
     assert indexes(bench.open()[1]) == [1, 2, 3]
 
 
@@ -286,7 +286,7 @@ def test_what_a_sync_found_no_room_for_is_part_of_the_next_job(bench: Bench) -> 
     assert job is not None
     job.run()
     wal.finish_sync(job)
-    bench.disk.crash(bench.dice)
+    bench.disk.crash(bench.rng)
     assert indexes(bench.open()[1]) == list(range(1, 102))
 
 
@@ -313,7 +313,7 @@ def test_room_is_refused_before_a_promise_and_not_in_the_middle_of_it(bench: Ben
     bench.disk.free_bytes = 10
     wal.append_hard_state(7, 1)
     wal.sync()
-    bench.disk.crash(bench.dice)
+    bench.disk.crash(bench.rng)
     assert (bench.open()[1].term, len(bench.open()[1].entries)) == (7, 100)
 
 
@@ -323,7 +323,7 @@ def test_a_record_larger_than_a_segment_leaves_the_room_that_was_made(bench: Ben
     for index, size in enumerate((2 * bench.limits.wal_segment_bytes, 100, 100), 1):
         append(wal, index, 1, size)
         wal.sync()
-    bench.disk.crash(bench.dice)
+    bench.disk.crash(bench.rng)
     assert indexes(bench.open()[1]) == [1, 2, 3]
 
 

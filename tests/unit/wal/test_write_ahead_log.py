@@ -36,7 +36,7 @@ def test_what_was_synced_survives_a_power_cut(bench: Bench) -> None:
     append(wal, 1, 30)
     wal.append_hard_state(4, 9)
     wal.sync()
-    bench.disk.crash(bench.dice)
+    bench.disk.crash(bench.rng)
     _, recovered = bench.open()
     assert indexes(recovered) == list(range(1, 31))
     assert (recovered.term, recovered.vote) == (4, 9)
@@ -96,7 +96,7 @@ def work(wal: WriteAheadLog) -> Iterator[int]:
 def test_a_power_cut_at_any_disk_operation_keeps_what_was_promised() -> None:
     """Also in the recovery itself, and in its recovery."""
     for stop in range(0, 300, 2):
-        bench = Bench(dice=Dice(stop))
+        bench = Bench(rng=Dice(stop))
         promised = 0
         bench.disk.fault = power_cut_after(stop)
         try:
@@ -106,7 +106,7 @@ def test_a_power_cut_at_any_disk_operation_keeps_what_was_promised() -> None:
             pass
         attempts = 0
         while True:
-            bench.disk.crash(bench.dice)
+            bench.disk.crash(bench.rng)
             attempts += 1
             bench.disk.fault = power_cut_after(stop % 7 + attempts) if attempts < 9 else None
             try:
@@ -245,7 +245,7 @@ def test_a_power_cut_while_unpromised_segments_are_dropped_leaves_no_gap(bench: 
         with suppress(PowerCut):
             bench.open()
         bench.disk.fault = None
-        bench.disk.crash(bench.dice)
+        bench.disk.crash(bench.rng)
         assert indexes(bench.open()[1])[:5] == [1, 2, 3, 4, 5]
 
 
@@ -321,7 +321,7 @@ def test_after_a_failed_sync_what_is_recovered_is_written_anew(
     _, recovered = bench.open()
     assert indexes(recovered) == [1, 2, 3]
     for _ in range(10):
-        bench.disk.crash(bench.dice)
+        bench.disk.crash(bench.rng)
         assert indexes(bench.open()[1]) == [1, 2, 3]
 
 
