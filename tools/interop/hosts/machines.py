@@ -5,6 +5,7 @@ packets, and one to a bridge for clients. The bridges and the clients are in thi
 """
 
 import os
+import socket
 import subprocess
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
@@ -79,12 +80,13 @@ class Machines:
             f"ip link set out{host} master peers txqueuelen 10000 up",
         )
         hub = self.directory / f"hub{host}"
-        for command in (
-            ["vde_switch", "--hub", "--tap", f"in{host}", "--sock", hub],
-            ["wirefilter", "-v", f"{hub}:tap://out{host}", "-d", one_way_ms],
-        ):
-            self.spawn(CLIENT, command, "links", stdin=subprocess.PIPE)  # they end with their input
-            wait_until((hub / "ctl").exists, what=f"vde_switch, see {self.logs}")
+        # Both processes exit when their standard input is closed.
+        switch = ["vde_switch", "--hub", "--tap", f"in{host}", "--sock", hub]
+        self.spawn(CLIENT, switch, "links", stdin=subprocess.PIPE)
+        # The socket file exists before the hub listens, and wirefilter does not retry.
+        wait_until(lambda: _is_listening(hub / "ctl"), what=f"vde_switch, see {self.logs}")
+        delay = ["wirefilter", "-v", f"{hub}:tap://out{host}", "-d", one_way_ms]
+        self.spawn(CLIENT, delay, "links", stdin=subprocess.PIPE)
 
     # --- programs
 
@@ -202,6 +204,11 @@ def machines(count: int, round_trip_ms: int, logs: Path) -> Iterator[Machines]:
         made = Machines(count, Path(directory), logs, cleanup)
         made.connect(round_trip_ms)
         yield made
+
+
+def _is_listening(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(str(path)) == 0
 
 
 def _entering(host: int) -> list[str]:
