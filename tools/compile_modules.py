@@ -34,7 +34,7 @@ MODULES = {
     "base": "histogram",
     "lease": "expiry_queue lessor",
     "member": "guarded keyspace lease_keeper member node roster",
-    "member/loop": "admission agenda announcements applier forwarding pacing proposals"
+    "member/loop": "admission agenda announcements applier forwarding proposals"
     " proposed_room proposer publisher reads syncer",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "plain_put plan recent_reads",

@@ -30,7 +30,6 @@ from kvstore.member.loop.admission import Admission
 from kvstore.member.loop.agenda import Agenda
 from kvstore.member.loop.announcements import Announcements
 from kvstore.member.loop.applier import Applying
-from kvstore.member.loop.pacing import Pacing
 from kvstore.member.loop.proposals import Done, DoneEach, Proposals
 from kvstore.member.loop.proposer import Proposing
 from kvstore.member.loop.publisher import Publishing
@@ -40,7 +39,6 @@ from kvstore.member.loop.syncer import Syncing
 from kvstore.member.meters import Meters
 from kvstore.member.ports import PeerLinks, Scheduler, Worker
 from kvstore.member.roster import Roster, stored_membership
-from kvstore.mvcc.fast.plan import Plan
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
 from kvstore.raft.raft import Raft
 from kvstore.transport.session import Channel
@@ -104,7 +102,6 @@ class Member(ConsensusHost):
             clock=clock,
             scheduler=self.scheduler,
             meters=self.meters,
-            known_plans=self._proposals.plans_of,
             is_awaited=self._proposals.is_own,
             applied=self._applied,
             ended=self.schedule_turn,
@@ -119,12 +116,6 @@ class Member(ConsensusHost):
         self._announcements = Announcements(
             self.consensus, self.roster, links=links, scheduler=self.scheduler
         )
-        self.pacing = Pacing(
-            clock=clock,
-            scheduler=self.scheduler,
-            waiting_bytes=lambda: self._proposing.waiting_bytes,
-            go_on=self.schedule_turn,
-        )
         self._admission = Admission(
             clock,
             config.limits.request_bytes_max,
@@ -137,7 +128,6 @@ class Member(ConsensusHost):
             admission=self._admission,
             backend=lambda: self.keyspace.machine.backend,
             announcements=self._announcements,
-            pacing=self.pacing,
             links=links,
             wal=wal,
         )
@@ -253,11 +243,12 @@ class Member(ConsensusHost):
         done: DoneEach,
         *,
         is_leaders: bool = False,
-        plans: list[Plan] | None = None,
+        changes: int | None = None,
     ) -> None:
         """Put requests that arrived together through the log; see `propose`.
 
-        `plans`: those of these transactions, so that this member need not make them again.
+        `changes` bounds the number of keys changed. Pass it only if the requests name all of these
+        keys and carry their values: admission then does not decode them.
         """
         if self._failure is not None:
             done(0, [Stopped()] * len(payloads))
@@ -267,16 +258,11 @@ class Member(ConsensusHost):
                 raise TooManyRequests  # noqa: TRY301 - all refusals are answered below
             if self._syncing.is_disk_full:
                 raise SpaceExceeded  # noqa: TRY301
-            done = self._admission.admit(self.keyspace.machine.backend, kind, payloads, plans, done)
-            deadline = self._monotonic() + self._request_timeout_s
-            self._proposals.add(
-                kind,
-                payloads,
-                done,
-                deadline=deadline,
-                is_leaders=is_leaders,
-                plans=plans,
+            done = self._admission.admit(
+                self.keyspace.machine.backend, kind, payloads, changes, done
             )
+            deadline = self._monotonic() + self._request_timeout_s
+            self._proposals.add(kind, payloads, done, deadline=deadline, is_leaders=is_leaders)
         except (TooManyRequests, SpaceExceeded) as refusal:
             done(0, [refusal] * len(payloads))
             return
@@ -400,8 +386,6 @@ class Member(ConsensusHost):
             )
             self.keyspace.is_behind = can_wait
             if not can_wait:
-                if self._agenda.has_much_to_apply:
-                    self._set_others_to_work()
                 self.consensus.apply()
             self._reads.serve()
             self._syncing.begin()
@@ -452,12 +436,6 @@ class Member(ConsensusHost):
         for hand_over in gathered:
             hand_over()
         self._turn_due = was_due
-
-    def _set_others_to_work(self) -> None:
-        """Let the followers apply, and the disk sync, while this member applies."""
-        self.consensus.announce_commit()
-        self.links.flush()
-        self._syncing.begin()
 
     def _apply_rest(self) -> None:
         """Apply the entries that were put off: somebody is about to read, or it is time."""

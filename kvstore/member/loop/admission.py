@@ -19,7 +19,6 @@ from kvstore.base.clock import Clock
 from kvstore.base.errors import SpaceExceeded
 from kvstore.base.limits import GIB, KIB, MIB
 from kvstore.member.loop.proposals import DoneEach
-from kvstore.mvcc.fast.plan import Plan
 
 logger = logging.getLogger(__name__)
 
@@ -74,7 +73,7 @@ class Admission:
         backend: Backend,
         kind: int,
         payloads: list[bytes],
-        plans: list[Plan] | None,
+        changes: int | None,
         done: DoneEach,
     ) -> DoneEach:
         """Admit requests; return what is to be called with their outcomes, in place of `done`.
@@ -84,8 +83,9 @@ class Admission:
         """
         if self.quorum_bytes is not None and not self._quorum_admits([(kind, payloads)]):
             raise SpaceExceeded
-        if kind == _PLAIN_PUT or plans is not None:
-            changes = len(payloads) if plans is None else sum([plan.longest for plan in plans])
+        if kind == _PLAIN_PUT:
+            changes = len(payloads)
+        if changes is not None:
             size = sum(map(len, payloads))
             if self._take_spare(backend, size, changes):
                 if size <= SMALL_REQUEST_BYTES or max(map(len, payloads)) <= SMALL_REQUEST_BYTES:

@@ -3,8 +3,6 @@
 A turn proposes, begins reads, and applies. Each of these may wait: requests that come while the
 log's disk is at work share the next entry, reads share a round, and a follower applies entries for
 which nobody waits together, since several in one transaction cost little more than one.
-
-A whole step of entries is applied at once, while the disk and the other members work.
 """
 
 from typing import Final
@@ -54,11 +52,6 @@ class Agenda:
         self._applying = applying
         self._publishing = publishing
         self._wal = wal
-
-    @property
-    def has_much_to_apply(self) -> bool:
-        """Whether applying will hold the loop for longer than a sync or a message takes."""
-        return self._consensus.unapplied_bytes >= self._step_bytes
 
     def is_turn_due(self, *, is_syncing: bool) -> bool:
         """Whether another turn could do something at once, without news from outside.

@@ -6,7 +6,7 @@ from typing import Final
 
 from kvstore.apply import AppliedTurn, StateMachine, Turn, meta
 from kvstore.apply.command import BatchId, count_operations
-from kvstore.apply.fast.short import KnownPlans, ShortEntry, read_short
+from kvstore.apply.fast.short import ShortEntry, read_short
 from kvstore.backend.backend import Backend
 from kvstore.base import fast_paths
 from kvstore.base.clock import Clock
@@ -41,7 +41,6 @@ class Applying:
         clock: Clock,
         scheduler: Scheduler,
         meters: Meters,
-        known_plans: KnownPlans,
         is_awaited: Callable[[BatchId], bool],
         applied: Callable[[AppliedTurn, Membership | None], None],
         ended: Callable[[], None],
@@ -59,7 +58,6 @@ class Applying:
         self._clock = clock
         self._scheduler = scheduler
         self._meters = meters
-        self._known_plans = known_plans
         self._is_awaited = is_awaited
         self._is_logged = False
         self._applied = applied
@@ -75,7 +73,7 @@ class Applying:
         size, operations = _measure(entries)
         is_small = operations <= _SHORT_OPERATIONS_MAX and size <= _SHORT_BYTES_MAX
         is_fast = is_small and self._has_fast_paths
-        read = _read_short(entries, self._known_plans) if is_fast else None
+        read = _read_short(entries) if is_fast else None
         try:
             # No reader comes between the changes of one step, so it can share a transaction.
             turn = None if read is None else self._begin_short(machine, size, read)
@@ -180,12 +178,12 @@ class Applying:
         self._applied(applied, membership)
 
 
-def _read_short(entries: Sequence[Entry], known: KnownPlans) -> dict[LogIndex, ShortEntry] | None:
+def _read_short(entries: Sequence[Entry]) -> dict[LogIndex, ShortEntry] | None:
     """Read the entries, by index; None if one of them may take long."""
     found = {}
     for entry in entries:
         if entry.kind is EntryKind.COMMAND:
-            read = read_short(entry.data, known)
+            read = read_short(entry.data)
             if read is None:
                 return None
             found[entry.index] = read

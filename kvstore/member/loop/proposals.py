@@ -15,7 +15,6 @@ from kvstore.apply.command import (
     BATCH_OVERHEAD_BYTES,
     OPERATION_OVERHEAD_BYTES,
     BatchId,
-    OperationKind,
     encode_batch,
     stored_kind,
 )
@@ -27,14 +26,8 @@ from kvstore.base.errors import (
     TooManyRequests,
 )
 from kvstore.base.ids import MemberId
-from kvstore.base.limits import MIB, Limits
+from kvstore.base.limits import Limits
 from kvstore.member.guarded import fail_request
-from kvstore.mvcc.fast.plan import Plan
-
-_PLANNED_BYTES: Final = 1 * MIB
-_PLANNED_BATCHES: Final = 8
-"""A plan can take thirty times the memory of its request: none is kept while more than this waits
-for a batch, or for an answer."""
 
 _new: Final = tuple.__new__
 """Makes a named tuple in a third of the time that calling its class takes."""
@@ -50,7 +43,7 @@ If it raises an unforeseen exception, it is called once more, with the error for
 class _Requests:
     """Requests of one kind that arrived together; they may be answered in parts."""
 
-    __slots__ = ("bytes", "deadline", "done", "first", "is_leaders", "kind", "payloads", "plans")
+    __slots__ = ("bytes", "deadline", "done", "first", "is_leaders", "kind", "payloads")
 
     def __init__(  # noqa: PLR0913, PLR0917 - the caller's arguments, and where its payloads begin
         self,
@@ -69,8 +62,6 @@ class _Requests:
         self.deadline = deadline
         self.is_leaders = is_leaders
         self.bytes = sum(map(len, payloads))
-        self.plans: list[Plan] | None = None
-        """Of transactions: the plan of each, if it is kept."""
 
     def answer(self, outcomes: Sequence[Outcome]) -> None:
         """Answer each with its outcome."""
@@ -141,7 +132,7 @@ class Proposals:
         """Number of batches that were sent and are not answered yet."""
         return len(self._sent)
 
-    def add(  # noqa: PLR0913 - what `Member.propose_each` was told
+    def add(
         self,
         kind: int,
         payloads: list[bytes],
@@ -149,7 +140,6 @@ class Proposals:
         *,
         deadline: float,
         is_leaders: bool = False,
-        plans: list[Plan] | None = None,
     ) -> None:
         """Take requests; `done` is called once for each, at `deadline` at the latest.
 
@@ -161,8 +151,6 @@ class Proposals:
         requests = _Requests(kind, payloads, done, 0, deadline, is_leaders)
         self._waiting.append(requests)
         self.waiting_bytes += requests.bytes
-        if plans and self.waiting_bytes <= _PLANNED_BYTES and len(self._sent) <= _PLANNED_BATCHES:
-            requests.plans = plans
 
     def take_batch(self, sent_to: MemberId, *, room: int) -> bytes | None:
         """Pack waiting requests into a batch for `sent_to`, at least one, as far as they fit."""
@@ -196,19 +184,6 @@ class Proposals:
     def is_own(self, batch_id: BatchId) -> bool:
         """Whether this member collected the batch, and has not restarted since."""
         return batch_id.origin == self._member and batch_id.incarnation == self._incarnation
-
-    def plans_of(self, batch_id: BatchId) -> list[Plan] | None:
-        """Return the plans of a batch's transactions, if it is ours and all of them were kept."""
-        batch = self._sent.get(batch_id.sequence) if self.is_own(batch_id) else None
-        if batch is None:
-            return None
-        plans: list[Plan] = []
-        for requests in batch.requests:
-            if requests.plans is not None:
-                plans += requests.plans
-            elif requests.kind == OperationKind.TXN:
-                return None
-        return plans
 
     def applied(self, batch_id: BatchId, outcomes: Sequence[Sequence[Outcome]]) -> None:
         """Answer the callers of a batch, if it is ours and they still wait."""

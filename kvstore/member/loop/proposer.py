@@ -13,7 +13,6 @@ from kvstore.member.loop import forwarding
 from kvstore.member.loop.admission import Admission, adds_data
 from kvstore.member.loop.announcements import Announcements
 from kvstore.member.loop.forwarding import NoSpace, Relay, SpaceReport
-from kvstore.member.loop.pacing import Pacing
 from kvstore.member.loop.proposals import Proposals
 from kvstore.member.loop.proposed_room import ProposedRoom
 from kvstore.member.loop.quorum_space import QuorumSpace
@@ -40,7 +39,6 @@ class Proposing:
         admission: Admission,
         backend: Callable[[], Backend],
         announcements: Announcements,
-        pacing: Pacing,
         links: PeerLinks,
         wal: WriteAheadLog,
     ) -> None:
@@ -51,7 +49,6 @@ class Proposing:
         self._admission = admission
         self._backend = backend
         self._announcements = announcements
-        self._pacing = pacing
         self._links = links
         self._relay = Relay(config.limits.forwarded_bytes_max)
         self._room = ProposedRoom(wal)
@@ -72,7 +69,6 @@ class Proposing:
             in_flight = self._consensus.last_index - self._consensus.commit_index
             return (
                 not is_syncing
-                and not self._pacing.is_pausing
                 and in_flight < self._limits.entries_in_flight_max
                 and not self._consensus.is_transferring
             )
@@ -162,8 +158,6 @@ class Proposing:
             operations = self._room.reserve(machine, entry)
             index = self._consensus.propose(entry)
             self._room.add(index, len(entry), operations)
-            if self._pacing.reads:
-                self._pacing.note_entry(operations)
             if relayed:
                 self._announcements.awaited_index = index
         except StorageFull:

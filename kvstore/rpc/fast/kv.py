@@ -163,7 +163,6 @@ class FastKvService(KvService):
         if self._keyspace.is_auth_enabled:
             return False
         self._counts.ranges += len(keys)
-        self._member.pacing.reads += len(keys)
         header = self._headers.field(view.revision, self._member.consensus.term)
         wanted = list(dict.fromkeys(keys))  # a key that many ask for is looked up once
         replies = [_range_response(header, stored) for stored in view.key_values(wanted)]
@@ -260,7 +259,8 @@ class FastKvService(KvService):
 
     def _propose_txns(self, calls: UnaryCalls, raw: list[bytes], plans: list[Plan] | None) -> None:
         finish = partial(self._finish_each, calls)
-        self._member.propose_each(OperationKind.TXN, raw, finish, plans=plans)
+        changes = None if plans is None else sum([plan.longest for plan in plans])
+        self._member.propose_each(OperationKind.TXN, raw, finish, changes=changes)
 
     def _finish_each(self, calls: UnaryCalls, first: int, outcomes: Sequence[Outcome]) -> None:
         replies = [

@@ -1,9 +1,7 @@
-"""While a member applies much, its disk and the other members work too."""
+"""One apply transaction takes a bounded number of bytes."""
 
 from collections.abc import Callable
 from typing import TypeVar
-
-import pytest
 
 from kvstore.base.limits import KIB, Limits
 from kvstore.wire.pb import rpc_pb2
@@ -41,20 +39,6 @@ def at_each_step(machine: Machine, look: Callable[[], _Seen]) -> list[_Seen]:
     return seen
 
 
-@pytest.mark.parametrize(("value_bytes", "are_told"), [(STEP_BYTES, True), (10, False)])
-def test_followers_hear_of_a_commit_before_the_leader_applies_it_only_if_it_is_much(
-    value_bytes: int, *, are_told: bool
-) -> None:
-    lab = settled_lab()
-    consensus = lab.leader().node.member.consensus
-    told = at_each_step(lab.leader(), lambda: consensus.announced_commit == consensus.commit_index)
-
-    write(lab, value_bytes)
-    lab.elapse(1.0)
-
-    assert told == [are_told]
-
-
 def test_a_follower_that_catches_up_applies_a_step_at_a_time() -> None:
     lab = settled_lab()
     follower = lab.follower()
@@ -70,19 +54,3 @@ def test_a_follower_that_catches_up_applies_a_step_at_a_time() -> None:
     lab.elapse(1.0)
 
     assert set(revisions) - {before} == set(range(before + 1, before + 9))
-
-
-def test_new_entries_are_on_their_way_to_the_disk_while_much_is_applied() -> None:
-    lab = settled_lab()
-    follower = lab.follower()
-    member = follower.node.member
-    syncing, wal = member._syncing, member._wal
-    disk = at_each_step(follower, lambda: (syncing.is_under_way, wal.has_unsynced))
-
-    for _ in range(200):
-        write(lab, STEP_BYTES)
-        lab.elapse(0.0005)
-    lab.elapse(1.0)
-
-    assert (False, True) not in disk, "the disk had work, and was idle"
-    assert sum(is_syncing for is_syncing, _ in disk) > len(disk) / 4

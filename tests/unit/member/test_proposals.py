@@ -6,7 +6,6 @@ from kvstore.apply import Outcome, Reply
 from kvstore.apply.command import (
     BATCH_OVERHEAD_BYTES,
     BatchId,
-    OperationKind,
     batch_id_of,
     count_operations,
     decode_entry,
@@ -21,9 +20,8 @@ from kvstore.base.errors import (
     TooManyRequests,
 )
 from kvstore.base.ids import MemberId
-from kvstore.base.limits import MIB, Limits
+from kvstore.base.limits import Limits
 from kvstore.member.loop.proposals import Proposals
-from kvstore.mvcc.fast.plan import Plan
 
 ME, LEADER = MemberId(1), MemberId(2)
 ROOM = 1 << 20
@@ -256,81 +254,3 @@ def test_what_waits_of_split_requests_still_has_its_deadline() -> None:
 
     assert told == [(0, Reply), (1, Reply), (2, ProposalTimedOut)]
     assert not proposals.has_waiting
-
-
-def add_txns(
-    proposals: Proposals, count: int, *, size: int = 1, has_plans: bool = True
-) -> list[Plan]:
-    plans = [Plan([], [], []) for _ in range(count)]
-    proposals.add(
-        OperationKind.TXN,
-        [bytes(size)] * count,
-        lambda *_: None,
-        deadline=10,
-        plans=plans if has_plans else None,
-    )
-    return plans
-
-
-def sent(proposals: Proposals, room: int = 4 * MIB) -> BatchId:
-    encoded = proposals.take_batch(LEADER, room=room)
-    assert encoded is not None
-    return batch_id_of(encoded)
-
-
-def test_the_plans_of_a_batch_are_those_of_its_transactions_in_order() -> None:
-    proposals, callers = proposals_and_callers()
-    first = add_txns(proposals, 2)
-    callers.ask("a put")
-    second = add_txns(proposals, 3)
-
-    batch = sent(proposals)
-
-    assert proposals.plans_of(batch) == first + second
-    assert proposals.plans_of(batch._replace(origin=LEADER)) is None
-    assert proposals.plans_of(batch._replace(incarnation=4)) is None
-
-
-def test_a_batch_has_no_plans_if_one_transaction_came_without() -> None:
-    proposals, _ = proposals_and_callers()
-    add_txns(proposals, 2)
-    add_txns(proposals, 1, has_plans=False)
-
-    assert proposals.plans_of(sent(proposals)) is None
-
-
-def test_transactions_that_are_split_among_batches_are_planned_again() -> None:
-    proposals, _ = proposals_and_callers()
-    add_txns(proposals, 3, size=1000)
-
-    assert proposals.plans_of(sent(proposals, room=1500)) is None
-    assert proposals.plans_of(sent(proposals)) is None
-
-
-def test_plans_follow_their_transactions_from_a_refused_batch_into_the_next() -> None:
-    proposals, _ = proposals_and_callers()
-    first = add_txns(proposals, 2)
-    refused = sent(proposals)
-    second = add_txns(proposals, 1)
-
-    proposals.refused(refused.sequence)
-
-    assert proposals.plans_of(refused) is None
-    assert proposals.plans_of(sent(proposals)) == first + second
-
-
-def test_no_plans_are_kept_while_many_bytes_wait() -> None:
-    proposals, _ = proposals_and_callers()
-    add_txns(proposals, 2, size=MIB)
-
-    assert proposals.plans_of(sent(proposals)) is None
-
-
-def test_no_plans_are_kept_while_many_batches_are_unanswered() -> None:
-    proposals, _ = proposals_and_callers()
-    kept = []
-    for _ in range(20):
-        add_txns(proposals, 1)
-        kept.append(proposals.plans_of(sent(proposals)) is not None)
-
-    assert kept == [True] * 9 + [False] * 11
