@@ -22,10 +22,10 @@ from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.informer.recorder import Recorder
 from kvstore_kube.informer.resources import SERVICES
-from kvstore_kube.kubelet.images import Images
 from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.node import NodeConfig, NodeKeeper
-from kvstore_kube.kubelet.preparation import NodePreparation
+from kvstore_kube.kubelet.sandbox.images import Images
+from kvstore_kube.kubelet.sandbox.preparation import NodePreparation
 from tests.support.idle_runtime import IdleRuntime
 
 CAPACITY = {"cpu": "64", "memory": "256Gi", "pods": "110"}

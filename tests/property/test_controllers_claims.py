@@ -6,7 +6,7 @@ import random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.stateful_set import StatefulSetController
+from kvstore_kube.controllers.workloads.stateful_set import StatefulSetController
 from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
 from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.objects import JsonObject

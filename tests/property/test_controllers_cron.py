@@ -9,11 +9,12 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.account_tokens import ACCOUNT, TYPE, AccountTokensController
-from kvstore_kube.controllers.cron_job import CronJobController, TtlAfterFinishedController
-from kvstore_kube.controllers.job_plan import is_over
-from kvstore_kube.controllers.resource_quota import ResourceQuotaController
-from kvstore_kube.controllers.slice_mirroring import CONTROLLER, SliceMirroringController
+from kvstore_kube.controllers.batch.cron_job import CronJobController
+from kvstore_kube.controllers.batch.job_plan import is_over
+from kvstore_kube.controllers.batch.ttl_after_finished import TtlAfterFinishedController
+from kvstore_kube.controllers.identity.account_tokens import ACCOUNT, TYPE, AccountTokensController
+from kvstore_kube.controllers.network.slice_mirroring import CONTROLLER, SliceMirroringController
+from kvstore_kube.controllers.policy.resource_quota import ResourceQuotaController
 from kvstore_kube.informer.resources import (
     CONFIG_MAPS,
     CRON_JOBS,

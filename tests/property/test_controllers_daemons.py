@@ -7,11 +7,11 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers import daemon_plan
-from kvstore_kube.controllers.daemon_set import DaemonSetController
-from kvstore_kube.controllers.pod_facts import is_deleting, is_finished, is_ready
-from kvstore_kube.controllers.stateful_plan import ordinal_of, revision_of
-from kvstore_kube.controllers.stateful_set import StatefulSetController
+from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished, is_ready
+from kvstore_kube.controllers.workloads import daemon_plan
+from kvstore_kube.controllers.workloads.daemon_set import DaemonSetController
+from kvstore_kube.controllers.workloads.stateful_plan import ordinal_of, revision_of
+from kvstore_kube.controllers.workloads.stateful_set import StatefulSetController
 from kvstore_kube.informer.resources import (
     CONTROLLER_REVISIONS,
     DAEMON_SETS,

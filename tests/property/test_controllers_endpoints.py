@@ -7,9 +7,9 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.endpoint_slices import EndpointSliceController
-from kvstore_kube.controllers.endpoints import EndpointsController
-from kvstore_kube.controllers.pod_facts import is_ready
+from kvstore_kube.controllers.common.pod_state import is_ready
+from kvstore_kube.controllers.network.endpoint_slices import EndpointSliceController
+from kvstore_kube.controllers.network.endpoints import EndpointsController
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, ENDPOINTS, PODS, SERVICES
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 from tests.support.kube_world import World, set_pod_status

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers import job_plan
-from kvstore_kube.controllers.job import JobController
-from kvstore_kube.controllers.ownership import controller_of, uid_of
-from kvstore_kube.controllers.pod_facts import is_active, is_deleting, is_finished
+from kvstore_kube.controllers.batch import job_plan
+from kvstore_kube.controllers.batch.job import JobController
+from kvstore_kube.controllers.common.ownership import controller_of, uid_of
+from kvstore_kube.controllers.common.pod_state import is_active, is_deleting, is_finished
 from kvstore_kube.informer.resources import JOBS, PODS
 from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, string_at

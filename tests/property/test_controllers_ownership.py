@@ -9,12 +9,10 @@ from contextlib import contextmanager
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.namespaces import NamespaceController
-from kvstore_kube.controllers.ownership import uid_of
-from kvstore_kube.controllers.service_accounts import (
-    RootCertificateController,
-    ServiceAccountsController,
-)
+from kvstore_kube.controllers.common.ownership import uid_of
+from kvstore_kube.controllers.garbage_collection.namespaces import NamespaceController
+from kvstore_kube.controllers.identity.root_ca_publisher import RootCertificateController
+from kvstore_kube.controllers.identity.service_accounts import ServiceAccountsController
 from kvstore_kube.informer.api import DeleteOptions, ref_to
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import (

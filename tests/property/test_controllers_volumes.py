@@ -8,8 +8,11 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.persistent_volumes import VolumeClaimsController, VolumesController
-from kvstore_kube.controllers.volume_protection import (
+from kvstore_kube.controllers.storage.persistent_volumes import (
+    VolumeClaimsController,
+    VolumesController,
+)
+from kvstore_kube.controllers.storage.volume_protection import (
     CLAIM_FINALIZER,
     ClaimProtectionController,
     VolumeProtectionController,

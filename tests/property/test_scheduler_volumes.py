@@ -7,7 +7,10 @@ import random
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from kvstore_kube.controllers.persistent_volumes import VolumeClaimsController, VolumesController
+from kvstore_kube.controllers.storage.persistent_volumes import (
+    VolumeClaimsController,
+    VolumesController,
+)
 from kvstore_kube.informer.api import ApiError, Unreachable
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import (

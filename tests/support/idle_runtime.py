@@ -4,7 +4,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from signal import SIGKILL
 
-from kvstore_kube.kubelet.runtime import ContainerConfig, ContainerId, Conversation, Phase, Run
+from kvstore_kube.kubelet.runtime.interface import (
+    ContainerConfig,
+    ContainerId,
+    Conversation,
+    Phase,
+    Run,
+)
 
 
 class IdleRuntime:

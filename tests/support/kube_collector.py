@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from kvstore_kube.controllers.garbage_collector import GarbageCollector
+from kvstore_kube.controllers.garbage_collection.garbage_collector import GarbageCollector
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.kube_api.resource import Resource
 

@@ -12,7 +12,7 @@ import pytest
 from kubernetes.client.exceptions import ApiException
 from urllib3.exceptions import HTTPError
 
-from kvstore_kube.kubelet.process_runtime import can_mount
+from kvstore_kube.kubelet.runtime.process_runtime import can_mount
 from kvstore_kube.launcher.nodes import DNS_PORT, dns_port
 from tests.support.kube_nodes import (
     NAMESPACE,

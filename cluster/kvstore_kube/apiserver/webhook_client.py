@@ -10,8 +10,8 @@ from yarl import URL
 
 from kvstore.base.trust import client_context
 from kvstore_kube.apiserver.service_backends import Find, NoBackend, OneAddress, backend
+from kvstore_kube.kube_api.admission.webhooks import CallFailed
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
-from kvstore_kube.kube_api.webhooks import CallFailed
 
 __all__ = ["CallFailed", "Find", "WebhookClient"]
 

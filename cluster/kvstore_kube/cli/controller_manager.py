@@ -14,7 +14,10 @@ from kvstore_kube.cli.component import (
     with_informers,
 )
 from kvstore_kube.controllers.catalogue import CONTROLLERS, Setting, UnknownControllers, selected
-from kvstore_kube.controllers.certificate_authority import BadAuthority, CertificateAuthority
+from kvstore_kube.controllers.identity.certificate_authority import (
+    BadAuthority,
+    CertificateAuthority,
+)
 from kvstore_kube.informer.controller import run_controllers
 from kvstore_kube.informer.discovery import discover
 from kvstore_kube.informer.environment import Environment

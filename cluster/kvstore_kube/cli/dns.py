@@ -12,7 +12,7 @@ from kvstore_kube.cluster_dns.zone import Zone, zone_of
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.informer.resources import ENDPOINT_SLICES, SERVICES
-from kvstore_kube.kubelet.resolving import RESOLV_CONF, read
+from kvstore_kube.kubelet.sandbox.dns import RESOLV_CONF, read
 
 
 @click.command(epilog="Example: `kvstore kube dns --address 127.0.0.53 --port 10053`")

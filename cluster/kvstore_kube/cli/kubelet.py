@@ -16,18 +16,18 @@ from kvstore_kube.cli.component import (
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.informers import SharedInformers
 from kvstore_kube.informer.resources import SERVICES
-from kvstore_kube.kubelet.control_groups import MOUNT, control_groups
-from kvstore_kube.kubelet.images import Images
 from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.node import NodeConfig, NodeKeeper
-from kvstore_kube.kubelet.pod_networks import PodNetworks
-from kvstore_kube.kubelet.preparation import ClusterDns, NodePreparation
-from kvstore_kube.kubelet.process_runtime import (
+from kvstore_kube.kubelet.runtime.cgroups import MOUNT, control_groups
+from kvstore_kube.kubelet.runtime.process_runtime import (
     ProcessRuntime,
     can_mount,
     can_mount_in_user_namespace,
 )
-from kvstore_kube.kubelet.server import KubeletServer, ServingFiles
+from kvstore_kube.kubelet.sandbox.images import Images
+from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
+from kvstore_kube.kubelet.sandbox.preparation import ClusterDns, NodePreparation
+from kvstore_kube.kubelet.server.server import KubeletServer, ServingFiles
 
 
 @click.command(epilog="Example: `kvstore kube kubelet --node-name n1 --root-dir /tmp/n1`")

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import click
 
-from kvstore_kube.controllers.pod_facts import condition
-from kvstore_kube.controllers.volume_plan import PROVISIONER
+from kvstore_kube.controllers.common.pod_state import condition
+from kvstore_kube.controllers.storage.volume_plan import PROVISIONER
 from kvstore_kube.informer.api import ApiError, Unreachable, is_already_exists
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.informer.http_api import HttpApi
 from kvstore_kube.informer.resources import NODES, STORAGE_CLASSES
-from kvstore_kube.kubelet.process_runtime import ProcessRuntime
+from kvstore_kube.kubelet.runtime.process_runtime import ProcessRuntime
 from kvstore_kube.launcher import companion, nodes
 from kvstore_kube.launcher.addresses import Addresses, Network
 from kvstore_kube.launcher.host_network import CannotSetUp, host_network

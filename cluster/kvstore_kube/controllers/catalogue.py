@@ -3,37 +3,39 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from kvstore_kube.controllers.account_tokens import AccountTokensController
-from kvstore_kube.controllers.certificate_authority import CertificateAuthority
-from kvstore_kube.controllers.certificate_requests import (
+from kvstore_kube.controllers.batch.cron_job import CronJobController
+from kvstore_kube.controllers.batch.job import JobController
+from kvstore_kube.controllers.batch.ttl_after_finished import TtlAfterFinishedController
+from kvstore_kube.controllers.garbage_collection.garbage_collector import GarbageCollector
+from kvstore_kube.controllers.garbage_collection.namespaces import NamespaceController
+from kvstore_kube.controllers.garbage_collection.pod_gc import EndedPodsController
+from kvstore_kube.controllers.identity.account_tokens import AccountTokensController
+from kvstore_kube.controllers.identity.certificate_authority import CertificateAuthority
+from kvstore_kube.controllers.identity.certificate_requests import (
     CertificateCleaner,
     CertificateSigningController,
 )
-from kvstore_kube.controllers.cron_job import CronJobController, TtlAfterFinishedController
-from kvstore_kube.controllers.daemon_set import DaemonSetController
-from kvstore_kube.controllers.deployment import DeploymentController
-from kvstore_kube.controllers.disruption import DisruptionController
-from kvstore_kube.controllers.ended_pods import EndedPodsController
-from kvstore_kube.controllers.endpoint_slices import EndpointSliceController
-from kvstore_kube.controllers.endpoints import EndpointsController
-from kvstore_kube.controllers.ephemeral_volumes import EphemeralVolumesController
-from kvstore_kube.controllers.garbage_collector import GarbageCollector
-from kvstore_kube.controllers.job import JobController
-from kvstore_kube.controllers.namespaces import NamespaceController
-from kvstore_kube.controllers.node_lifecycle import NodeLifecycleController
-from kvstore_kube.controllers.persistent_volumes import VolumeClaimsController, VolumesController
-from kvstore_kube.controllers.replica_set import ReplicaSetController
-from kvstore_kube.controllers.resource_quota import ResourceQuotaController
-from kvstore_kube.controllers.service_accounts import (
-    RootCertificateController,
-    ServiceAccountsController,
+from kvstore_kube.controllers.identity.root_ca_publisher import RootCertificateController
+from kvstore_kube.controllers.identity.service_accounts import ServiceAccountsController
+from kvstore_kube.controllers.network.endpoint_slices import EndpointSliceController
+from kvstore_kube.controllers.network.endpoints import EndpointsController
+from kvstore_kube.controllers.network.slice_mirroring import SliceMirroringController
+from kvstore_kube.controllers.nodes.node_lifecycle import NodeLifecycleController
+from kvstore_kube.controllers.policy.disruption import DisruptionController
+from kvstore_kube.controllers.policy.resource_quota import ResourceQuotaController
+from kvstore_kube.controllers.storage.ephemeral_volumes import EphemeralVolumesController
+from kvstore_kube.controllers.storage.persistent_volumes import (
+    VolumeClaimsController,
+    VolumesController,
 )
-from kvstore_kube.controllers.slice_mirroring import SliceMirroringController
-from kvstore_kube.controllers.stateful_set import StatefulSetController
-from kvstore_kube.controllers.volume_protection import (
+from kvstore_kube.controllers.storage.volume_protection import (
     ClaimProtectionController,
     VolumeProtectionController,
 )
+from kvstore_kube.controllers.workloads.daemon_set import DaemonSetController
+from kvstore_kube.controllers.workloads.deployment import DeploymentController
+from kvstore_kube.controllers.workloads.replica_set import ReplicaSetController
+from kvstore_kube.controllers.workloads.stateful_set import StatefulSetController
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import REPLICA_SETS, REPLICATION_CONTROLLERS

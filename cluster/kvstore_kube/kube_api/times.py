@@ -3,10 +3,11 @@
 import re
 from datetime import UTC, datetime
 
+from kvstore.base import go_values
+
 _LAST_TIMESTAMP_S = 253_402_300_799
 """The last second of the year 9999: in RFC 3339 a year has four digits."""
-_UNITS_S = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
-_DURATION_PART = re.compile(r"(\d+\.?\d*|\.\d+)([^\d.]*)", re.ASCII)
+_NUMBER = re.compile(r"\d+\.?\d*|\.\d+", re.ASCII)
 
 
 def timestamp(unix_s: float) -> str:
@@ -29,23 +30,26 @@ def unix_of(text: str) -> float:
 
 
 def duration_s(text: str) -> float:
-    """Read a duration as Go writes it: `1h30m`, `1.5h`.
+    """Parse a Go duration, such as `1h30m` or `1.5h`.
 
     Raises:
-        ValueError: it is malformed; the text is that of Go's `time.ParseDuration`.
+        ValueError: with the message of Go's `time.ParseDuration`, which the API returns to clients.
     """
-    unsigned = text.removeprefix("+").removeprefix("-")
-    if unsigned == "0":
-        return 0.0
-    parts = _DURATION_PART.findall(unsigned)
-    why = ""
-    if not parts or "".join(map("".join, parts)) != unsigned:
-        why = "invalid"
-    elif strange := next((unit for _, unit in parts if unit not in _UNITS_S), None):
-        why = f'unknown unit "{strange}" in'
-    elif strange is not None:
-        why = "missing unit in"
-    if why:
-        raise ValueError(f'time: {why} duration "{text}"')
-    seconds = sum(float(number) * _UNITS_S[unit] for number, unit in parts)
-    return -seconds if text.startswith("-") else seconds
+    try:
+        return go_values.duration_s(text)
+    except ValueError:
+        raise ValueError(f'time: {_duration_problem(text)} duration "{text}"') from None
+
+
+def _duration_problem(text: str) -> str:
+    head, *units = _NUMBER.split(text)
+    if head not in ("", "+", "-"):
+        return "invalid"
+    for unit in units:
+        if not unit:
+            return "missing unit in"
+        try:
+            go_values.duration_s("1" + unit)
+        except ValueError:
+            return "invalid" if "." in unit else f'unknown unit "{unit}" in'
+    return "invalid"

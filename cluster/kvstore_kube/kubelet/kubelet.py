@@ -8,16 +8,16 @@ from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import PODS
 from kvstore_kube.informer.store import Change, key_of
 from kvstore_kube.kube_api.objects import JsonObject, member, object_at, string_at
-from kvstore_kube.kubelet.host_ports import clash, host_ports
-from kvstore_kube.kubelet.manifests import is_mirror
 from kvstore_kube.kubelet.node import NodeConfig
-from kvstore_kube.kubelet.pod_lifecycle import has_ended
-from kvstore_kube.kubelet.pod_status import latest_runs
-from kvstore_kube.kubelet.pod_worker import Node, PodWorker
-from kvstore_kube.kubelet.preparation import NodePreparation
-from kvstore_kube.kubelet.runtime import Run, Runtime
-from kvstore_kube.kubelet.security import why_forbidden
-from kvstore_kube.kubelet.static_pods import StaticPods
+from kvstore_kube.kubelet.pods.manifests import is_mirror
+from kvstore_kube.kubelet.pods.pod_lifecycle import has_ended
+from kvstore_kube.kubelet.pods.pod_status import latest_runs
+from kvstore_kube.kubelet.pods.pod_worker import Node, PodWorker
+from kvstore_kube.kubelet.pods.static_pods import StaticPods
+from kvstore_kube.kubelet.runtime.interface import Run, Runtime
+from kvstore_kube.kubelet.sandbox.host_ports import clash, host_ports
+from kvstore_kube.kubelet.sandbox.preparation import NodePreparation
+from kvstore_kube.kubelet.sandbox.security import why_forbidden
 
 _LOOK_EVERY_S = 0.1
 _READ_MANIFESTS_EVERY_S = 1.0

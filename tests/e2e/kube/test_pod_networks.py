@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kubelet.pod_networks import addresses_in
+from kvstore_kube.kubelet.sandbox.pod_networks import addresses_in
 from tests.support.kube_nodes import NAMESPACE, answers, answers_at_all, nodes_cluster, until
 from tests.support.pod_networks import need_pod_networks
 

@@ -10,11 +10,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kvstore_kube.controllers.certificate_authority import (
+from kvstore_kube.controllers.identity.certificate_authority import (
     BadAuthority,
     CertificateAuthority,
 )
-from kvstore_kube.controllers.certificate_requests import (
+from kvstore_kube.controllers.identity.certificate_requests import (
     DECIDED_S,
     PENDING_S,
     CertificateCleaner,

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from kvstore_kube.controllers.cron_plan import due, job_of, schedule_of
+from kvstore_kube.controllers.batch.cron_plan import due, job_of, schedule_of
 from kvstore_kube.kube_api.cron_schedule import BadSchedule
 from kvstore_kube.kube_api.objects import JsonObject
 

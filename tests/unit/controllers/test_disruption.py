@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.controllers.disruption import DisruptionController, Need, need
+from kvstore_kube.controllers.policy.disruption import DisruptionController, Need, need
 from kvstore_kube.informer.resources import (
     JOBS,
     POD_DISRUPTION_BUDGETS,

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 
-from kvstore_kube.controllers.resource_quota import ResourceQuotaController
+from kvstore_kube.controllers.policy.resource_quota import ResourceQuotaController
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import DEPLOYMENTS, RESOURCE_QUOTAS
 from kvstore_kube.kube_api.resource import Resource

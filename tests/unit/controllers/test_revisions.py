@@ -1,7 +1,7 @@
 """Revisions of a template, as kubectl and Go's clients compare them."""
 
 from kvstore_kube.apiserver.endpoints.wire_form import encode
-from kvstore_kube.controllers.revisions import data_of
+from kvstore_kube.controllers.workloads.revisions import data_of
 
 
 def test_a_revision_is_the_template_byte_by_byte_as_go_writes_it() -> None:

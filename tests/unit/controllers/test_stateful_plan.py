@@ -2,8 +2,8 @@
 
 import pytest
 
-from kvstore_kube.controllers.revisions import REVISION_LABEL
-from kvstore_kube.controllers.stateful_plan import Versions, ordinal_of, plan
+from kvstore_kube.controllers.workloads.revisions import REVISION_LABEL
+from kvstore_kube.controllers.workloads.stateful_plan import Versions, ordinal_of, plan
 from kvstore_kube.kube_api.objects import JsonObject
 
 VERSIONS = Versions(current="db-old", update="db-new")

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api import authorizer_functions
-from kvstore_kube.kube_api.admission import Request
-from kvstore_kube.kube_api.admission_policies import Broken, Verdict, applied_to, judged, refusal
+from kvstore_kube.kube_api.admission.matching import Request
+from kvstore_kube.kube_api.admission.policies import Broken, Verdict, applied_to, judged, refusal
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.cel import authorizer_functions
 from kvstore_kube.kube_api.defaults import defaulted
 from kvstore_kube.kube_api.validation import create_errors
 

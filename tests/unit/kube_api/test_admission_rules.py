@@ -7,8 +7,13 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api import limits, quotas, webhooks
-from kvstore_kube.kube_api.admission import ConditionFailed, Request, meets_conditions, scope_of
+from kvstore_kube.kube_api.admission import limits, quotas, webhooks
+from kvstore_kube.kube_api.admission.matching import (
+    ConditionFailed,
+    Request,
+    meets_conditions,
+    scope_of,
+)
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.quantity import parse_quantity
 

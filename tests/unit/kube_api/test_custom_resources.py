@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from kvstore_kube.kube_api.cel.expressions import ExpressionSyntaxError
 from kvstore_kube.kube_api.crd import (
     CustomResource,
     custom_decoded,
@@ -16,7 +17,6 @@ from kvstore_kube.kube_api.crd import (
 )
 from kvstore_kube.kube_api.crd.definition import version_priority
 from kvstore_kube.kube_api.crd.rules import compiled
-from kvstore_kube.kube_api.expressions import ExpressionSyntaxError
 from kvstore_kube.kube_api.field_errors import aggregate
 
 NOW = "2026-11-25T12:00:00Z"

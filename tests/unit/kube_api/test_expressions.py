@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api import authorizer_functions
-from kvstore_kube.kube_api.expressions import ExpressionSyntaxError, Scope, compiled, evaluated
+from kvstore_kube.kube_api.cel import authorizer_functions
+from kvstore_kube.kube_api.cel.expressions import ExpressionSyntaxError, Scope, compiled, evaluated
 
 OBJECT = {"object": {"spec": {"replicas": 3, "ports": [80]}, "labels": {"a.b/c": "d"}}}
 

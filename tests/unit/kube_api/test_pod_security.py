@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api.pod_security import Level, Standard, policy_of, violations
+from kvstore_kube.kube_api.admission.pod_security import Level, Standard, policy_of, violations
 
 SAFE = {
     "allowPrivilegeEscalation": False,

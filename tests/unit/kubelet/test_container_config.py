@@ -6,9 +6,14 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kube_api.objects import JsonObject
-from kvstore_kube.kubelet.container_config import PodFacts, container_config, environment, expanded
-from kvstore_kube.kubelet.images import Image, Images, split_image
-from kvstore_kube.kubelet.runtime import CannotStart
+from kvstore_kube.kubelet.runtime.interface import CannotStart
+from kvstore_kube.kubelet.sandbox.container_config import (
+    PodFacts,
+    container_config,
+    environment,
+    expanded,
+)
+from kvstore_kube.kubelet.sandbox.images import Image, Images, split_image
 
 IMAGE = Image(entrypoint=["entry"], command=["default"], env={"PATH": "/bin", "FROM": "image"})
 

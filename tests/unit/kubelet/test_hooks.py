@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from kvstore_kube.kube_api.objects import JsonObject
-from kvstore_kube.kubelet.hooks import run_hook
-from kvstore_kube.kubelet.probes import NetworkProber
+from kvstore_kube.kubelet.pods.hooks import run_hook
+from kvstore_kube.kubelet.pods.probes import NetworkProber
 
 
 async def outcome(hook: JsonObject, *, code: int = 0, port: int = 0) -> str | None:

@@ -3,7 +3,7 @@
 import pytest
 
 from kvstore_kube.kube_api.objects import JsonObject
-from kvstore_kube.kubelet.host_ports import HostPort, clash, forwarding, host_ports
+from kvstore_kube.kubelet.sandbox.host_ports import HostPort, clash, forwarding, host_ports
 
 
 def pod(**port: object) -> JsonObject:

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kubelet.container_config import identity_of
-from kvstore_kube.kubelet.runtime import CannotStart
+from kvstore_kube.kubelet.runtime.interface import CannotStart
+from kvstore_kube.kubelet.sandbox.container_config import identity_of
 
 
 def identity(pod: dict[str, Any], container: dict[str, Any]) -> tuple[int, ...]:

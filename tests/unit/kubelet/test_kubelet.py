@@ -13,12 +13,12 @@ from kvstore_kube.informer.api import Ref
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import CONFIG_MAPS, NODES, PODS, SERVICES
 from kvstore_kube.kube_api.objects import JsonObject
-from kvstore_kube.kubelet import pod_worker
-from kvstore_kube.kubelet.images import Images
 from kvstore_kube.kubelet.kubelet import Kubelet
 from kvstore_kube.kubelet.node import NodeConfig
-from kvstore_kube.kubelet.preparation import NodePreparation
-from kvstore_kube.kubelet.runtime import ContainerId
+from kvstore_kube.kubelet.pods import pod_worker
+from kvstore_kube.kubelet.runtime.interface import ContainerId
+from kvstore_kube.kubelet.sandbox.images import Images
+from kvstore_kube.kubelet.sandbox.preparation import NodePreparation
 from tests.support.idle_runtime import IdleRuntime
 from tests.support.kube_api_twin import ApiTwin, SettableClock
 from tests.support.kube_objects import node, pod

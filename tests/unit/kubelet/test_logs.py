@@ -8,7 +8,7 @@ import pytest
 from kvstore_kube.apiserver.proxy.node_logs import chosen_container, kubelet_url, why_waiting
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject
-from kvstore_kube.kubelet.logs import BadLogOptions, LogOptions, lines, read_options, shown
+from kvstore_kube.kubelet.runtime.logs import BadLogOptions, LogOptions, lines, read_options, shown
 
 FIRST = b"2026-01-01T00:00:01.000000Z stdout F one\n"
 SECOND = b"2026-01-01T00:00:02.000000Z stderr F two\n"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvstore_kube.kubelet.manifests import BadManifest, mirror_of, plan_mirrors, static_pod
+from kvstore_kube.kubelet.pods.manifests import BadManifest, mirror_of, plan_mirrors, static_pod
 from tests.support.kube_objects import node
 
 TEXT = b"""

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kube_api.objects import JsonObject
-from kvstore_kube.kubelet.pod_lifecycle import (
+from kvstore_kube.kubelet.pods.pod_lifecycle import (
     Health,
     Observation,
     Start,
@@ -15,8 +15,8 @@ from kvstore_kube.kubelet.pod_lifecycle import (
     grace_s,
     next_step,
 )
-from kvstore_kube.kubelet.pod_status import Report, quality_of_service, status
-from kvstore_kube.kubelet.runtime import ContainerId, Phase, Run
+from kvstore_kube.kubelet.pods.pod_status import Report, quality_of_service, status
+from kvstore_kube.kubelet.runtime.interface import ContainerId, Phase, Run
 
 NOW = 1_700_000_000.0
 

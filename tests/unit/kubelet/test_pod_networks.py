@@ -9,8 +9,8 @@ from tests.support.pod_networks import need_pod_networks
 
 PROGRAM = """
 import asyncio, os, socket
-from kvstore_kube.kubelet.host_ports import HostPort
-from kvstore_kube.kubelet.pod_networks import PodNetworks, _inside, _new_socket, addresses_in
+from kvstore_kube.kubelet.sandbox.host_ports import HostPort
+from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks, _inside, _new_socket, addresses_in
 
 NODE, POD, OTHER = "10.77.0.1", "10.77.1.2", "10.77.1.3"
 PORTS = [HostPort("TCP", 20080, "", 8080), HostPort("TCP", 20081, "127.0.0.1", 8080)]

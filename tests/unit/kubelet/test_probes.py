@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kubelet.kubelet import Addresses, AddressesExhausted
-from kvstore_kube.kubelet.probes import ContainerHealth, NetworkProber, Probe, Tally, probe_of
+from kvstore_kube.kubelet.pods.probes import ContainerHealth, NetworkProber, Probe, Tally, probe_of
 
 
 def probe(successes: int, failures: int) -> Probe:

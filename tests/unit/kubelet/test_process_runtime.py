@@ -13,20 +13,20 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kubelet import process_runtime, shim
-from kvstore_kube.kubelet.logs import LogOptions, lines
-from kvstore_kube.kubelet.process_runtime import (
-    ProcessRuntime,
-    can_mount,
-    can_mount_in_user_namespace,
-)
-from kvstore_kube.kubelet.runtime import (
+from kvstore_kube.kubelet.runtime import process_runtime, shim
+from kvstore_kube.kubelet.runtime.interface import (
     Channel,
     ContainerConfig,
     ContainerId,
     Conversation,
     Phase,
     Size,
+)
+from kvstore_kube.kubelet.runtime.logs import LogOptions, lines
+from kvstore_kube.kubelet.runtime.process_runtime import (
+    ProcessRuntime,
+    can_mount,
+    can_mount_in_user_namespace,
 )
 
 pytestmark = pytest.mark.slow

@@ -3,7 +3,7 @@
 import pytest
 
 from kvstore_kube.kube_api.objects import JsonObject
-from kvstore_kube.kubelet.security import capabilities_of, settings_of, why_forbidden
+from kvstore_kube.kubelet.sandbox.security import capabilities_of, settings_of, why_forbidden
 
 CHOWN, NET_BIND, NET_ADMIN, SYS_ADMIN, LAST = 0, 10, 12, 21, 40
 

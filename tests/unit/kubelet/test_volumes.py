@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from kvstore_kube.kube_api.objects import JsonObject, object_at
-from kvstore_kube.kubelet.container_config import PodFacts
-from kvstore_kube.kubelet.preparation import LoadedSources
-from kvstore_kube.kubelet.runtime import CannotStart
-from kvstore_kube.kubelet.volumes import (
+from kvstore_kube.kubelet.runtime.interface import CannotStart
+from kvstore_kube.kubelet.sandbox.container_config import PodFacts
+from kvstore_kube.kubelet.sandbox.preparation import LoadedSources
+from kvstore_kube.kubelet.sandbox.volumes import (
     FailedMount,
     File,
     leave_memory,

@@ -6,7 +6,7 @@ from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugi
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.endpoints.wire_form import decode, stored_bytes
 from kvstore_kube.apiserver.storage.store import Modified
-from kvstore_kube.kube_api import limits, quotas
+from kvstore_kube.kube_api.admission import limits, quotas
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError, conflict, forbidden
 from kvstore_kube.kube_api.objects import JsonObject, string_at

@@ -7,16 +7,16 @@ from collections.abc import Iterator, Mapping
 from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.endpoints.wire_form import decode
-from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.errors import forbidden, invalid
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
-from kvstore_kube.kube_api.pod_security import (
+from kvstore_kube.kube_api.admission.pod_security import (
     Level,
     Standard,
     Violation,
     policy_of,
     violations,
 )
+from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.errors import forbidden, invalid
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, quoted, string_at
 
 logger = logging.getLogger(__name__)
 

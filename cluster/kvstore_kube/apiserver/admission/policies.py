@@ -7,8 +7,8 @@ from kvstore_kube.apiserver.admission.plugin import Attributes, Plugin
 from kvstore_kube.apiserver.admission.requests import NAMESPACES, authorizer_of, request_of, seen_as
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.kube_api.admission import GROUP, Request
-from kvstore_kube.kube_api.admission_policies import Broken, applied_to, judged, refusal
+from kvstore_kube.kube_api.admission.matching import GROUP, Request
+from kvstore_kube.kube_api.admission.policies import Broken, applied_to, judged, refusal
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at

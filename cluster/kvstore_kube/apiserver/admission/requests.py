@@ -11,10 +11,10 @@ from kvstore_kube.apiserver.authentication.users import (
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.registry.versions import converted
-from kvstore_kube.kube_api import authorizer_functions
-from kvstore_kube.kube_api.admission import Request
+from kvstore_kube.kube_api.admission.matching import Request
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
-from kvstore_kube.kube_api.expressions import Functions
+from kvstore_kube.kube_api.cel import authorizer_functions
+from kvstore_kube.kube_api.cel.expressions import Functions
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 from kvstore_kube.kube_api.patches import merge_difference, merge_patch
 from kvstore_kube.kube_api.resource import Resource

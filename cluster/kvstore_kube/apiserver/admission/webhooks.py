@@ -12,19 +12,19 @@ from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.endpoints.wire_form import encode
 from kvstore_kube.apiserver.registry import rules
 from kvstore_kube.apiserver.webhook_client import CallFailed, WebhookClient
-from kvstore_kube.kube_api import webhooks
-from kvstore_kube.kube_api.admission import (
+from kvstore_kube.kube_api.admission import webhooks
+from kvstore_kube.kube_api.admission.matching import (
     GROUP,
     ConditionFailed,
     Request,
     meets_conditions,
     scope_of,
 )
+from kvstore_kube.kube_api.admission.webhooks import Answer
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.objects import JsonObject, copied, list_at, object_at, same, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.schema import schema_of
-from kvstore_kube.kube_api.webhooks import Answer
 
 _MUTATING = BY_PLURAL[GROUP, "v1", "mutatingwebhookconfigurations"]
 _VALIDATING = BY_PLURAL[GROUP, "v1", "validatingwebhookconfigurations"]

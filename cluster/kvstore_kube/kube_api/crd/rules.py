@@ -4,11 +4,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from kvstore_kube.kube_api import expressions
+from kvstore_kube.kube_api.cel import expressions
+from kvstore_kube.kube_api.cel.expressions import FAILURES, evaluated
+from kvstore_kube.kube_api.cel.library import optional
 from kvstore_kube.kube_api.crd.former import ABSENT, former_elements, former_member, is_unchanged
 from kvstore_kube.kube_api.crd.rule_values import in_rules
-from kvstore_kube.kube_api.expression_library import optional
-from kvstore_kube.kube_api.expressions import FAILURES, evaluated
 from kvstore_kube.kube_api.field_errors import FieldError, Problem
 from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, object_at, string_at
 

@@ -9,12 +9,12 @@ from dataclasses import replace
 from typing import Any
 
 from kvstore_kube.kube_api import patterns
+from kvstore_kube.kube_api.cel.expressions import ExpressionSyntaxError, marked
+from kvstore_kube.kube_api.cel.syntax import selections
 from kvstore_kube.kube_api.crd.embedded import is_embedded
 from kvstore_kube.kube_api.crd.rule_values import escaped
 from kvstore_kube.kube_api.crd.rules import compiled
 from kvstore_kube.kube_api.crd.values import value_errors
-from kvstore_kube.kube_api.expression_syntax import selections
-from kvstore_kube.kube_api.expressions import ExpressionSyntaxError, marked
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
     forbidden,

@@ -3,10 +3,11 @@
 import re
 from collections.abc import Callable, Iterable, Mapping
 
-from kvstore_kube.kube_api import authorizer_functions, names
-from kvstore_kube.kube_api.admission import GROUP
-from kvstore_kube.kube_api.admission_policies import CODES
-from kvstore_kube.kube_api.expressions import ExpressionSyntaxError, compiled
+from kvstore_kube.kube_api import names
+from kvstore_kube.kube_api.admission.matching import GROUP
+from kvstore_kube.kube_api.admission.policies import CODES
+from kvstore_kube.kube_api.cel import authorizer_functions
+from kvstore_kube.kube_api.cel.expressions import ExpressionSyntaxError, compiled
 from kvstore_kube.kube_api.field_errors import (
     FieldError,
     duplicate,

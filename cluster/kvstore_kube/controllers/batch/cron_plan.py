@@ -1,0 +1,133 @@
+"""Decides when a CronJob is due, and makes its status. Pure."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, tzinfo
+
+from kvstore_kube.controllers.batch.job_plan import is_over, is_said
+from kvstore_kube.controllers.common.ownership import uid_of
+from kvstore_kube.controllers.common.pod_state import condition
+from kvstore_kube.kube_api.cron_schedule import BadSchedule, Schedule, read_schedule
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
+from kvstore_kube.kube_api.times import unix_of
+
+SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
+MISSED_MAX = 100
+"""With more missed times than this, there is an event: the clock may be wrong."""
+
+
+def schedule_of(cron_job: JsonObject) -> Schedule:
+    """Read a CronJob's schedule and time zone.
+
+    Raises:
+        BadSchedule: one of them cannot be read.
+    """
+    text, zone = string_at(cron_job, "spec", "schedule"), string_at(cron_job, "spec", "timeZone")
+    try:
+        return read_schedule(text, zone)
+    except BadSchedule as error:
+        raise BadSchedule(f'unparseable schedule "{text}": {error}') from error
+
+
+@dataclass(frozen=True, slots=True)
+class Due:
+    """The job that is due now, if any, and when to look again."""
+
+    at: float | None
+    """The time for which to create a job; None if none is due."""
+    next_at: float | None
+    """When to look again; None: never."""
+    missed: int = 0
+    is_too_late: bool = False
+
+
+def due(cron_job: JsonObject, schedule: Schedule, *, now: float) -> Due:
+    """Decide; times older than `startingDeadlineSeconds` are skipped."""
+    last = string_at(cron_job, "status", "lastScheduleTime")
+    since = unix_of(last or string_at(cron_job, "metadata", "creationTimestamp"))
+    deadline_s = integer_at(cron_job, "spec", "startingDeadlineSeconds", default=-1)
+    if deadline_s >= 0:
+        since = max(since, now - deadline_s)
+    at, missed = schedule.latest(since, now, MISSED_MAX + 1)
+    is_too_late = at is not None and deadline_s >= 0 and at + deadline_s < now
+    return Due(at, schedule.after(now), missed, is_too_late)
+
+
+def job_name(cron_job: JsonObject, at: float) -> str:
+    """Return the job's name, which depends on the time, so that it cannot be created twice."""
+    return f"{string_at(cron_job, 'metadata', 'name')}-{int(at) // 60}"
+
+
+def job_of(cron_job: JsonObject, at: float, zone: tzinfo) -> JsonObject:
+    """Return the job to create for a time."""
+    template = object_at(cron_job, "spec", "jobTemplate")
+    stamp = datetime.fromtimestamp(at, UTC).astimezone(zone).isoformat().replace("+00:00", "Z")
+    return {
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "metadata": {
+            "name": job_name(cron_job, at),
+            "namespace": string_at(cron_job, "metadata", "namespace"),
+            "labels": object_at(template, "metadata", "labels"),
+            "annotations": {**object_at(template, "metadata", "annotations"), SCHEDULED_AT: stamp},
+        },
+        "spec": object_at(template, "spec"),
+    }
+
+
+def reference(job: JsonObject) -> JsonObject:
+    """Return a job's entry in `status.active`."""
+    return {
+        "apiVersion": "batch/v1",
+        "kind": "Job",
+        "namespace": string_at(job, "metadata", "namespace"),
+        "name": string_at(job, "metadata", "name"),
+        "uid": uid_of(job),
+    }
+
+
+def status(
+    cron_job: JsonObject, jobs: Sequence[JsonObject], last: float | None, stamp: str
+) -> JsonObject:
+    """Return the status: which jobs run, when the last was due, when the last one succeeded.
+
+    `stamp` is `last` as a timestamp.
+    """
+    result = dict(object_at(cron_job, "status"))
+    active = [reference(job) for job in jobs if not is_over(job)]
+    result.pop("active", None)
+    if active:
+        result["active"] = active
+    if last is not None and last > unix_of(string_at(result, "lastScheduleTime")):
+        result["lastScheduleTime"] = stamp
+    ends = [string_at(job, "status", "completionTime") for job in jobs if is_said(job, "Complete")]
+    newest = max([*ends, string_at(result, "lastSuccessfulTime")], key=unix_of)
+    if newest:
+        result["lastSuccessfulTime"] = newest
+    return result
+
+
+def surplus(cron_job: JsonObject, jobs: Sequence[JsonObject]) -> list[JsonObject]:
+    """Return finished jobs that are beyond the history's limits, the oldest first."""
+    found: list[JsonObject] = []
+    for kind, limit, default in (
+        ("Complete", "successfulJobsHistoryLimit", 3),
+        ("Failed", "failedJobsHistoryLimit", 1),
+    ):
+        ended = sorted((job for job in jobs if is_said(job, kind)), key=_started)
+        kept = integer_at(cron_job, "spec", limit, default=default)
+        found += ended[: max(len(ended) - kept, 0)]
+    return found
+
+
+def _started(job: JsonObject) -> tuple[float, str]:
+    began = string_at(job, "status", "startTime") or string_at(job, "metadata", "creationTimestamp")
+    return unix_of(began), string_at(job, "metadata", "name")
+
+
+def finished_at(job: JsonObject) -> float | None:
+    """Return when a job ended, in seconds since 1970; None if it has not."""
+    for kind in ("Complete", "Failed"):
+        if is_said(job, kind):
+            return unix_of(string_at(condition(job, kind), "lastTransitionTime"))
+    return None

@@ -1,0 +1,142 @@
+"""Job: pods that run to their end, until enough of them have succeeded."""
+
+from collections.abc import Iterable, Sequence
+
+from kvstore_kube.controllers.batch import job_plan, job_status
+from kvstore_kube.controllers.batch.job_plan import FINALIZER, Failing
+from kvstore_kube.controllers.batch.job_policy import is_ignored
+from kvstore_kube.controllers.common.ownership import controller_of, owner_key, uid_of
+from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
+from kvstore_kube.controllers.common.pod_state import is_active, is_deleting
+from kvstore_kube.informer.api import ApiError, PatchKind, is_not_found, ref_to
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import JOBS, PODS
+from kvstore_kube.informer.store import Change, split_key
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+
+JOB_CONTROLLER = "kubernetes.io/job-controller"
+
+
+class JobController(PodOwnerController):
+    """Runs each Job to its end, and counts the end of each pod once.
+
+    The key `NAMESPACE/` stands for pods that have lost their Job, and still have its finalizer.
+    """
+
+    pod_finalizer = FINALIZER
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__(environment, JOBS)
+
+    async def reconcile(self, key: str) -> None:
+        """Release counted pods, create and delete pods, and write the status."""
+        job = self._owners.get(key)
+        if job is None:
+            self._expectations.forget(key)
+            await self._release(self._orphans(key))
+            return
+        if string_at(job, "spec", "managedBy") not in ("", JOB_CONTROLLER):
+            return  # another controller manages it
+        pods = await self.claimed(job)
+        if job_plan.is_over(job):
+            await self._release(pods)
+            return
+        now = self.clock.unix()
+        seen = {**job, "status": job_status.with_uncounted(job, pods)}
+        ended = job_plan.counts(seen)
+        failing = job_plan.why_failing(job, pods, ended, now=now)
+        is_ending = failing is not None or job_plan.is_done(seen, ended, active=1)
+        await self._release(
+            pod
+            for pod in self._counted(job, pods)
+            if is_ending or not job_plan.is_memory(job, pods, pod, ended)
+        )
+        failure: Failure | None = None
+        if self.is_counted(key) and not is_deleting(job):
+            failure = await self._act(key, seen, pods, failing)
+        await self._write_status(job, pods, failing)
+        due = job_plan.deadline(job)
+        if due is not None and failing is None:
+            self.enqueue_after(key, max(due - now, 0.0))
+        if failure is not None:
+            raise failure.error
+
+    def _counted(self, job: JsonObject, pods: Sequence[JsonObject]) -> list[JsonObject]:
+        """Return the pods to release: those in the stored status, and those that do not count."""
+        listed = {uid for uids in job_plan.uncounted(job).values() for uid in uids}
+        return [pod for pod in pods if uid_of(pod) in listed or is_ignored(job, pod)]
+
+    async def _act(
+        self, key: str, job: JsonObject, pods: Sequence[JsonObject], failing: Failing | None
+    ) -> Failure | None:
+        active = [pod for pod in pods if is_active(pod)]
+        ended = job_plan.counts(job)
+        if failing is not None:
+            return await self.delete_pods(key, job, active) if active else None
+        if job_plan.is_done(job, ended, len(active)):
+            return await self._dismiss(key, job, active)
+        now = self.clock.unix()
+        plan = job_plan.plan(job, pods, ended, now=now)
+        if plan.look_again_at is not None:
+            self.enqueue_after(key, plan.look_again_at - now)
+        if plan.delete:
+            return await self._dismiss(key, job, plan.delete)
+        if plan.create:
+            wanted = [
+                job_plan.pod_of(job, index, job_plan.failures_of(job, pods, index))
+                for index in plan.create
+            ]
+            return await self.create_pods(key, job, wanted)
+        return None
+
+    async def _dismiss(
+        self, key: str, job: JsonObject, pods: Sequence[JsonObject]
+    ) -> Failure | None:
+        """Delete pods that are not needed, without counting them as failed."""
+        if not pods:
+            return None
+        await self._release(pods)
+        return await self.delete_pods(key, job, pods)
+
+    async def _release(self, pods: Iterable[JsonObject]) -> None:
+        """Remove the finalizer from pods that are counted, or need not be."""
+        for pod in pods:
+            if not job_plan.is_tracked(pod):
+                continue
+            kept = [one for one in list_at(pod, "metadata", "finalizers") if one != FINALIZER]
+            metadata = {
+                "uid": uid_of(pod),
+                "resourceVersion": string_at(pod, "metadata", "resourceVersion"),
+                "finalizers": kept,
+            }
+            try:
+                await self._api.patch(
+                    ref_to(PODS, pod), {"metadata": metadata}, kind=PatchKind.MERGE
+                )
+            except ApiError as error:
+                if not is_not_found(error):
+                    raise
+
+    def _orphans(self, key: str) -> list[JsonObject]:
+        namespace, name = split_key(key)
+        wanted = key if name else None
+        pods = self._pods.in_namespace(namespace)
+        return [pod for pod in pods if owner_key(pod, JOBS.kind) == wanted]
+
+    def _pod_changed(self, change: Change) -> None:
+        super()._pod_changed(change)
+        pod = change.new
+        if pod is not None and controller_of(pod) is None and job_plan.is_tracked(pod):
+            self.enqueue(f"{string_at(pod, 'metadata', 'namespace')}/")
+
+    async def _write_status(
+        self, job: JsonObject, pods: Sequence[JsonObject], failing: Failing | None
+    ) -> None:
+        wanted = job_status.status(job, pods, failing, now=self.clock.unix())
+        if wanted == object_at(job, "status"):
+            return
+        written = await self._api.update(JOBS, {**job, "status": wanted}, subresource="status")
+        if job_plan.is_said(written, "Complete"):
+            self._recorder.normal(job, "Completed", "Job completed")
+        elif job_plan.is_said(written, "Failed") and failing is not None:
+            self._recorder.warning(job, failing.reason, failing.message)

@@ -1,0 +1,158 @@
+"""Makes a Job's status: the counted pods, and the result. Pure."""
+
+from collections.abc import Sequence
+
+from kvstore_kube.controllers.batch import job_policy
+from kvstore_kube.controllers.batch.job_plan import (
+    Failing,
+    counts,
+    has_succeeded,
+    index_of,
+    indexes_of,
+    is_done,
+    is_ended,
+    is_indexed,
+    is_tracked,
+    text_of,
+    uncounted,
+)
+from kvstore_kube.controllers.common.ownership import uid_of
+from kvstore_kube.controllers.common.pod_state import (
+    condition,
+    is_active,
+    is_deleting,
+    is_finished,
+    is_ready,
+)
+from kvstore_kube.informer.conditions import with_conditions
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    integer_at,
+    list_at,
+    member,
+    object_at,
+    string_at,
+)
+from kvstore_kube.kube_api.times import timestamp
+
+
+def with_uncounted(job: JsonObject, pods: Sequence[JsonObject]) -> JsonObject:
+    """Return the status in which all ended pods that wait to be counted are listed.
+
+    Listed pods without the finalizer, and those that are gone, are counted and leave the list.
+    """
+    status = dict(object_at(job, "status"))
+    listed = uncounted(job)
+    waiting = {uid_of(pod) for pod in pods if is_tracked(pod)}
+    completed = set(indexes_of(string_at(status, "completedIndexes")))
+    lost = set(indexes_of(string_at(status, "failedIndexes")))
+    for kind, uids in listed.items():
+        done = [uid for uid in uids if uid not in waiting]
+        if done:
+            status[kind] = integer_at(status, kind) + len(done)
+        listed[kind] = [uid for uid in uids if uid in waiting]
+    known = {uid for uids in listed.values() for uid in uids}
+    for pod in sorted(pods, key=uid_of):
+        is_new = is_tracked(pod) and is_ended(job, pod) and uid_of(pod) not in known
+        if is_new and _is_meant(job, pod):
+            listed[_kind(job, pod, completed, lost)].append(uid_of(pod))
+    if is_indexed(job):
+        status["completedIndexes"] = text_of(completed)
+        if not completed:
+            del status["completedIndexes"]
+    if lost:
+        status["failedIndexes"] = text_of(lost - completed)
+    status["uncountedTerminatedPods"] = {kind: uids for kind, uids in listed.items() if uids}
+    return status
+
+
+def _is_meant(job: JsonObject, pod: JsonObject) -> bool:
+    """Whether a pod's end counts: no ignored failure, and no success of a surplus index."""
+    if is_indexed(job) and has_succeeded(pod):
+        index = index_of(pod)
+        return index is not None and index < integer_at(job, "spec", "completions")
+    return not job_policy.is_ignored(job, pod)
+
+
+def _kind(job: JsonObject, pod: JsonObject, completed: set[int], lost: set[int]) -> str:
+    """Return `succeeded` or `failed` for an ended pod, and note the result of its index."""
+    index = index_of(pod)
+    if not has_succeeded(pod):
+        if index is not None and job_policy.ends_index(job, pod):
+            lost.add(index)
+        return "failed"
+    if is_indexed(job) and index is not None:
+        completed.add(index)
+    return "succeeded"
+
+
+def status(
+    job: JsonObject, pods: Sequence[JsonObject], failing: Failing | None, *, now: float
+) -> JsonObject:
+    """Return the status to write; a Job ends when all its pods are counted."""
+    result = with_uncounted(job, pods)
+    counted = counts({**job, "status": result})
+    active = [pod for pod in pods if is_active(pod)]
+    going = [pod for pod in pods if is_deleting(pod) and not is_finished(pod)]
+    result |= {"ready": sum(map(is_ready, active)), "terminating": len(going)}
+    _put(result, "active", len(active))
+    is_suspended = member(job, "spec", "suspend") is True
+    if is_suspended:
+        result.pop("startTime", None)
+    elif not string_at(result, "startTime"):
+        result["startTime"] = timestamp(now)
+    news = []
+    if is_suspended or condition(job, "Suspended"):
+        news.append(_suspension(is_suspended=is_suspended))
+    is_settled = not result["uncountedTerminatedPods"] and not active and not going
+    if failing is not None:
+        news.append(_said("FailureTarget", failing.reason, failing.message))
+        if is_settled:
+            news.append(_said("Failed", failing.reason, failing.message))
+    elif not is_suspended and is_done(job, counted, len(active)):
+        said = condition(job, "SuccessCriteriaMet")
+        rule = job_policy.success(job, counted.completed, indexes_of)
+        reason = string_at(said, "reason") or ("SuccessPolicy" if rule else "CompletionsReached")
+        text = string_at(said, "message") or rule or "Reached expected number of succeeded pods"
+        news.append(_said("SuccessCriteriaMet", reason, text))
+        if is_settled:
+            news.append(_said("Complete", reason, text))
+            result["completionTime"] = timestamp(now)
+    before = list_at(job, "status", "conditions")
+    conditions = with_conditions(before, [_probed(one, now) for one in news], now)
+    if conditions:
+        result["conditions"] = _unchanged(conditions, before)
+    return result
+
+
+def _put(status: JsonObject, name: str, number: int) -> None:
+    if number:
+        status[name] = number
+    else:
+        status.pop(name, None)
+
+
+def _said(kind: str, reason: str, message: str) -> JsonObject:
+    return {"type": kind, "status": "True", "reason": reason, "message": message}
+
+
+def _suspension(*, is_suspended: bool) -> JsonObject:
+    if is_suspended:
+        return _said("Suspended", "JobSuspended", "Job suspended")
+    return {**_said("Suspended", "JobResumed", "Job resumed"), "status": "False"}
+
+
+def _probed(one: JsonObject, now: float) -> JsonObject:
+    return {**one, "lastProbeTime": timestamp(now)}
+
+
+def _unchanged(conditions: list[JsonObject], before: list[JsonObject]) -> list[JsonObject]:
+    """Keep `lastProbeTime` of unchanged conditions: it alone is no reason for a write."""
+    olds = {string_at(one, "type"): one for one in before}
+
+    def kept(one: JsonObject) -> JsonObject:
+        old = olds.get(string_at(one, "type"), {})
+        names = ("status", "reason", "message")
+        return old if all(old.get(name) == one.get(name) for name in names) else one
+
+    return [kept(one) for one in conditions]

@@ -1,0 +1,161 @@
+"""Finds and changes an object's controller: its controllerRef, by uid. Only `claim` does I/O."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from kvstore_kube.controllers.common.pod_state import is_deleting
+from kvstore_kube.informer.api import Api, ApiError, PatchKind, is_not_found, ref_to
+from kvstore_kube.informer.store import Store
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
+from kvstore_kube.kube_api.resource import Resource
+from kvstore_kube.kube_api.selectors import LabelSelector
+
+
+def uid_of(value: JsonObject) -> str:
+    """Return an object's uid, which no other object of its name ever had."""
+    return string_at(value, "metadata", "uid")
+
+
+def controller_ref(owner: JsonObject) -> JsonObject:
+    """Return the ownerReference by which `owner` controls an object."""
+    return {
+        "apiVersion": string_at(owner, "apiVersion"),
+        "kind": string_at(owner, "kind"),
+        "name": string_at(owner, "metadata", "name"),
+        "uid": uid_of(owner),
+        "controller": True,
+        "blockOwnerDeletion": True,
+    }
+
+
+def controller_of(value: JsonObject) -> JsonObject | None:
+    """Return the ownerReference of an object's controller; None if it has none."""
+    for owner in list_at(value, "metadata", "ownerReferences"):
+        if member(owner, "controller") is True:
+            return dict(owner)
+    return None
+
+
+def owner_key(value: JsonObject, kind: str) -> str | None:
+    """Return the key of an object's controller, if that is of this `kind`."""
+    owner = controller_of(value)
+    if owner is None or string_at(owner, "kind") != kind:
+        return None
+    return f"{string_at(value, 'metadata', 'namespace')}/{string_at(owner, 'name')}"
+
+
+def controller_uids(value: JsonObject) -> list[str]:
+    """Index function: the uid of an object's controller; "" if it has none."""
+    owner = controller_of(value)
+    return [string_at(owner, "uid") if owner is not None else ""]
+
+
+def candidates(store: Store, owner: JsonObject) -> list[JsonObject]:
+    """Return the objects that `owner` controls, and those of its namespace without a controller.
+
+    `store` needs the index "controller", by `controller_uids`.
+    """
+    namespace = string_at(owner, "metadata", "namespace")
+    return store.by_index("controller", uid_of(owner)) + [
+        one
+        for one in store.by_index("controller", "")
+        if string_at(one, "metadata", "namespace") == namespace
+    ]
+
+
+@dataclass(frozen=True, slots=True)
+class Claims:
+    """The objects that an owner has, adopts and releases."""
+
+    owned: list[JsonObject] = field(default_factory=list)
+    to_adopt: list[JsonObject] = field(default_factory=list)
+    to_release: list[JsonObject] = field(default_factory=list)
+
+
+def claims(owner: JsonObject, selector: LabelSelector, candidates: Iterable[JsonObject]) -> Claims:
+    """Sort candidates of the owner's namespace; skip those with another controller."""
+    found = Claims()
+    is_ending = is_deleting(owner)
+    for candidate in candidates:
+        controller = controller_of(candidate)
+        is_wanted = selector.matches(member(candidate, "metadata", "labels") or {})
+        if controller is None:
+            if is_wanted and not is_ending and not is_deleting(candidate):
+                found.to_adopt.append(candidate)
+        elif string_at(controller, "uid") == uid_of(owner):
+            keep = is_wanted or is_ending or is_deleting(candidate)
+            (found.owned if keep else found.to_release).append(candidate)
+    return found
+
+
+async def claim(  # noqa: PLR0913 - two kinds, and what is to be done
+    api: Api,
+    owners: Resource,
+    owner: JsonObject,
+    dependents: Resource,
+    found: Claims,
+    *,
+    finalizer: str = "",
+) -> list[JsonObject]:
+    """Adopt and release; return all objects that are owned then.
+
+    What is owned has the `finalizer`, if one is given, until its owner takes it off.
+
+    The store may be behind. So before the first adoption, the owner is read from the server; one
+    that is being deleted, or was replaced by another of its name, adopts nothing.
+    """
+    for dependent in found.to_release:
+        kept = [one for one in list_at(dependent, "metadata", "finalizers") if one != finalizer]
+        await _set_owners(api, dependents, dependent, _others(dependent, uid_of(owner)), kept)
+    if not found.to_adopt or not await _is_alive(api, owners, owner):
+        return found.owned
+    adopted: list[JsonObject] = []
+    for dependent in found.to_adopt:
+        wanted = [*list_at(dependent, "metadata", "ownerReferences"), controller_ref(owner)]
+        held = list_at(dependent, "metadata", "finalizers")
+        if finalizer and finalizer not in held:
+            held = [*held, finalizer]
+        changed = await _set_owners(api, dependents, dependent, wanted, held)
+        if changed is not None:
+            adopted.append(changed)
+    return found.owned + adopted
+
+
+async def _is_alive(api: Api, owners: Resource, owner: JsonObject) -> bool:
+    try:
+        live = await api.get(ref_to(owners, owner))
+    except ApiError as error:
+        if is_not_found(error):
+            return False
+        raise
+    return uid_of(live) == uid_of(owner) and not is_deleting(live)
+
+
+def _others(dependent: JsonObject, uid: str) -> list[JsonObject]:
+    owners = list_at(dependent, "metadata", "ownerReferences")
+    return [owner for owner in owners if string_at(owner, "uid") != uid]
+
+
+async def _set_owners(
+    api: Api,
+    dependents: Resource,
+    dependent: JsonObject,
+    owners: list[JsonObject],
+    finalizers: Sequence[str],
+) -> JsonObject | None:
+    """Write owners and finalizers, if the object has not changed; None if it is gone."""
+    metadata: JsonObject = {
+        "uid": uid_of(dependent),
+        "resourceVersion": string_at(dependent, "metadata", "resourceVersion"),
+        "ownerReferences": owners,
+    }
+    if finalizers != list_at(dependent, "metadata", "finalizers"):
+        metadata["finalizers"] = finalizers
+    try:
+        return await api.patch(
+            ref_to(dependents, dependent), {"metadata": metadata}, kind=PatchKind.MERGE
+        )
+    except ApiError as error:
+        if is_not_found(error):
+            return None
+        raise

@@ -1,0 +1,112 @@
+"""Signs approved CertificateSigningRequests, and deletes old ones."""
+
+import base64
+
+from cryptography import x509
+
+from kvstore_kube.controllers.common.pod_state import is_deleting
+from kvstore_kube.controllers.identity.certificate_authority import (
+    CHECKS,
+    CertificateAuthority,
+    Refused,
+    instant,
+    lifetime_of,
+)
+from kvstore_kube.informer.api import DeleteOptions, delete_if_there, ref_to
+from kvstore_kube.informer.controller import Controller
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import CERTIFICATE_REQUESTS
+from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
+from kvstore_kube.kube_api.times import timestamp, unix_of
+
+_HOUR_S = 3600.0
+DECIDED_S = _HOUR_S
+"""How long a request stays after it was signed, denied or has failed."""
+PENDING_S = 24 * _HOUR_S
+"""How long a request without a decision stays."""
+
+
+def _condition(request: JsonObject, *types: str) -> JsonObject:
+    conditions = list_at(request, "status", "conditions")
+    return next((one for one in conditions if string_at(one, "type") in types), {})
+
+
+class CertificateSigningController(Controller):
+    """Signs approved requests for Kubernetes' built-in signers; other signers run elsewhere."""
+
+    name = "csrsigning"
+
+    def __init__(self, environment: Environment, authority: CertificateAuthority | None) -> None:
+        super().__init__(environment.clock)
+        self._api = environment.api
+        self._authority = authority
+        self._requests = environment.informers.store(CERTIFICATE_REQUESTS)
+        self.follow(environment.informers, CERTIFICATE_REQUESTS)
+
+    async def reconcile(self, key: str) -> None:
+        """Sign one request, or note why it cannot be."""
+        request = self._requests.get(key)
+        if request is None or self._authority is None or is_deleting(request):
+            return
+        spec, status = object_at(request, "spec"), object_at(request, "status")
+        check = CHECKS.get(string_at(spec, "signerName"))
+        is_due = _condition(request, "Approved") and not _condition(request, "Denied", "Failed")
+        if check is None or not is_due or status.get("certificate"):
+            return
+        usages = [str(one) for one in list_at(spec, "usages")]
+        now = self.clock.unix()
+        try:
+            asked = x509.load_pem_x509_csr(base64.b64decode(string_at(spec, "request")))
+            check(asked, usages)
+            lifetime = lifetime_of(member(spec, "expirationSeconds"))
+            signed = self._authority.sign(asked, usages, lifetime=lifetime, now=instant(now))
+            status = {**status, "certificate": base64.b64encode(signed).decode()}
+        except (Refused, ValueError) as error:
+            failed = {
+                "type": "Failed",
+                "status": "True",
+                "reason": "SignerValidationFailure",
+                "message": str(error),
+                "lastUpdateTime": timestamp(now),
+            }
+            status = {**status, "conditions": [*list_at(status, "conditions"), failed]}
+        body = {**request, "status": status}
+        await self._api.update(CERTIFICATE_REQUESTS, body, subresource="status")
+
+
+class CertificateCleaner(Controller):
+    """Deletes old requests, since kubelets keep making new ones."""
+
+    name = "csrcleaner"
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__(environment.clock)
+        self._api = environment.api
+        self._requests = environment.informers.store(CERTIFICATE_REQUESTS)
+        self.follow(environment.informers, CERTIFICATE_REQUESTS)
+
+    async def reconcile(self, key: str) -> None:
+        """Delete one request, or look again when its time is over."""
+        request = self._requests.get(key)
+        if request is None or is_deleting(request):
+            return
+        end = _end(request)
+        if end is None:
+            return
+        left_s = end - self.clock.unix()
+        if left_s > 0:
+            self.enqueue_after(key, left_s)
+            return
+        options = DeleteOptions(uid=string_at(request, "metadata", "uid"))
+        await delete_if_there(self._api, ref_to(CERTIFICATE_REQUESTS, request), options)
+
+
+def _end(request: JsonObject) -> float | None:
+    """Return when to delete a request; None while its signer has to answer."""
+    is_signed = bool(string_at(request, "status", "certificate"))
+    final = _condition(request, "Denied", "Failed", *(["Approved"] if is_signed else []))
+    if final:
+        return unix_of(string_at(final, "lastUpdateTime")) + DECIDED_S
+    if list_at(request, "status", "conditions"):
+        return None
+    return unix_of(string_at(request, "metadata", "creationTimestamp")) + PENDING_S

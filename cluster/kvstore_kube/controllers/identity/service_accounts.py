@@ -1,0 +1,70 @@
+"""Keeps a ServiceAccount `default` and the authority's certificate in every namespace."""
+
+from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
+from kvstore_kube.controllers.common.pod_state import is_deleting
+from kvstore_kube.informer.api import ApiError, Ref, is_already_exists, ref_to
+from kvstore_kube.informer.controller import Controller
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import NAMESPACES, SERVICE_ACCOUNTS
+from kvstore_kube.informer.store import Change
+from kvstore_kube.kube_api.objects import JsonObject, object_at
+from kvstore_kube.kube_api.resource import Resource
+
+ACCOUNT = "default"
+
+
+class PerNamespaceController(Controller):
+    """Keeps an object of a fixed name in every namespace that is not being deleted."""
+
+    def __init__(self, environment: Environment, resource: Resource, name: str) -> None:
+        super().__init__(environment.clock)
+        self._api = environment.api
+        self._resource = resource
+        self._object_name = name
+        self._namespaces = environment.informers.store(NAMESPACES)
+        self._objects = environment.informers.store(resource)
+        self.follow(environment.informers, NAMESPACES)
+        environment.informers.subscribe(resource, self._object_changed)
+
+    def _body(self) -> JsonObject:
+        """Return the object without its name."""
+        return {}
+
+    async def reconcile(self, key: str) -> None:
+        """Create the object, or correct it."""
+        namespace = self._namespaces.get(key)
+        if namespace is None or is_deleting(namespace):
+            return
+        present = self._objects.get(f"{key}/{self._object_name}")
+        wanted = self._body()
+        if present is None:
+            await self._create(key, wanted)
+        elif any(object_at(present, part) != value for part, value in wanted.items()):
+            await self._api.update(self._resource, {**present, **wanted})
+
+    async def _create(self, namespace: str, wanted: JsonObject) -> None:
+        body = {
+            "apiVersion": self._resource.api_version,
+            "kind": self._resource.kind,
+            "metadata": {"name": self._object_name, "namespace": namespace},
+            **wanted,
+        }
+        try:
+            await self._api.create(self._resource, body)
+        except ApiError as error:
+            if not (is_already_exists(error) or is_namespace_terminating(error)):
+                raise
+
+    def _object_changed(self, change: Change) -> None:
+        ref: Ref = ref_to(self._resource, change.object)
+        if ref.name == self._object_name:
+            self.enqueue(ref.namespace)
+
+
+class ServiceAccountsController(PerNamespaceController):
+    """Keeps the ServiceAccount of pods that name none."""
+
+    name = "serviceaccount"
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__(environment, SERVICE_ACCOUNTS, ACCOUNT)

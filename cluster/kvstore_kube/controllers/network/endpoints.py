@@ -1,0 +1,172 @@
+"""Endpoints: one object for each Service, with all addresses. EndpointSlices are the newer form."""
+
+from collections.abc import Iterable, Sequence
+
+from kvstore_kube.controllers.common.ownership import uid_of
+from kvstore_kube.controllers.network.service_endpoints import (
+    Endpoint,
+    Port,
+    endpoints,
+    is_headless,
+)
+from kvstore_kube.informer.api import (
+    ApiError,
+    DeleteOptions,
+    Ref,
+    delete_if_there,
+    is_already_exists,
+)
+from kvstore_kube.informer.controller import Controller
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import ENDPOINTS, PODS, SERVICES
+from kvstore_kube.informer.service_selection import has_selector, pods_of, services_of
+from kvstore_kube.informer.store import Change, split_key
+from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
+from kvstore_kube.kube_api.times import timestamp
+
+ADDRESSES_MAX = 1000
+MANAGED_BY = "endpoints.kubernetes.io/managed-by"
+CHANGED_AT = "endpoints.kubernetes.io/last-change-trigger-time"
+OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
+HEADLESS = "service.kubernetes.io/headless"
+
+
+def subsets(service: JsonObject, found: Iterable[Endpoint]) -> list[JsonObject]:
+    """Return the subsets: each has the addresses that serve the same ports."""
+    groups: dict[tuple[Port, ...], list[Endpoint]] = {}
+    for one in found:
+        is_shown = one.is_published or not one.is_terminating
+        if is_shown and (one.ports or is_headless(service)):
+            groups.setdefault(tuple(sorted(one.ports)), []).append(one)
+    result: list[JsonObject] = []
+    for ports in sorted(groups):
+        subset: JsonObject = {}
+        ready = [_address(one) for one in groups[ports] if one.is_ready]
+        others = [_address(one) for one in groups[ports] if not one.is_ready]
+        if ready:
+            subset["addresses"] = ready
+        if others:
+            subset["notReadyAddresses"] = others
+        if ports:
+            subset["ports"] = [_port(port) for port in ports]
+        result.append(subset)
+    return result
+
+
+def capped(found: Sequence[JsonObject]) -> tuple[list[JsonObject], bool]:
+    """Cut the subsets to a number of addresses that can be stored; return whether any were cut."""
+    room, is_cut, result = ADDRESSES_MAX, False, []
+    for subset in found:
+        kept = dict(subset)
+        for name in ("addresses", "notReadyAddresses"):
+            addresses = list_at(subset, name)
+            is_cut |= len(addresses) > room
+            kept[name] = addresses[:room]
+            room -= len(kept[name])
+            if not kept[name]:
+                del kept[name]
+        if "addresses" in kept or "notReadyAddresses" in kept:
+            result.append(kept)
+    return result, is_cut
+
+
+def _address(one: Endpoint) -> JsonObject:
+    address: JsonObject = {"ip": one.address, "targetRef": one.target()}
+    if node := string_at(one.pod, "spec", "nodeName"):
+        address["nodeName"] = node
+    if one.hostname:
+        address["hostname"] = one.hostname
+    return address
+
+
+def _port(port: Port) -> JsonObject:
+    found: JsonObject = {"port": port.number, "protocol": port.protocol}
+    if port.name:
+        found["name"] = port.name
+    if port.app_protocol:
+        found["appProtocol"] = port.app_protocol
+    return found
+
+
+class EndpointsController(Controller):
+    """Keeps the Endpoints object of each Service up to date with its pods."""
+
+    name = "endpoint"
+    workers = 5
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__(environment.clock)
+        self._api = environment.api
+        self._services = environment.informers.store(SERVICES)
+        self._pods = environment.informers.store(PODS)
+        self._endpoints = environment.informers.store(ENDPOINTS)
+        self.follow(environment.informers, SERVICES)
+        self.follow(environment.informers, ENDPOINTS)
+        environment.informers.subscribe(PODS, self._pod_changed)
+
+    async def reconcile(self, key: str) -> None:
+        """Write the Endpoints of one Service, if they differ."""
+        service = self._services.get(key)
+        present = self._endpoints.get(key)
+        if service is None:
+            await self._remove(key, present)
+            return
+        if not has_selector(service):
+            return
+        found = endpoints(service, pods_of(service, self._pods))
+        wanted, is_cut = capped(subsets(service, found))
+        labels = {**object_at(service, "metadata", "labels"), MANAGED_BY: f"{self.name}-controller"}
+        if is_headless(service):
+            labels[HEADLESS] = ""
+        if present is not None and _says(present, wanted, labels):
+            return
+        await self._write(service, present, wanted, labels, is_cut=is_cut)
+
+    async def _remove(self, key: str, present: JsonObject | None) -> None:
+        """Delete the Endpoints of a Service that is gone, unless somebody else wrote them."""
+        if present is None or MANAGED_BY not in object_at(present, "metadata", "labels"):
+            return
+        namespace, name = split_key(key)
+        ref = Ref(ENDPOINTS, namespace, name)
+        await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(present)))
+
+    async def _write(
+        self,
+        service: JsonObject,
+        present: JsonObject | None,
+        wanted: list[JsonObject],
+        labels: JsonObject,
+        *,
+        is_cut: bool,
+    ) -> None:
+        annotations = dict(object_at(present or {}, "metadata", "annotations"))
+        annotations[CHANGED_AT] = timestamp(self.clock.unix())
+        annotations.pop(OVER_CAPACITY, None)
+        if is_cut:
+            annotations[OVER_CAPACITY] = "truncated"
+        metadata = {
+            **object_at(present or {}, "metadata"),
+            "name": string_at(service, "metadata", "name"),
+            "namespace": string_at(service, "metadata", "namespace"),
+            "labels": labels,
+            "annotations": annotations,
+        }
+        body = {**(present or {}), "metadata": metadata, "subsets": wanted}
+        if present is not None:
+            await self._api.update(ENDPOINTS, body)
+            return
+        try:
+            await self._api.create(ENDPOINTS, {"apiVersion": "v1", "kind": "Endpoints", **body})
+        except ApiError as error:
+            if not is_already_exists(error):  # it exists: the watch is late, and will show it
+                raise
+
+    def _pod_changed(self, change: Change) -> None:
+        for key in services_of(change, self._services):
+            self.enqueue(key)
+
+
+def _says(present: JsonObject, wanted: list[JsonObject], labels: JsonObject) -> bool:
+    return (
+        list_at(present, "subsets") == wanted and object_at(present, "metadata", "labels") == labels
+    )

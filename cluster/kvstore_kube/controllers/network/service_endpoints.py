@@ -1,0 +1,115 @@
+"""Finds the pods of a Service, and their ports. Pure.
+
+Endpoints and EndpointSlices are both made from it.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from kvstore_kube.controllers.common.ownership import uid_of
+from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished, is_ready
+from kvstore_kube.informer.service_selection import selects
+from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, member, string_at
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Port:
+    """A port of a Service, as one pod serves it."""
+
+    name: str
+    number: int
+    protocol: str
+    app_protocol: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """One pod behind a Service."""
+
+    pod: JsonObject
+    address: str
+    ports: tuple[Port, ...]
+    is_serving: bool
+    """Whether it answers requests."""
+    is_published: bool = False
+    """Whether it always counts as ready, because of `publishNotReadyAddresses`."""
+    hostname: str = ""
+    """Its DNS name below the service's, if it has one."""
+
+    @property
+    def is_terminating(self) -> bool:
+        """Whether the pod is being deleted."""
+        return is_deleting(self.pod)
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether it gets new requests."""
+        return self.is_published or (self.is_serving and not self.is_terminating)
+
+    def target(self) -> JsonObject:
+        """Return an ObjectReference to the pod."""
+        return {
+            "kind": "Pod",
+            "namespace": string_at(self.pod, "metadata", "namespace"),
+            "name": string_at(self.pod, "metadata", "name"),
+            "uid": uid_of(self.pod),
+        }
+
+
+def is_headless(service: JsonObject) -> bool:
+    """Whether clients find the pods themselves, by DNS."""
+    return string_at(service, "spec", "clusterIP") == "None"
+
+
+def endpoints(service: JsonObject, pods: Iterable[JsonObject]) -> list[Endpoint]:
+    """Return the endpoints of `service` in the order of addresses; `pods`: all that may be."""
+    publishes_all = member(service, "spec", "publishNotReadyAddresses") is True
+    found = [
+        Endpoint(
+            pod,
+            address,
+            ports_of(service, pod),
+            is_serving=is_ready(pod),
+            is_published=publishes_all,
+            hostname=_hostname(service, pod),
+        )
+        for pod in pods
+        if selects(service, pod)
+        and not is_finished(pod)
+        and (address := string_at(pod, "status", "podIP"))
+    ]
+    return sorted(found, key=lambda one: (one.address, uid_of(one.pod)))
+
+
+def _hostname(service: JsonObject, pod: JsonObject) -> str:
+    """Return a pod's name below the service, if the pod's `subdomain` is that service."""
+    is_below = string_at(pod, "spec", "subdomain") == string_at(service, "metadata", "name")
+    return string_at(pod, "spec", "hostname") if is_below else ""
+
+
+def ports_of(service: JsonObject, pod: JsonObject) -> tuple[Port, ...]:
+    """Return the ports of `service` that `pod` serves, targets by name looked up in the pod."""
+    found = []
+    for port in list_at(service, "spec", "ports"):
+        protocol = string_at(port, "protocol") or "TCP"
+        number = _number(port.get("targetPort") or port.get("port"), protocol, pod)
+        if number is not None:
+            app_protocol = string_at(port, "appProtocol")
+            found.append(Port(string_at(port, "name"), number, protocol, app_protocol))
+    return tuple(found)
+
+
+def _number(target: JsonValue, protocol: str, pod: JsonObject) -> int | None:
+    if isinstance(target, int):
+        return target
+    containers = [
+        one
+        for one in list_at(pod, "spec", "initContainers")
+        if string_at(one, "restartPolicy") == "Always"
+    ] + list_at(pod, "spec", "containers")
+    for container in containers:
+        for port in list_at(container, "ports"):
+            is_protocol = (string_at(port, "protocol") or "TCP") == protocol
+            if string_at(port, "name") == target and is_protocol:
+                return int(port["containerPort"])
+    return None

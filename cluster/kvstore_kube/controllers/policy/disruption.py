@@ -1,0 +1,273 @@
+"""PodDisruptionBudget: counts how many pods may be evicted; the API server subtracts evictions."""
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass
+
+from kvstore_kube.controllers.common.ownership import controller_of
+from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished, is_ready
+from kvstore_kube.controllers.workloads.replica_plan import wanted_replicas
+from kvstore_kube.controllers.workloads.rollout import share
+from kvstore_kube.informer.api import ApiError, Ref, is_not_found
+from kvstore_kube.informer.conditions import with_conditions
+from kvstore_kube.informer.controller import Controller
+from kvstore_kube.informer.discovery import IncompleteDiscovery
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import (
+    DEPLOYMENTS,
+    POD_DISRUPTION_BUDGETS,
+    PODS,
+    REPLICA_SETS,
+    REPLICATION_CONTROLLERS,
+    STATEFUL_SETS,
+)
+from kvstore_kube.informer.store import Change, key_of
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    integer_at,
+    list_at,
+    member,
+    object_at,
+    string_at,
+)
+from kvstore_kube.kube_api.resource import Resource
+from kvstore_kube.kube_api.selectors import label_selector
+from kvstore_kube.kube_api.times import unix_of
+
+_BELIEVED_FOR_S = 120.0
+"""If the watch does not show an eviction for this long, it did not happen."""
+_SCALED = (REPLICATION_CONTROLLERS, REPLICA_SETS, DEPLOYMENTS, STATEFUL_SETS)
+Discover = Callable[[], Awaitable[Sequence[Resource]]]
+
+
+class UnknownScale(Exception):
+    """The wanted number of pods is unknown; the text says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Need:
+    """The wanted number of pods, and how many of them have to be healthy."""
+
+    expected: int
+    healthy: int
+
+
+def need(budget: JsonObject, pods: int, scale: int) -> Need:
+    """Read a budget; there are `pods` pods now, and their owners want `scale`."""
+    least = member(budget, "spec", "minAvailable")
+    if isinstance(least, int):
+        return Need(pods, least)
+    if least is not None:
+        return Need(scale, share(least, scale, rounds_up=True))
+    most = member(budget, "spec", "maxUnavailable")
+    if most is None:
+        return Need(pods, 1)
+    return Need(scale, max(scale - share(most, scale, rounds_up=True), 0))
+
+
+def still_disrupted(
+    budget: JsonObject, pods: Sequence[JsonObject], *, now: float
+) -> dict[str, str]:
+    """Return the evictions that the watch has not shown yet, each with its time."""
+    going_on = {string_at(pod, "metadata", "name") for pod in pods if not is_deleting(pod)}
+    return {
+        name: stamp
+        for name, stamp in object_at(budget, "status", "disruptedPods").items()
+        if name in going_on and unix_of(stamp) + _BELIEVED_FOR_S > now
+    }
+
+
+def blocked_status(budget: JsonObject, why: str, *, now: float) -> JsonObject:
+    """Return the status of a budget that cannot be computed: no evictions."""
+    generation = integer_at(budget, "metadata", "generation")
+    said: JsonObject = {
+        "type": "DisruptionAllowed",
+        "status": "False",
+        "reason": "SyncFailed",
+        "message": why,
+        "observedGeneration": generation,
+    }
+    before = list_at(budget, "status", "conditions")
+    return {
+        "currentHealthy": 0,
+        "desiredHealthy": 0,
+        "expectedPods": 0,
+        **object_at(budget, "status"),
+        "disruptionsAllowed": 0,
+        "observedGeneration": generation,
+        "conditions": with_conditions(before, [said], now),
+    }
+
+
+def status(
+    budget: JsonObject, pods: Sequence[JsonObject], needed: Need, *, now: float
+) -> JsonObject:
+    """Return the status to write."""
+    disrupted = still_disrupted(budget, pods, now=now)
+    settled = [pod for pod in pods if not is_deleting(pod)]
+    names = [string_at(pod, "metadata", "name") for pod in settled if is_ready(pod)]
+    healthy = sum(name not in disrupted for name in names)
+    allowed = max(healthy - needed.healthy, 0) if needed.expected > 0 else 0
+    generation = integer_at(budget, "metadata", "generation")
+    said: JsonObject = {
+        "type": "DisruptionAllowed",
+        "status": "True" if allowed else "False",
+        "reason": "SufficientPods" if allowed else "InsufficientPods",
+        "message": "",
+        "observedGeneration": generation,
+    }
+    result: JsonObject = {
+        "disruptionsAllowed": allowed,
+        "currentHealthy": healthy,
+        "desiredHealthy": needed.healthy,
+        "expectedPods": needed.expected,
+        "observedGeneration": generation,
+        "conditions": with_conditions(list_at(budget, "status", "conditions"), [said], now),
+    }
+    return result | ({"disruptedPods": disrupted} if disrupted else {})
+
+
+class DisruptionController(Controller):
+    """Keeps the status of every budget."""
+
+    name = "disruption"
+
+    def __init__(self, environment: Environment, discover: Discover) -> None:
+        super().__init__(environment.clock)
+        self._api = environment.api
+        self._recorder = environment.recorder
+        self._discover = discover
+        self._resources: dict[tuple[str, str], Resource] = {}
+        """Resources of owners by group and kind, as discovered so far."""
+        informers = environment.informers
+        self._budgets = informers.store(POD_DISRUPTION_BUDGETS)
+        self._pods = informers.store(PODS)
+        self._owners = {
+            (resource.group, resource.kind): informers.store(resource) for resource in _SCALED
+        }
+        self.follow(informers, POD_DISRUPTION_BUDGETS)
+        informers.subscribe(PODS, self._pod_changed)
+        for resource in _SCALED:
+            informers.subscribe(resource, self._owner_changed)
+
+    async def reconcile(self, key: str) -> None:
+        """Count one budget's pods."""
+        budget = self._budgets.get(key)
+        if budget is None:
+            return
+        namespace = string_at(budget, "metadata", "namespace")
+        pods = [
+            pod
+            for pod in self._pods.in_namespace(namespace)
+            if _selects(budget, pod) and not is_finished(pod)
+        ]
+        now = self.clock.unix()
+        try:
+            scale = await self._scale(pods) if _is_relative(budget) else 0
+        except UnknownScale as error:
+            text = f"Failed to calculate the number of expected pods: {error}"
+            self._recorder.warning(budget, "CalculateExpectedPodCountFailed", text)
+            wanted = blocked_status(budget, str(error), now=now)
+        else:
+            wanted = status(budget, pods, need(budget, len(pods), scale), now=now)
+        if wanted != object_at(budget, "status"):
+            await self._api.update(
+                POD_DISRUPTION_BUDGETS, {**budget, "status": wanted}, subresource="status"
+            )
+        stamps = object_at(wanted, "disruptedPods").values()
+        dues = [unix_of(stamp) + _BELIEVED_FOR_S for stamp in stamps]
+        if dues:
+            self.enqueue_after(key, max(min(dues) - now, 0.0))
+
+    async def _scale(self, pods: Iterable[JsonObject]) -> int:
+        """Return how many pods the owners want together; each owner counts once.
+
+        Raises:
+            UnknownScale: an owner does not tell.
+        """
+        sizes: dict[str, int] = {}
+        for pod in pods:
+            reference = controller_of(pod)
+            if reference is None or string_at(reference, "uid") in sizes:
+                continue
+            namespace = string_at(pod, "metadata", "namespace")
+            if _kind_of(reference) not in self._owners:
+                size = await self._asked_scale(reference, namespace)
+                if size is not None:
+                    sizes[string_at(reference, "uid")] = size
+                continue
+            owner = self._scaled_owner(pod)
+            if owner is not None:
+                sizes[string_at(owner, "metadata", "uid")] = wanted_replicas(owner)
+        return sum(sizes.values())
+
+    async def _asked_scale(self, reference: JsonObject, namespace: str) -> int | None:
+        """Return how many pods an owner of another kind wants, by its scale; None if it is gone."""
+        resource = await self._resource_of(reference)
+        name = string_at(reference, "name")
+        try:
+            scale = await self._api.get(Ref(resource, namespace, name), "scale")
+        except ApiError as error:
+            if not is_not_found(error):
+                raise
+            kind = f"{resource.plural}.{resource.group}" if resource.group else resource.plural
+            text = f'{kind} "{name}" is gone, or has no scale subresource'
+            raise UnknownScale(text) from error
+        is_same = string_at(scale, "metadata", "uid") == string_at(reference, "uid")
+        return integer_at(scale, "spec", "replicas") if is_same else None
+
+    async def _resource_of(self, reference: JsonObject) -> Resource:
+        wanted = _kind_of(reference)
+        if wanted not in self._resources:
+            try:
+                found = await self._discover()
+            except IncompleteDiscovery as error:
+                found = error.found
+            self._resources = {(one.group, one.kind): one for one in found}
+        if wanted not in self._resources:
+            raise UnknownScale(f"the server has no resource of kind {' '.join(wanted)}")
+        return self._resources[wanted]
+
+    def _scaled_owner(self, value: JsonObject) -> JsonObject | None:
+        """Return the owner that sets the number of pods: for a ReplicaSet, its Deployment."""
+        reference = controller_of(value)
+        store = None if reference is None else self._owners.get(_kind_of(reference))
+        if reference is None or store is None:
+            return None
+        namespace = string_at(value, "metadata", "namespace")
+        owner = store.get(f"{namespace}/{string_at(reference, 'name')}")
+        if owner is None or string_at(owner, "metadata", "uid") != string_at(reference, "uid"):
+            return None
+        return self._scaled_owner(owner) or owner
+
+    def _pod_changed(self, change: Change) -> None:
+        for pod in (change.old, change.new):
+            if pod is None:
+                continue
+            for budget in self._budgets.in_namespace(string_at(pod, "metadata", "namespace")):
+                if _selects(budget, pod):
+                    self.enqueue(key_of(budget))
+
+    def _owner_changed(self, change: Change) -> None:
+        old, new = change.old, change.new
+        if old is not None and new is not None and wanted_replicas(old) == wanted_replicas(new):
+            return
+        for budget in self._budgets.in_namespace(string_at(change.object, "metadata", "namespace")):
+            self.enqueue(key_of(budget))
+
+
+def _is_relative(budget: JsonObject) -> bool:
+    """Whether a budget depends on how many pods their owners want."""
+    least = member(budget, "spec", "minAvailable")
+    return isinstance(least, str) or member(budget, "spec", "maxUnavailable") is not None
+
+
+def _kind_of(reference: JsonObject) -> tuple[str, str]:
+    group, _, _ = string_at(reference, "apiVersion").rpartition("/")
+    return group, string_at(reference, "kind")
+
+
+def _selects(budget: JsonObject, pod: JsonObject) -> bool:
+    """Whether a budget selects a pod; an empty selector selects all, a missing one none."""
+    selector = member(budget, "spec", "selector")
+    labels = member(pod, "metadata", "labels") or {}
+    return selector is not None and label_selector(selector).matches(labels)

@@ -1,0 +1,285 @@
+"""Binds claims to volumes, and frees or deletes volumes whose claims are gone."""
+
+import asyncio
+import shutil
+from pathlib import Path
+
+from kvstore_kube.controllers.common.pod_state import is_deleting
+from kvstore_kube.controllers.storage import volume_plan as plan
+from kvstore_kube.informer.api import (
+    ApiError,
+    DeleteOptions,
+    Ref,
+    delete_if_there,
+    is_already_exists,
+    is_not_found,
+    ref_to,
+)
+from kvstore_kube.informer.controller import Controller
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import (
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    STORAGE_CLASSES,
+)
+from kvstore_kube.informer.store import Change, key_of
+from kvstore_kube.informer.volume_matching import (
+    annotated,
+    chosen,
+    freed,
+    is_for,
+    is_reached,
+    is_reserved,
+    reserved,
+)
+from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
+from kvstore_kube.kube_api.resource import Resource
+from kvstore_kube.kube_api.volume_claims import (
+    SELECTED_NODE,
+    claims_of,
+    class_of,
+    waits_for_consumer,
+)
+
+_LOOK_AGAIN_S = 15.0
+_PROVISIONER_MARKS = (
+    "volume.kubernetes.io/storage-provisioner",
+    "volume.beta.kubernetes.io/storage-provisioner",
+)
+
+
+class VolumeClaimsController(Controller):
+    """Binds each claim to an existing volume, or makes a new one.
+
+    `directory`: the folder for volumes of class `kubernetes.io/host-path`; empty: none are made.
+    """
+
+    name = "persistentvolume-binder"
+
+    def __init__(self, environment: Environment, directory: str) -> None:
+        super().__init__(environment.clock)
+        self._api = environment.api
+        self._recorder = environment.recorder
+        self._directory = directory
+        self._claims = environment.informers.store(PERSISTENT_VOLUME_CLAIMS)
+        self._volumes = environment.informers.store(PERSISTENT_VOLUMES)
+        self._classes = environment.informers.store(STORAGE_CLASSES)
+        self._pods = environment.informers.store(PODS)
+        self._nodes = environment.informers.store(NODES)
+        self.follow(environment.informers, PERSISTENT_VOLUME_CLAIMS)
+        environment.informers.subscribe(PERSISTENT_VOLUMES, self._volume_changed)
+        environment.informers.subscribe(STORAGE_CLASSES, lambda _: self._wake_waiting())
+        environment.informers.subscribe(PODS, self._pod_changed)
+
+    async def reconcile(self, key: str) -> None:
+        """Do the next step of binding one claim."""
+        claim = self._claims.get(key)
+        if claim is None or is_deleting(claim):
+            return
+        name = string_at(claim, "spec", "volumeName")
+        if not name:
+            await self._find(claim)
+            return
+        volume = self._volumes.get(name)
+        if volume is not None and (
+            not object_at(volume, "spec", "claimRef") or is_for(volume, claim)
+        ):
+            await self._bind(claim, volume)
+        elif plan.BIND_COMPLETED in object_at(claim, "metadata", "annotations"):
+            await self._lose(claim)
+        else:
+            text = f'volume "{name}" is not there, or is bound to another claim'
+            self._recorder.warning(claim, "FailedBinding", text)
+            self.enqueue_after(key, _LOOK_AGAIN_S)
+
+    async def _find(self, claim: JsonObject) -> None:
+        storage_class = self._classes.get(class_of(claim))
+        volumes = self._volumes.all()
+        if not waits_for_consumer(storage_class):
+            volume = chosen(volumes, claim)
+        elif own := next((one for one in volumes if is_for(one, claim)), None):
+            volume = own  # reserved by a scheduler, or by somebody
+        elif node_name := self._node_of(claim):
+            labels = object_at(self._nodes.get(node_name), "metadata", "labels")
+            volume = chosen(volumes, claim, lambda one: is_reached(one, labels, node_name))
+        else:
+            text = "waiting for first consumer to be created before binding"
+            self._recorder.normal(claim, "WaitForFirstConsumer", text)
+            return
+        if volume is not None:
+            await self._bind(claim, volume)
+        elif storage_class is not None:
+            await self._provision(claim, storage_class)
+        elif name := class_of(claim):
+            text = f'storageclass.storage.k8s.io "{name}" not found'
+            self._recorder.warning(claim, "ProvisioningFailed", text)
+        else:
+            text = "no persistent volumes available for this claim and no storage class is set"
+            self._recorder.normal(claim, "FailedBinding", text)
+
+    def _node_of(self, claim: JsonObject) -> str:
+        """Return the node chosen for a claim, or that of a pod which uses it; empty if none."""
+        if selected := object_at(claim, "metadata", "annotations").get(SELECTED_NODE):
+            return str(selected)
+        name = string_at(claim, "metadata", "name")
+        pods = self._pods.in_namespace(string_at(claim, "metadata", "namespace"))
+        nodes = (string_at(pod, "spec", "nodeName") for pod in pods if name in claims_of(pod))
+        return next(filter(None, nodes), "")
+
+    async def _provision(self, claim: JsonObject, storage_class: JsonObject) -> None:
+        provisioner = string_at(storage_class, "provisioner")
+        if provisioner != plan.PROVISIONER or not self._directory:
+            await self._leave_to(provisioner, claim)
+            return
+        volume = plan.provisioned(claim, storage_class, self._directory)
+        await asyncio.to_thread(
+            _make_directory, Path(string_at(volume, "spec", "hostPath", "path"))
+        )
+        try:
+            volume = await self._api.create(PERSISTENT_VOLUMES, volume)
+        except ApiError as error:
+            if is_already_exists(error):
+                return  # its event is on the way
+            raise
+        name = string_at(volume, "metadata", "name")
+        text = f"Successfully provisioned volume {name} using {provisioner}"
+        self._recorder.normal(claim, "ProvisioningSucceeded", text)
+
+    async def _leave_to(self, provisioner: str, claim: JsonObject) -> None:
+        """Leave the claim to another provisioner, which looks for this annotation."""
+        annotations = object_at(claim, "metadata", "annotations")
+        marks = dict.fromkeys(_PROVISIONER_MARKS, provisioner)
+        if not marks.items() <= annotations.items():
+            await self._api.update(PERSISTENT_VOLUME_CLAIMS, annotated(claim, marks))
+        text = (
+            "Waiting for a volume to be created either by the external provisioner"
+            f" '{provisioner}' or manually by the system administrator"
+        )
+        self._recorder.normal(claim, "ExternalProvisioning", text)
+
+    async def _bind(self, claim: JsonObject, volume: JsonObject) -> None:
+        """Write the references between both; an earlier run may have written some."""
+        volume = await self._write(PERSISTENT_VOLUMES, volume, reserved(volume, claim))
+        status = {**object_at(volume, "status"), "phase": "Bound"}
+        await self._write_status(PERSISTENT_VOLUMES, volume, status)
+        claim = await self._write(PERSISTENT_VOLUME_CLAIMS, claim, plan.bound(claim, volume))
+        await self._write_status(PERSISTENT_VOLUME_CLAIMS, claim, plan.bound_status(claim, volume))
+
+    async def _lose(self, claim: JsonObject) -> None:
+        status = {**object_at(claim, "status"), "phase": "Lost"}
+        if status != object_at(claim, "status"):
+            text = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
+            self._recorder.warning(claim, "ClaimLost", text)
+            await self._write_status(PERSISTENT_VOLUME_CLAIMS, claim, status)
+
+    async def _write(self, resource: Resource, old: JsonObject, new: JsonObject) -> JsonObject:
+        return old if new == old else await self._api.update(resource, new)
+
+    async def _write_status(self, resource: Resource, old: JsonObject, status: JsonObject) -> None:
+        if object_at(old, "status") != status:
+            await self._api.update(resource, {**old, "status": status}, subresource="status")
+
+    def _volume_changed(self, change: Change) -> None:
+        reference = object_at(change.object, "spec", "claimRef")
+        if reference:
+            self.enqueue(f"{string_at(reference, 'namespace')}/{string_at(reference, 'name')}")
+        else:
+            self._wake_waiting()
+
+    def _wake_waiting(self) -> None:
+        for claim in self._claims.all():
+            if not string_at(claim, "spec", "volumeName"):
+                self.enqueue(key_of(claim))
+
+    def _pod_changed(self, change: Change) -> None:
+        was = string_at(change.old or {}, "spec", "nodeName")
+        if string_at(change.object, "spec", "nodeName") != was:
+            namespace = string_at(change.object, "metadata", "namespace")
+            for name in claims_of(change.object):
+                self.enqueue(f"{namespace}/{name}")
+
+
+class VolumesController(Controller):
+    """Frees, keeps or removes volumes whose claims are gone."""
+
+    name = "persistentvolume-reclaimer"
+
+    def __init__(self, environment: Environment, directory: str) -> None:
+        super().__init__(environment.clock)
+        self._api = environment.api
+        self._directory = directory
+        self._volumes = environment.informers.store(PERSISTENT_VOLUMES)
+        self._volumes.add_index("claim", _claim_key)
+        self.follow(environment.informers, PERSISTENT_VOLUMES)
+        environment.informers.subscribe(PERSISTENT_VOLUME_CLAIMS, self._claim_changed)
+
+    async def reconcile(self, key: str) -> None:
+        """Free or delete a volume whose claim is gone."""
+        volume = self._volumes.get(key)
+        if volume is None:
+            return
+        reference = object_at(volume, "spec", "claimRef")
+        if not string_at(reference, "uid"):
+            if not is_deleting(volume):
+                await self._say(volume, "Available")
+            return
+        claim = await self._claim_of(reference)
+        is_made = plan.PROVISIONED_BY in object_at(volume, "metadata", "annotations")
+        is_used = string_at(volume, "status", "phase") in ("Bound", "Released")
+        if claim is None and is_reserved(volume) and not (is_made or is_used):
+            await self._api.update(PERSISTENT_VOLUMES, freed(volume))
+        elif claim is None:
+            await self._say(volume, "Released")
+            if string_at(volume, "spec", "persistentVolumeReclaimPolicy") == "Delete":
+                await self._remove(volume)
+        elif string_at(claim, "spec", "volumeName") not in ("", key) and is_reserved(volume):
+            # A scheduler reserved it before it saw that the claim has another volume.
+            await self._api.update(PERSISTENT_VOLUMES, freed(volume))
+
+    async def _claim_of(self, reference: JsonObject) -> JsonObject | None:
+        """Ask the server for the claim: the store may not show it yet."""
+        namespace, name = string_at(reference, "namespace"), string_at(reference, "name")
+        try:
+            claim = await self._api.get(Ref(PERSISTENT_VOLUME_CLAIMS, namespace, name))
+        except ApiError as error:
+            if is_not_found(error):
+                return None
+            raise
+        is_same = string_at(claim, "metadata", "uid") == string_at(reference, "uid")
+        return claim if is_same else None
+
+    async def _say(self, volume: JsonObject, phase: str) -> None:
+        status = object_at(volume, "status")
+        if string_at(status, "phase") != phase:
+            body = {**volume, "status": {**status, "phase": phase}}
+            await self._api.update(PERSISTENT_VOLUMES, body, subresource="status")
+
+    async def _remove(self, volume: JsonObject) -> None:
+        """Delete a volume made here, and its files; other provisioners delete their own."""
+        annotations = object_at(volume, "metadata", "annotations")
+        if annotations.get(plan.PROVISIONED_BY) != plan.PROVISIONER or not self._directory:
+            return
+        name = string_at(volume, "metadata", "name")
+        # Use its name, which has no slash, and not its path, which may lead anywhere.
+        await asyncio.to_thread(shutil.rmtree, Path(self._directory) / name, ignore_errors=True)
+        options = DeleteOptions(uid=string_at(volume, "metadata", "uid"))
+        await delete_if_there(self._api, ref_to(PERSISTENT_VOLUMES, volume), options)
+
+    def _claim_changed(self, change: Change) -> None:
+        """Reconcile all volumes reserved for a claim: it can use only one."""
+        for volume in self._volumes.by_index("claim", key_of(change.object)):
+            self.enqueue(key_of(volume))
+
+
+def _claim_key(volume: JsonObject) -> list[str]:
+    """Index function: the key of the claim that a volume is reserved for."""
+    reference = object_at(volume, "spec", "claimRef")
+    return [f"{string_at(reference, 'namespace')}/{string_at(reference, 'name')}"]
+
+
+def _make_directory(path: Path) -> None:
+    """Make a directory to which containers of any user may write."""
+    path.mkdir(parents=True, exist_ok=True)
+    path.chmod(0o777)

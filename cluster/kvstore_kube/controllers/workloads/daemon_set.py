@@ -1,0 +1,96 @@
+"""DaemonSet: one pod on every matching node."""
+
+from kvstore_kube.controllers.common.ownership import uid_of
+from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
+from kvstore_kube.controllers.common.pod_state import is_deleting
+from kvstore_kube.controllers.workloads import daemon_plan
+from kvstore_kube.controllers.workloads.replica_plan import BURST_MAX
+from kvstore_kube.controllers.workloads.revisions import Revisions, digest_of, name_of
+from kvstore_kube.informer.api import PatchKind, ref_to
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import DAEMON_SETS, NODES
+from kvstore_kube.informer.store import Change, key_of
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
+
+
+class DaemonSetController(PodOwnerController):
+    """Keeps a pod of the present template on each matching node."""
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__(environment, DAEMON_SETS)
+        self._nodes = environment.informers.store(NODES)
+        self._revisions = Revisions(environment, DAEMON_SETS)
+        environment.informers.subscribe(NODES, self._node_changed)
+
+    async def reconcile(self, key: str) -> None:
+        """Do the next step on all nodes, and write the status."""
+        owner = self._owners.get(key)
+        if owner is None or is_deleting(owner):
+            self._expectations.forget(key)
+            return
+        history = await self._revisions.sync(owner)
+        if history is None:
+            await self._note_collision(owner)
+            return
+        revision = digest_of(history.update)
+        pods = await self.claimed(owner)
+        places = {
+            string_at(node, "metadata", "name"): daemon_plan.place(owner, node)
+            for node in self._nodes.all()
+        }
+        now = self.clock.unix()
+        failure: Failure | None = None
+        if self.is_counted(key):
+            plan = daemon_plan.plan(owner, places, pods, revision, now=now)
+            failure = await self._carry_out(key, owner, plan, revision)
+        wanted = daemon_plan.status(owner, places, pods, revision, now=now)
+        if wanted != object_at(owner, "status"):
+            await self._api.update(DAEMON_SETS, {**owner, "status": wanted}, subresource="status")
+        used = {name_of(one) for one in history.revisions for pod in pods if _made_from(one, pod)}
+        await self._revisions.prune(owner, history, used)
+        due = daemon_plan.next_available_at(owner, pods, now=now)
+        if due is not None:
+            self.enqueue_after(key, due - now)
+        if failure is not None:
+            raise failure.error
+
+    async def _carry_out(
+        self, key: str, owner: JsonObject, plan: daemon_plan.Plan, revision: str
+    ) -> Failure | None:
+        """Delete first. Create in the next run, when the store shows how much room there is."""
+        if plan.delete:
+            unique = {uid_of(pod): pod for pod in plan.delete}
+            return await self.delete_pods(key, owner, list(unique.values())[:BURST_MAX])
+        if plan.create:
+            wanted = plan.create[:BURST_MAX]
+            pods = [daemon_plan.pod_of(owner, node, revision) for node in wanted]
+            return await self.create_pods(key, owner, pods)
+        return None
+
+    async def _note_collision(self, owner: JsonObject) -> None:
+        collisions = integer_at(owner, "status", "collisionCount") + 1
+        await self._api.patch(
+            ref_to(DAEMON_SETS, owner),
+            {"status": {"collisionCount": collisions}},
+            kind=PatchKind.MERGE,
+            subresource="status",
+        )
+
+    def _node_changed(self, change: Change) -> None:
+        """Reconcile if a node is new, gone, or has other labels or taints; ignore heartbeats."""
+        if (
+            change.old is not None
+            and change.new is not None
+            and _says(change.old) == _says(change.new)
+        ):
+            return
+        for owner in self._owners.all():
+            self.enqueue(key_of(owner))
+
+
+def _made_from(revision: JsonObject, pod: JsonObject) -> bool:
+    return daemon_plan.is_of(pod, digest_of(revision))
+
+
+def _says(node: JsonObject) -> tuple[object, object]:
+    return object_at(node, "metadata", "labels"), object_at(node, "spec")

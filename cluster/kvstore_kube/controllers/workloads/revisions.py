@@ -1,0 +1,182 @@
+"""The templates that a StatefulSet or DaemonSet has had: each is a ControllerRevision.
+
+A pod's label names the revision of its template. Only `Revisions` does I/O.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from kvstore_kube.controllers.common.ownership import (
+    candidates,
+    claim,
+    claims,
+    controller_ref,
+    controller_uids,
+    uid_of,
+)
+from kvstore_kube.controllers.workloads.rollout import template_hash
+from kvstore_kube.informer.api import (
+    Api,
+    ApiError,
+    DeleteOptions,
+    PatchKind,
+    delete_if_there,
+    is_already_exists,
+    ref_to,
+)
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import CONTROLLER_REVISIONS, DAEMON_SETS
+from kvstore_kube.informer.store import Store
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    JsonValue,
+    integer_at,
+    member,
+    object_at,
+    same,
+    string_at,
+)
+from kvstore_kube.kube_api.resource import Resource
+from kvstore_kube.kube_api.selectors import label_selector
+
+REVISION_LABEL = "controller-revision-hash"
+_HASH_LABEL = "controller.kubernetes.io/hash"
+_OWNER_NAME_MAX = 223
+"""How much of the owner's name fits into a revision's name."""
+
+
+def data_of(owner: JsonObject) -> JsonObject:
+    """Return the data of a revision: a patch that restores the owner's template.
+
+    Its keys are sorted, since `kubectl rollout undo` compares it with a template byte by byte.
+    """
+    template = object_at(owner, "spec", "template")
+    return {"spec": {"template": _in_key_order({**template, "$patch": "replace"})}}
+
+
+def _in_key_order(value: JsonValue) -> JsonValue:
+    if isinstance(value, dict):
+        return {key: _in_key_order(value[key]) for key in sorted(value)}
+    return [_in_key_order(one) for one in value] if isinstance(value, list) else value
+
+
+def template_of(revision: JsonObject) -> JsonObject:
+    """Return the template in a revision."""
+    template = object_at(revision, "data", "spec", "template")
+    return {name: part for name, part in template.items() if name != "$patch"}
+
+
+def name_of(revision: JsonObject) -> str:
+    """Return a revision's name, which is the label of a StatefulSet's pods."""
+    return string_at(revision, "metadata", "name")
+
+
+def digest_of(revision: JsonObject) -> str:
+    """Return the label of a DaemonSet's pods: a digest, since the name may be too long."""
+    labels = object_at(revision, "metadata", "labels")
+    return string_at(labels, REVISION_LABEL) or string_at(labels, _HASH_LABEL)
+
+
+def number_of(revision: JsonObject) -> int:
+    """Return its place in the history; the highest is the newest."""
+    return integer_at(revision, "revision")
+
+
+def in_order(revisions: Iterable[JsonObject]) -> list[JsonObject]:
+    """Return them oldest first."""
+    return sorted(revisions, key=lambda one: (number_of(one), name_of(one)))
+
+
+def surplus(revisions: Sequence[JsonObject], used: Iterable[str], limit: int) -> list[JsonObject]:
+    """Return the revisions to delete: the oldest unused ones beyond the limit."""
+    kept = set(used)
+    unused = [one for one in in_order(revisions) if name_of(one) not in kept]
+    return unused[: max(len(unused) - limit, 0)]
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """All revisions of an owner, and the one of its present template."""
+
+    update: JsonObject
+    revisions: list[JsonObject]
+
+    def named(self, name: str) -> JsonObject:
+        """Return a revision by its name; the present one if it is deleted."""
+        return next((one for one in self.revisions if name_of(one) == name), self.update)
+
+
+class Revisions:
+    """Keeps the history of the owners of one resource."""
+
+    def __init__(self, environment: Environment, resource: Resource) -> None:
+        self._api: Api = environment.api
+        self._resource = resource
+        self._store: Store = environment.informers.store(CONTROLLER_REVISIONS)
+        self._store.add_index("controller", controller_uids)
+
+    async def sync(self, owner: JsonObject) -> History | None:
+        """Make sure that the present template has the newest revision; return the history.
+
+        None if another template has the same hash, and so the name. The caller then raises
+        `status.collisionCount`, which changes the hash.
+        """
+        revisions = await self._claimed(owner)
+        data = data_of(owner)
+        newest = max(map(number_of, revisions), default=0)
+        equal = [one for one in in_order(revisions) if same(object_at(one, "data"), data)]
+        if equal and number_of(equal[-1]) == newest:
+            return History(equal[-1], revisions)
+        if equal:
+            again = await self._api.patch(
+                ref_to(CONTROLLER_REVISIONS, equal[-1]),
+                {"revision": newest + 1},
+                kind=PatchKind.MERGE,
+            )
+            return History(again, [one for one in revisions if one != equal[-1]] + [again])
+        made = await self._create(owner, data, newest + 1)
+        return None if made is None else History(made, [*revisions, made])
+
+    async def prune(self, owner: JsonObject, history: History, used: Iterable[str]) -> None:
+        """Delete revisions beyond the history's limit."""
+        limit = integer_at(owner, "spec", "revisionHistoryLimit", default=10)
+        kept = [*used, name_of(history.update)]
+        for one in surplus(history.revisions, kept, limit):
+            ref = ref_to(CONTROLLER_REVISIONS, one)
+            await delete_if_there(self._api, ref, DeleteOptions(uid=uid_of(one)))
+
+    async def _claimed(self, owner: JsonObject) -> list[JsonObject]:
+        selector = label_selector(member(owner, "spec", "selector"))
+        found = claims(owner, selector, candidates(self._store, owner))
+        return await claim(self._api, self._resource, owner, CONTROLLER_REVISIONS, found)
+
+    async def _create(self, owner: JsonObject, data: JsonObject, number: int) -> JsonObject | None:
+        template = object_at(owner, "spec", "template")
+        digest = template_hash(template, integer_at(owner, "status", "collisionCount"))
+        labels = object_at(template, "metadata", "labels")
+        kind = REVISION_LABEL if self._resource is DAEMON_SETS else _HASH_LABEL
+        name = string_at(owner, "metadata", "name")[:_OWNER_NAME_MAX]
+        annotations = object_at(
+            owner, "metadata", "annotations"
+        )  # `kubectl rollout history` reads them
+        body: JsonObject = {
+            "apiVersion": "apps/v1",
+            "kind": "ControllerRevision",
+            "metadata": {
+                "name": f"{name}-{digest}",
+                "namespace": string_at(owner, "metadata", "namespace"),
+                "labels": {**labels, kind: digest},
+                **({"annotations": annotations} if annotations else {}),
+                "ownerReferences": [controller_ref(owner)],
+            },
+            "data": data,
+            "revision": number,
+        }
+        try:
+            return await self._api.create(CONTROLLER_REVISIONS, body)
+        except ApiError as error:
+            if not is_already_exists(error):
+                raise
+        live = await self._api.get(ref_to(CONTROLLER_REVISIONS, body))
+        is_ours = uid_of(owner) in controller_uids(live) and same(object_at(live, "data"), data)
+        return live if is_ours else None

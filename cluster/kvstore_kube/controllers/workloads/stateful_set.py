@@ -1,0 +1,154 @@
+"""StatefulSet: pods with fixed names, created and deleted in order."""
+
+from collections.abc import Sequence
+
+from kvstore_kube.controllers.common.ownership import controller_ref, uid_of
+from kvstore_kube.controllers.common.pod_owner import PodOwnerController, is_namespace_terminating
+from kvstore_kube.controllers.common.pod_state import is_deleting
+from kvstore_kube.controllers.workloads import stateful_plan
+from kvstore_kube.controllers.workloads.revisions import History, Revisions, name_of, template_of
+from kvstore_kube.controllers.workloads.stateful_plan import Make, Versions
+from kvstore_kube.informer.api import (
+    ApiError,
+    DeleteOptions,
+    PatchKind,
+    delete_if_there,
+    is_already_exists,
+    ref_to,
+)
+from kvstore_kube.informer.environment import Environment
+from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
+from kvstore_kube.informer.store import key_of
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
+
+LEFT_BEHIND_S = 1.0
+"""How often to look whether an earlier pod's claim is gone."""
+
+
+class StatefulSetController(PodOwnerController):
+    """Brings each StatefulSet's pods to its template and its wanted number, one after the other.
+
+    Names are unique, so the API server itself prevents two pods with the same number.
+    """
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__(environment, STATEFUL_SETS)
+        self._revisions = Revisions(environment, STATEFUL_SETS)
+        self._claims = environment.informers.store(PERSISTENT_VOLUME_CLAIMS)
+
+    async def reconcile(self, key: str) -> None:
+        """Do the next step, and write the status."""
+        owner = self._owners.get(key)
+        if owner is None or is_deleting(owner):
+            return
+        history = await self._revisions.sync(owner)
+        if history is None:
+            await self._note_collision(owner)
+            return
+        pods = [
+            pod
+            for pod in await self.claimed(owner)
+            if stateful_plan.ordinal_of(owner, pod) is not None
+        ]
+        update = name_of(history.update)
+        current = string_at(owner, "status", "currentRevision") or update
+        versions = Versions(current, update)
+        now = self.clock.unix()
+        plan = stateful_plan.plan(owner, pods, versions, now=now)
+        await self._write_status(owner, pods, versions)
+        await self._assign_claims(owner, pods)
+        for make in plan.create:
+            await self._create(owner, history, make)
+        for pod in plan.delete:
+            await self._end(owner, pod)
+        used = {stateful_plan.revision_of(pod) for pod in pods}
+        await self._revisions.prune(owner, history, used | {current})
+        due = stateful_plan.next_available_at(owner, pods, now=now)
+        if due is not None:
+            self.enqueue_after(key, due - now)
+
+    async def _create(self, owner: JsonObject, history: History, make: Make) -> None:
+        template = template_of(history.named(make.revision))
+        pod = stateful_plan.pod_of(owner, template, make)
+        for one in stateful_plan.claims_of(owner, make.ordinal):
+            if not await self._has_claim(one, string_at(pod, "metadata", "name")):
+                self.enqueue_after(key_of(owner), LEFT_BEHIND_S)
+                return
+        metadata = {**pod["metadata"], "ownerReferences": [controller_ref(owner)]}
+        name = string_at(pod, "metadata", "name")
+        kind = f"StatefulSet {string_at(owner, 'metadata', 'name')}"
+        try:
+            await self._api.create(PODS, {**pod, "metadata": metadata})
+        except ApiError as error:
+            if is_already_exists(error) and await self._is_ours(owner, pod):
+                return  # the store does not show it yet
+            if not is_namespace_terminating(error):
+                text = f"create Pod {name} in {kind} failed error: {error.message}"
+                self._recorder.warning(owner, "FailedCreate", text)
+                raise
+        else:
+            text = f"create Pod {name} in {kind} successful"
+            self._recorder.normal(owner, "SuccessfulCreate", text)
+
+    async def _is_ours(self, owner: JsonObject, pod: JsonObject) -> bool:
+        live = await self._api.get(ref_to(PODS, pod))
+        return any(
+            string_at(one, "uid") == uid_of(owner)
+            for one in object_at(live, "metadata").get("ownerReferences", [])
+        )
+
+    async def _has_claim(self, body: JsonObject, pod: str) -> bool:
+        """Create a claim if it is missing; return whether a new pod can use it."""
+        try:
+            await self._api.create(PERSISTENT_VOLUME_CLAIMS, body)
+        except ApiError as error:
+            if not is_already_exists(error):
+                raise
+        else:
+            return True
+        live = await self._api.get(ref_to(PERSISTENT_VOLUME_CLAIMS, body))
+        return not stateful_plan.is_left_behind(live, pod)
+
+    async def _end(self, owner: JsonObject, pod: JsonObject) -> None:
+        name = string_at(pod, "metadata", "name")
+        if await delete_if_there(self._api, ref_to(PODS, pod), DeleteOptions(uid=uid_of(pod))):
+            kind = f"StatefulSet {string_at(owner, 'metadata', 'name')}"
+            text = f"delete Pod {name} in {kind} successful"
+            self._recorder.normal(owner, "SuccessfulDelete", text)
+
+    async def _assign_claims(self, owner: JsonObject, pods: Sequence[JsonObject]) -> None:
+        """Set the owners of claims, as the set's retention policy says."""
+        namespace = string_at(owner, "metadata", "namespace")
+        for pod in pods:
+            ordinal = stateful_plan.ordinal_of(owner, pod)
+            assert ordinal is not None, "only those with a number are looked at"
+            for template in stateful_plan.claim_templates(owner):
+                own = string_at(template, "metadata", "name")
+                name = stateful_plan.claim_name(owner, own, ordinal)
+                claim = self._claims.get(f"{namespace}/{name}")
+                owners = claim and stateful_plan.claim_owners(owner, pod, claim)
+                if claim is None or owners is None:
+                    continue
+                metadata = {
+                    "uid": uid_of(claim),
+                    "resourceVersion": string_at(claim, "metadata", "resourceVersion"),
+                    "ownerReferences": owners,
+                }
+                ref = ref_to(PERSISTENT_VOLUME_CLAIMS, claim)
+                await self._api.patch(ref, {"metadata": metadata}, kind=PatchKind.MERGE)
+
+    async def _write_status(
+        self, owner: JsonObject, pods: Sequence[JsonObject], versions: Versions
+    ) -> None:
+        wanted = stateful_plan.status(owner, pods, versions, now=self.clock.unix())
+        if wanted != object_at(owner, "status"):
+            await self._api.update(STATEFUL_SETS, {**owner, "status": wanted}, subresource="status")
+
+    async def _note_collision(self, owner: JsonObject) -> None:
+        collisions = integer_at(owner, "status", "collisionCount") + 1
+        await self._api.patch(
+            ref_to(STATEFUL_SETS, owner),
+            {"status": {"collisionCount": collisions}},
+            kind=PatchKind.MERGE,
+            subresource="status",
+        )

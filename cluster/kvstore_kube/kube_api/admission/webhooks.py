@@ -1,0 +1,153 @@
+"""Admission webhooks: decides which to ask, makes their requests, and reads their answers."""
+
+import base64
+import binascii
+import json
+from dataclasses import dataclass
+
+from kvstore_kube.kube_api.admission.matching import GROUP, Request, is_selected, matched
+from kvstore_kube.kube_api.errors import ApiError, bad_request, internal
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    list_at,
+    member,
+    object_at,
+    read_json,
+    string_at,
+)
+from kvstore_kube.kube_api.patches import json_patch
+from kvstore_kube.kube_api.resource import Resource
+
+_GROUP = "admission.k8s.io"
+_REVIEW_VERSIONS = ("v1", "v1beta1")
+
+
+def asked_about(webhook: JsonObject, request: Request) -> Resource | None:
+    """Return the resource as which a webhook matches a request; None if it is not asked.
+
+    Webhooks are not asked about webhooks and policies, or one could lock everybody out.
+    """
+    if request.resource.group == GROUP:
+        return None
+    if not is_selected(webhook, request):
+        return None
+    return matched(list_at(webhook, "rules"), webhook, request)
+
+
+def review(webhook: JsonObject, request: Request) -> JsonObject:
+    """Return the AdmissionReview for a webhook, in the first supported version of its list.
+
+    Raises:
+        CallFailed: none is supported.
+    """
+    asked = request.told() | {"object": request.obj, "oldObject": request.old}
+    version = f"{_GROUP}/{_review_version(webhook)}"
+    return {"kind": "AdmissionReview", "apiVersion": version, "request": asked}
+
+
+def _review_version(webhook: JsonObject) -> str:
+    for version in list_at(webhook, "admissionReviewVersions"):
+        if version in _REVIEW_VERSIONS:
+            return str(version)
+    known = ", ".join(_REVIEW_VERSIONS)
+    raise CallFailed(f"webhook does not accept known AdmissionReview versions ({known})")
+
+
+class CallFailed(Exception):
+    """A webhook was not reached, or its answer is invalid; its `failurePolicy` decides."""
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """The answer of a webhook."""
+
+    is_allowed: bool
+    obj: JsonObject | None
+    """The object after the webhook's patch; None if there is no patch."""
+    warnings: tuple[str, ...]
+    refusal: ApiError | None
+
+
+def answered(webhook: JsonObject, request: Request, body: bytes) -> Answer:
+    """Read the answer of a webhook.
+
+    Raises:
+        CallFailed: it is not an AdmissionReview of this request, or its patch cannot be
+            applied.
+    """
+    name, version = string_at(webhook, "name"), _review_version(webhook)
+    try:
+        answer = json.loads(body)
+    except (ValueError, RecursionError):
+        raise CallFailed("couldn't get version/kind; json parse error") from None
+    response = object_at(answer, "response")
+    if version == "v1":  # v1beta1 does not require the fields below
+        _check_head(answer, request)
+    warnings = tuple(str(one) for one in list_at(response, "warnings"))
+    if response.get("allowed") is not True:
+        return Answer(False, None, warnings, _refusal(name, object_at(response, "status")))  # noqa: FBT003
+    if version == "v1beta1":
+        response = response | {"patchType": "JSONPatch"}
+    return Answer(True, _patched(response, request), warnings, None)  # noqa: FBT003
+
+
+def _check_head(answer: JsonObject, request: Request) -> None:
+    """Refuse an answer that is not an AdmissionReview of version 1, or is for another request."""
+    api_version, kind = string_at(answer, "apiVersion"), string_at(answer, "kind")
+    if (api_version, kind) != (f"{_GROUP}/v1", "AdmissionReview"):
+        raise CallFailed(
+            f"expected webhook response of {_GROUP}/v1, Kind=AdmissionReview,"
+            f" got {api_version}, Kind={kind}"
+        )
+    uid = string_at(answer, "response", "uid")
+    if uid != request.uid:
+        raise CallFailed(f'expected response.uid="{request.uid}", got "{uid}"')
+
+
+def _refusal(name: str, status: JsonObject) -> ApiError:
+    reason = string_at(status, "reason")
+    said = string_at(status, "message") or reason
+    denied = f'admission webhook "{name}" denied the request'
+    message = f"{denied}: {said}" if said else f"{denied} without explanation"
+    code = status.get("code")
+    if not isinstance(code, int) or not 400 <= code < 600:  # noqa: PLR2004
+        code = 400
+    return ApiError(code, reason, message, details=member(status, "details"))
+
+
+def _patched(response: JsonObject, request: Request) -> JsonObject | None:
+    encoded = response.get("patch")
+    if not encoded:
+        return None
+    if response.get("patchType") != "JSONPatch":
+        raise CallFailed(f"unsupported patchType {response.get('patchType')!r}")
+    try:
+        patched = json_patch(request.obj, read_json(base64.b64decode(encoded)))
+    except (ValueError, binascii.Error, RecursionError) as error:
+        raise CallFailed(f"its patch cannot be read: {error}") from None
+    except ApiError as error:
+        raise CallFailed(f"its patch does not fit: {error.message}") from None
+    if not isinstance(patched, dict):
+        raise CallFailed("its patch leaves no object")
+    return patched
+
+
+def check_dry_run(webhook: JsonObject, request: Request) -> None:
+    """Refuse a dry run if a webhook may have side effects.
+
+    Raises:
+        ApiError: 400.
+    """
+    harmless = string_at(webhook, "sideEffects") in ("None", "NoneOnDryRun")
+    if request.is_dry_run and not harmless:
+        raise bad_request(
+            f"admission webhook {json.dumps(string_at(webhook, 'name'))} does not support dry run"
+        )
+
+
+def failed(webhook: JsonObject, why: str) -> ApiError | None:
+    """Return the error of a failed call, or None if the webhook's failures are ignored."""
+    if string_at(webhook, "failurePolicy") == "Ignore":
+        return None
+    name = string_at(webhook, "name")
+    return internal(f'failed calling webhook "{name}": failed to call webhook: {why}')

@@ -1,0 +1,40 @@
+"""Lifecycle hooks: postStart, right after a container's start, and preStop, before its end."""
+
+import asyncio
+import logging
+
+import aiohttp
+
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at
+from kvstore_kube.kubelet.pods.probes import Exec, NetworkProber, http_status
+
+logger = logging.getLogger(__name__)
+
+_OUTPUT_MAX = 1000
+_HOUR_S = 3600.0
+
+
+async def run_hook(hook: JsonObject, prober: NetworkProber, execute: Exec) -> str | None:
+    """Run a hook without a time limit; return why it failed, or None.
+
+    A request succeeds if there is an answer, with any status.
+    """
+    try:
+        return await _run(hook, prober, execute)
+    except (OSError, aiohttp.ClientError) as error:
+        return str(error) or type(error).__name__
+    except Exception as error:  # no error of a hook may stop the worker
+        logger.exception("a lifecycle hook failed in a way that nobody foresaw")
+        return str(error) or type(error).__name__
+
+
+async def _run(hook: JsonObject, prober: NetworkProber, execute: Exec) -> str | None:
+    if action := object_at(hook, "exec"):
+        command = [str(one) for one in list_at(action, "command")]
+        code, output = await execute(command, _HOUR_S)
+        return None if code == 0 else output[:_OUTPUT_MAX] or f"exit code {code}"
+    if action := object_at(hook, "httpGet"):
+        await http_status(action, prober.host(action), prober.port(action))
+        return None
+    await asyncio.sleep(integer_at(hook, "sleep", "seconds"))
+    return None

@@ -1,0 +1,274 @@
+"""Makes a pod's status from the state of its containers. Pure."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from kvstore_kube.informer.conditions import turned
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    integer_at,
+    list_at,
+    object_at,
+    string_at,
+)
+from kvstore_kube.kube_api.times import timestamp
+from kvstore_kube.kubelet.pods.pod_lifecycle import (
+    Health,
+    Observation,
+    Step,
+    Waiting,
+    has_ended,
+    is_sidecar,
+    names,
+)
+from kvstore_kube.kubelet.runtime.interface import UNKNOWN_END, UNKNOWN_EXIT_CODE, Phase, Run
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The facts for the status that are not in the observation and the step."""
+
+    pod_ip: str
+    host_ip: str
+    previous: Mapping[str, Run] = field(default_factory=dict)
+    """The run before the latest, by name."""
+    reason: str = ""
+    message: str = ""
+    """Why the pod was ended, if the kubelet ended it."""
+    started_at: float = 0.0
+    """When the kubelet first saw the pod."""
+
+
+def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObject:
+    """Return what the kubelet says in the status; conditions of others are theirs to change."""
+    pod = seen.pod
+    inits = list_at(pod, "spec", "initContainers")
+    mains = list_at(pod, "spec", "containers")
+    container_statuses = [_container(seen, step, report, one) for one in mains]
+    init_statuses = [_container(seen, step, report, one) for one in inits]
+    phase = _phase(seen, step, report)
+    result: JsonObject = {
+        "phase": phase,
+        "conditions": _conditions(seen, phase, container_statuses, init_statuses, now),
+        "hostIP": report.host_ip,
+        "hostIPs": [{"ip": report.host_ip}],
+        "startTime": timestamp(report.started_at),
+        "qosClass": quality_of_service(pod),
+        "containerStatuses": container_statuses,
+    }
+    if report.pod_ip:
+        result |= {"podIP": report.pod_ip, "podIPs": [{"ip": report.pod_ip}]}
+    if inits:
+        result["initContainerStatuses"] = init_statuses
+    if guests := list_at(pod, "spec", "ephemeralContainers"):
+        statuses = [_container(seen, step, report, one) for one in guests]
+        result["ephemeralContainerStatuses"] = [{**one, "ready": False} for one in statuses]
+    former = object_at(pod, "status") if has_ended(pod) else {}
+    if reason := report.reason or string_at(former, "reason"):
+        result["reason"] = reason
+    if message := report.message or string_at(former, "message"):
+        result["message"] = message
+    if generation := integer_at(pod, "metadata", "generation"):
+        result["observedGeneration"] = generation
+    return result
+
+
+def _phase(seen: Observation, step: Step, report: Report) -> str:
+    pod = seen.pod
+    if has_ended(pod):
+        return string_at(pod, "status", "phase")
+    mains = [seen.runs.get(name) for name in names(list_at(pod, "spec", "containers"))]
+    alive = [run for run in seen.runs.values() if run.phase is not Phase.EXITED]
+    if report.reason and not alive:
+        return "Failed"
+    if step.is_over and not alive:
+        is_success = all(run is not None and run.exit_code == 0 for run in mains)
+        return "Succeeded" if is_success else "Failed"
+    if any(run is None or run.phase is Phase.STARTING for run in mains):
+        return "Pending"
+    return "Running"
+
+
+def _container(seen: Observation, step: Step, report: Report, container: JsonObject) -> JsonObject:
+    name = string_at(container, "name")
+    run = seen.runs.get(name)
+    image = (run.image if run is not None else "") or string_at(container, "image")
+    former = _former(seen.pod, name)
+    if run is None and seen.is_ending and former:
+        return _lost(former)
+    health = seen.health.get(name, Health())
+    waiting = step.waiting.get(name)
+    is_running = run is not None and run.phase is Phase.RUNNING
+    found: JsonObject = {
+        "name": name,
+        "image": image,
+        "imageID": image if run is not None else "",
+        "state": _state(run, waiting, is_init_done=_are_inits_done(seen)),
+        "lastState": {},
+        "ready": is_running and health.is_ready and health.is_started,
+        "started": is_running and health.is_started,
+        "restartCount": run.id.attempt if run is not None else 0,
+    }
+    if run is not None:
+        found["containerID"] = str(run.id)
+        last = (
+            run if waiting is not None and run.phase is Phase.EXITED else report.previous.get(name)
+        )
+        if last is not None:
+            found["lastState"] = {"terminated": _terminated(last)}
+        elif former.get("restartCount") == run.id.attempt:  # an earlier kubelet has written it
+            found["lastState"] = object_at(former, "lastState")
+    is_finished_init = (
+        run is not None and run.phase is Phase.EXITED and run.exit_code == 0 and waiting is None
+    )
+    if is_finished_init and name in names(list_at(seen.pod, "spec", "initContainers")):
+        found["ready"] = True
+    return found
+
+
+def _former(pod: JsonObject, name: str) -> JsonObject:
+    """Return a container's present status in the API; empty if it has none."""
+    for kind in ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"):
+        for one in list_at(pod, "status", kind):
+            if string_at(one, "name") == name:
+                return dict(one)
+    return {}
+
+
+def _lost(former: JsonObject) -> JsonObject:
+    """Return the status of a container without a record here, in a pod that ends."""
+    if not object_at(former, "state", "running"):
+        return {**former, "ready": False, "started": False}
+    ended = {
+        "exitCode": UNKNOWN_EXIT_CODE,
+        "reason": "ContainerStatusUnknown",
+        "message": UNKNOWN_END,
+        "startedAt": None,
+        "finishedAt": None,
+    }
+    return {**former, "ready": False, "started": False, "state": {"terminated": ended}}
+
+
+def _state(run: Run | None, waiting: Waiting | None, *, is_init_done: bool) -> JsonObject:
+    if waiting is not None:
+        message = {"message": waiting.message} if waiting.message else {}
+        return {"waiting": {"reason": waiting.reason, **message}}
+    if run is None or run.phase is Phase.STARTING:
+        reason = "ContainerCreating" if is_init_done else "PodInitializing"
+        return {"waiting": {"reason": reason}}
+    if run.phase is Phase.RUNNING:
+        return {"running": {"startedAt": timestamp(run.started_at)}}
+    return {"terminated": _terminated(run)}
+
+
+def _terminated(run: Run) -> JsonObject:
+    found: JsonObject = {
+        "exitCode": run.exit_code,
+        "reason": run.reason,
+        "startedAt": timestamp(run.started_at),
+        "finishedAt": timestamp(run.finished_at),
+        "containerID": str(run.id),
+    }
+    if run.signal:
+        found["signal"] = run.signal
+    if run.message:
+        found["message"] = run.message
+    return found
+
+
+def _are_inits_done(seen: Observation) -> bool:
+    for init in list_at(seen.pod, "spec", "initContainers"):
+        run = seen.runs.get(string_at(init, "name"))
+        if run is None:
+            return False
+        if is_sidecar(init):
+            if not seen.health.get(run.id.name, Health()).is_started:
+                return False
+        elif run.phase is not Phase.EXITED or run.exit_code != 0:
+            return False
+    return True
+
+
+def _conditions(
+    seen: Observation,
+    phase: str,
+    mains: Sequence[JsonObject],
+    inits: Sequence[JsonObject],
+    now: float,
+) -> list[JsonObject]:
+    is_over = phase in ("Succeeded", "Failed")
+    unready = [string_at(one, "name") for one in mains if not one["ready"]]
+    text = f"containers with unready status: [{' '.join(unready)}]"
+    uninitialized = [string_at(one, "name") for one in inits if not one["ready"]]
+    reason, message = ("ContainersNotReady", text) if unready else ("", "")
+    if is_over:
+        reason, message = ("PodCompleted" if phase == "Succeeded" else "PodFailed"), ""
+    gates = [string_at(one, "conditionType") for one in list_at(seen.pod, "spec", "readinessGates")]
+    before = {string_at(one, "type"): one for one in list_at(seen.pod, "status", "conditions")}
+    is_gated = any(string_at(before.get(gate, {}), "status") != "True" for gate in gates)
+    pending = f"containers with incomplete status: [{' '.join(uninitialized)}]"
+    said = [
+        _Said("PodReadyToStartContainers", not is_over),
+        _Said(
+            "Initialized",
+            _are_inits_done(seen) or phase == "Succeeded",
+            "ContainersNotInitialized",
+            pending if uninitialized else "",
+        ),
+        _Said(
+            "Ready",
+            not unready and not is_over and not is_gated,
+            reason or "ReadinessGatesNotReady",
+            message,
+        ),
+        _Said("ContainersReady", not unready and not is_over, reason, message),
+        _Said("PodScheduled", is_true=True),
+    ]
+    return [one.condition(before.get(one.kind, {}), now) for one in said]
+
+
+@dataclass(frozen=True, slots=True)
+class _Said:
+    """A wanted condition; reason and message count if it is false."""
+
+    kind: str
+    is_true: bool
+    reason: str = ""
+    message: str = ""
+
+    def condition(self, before: JsonObject, now: float) -> JsonObject:
+        """Return the condition; its time is that of the last change."""
+        new: JsonObject = {
+            "type": self.kind,
+            "status": "True" if self.is_true else "False",
+            "lastProbeTime": None,
+        }
+        found = turned(new, before, now)
+        if self.reason and not self.is_true:
+            found["reason"] = self.reason
+        if self.message and not self.is_true:
+            found["message"] = self.message
+        return found
+
+
+def quality_of_service(pod: JsonObject) -> str:
+    """Return the pod's QoS class: Guaranteed, Burstable or BestEffort."""
+    containers = list_at(pod, "spec", "containers") + list_at(pod, "spec", "initContainers")
+    asked = [
+        (one.get("resources") or {}).get(kind) or {}
+        for one in containers
+        for kind in ("requests", "limits")
+    ]
+    if not any(amounts.get(name) for amounts in asked for name in ("cpu", "memory")):
+        return "BestEffort"
+    is_sure = all(
+        requests.get(name, limits.get(name)) == limits.get(name) is not None
+        for requests, limits in zip(asked[::2], asked[1::2], strict=True)
+        for name in ("cpu", "memory")
+    )
+    return "Guaranteed" if is_sure else "Burstable"
+
+
+def latest_runs(runs: Sequence[Run], pod_uid: str) -> dict[str, Run]:
+    """Return the latest run of each container of a pod, by name."""
+    return {run.id.name: run for run in runs if run.id.pod_uid == pod_uid}

@@ -1,0 +1,543 @@
+"""One pod: observe, plan, act, report, and again when something has changed."""
+
+import asyncio
+import json
+import logging
+import signal
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from kvstore.base.clock import Clock
+from kvstore_kube.informer.api import (
+    Api,
+    ApiError,
+    DeleteOptions,
+    PatchKind,
+    Unreachable,
+    is_not_found,
+    ref_to,
+)
+from kvstore_kube.informer.recorder import EventSink
+from kvstore_kube.informer.resources import PODS
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    integer_at,
+    list_at,
+    object_at,
+    string_at,
+)
+from kvstore_kube.kube_api.times import timestamp, unix_of
+from kvstore_kube.kubelet.pods.hooks import run_hook
+from kvstore_kube.kubelet.pods.pod_lifecycle import (
+    GRACE_MIN_S,
+    Observation,
+    Start,
+    Step,
+    Waiting,
+    backoff_s,
+    failures_after,
+    grace_s,
+    has_ended,
+    next_step,
+    restart_policy,
+)
+from kvstore_kube.kubelet.pods.pod_status import Report, latest_runs, status
+from kvstore_kube.kubelet.pods.probes import ContainerHealth, Exec, NetworkProber
+from kvstore_kube.kubelet.runtime.interface import (
+    CannotStart,
+    ContainerConfig,
+    ContainerId,
+    Phase,
+    Run,
+    Runtime,
+)
+
+logger = logging.getLogger(__name__)
+
+_LOOK_AT_LEAST_EVERY_S = 60.0
+_VOLUMES_AGAIN_S = 2.0
+_CONFIG_AGAIN_S = 10.0
+"""After this time, a container that could not be configured is tried again."""
+_VOLUMES_FRESH_S = 60.0
+"""How often the files of ConfigMaps, Secrets and tokens are updated."""
+
+
+class Preparation(Protocol):
+    """Prepares what a pod needs from the node before its containers start."""
+
+    async def prepare(self, pod: JsonObject) -> None:
+        """Make its volumes, or bring them up to date.
+
+        Raises:
+            CannotStart: one of them is not available yet.
+        """
+        ...
+
+    def config(self, pod: JsonObject, container: JsonObject, image: str) -> ContainerConfig:
+        """Decide what a container runs.
+
+        Raises:
+            CannotStart: the image, or something for its environment, is missing.
+        """
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Node:
+    """The objects that all workers of a node share."""
+
+    api: Api
+    runtime: Runtime
+    preparation: Preparation
+    recorder: EventSink
+    clock: Clock
+    host_ip: str
+
+
+@dataclass(slots=True)
+class _StartFailure:
+    due: float
+    times: int
+    reason: str
+    message: str
+
+
+class PodWorker:
+    """Manages one pod on this node; `run` ends when nothing of it is left."""
+
+    def __init__(
+        self, node: Node, pod: JsonObject, pod_ip: str, *, is_static: bool = False
+    ) -> None:
+        self._node = node
+        self._pod = pod
+        self._uid = string_at(pod, "metadata", "uid")
+        self.is_static = is_static
+        """Whether a file describes the pod; the API then shows a mirror of it."""
+        self._shown_uid = "" if is_static else self._uid
+        """The uid of the pod in the API that shows the status; empty while there is none."""
+        self._pod_ip = pod_ip
+        self._wake = asyncio.Event()
+        self._runs: Mapping[str, Run] = {}
+        self._previous: dict[str, Run] = {}
+        self._failures: dict[str, int] = {}
+        self._counted: set[ContainerId] = set()
+        self._health: dict[ContainerId, ContainerHealth] = {}
+        self._tasks: dict[ContainerId, asyncio.Task[None]] = {}
+        self._stopping: dict[ContainerId, asyncio.Task[None]] = {}
+        self._graces: dict[ContainerId, float] = {}
+        """The grace periods of runs that are being stopped, in seconds."""
+        self._unsettled: set[ContainerId] = set()
+        """Runs whose postStart hook has not succeeded: they count as starting."""
+        self._start_failures: dict[str, _StartFailure] = {}
+        self._is_evicted = ("", "")
+        self._is_gone = False
+        self.has_ended = False
+        """Whether its containers have ended for good, so that its address is free."""
+        self._started_at = unix_of(string_at(pod, "status", "startTime")) or node.clock.unix()
+        self._prepared_until: float | None = None
+        """When to update its volumes; None: they do not exist yet."""
+        self._look_again_at = 0.0
+        self._written: JsonObject | None = None
+        self._newest = 0
+        """The newest state in the API that is known, by its resourceVersion."""
+
+    @property
+    def pod(self) -> JsonObject:
+        """The latest known state of the pod."""
+        return self._pod
+
+    @property
+    def pod_ip(self) -> str:
+        """Its address."""
+        return self._pod_ip
+
+    def update(self, pod: JsonObject) -> None:
+        """Take the pod's new state."""
+        if self.is_static:  # its file has changed
+            self._pod = pod
+        else:
+            self._take(pod)
+        self._wake.set()
+
+    def mirrored(self, mirror: JsonObject | None) -> None:
+        """Take the new state of this static pod's mirror; None if it is gone."""
+        uid = string_at(mirror, "metadata", "uid")
+        if uid != self._shown_uid:
+            self._shown_uid = uid
+            self._written = None
+            self._newest = 0
+        self._take(mirror or {})
+        self._wake.set()
+
+    def _take(self, shown: JsonObject) -> None:
+        """Take what the API shows, unless it is older than what is known.
+
+        A watch may tell of states from before our last write. A status made from one of them would
+        differ from what was written, and be written, and so on for ever.
+        """
+        version = int(string_at(shown, "metadata", "resourceVersion") or self._newest)
+        if version >= self._newest:
+            self._newest = version
+            status = {"status": object_at(shown, "status")}
+            self._pod = {**self._pod, **status} if self.is_static else shown
+
+    def end(self, now: float) -> None:
+        """End a static pod whose file is gone, like a pod that is deleted at `now`."""
+        if not self._is_deleting:
+            metadata = {**object_at(self._pod, "metadata"), "deletionTimestamp": timestamp(now)}
+            self.update({**self._pod, "metadata": metadata})
+
+    def vanish(self) -> None:
+        """End a pod at once that is gone from the API."""
+        self._is_gone = True
+        self._wake.set()
+
+    def evict(self, reason: str, message: str) -> None:
+        """End the pod, with a reason for its status."""
+        self._is_evicted = (reason, message)
+        self._wake.set()
+
+    def runs_changed(self, runs: Mapping[str, Run]) -> None:
+        """Take the present state of the containers."""
+        if runs != self._runs:
+            for name, run in runs.items():
+                before = self._runs.get(name)
+                if before is not None and before.id != run.id:
+                    self._previous[name] = before
+            self._runs = runs
+            self._wake.set()
+
+    async def run(self) -> None:
+        """Manage the pod until it has ended and is deleted."""
+        try:
+            while not await self._turn():
+                await self._wait()
+        finally:
+            for task in (*self._tasks.values(), *self._stopping.values()):
+                task.cancel()
+        self._node.runtime.forget(self._uid)
+
+    async def _wait(self) -> None:
+        due = self._look_again_at
+        now = self._node.clock.unix()
+        try:
+            async with asyncio.timeout(min(max(due - now, 0.0), _LOOK_AT_LEAST_EVERY_S)):
+                await self._wake.wait()
+        except TimeoutError:
+            return
+
+    async def _turn(self) -> bool:
+        """Do all steps that are possible now; return whether the pod is finished."""
+        self._wake.clear()
+        now = self._node.clock.unix()
+        self._look_again_at = now + _LOOK_AT_LEAST_EVERY_S
+        self._check_deadline(now)
+        self._count_ends()
+        step = next_step(self._observation(), now)
+        if not step.is_over:
+            await self._act(step, now)
+        self._stop(step)
+        if step.look_again_at is not None:
+            self._look_again_at = min(self._look_again_at, step.look_again_at)
+        is_alive = any(run.phase is not Phase.EXITED for run in self._runs.values())
+        has_run = bool(self._runs) or bool(self._is_evicted[0])
+        self.has_ended = step.is_over and not is_alive and has_run
+        if self._is_gone:
+            return not is_alive and not step.start
+        await self._report(step, now)
+        return self._is_deleting and not is_alive and await self._finish()
+
+    @property
+    def _is_deleting(self) -> bool:
+        return bool(string_at(self._pod, "metadata", "deletionTimestamp"))
+
+    def _observation(self) -> Observation:
+        return Observation(
+            self._pod,
+            {
+                name: replace(run, phase=Phase.STARTING) if self._is_unsettled(run) else run
+                for name, run in self._runs.items()
+            },
+            {
+                name: self._health[run.id].health
+                for name, run in self._runs.items()
+                if run.id in self._health
+            },
+            self._failures,
+            is_ending=self._is_deleting
+            or self._is_gone
+            or bool(self._is_evicted[0])
+            or has_ended(self._pod),
+        )
+
+    def _is_unsettled(self, run: Run) -> bool:
+        return run.phase is Phase.RUNNING and run.id in self._unsettled
+
+    def _check_deadline(self, now: float) -> None:
+        seconds = integer_at(self._pod, "spec", "activeDeadlineSeconds")
+        if not seconds or self._is_evicted[0]:
+            return
+        due = self._started_at + seconds
+        if due <= now:
+            text = "Pod was active on the node longer than the specified deadline"
+            self._is_evicted = ("DeadlineExceeded", text)
+        else:
+            self._look_again_at = min(self._look_again_at, due)
+
+    def _count_ends(self) -> None:
+        """Count each end of a container once, and stop its probes."""
+        for name, run in self._runs.items():
+            if run.phase is Phase.RUNNING and run.id not in self._tasks:
+                if run.id in self._unsettled:
+                    self._tasks[run.id] = asyncio.ensure_future(self._settle(run))
+                else:
+                    self._watch_over(run)
+            if run.phase is Phase.EXITED and run.id not in self._counted:
+                self._counted.add(run.id)
+                before = max(self._failures.get(name, 0), run.id.attempt)
+                self._failures[name] = failures_after(run, before)
+                self._health.pop(run.id, None)
+                self._unsettled.discard(run.id)
+                self._graces.pop(run.id, None)
+                for tasks in (self._tasks, self._stopping):
+                    task = tasks.pop(run.id, None)
+                    if task is not None:
+                        task.cancel()
+
+    async def _settle(self, run: Run) -> None:
+        """Run the postStart hook, then begin to probe; a container whose hook fails is stopped."""
+        hook = object_at(self._container(run.id.name), "lifecycle", "postStart")
+        why = await self._run_hook(run, hook)
+        if why is None:
+            self._unsettled.discard(run.id)
+            self._watch_over(run)
+            self._wake.set()
+            return
+        logger.info("postStart failed", extra={"pod": self._uid, "why": why})
+        # The event leaves out the reason: it may contain secrets, and everybody reads events.
+        self._node.recorder.warning(self._pod, "FailedPostStartHook", "PostStartHook failed")
+        if run.id not in self._stopping:
+            self._begin_stop(run)
+
+    def _exec(self, run: Run) -> Exec:
+        async def execute(command: list[str], timeout_s: float) -> tuple[int, str]:
+            return await self._node.runtime.execute(run.id, command, timeout_s)
+
+        return execute
+
+    def _watch_over(self, run: Run) -> None:
+        container = self._container(run.id.name)
+
+        def failed(kind: str, why: str) -> None:
+            self._node.recorder.warning(self._pod, "Unhealthy", f"{kind} probe failed: {why}")
+
+        health = ContainerHealth(
+            container,
+            NetworkProber(self._pod_ip, container, self._exec(run)),
+            self._wake.set,
+            failed,
+        )
+        self._health[run.id] = health
+        self._tasks[run.id] = asyncio.ensure_future(health.run())
+
+    def _container(self, name: str) -> JsonObject:
+        spec = object_at(self._pod, "spec")
+        for kind in ("containers", "initContainers", "ephemeralContainers"):
+            for one in list_at(spec, kind):
+                if string_at(one, "name") == name:
+                    return dict(one)
+        return {}
+
+    # --- start
+
+    async def _act(self, step: Step, now: float) -> None:
+        if not step.start and not self._runs:
+            return
+        await self._prepare(now)
+        if self._prepared_until is not None:
+            for start in step.start:
+                self._start(step, start, now)
+
+    async def _prepare(self, now: float) -> None:
+        """Make the pod's volumes, and update them from time to time."""
+        if self._prepared_until is None or self._prepared_until <= now:
+            try:
+                await self._node.preparation.prepare(self._pod)
+            except (CannotStart, ApiError, Unreachable) as error:
+                self._node.recorder.warning(self._pod, "FailedMount", str(error))
+                if self._prepared_until is None:
+                    self._look_again_at = min(self._look_again_at, now + _VOLUMES_AGAIN_S)
+                    return
+            self._prepared_until = now + _VOLUMES_FRESH_S
+        self._look_again_at = min(self._look_again_at, self._prepared_until)
+
+    def _start(self, step: Step, start: Start, now: float) -> None:
+        node, name = self._node, start.name
+        container = self._container(name)
+        failure = self._start_failures.get(name)
+        if failure is not None and failure.due > now:
+            step.waiting[name] = Waiting(failure.reason, failure.message)
+            self._look_again_at = min(self._look_again_at, failure.due)
+            return
+        try:
+            run_id = ContainerId(self._uid, name, start.attempt)
+            config = node.preparation.config(self._pod, container, string_at(container, "image"))
+            node.runtime.start(run_id, config)
+        except CannotStart as error:
+            self._cannot_start(step, container, error, now)
+            return
+        self._start_failures.pop(name, None)
+        if object_at(container, "lifecycle", "postStart"):
+            self._unsettled.add(run_id)
+        self.runs_changed(latest_runs(node.runtime.runs(self._uid), self._uid))
+        image = string_at(container, "image")
+        for reason, message in (
+            ("Pulled", f'Container image "{image}" already present on machine'),
+            ("Created", f"Created container: {name}"),
+            ("Started", f"Started container {name}"),
+        ):
+            node.recorder.normal(self._pod, reason, message)
+
+    def _cannot_start(
+        self, step: Step, container: JsonObject, error: CannotStart, now: float
+    ) -> None:
+        name, image = string_at(container, "name"), string_at(container, "image")
+        failure = self._start_failures.get(name)
+        times = (failure.times if failure is not None else 0) + 1
+        is_pull = error.reason in ("ErrImagePull", "InvalidImageName")
+        due = now + (max(backoff_s(times + 1), 1.0) if is_pull else _CONFIG_AGAIN_S)
+        reason, message = error.reason, error.message
+        if reason == "ErrImagePull":  # until the next try
+            reason = "ImagePullBackOff"
+            message = f'Back-off pulling image "{image}"'
+        self._start_failures[name] = _StartFailure(due, times, reason, message)
+        self._look_again_at = min(self._look_again_at, due)
+        step.waiting[name] = Waiting(error.reason, error.message)
+        self._node.recorder.warning(self._pod, "Failed", f"Error: {error.message}")
+
+    # --- stop
+
+    def _stop(self, step: Step) -> None:
+        for name in step.stop:
+            run = self._runs[name]
+            if run.id not in self._stopping:
+                why = f"Stopping container {name}" if step.is_over else self._why_stopped(run)
+                self._node.recorder.normal(self._pod, "Killing", why)
+                self._begin_stop(run)
+            elif self._grace(run) < self._graces[run.id]:  # somebody has shortened the grace period
+                self._stopping[run.id].cancel()
+                self._begin_stop(run)
+
+    def _why_stopped(self, run: Run) -> str:
+        """Say why a container of a pod that goes on is stopped."""
+        health, why = self._health.get(run.id), "definition changed"
+        if health is not None and health.gave_up is not None:
+            why = f"failed {'liveness' if health.health.is_started else 'startup'} probe"
+            if restart_policy(self._pod) == "Never":
+                return f"Container {run.id.name} {why}"
+        return f"Container {run.id.name} {why}, will be restarted"
+
+    def _begin_stop(self, run: Run) -> None:
+        self._graces[run.id] = self._grace(run)
+        self._stopping[run.id] = asyncio.ensure_future(self._stop_one(run, self._graces[run.id]))
+
+    def _grace(self, run: Run) -> float:
+        """Return a container's grace period, in seconds."""
+        health = self._health.get(run.id)
+        probe = health.gave_up if health is not None else None
+        return 0.0 if self._is_gone else grace_s(self._pod, probe)
+
+    async def _stop_one(self, run: Run, grace: float) -> None:
+        """Run the preStop hook, send SIGTERM, and after the grace period SIGKILL."""
+        loop = asyncio.get_running_loop()
+        due = loop.time() + grace
+        hook = object_at(self._container(run.id.name), "lifecycle", "preStop")
+        if hook and grace:
+            try:
+                async with asyncio.timeout(grace):
+                    why = await self._run_hook(run, hook)
+                if why is not None:
+                    logger.info("preStop failed", extra={"pod": self._uid, "why": why})
+                    # Without the reason, as above.
+                    self._node.recorder.warning(
+                        self._pod, "FailedPreStopHook", "PreStopHook failed"
+                    )
+            except TimeoutError:
+                logger.info("preStop took all of the grace period", extra={"pod": self._uid})
+        if grace:
+            self._node.runtime.signal(run.id, signal.SIGTERM)
+            await asyncio.sleep(max(due - loop.time(), GRACE_MIN_S))
+        while True:
+            self._node.runtime.signal(run.id, signal.SIGKILL)
+            await asyncio.sleep(1.0)
+
+    async def _run_hook(self, run: Run, hook: JsonObject) -> str | None:
+        """Run a hook; return why it failed, or None."""
+        execute = self._exec(run)
+        prober = NetworkProber(self._pod_ip, self._container(run.id.name), execute)
+        return await run_hook(hook, prober, execute)
+
+    # --- report
+
+    async def _report(self, step: Step, now: float) -> None:
+        reason, message = self._is_evicted
+        report = Report(
+            self._pod_ip,
+            self._node.host_ip,
+            self._previous,
+            reason,
+            message,
+            self._started_at,
+        )
+        wanted = status(self._observation(), step, report, now)
+        if wanted == self._written or not self._shown_uid:
+            return
+        patch = {"metadata": {"uid": self._shown_uid}, "status": _status_patch(wanted)}
+        try:
+            shown = await self._node.api.patch(
+                ref_to(PODS, self._pod),
+                json.loads(json.dumps(patch)),
+                kind=PatchKind.STRATEGIC,
+                subresource="status",
+            )
+        except ApiError as error:
+            if is_not_found(error) and self.is_static:
+                self.mirrored(None)
+                return
+            if is_not_found(error):
+                self.vanish()
+                return
+            self._try_again(error, now)
+        except Unreachable as error:
+            self._try_again(error, now)
+        else:
+            self._written = wanted
+            self._take(shown)
+
+    def _try_again(self, error: Exception, now: float) -> None:
+        logger.warning("status not written", extra={"pod": self._uid, "error": str(error)})
+        self._look_again_at = min(self._look_again_at, now + 1.0)
+
+    async def _finish(self) -> bool:
+        """Delete the ended pod from the API, if it is still the same one."""
+        if not self._shown_uid:
+            return True
+        options = DeleteOptions(uid=self._shown_uid, grace_s=0)
+        try:
+            await self._node.api.delete(ref_to(PODS, self._pod), options)
+        except ApiError as error:
+            if not is_not_found(error) and error.reason != "Conflict":
+                self._try_again(error, self._node.clock.unix())
+                return False
+        except Unreachable as error:
+            self._try_again(error, self._node.clock.unix())
+            return False
+        return True
+
+
+def _status_patch(wanted: JsonObject) -> JsonObject:
+    """Return a strategic patch that also removes former reasons and messages."""
+    nothing = {"reason": None, "message": None}
+    conditions = [nothing | one for one in list_at(wanted, "conditions")]
+    return nothing | wanted | {"conditions": conditions}

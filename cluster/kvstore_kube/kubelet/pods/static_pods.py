@@ -1,0 +1,86 @@
+"""The static pods of a node: its directory of manifests, and their mirrors in the API."""
+
+import logging
+from collections.abc import Mapping
+from pathlib import Path
+
+from kvstore_kube.informer.api import Api, ApiError, DeleteOptions, Ref, Unreachable, ref_to
+from kvstore_kube.informer.resources import NODES, PODS
+from kvstore_kube.informer.store import Store, key_of
+from kvstore_kube.kube_api.objects import JsonObject, string_at
+from kvstore_kube.kubelet.pods.manifests import (
+    BadManifest,
+    is_mirror,
+    mirror_of,
+    plan_mirrors,
+    shows,
+    static_pod,
+)
+
+logger = logging.getLogger(__name__)
+
+
+class StaticPods:
+    """Reads manifests, and keeps the mirrors of their pods in the API."""
+
+    def __init__(self, directory: Path, node_name: str, api: Api, pods: Store) -> None:
+        self._directory = directory
+        self._node_name = node_name
+        self._api = api
+        self._pods = pods
+        self._valid: dict[Path, JsonObject] = {}
+        self._complaints: dict[str, str] = {}
+
+    def read(self) -> dict[str, JsonObject]:
+        """Return the pods that the files describe, by uid.
+
+        If a file becomes invalid, its last valid content counts, so that a mistake ends no pod. If
+        two pods have one name, that of the first file counts.
+        """
+        found = sorted(self._directory.glob("[!.]*")) if self._directory.is_dir() else []
+        self._valid = {path: pod for path in found if (pod := self._read(path)) is not None}
+        by_name: dict[str, JsonObject] = {}
+        for pod in self._valid.values():
+            by_name.setdefault(key_of(pod), pod)
+        return {string_at(pod, "metadata", "uid"): pod for pod in by_name.values()}
+
+    def _read(self, path: Path) -> JsonObject | None:
+        try:
+            pod = static_pod(path.read_bytes(), str(path), self._node_name)
+        except FileNotFoundError:
+            return None
+        except (OSError, BadManifest) as error:
+            self._complain(str(path), str(error))
+            return self._valid.get(path)
+        self._complaints.pop(str(path), None)
+        return pod
+
+    def mirror_of(self, pod: JsonObject) -> JsonObject | None:
+        """Return a static pod's mirror in the API; None if it has none, or an earlier pod's."""
+        found = self._pods.get(key_of(pod))
+        return found if found is not None and shows(found, pod) else None
+
+    async def mirror(self, pods: Mapping[str, JsonObject]) -> None:
+        """Bring the mirrors up to date with the running static pods, by namespace and name.
+
+        After a failure, a later call tries again.
+        """
+        plan = plan_mirrors(pods, [one for one in self._pods.all() if is_mirror(one)])
+        for mirror in plan.delete:
+            options = DeleteOptions(uid=string_at(mirror, "metadata", "uid"), grace_s=0)
+            try:
+                await self._api.delete(ref_to(PODS, mirror), options)
+            except (ApiError, Unreachable) as error:
+                self._complain(key_of(mirror), str(error))
+        for pod in plan.create:
+            try:
+                node = await self._api.get(Ref(NODES, "", self._node_name))
+                await self._api.create(PODS, mirror_of(pod, node))
+            except (ApiError, Unreachable) as error:
+                self._complain(key_of(pod), str(error))
+
+    def _complain(self, about: str, why: str) -> None:
+        """Log a problem once."""
+        if self._complaints.get(about) != why:
+            self._complaints[about] = why
+            logger.warning("static pod", extra={"about": about, "why": why})

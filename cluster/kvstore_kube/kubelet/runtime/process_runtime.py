@@ -1,0 +1,364 @@
+"""Containers as processes of this machine, each with a witness that outlives the kubelet.
+
+Each run has a directory, `pods/UID/containers/NAME/ATTEMPT`, with its whole state: `config.json` is
+written before the start, `running.json` names the process, `exited.json` says how it ended. The
+witness has a lock on `lock` from its start to its end. If there is no witness, no process and no
+`exited.json`, the run has ended for an unknown reason.
+"""
+
+import asyncio
+import ctypes
+import fcntl
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from kvstore_kube.kubelet.runtime import enter, shim
+from kvstore_kube.kubelet.runtime.cgroups import ControlGroups
+from kvstore_kube.kubelet.runtime.interface import (
+    UNKNOWN_END,
+    UNKNOWN_EXIT_CODE,
+    CannotStart,
+    Channel,
+    ContainerConfig,
+    ContainerId,
+    Conversation,
+    Phase,
+    Run,
+)
+from kvstore_kube.kubelet.runtime.logs import end_of
+from kvstore_kube.kubelet.runtime.namespaces import unshare_mounts
+from kvstore_kube.kubelet.runtime.sessions import Attachment, Command, Ends
+from kvstore_kube.kubelet.sandbox.volumes import leave_memory
+
+_LAST_WORDS = "termination-log"
+_LAST_WORDS_MAX = 4096
+_OUTPUT_BYTES_MAX = 10240
+_CLONE_NEWNS = 0x00020000
+
+
+class ProcessRuntime:
+    """The adapter; `root` is the kubelet's directory, used by no other."""
+
+    def __init__(self, root: Path, groups: ControlGroups | None = None) -> None:
+        self._root = root / "pods"
+        self._root.mkdir(parents=True, exist_ok=True)
+        self._root.chmod(0o700)  # there are tokens below, which containers' users can read
+        self._groups = groups
+        self._shims: dict[ContainerId, subprocess.Popen[bytes]] = {}
+        self._ended: dict[ContainerId, Run] = {}
+
+    def runs(self, pod_uid: str = "") -> Sequence[Run]:
+        """Return the latest runs of a pod, or of all. Cost: one or two small files each."""
+        for container, process in list(self._shims.items()):
+            if process.poll() is not None:
+                del self._shims[container]
+        return [self._run(container) for container in self._latest(pod_uid or "*")]
+
+    def start(self, container: ContainerId, config: ContainerConfig) -> None:
+        """Write the configuration to disk, then let a witness start it."""
+        if shutil.which(config.argv[0], path=config.env.get("PATH")) is None:
+            raise CannotStart("StartError", f'exec: "{config.argv[0]}": executable file not found')
+        directory = self._directory(container)
+        if (directory / "config.json").exists():
+            return
+        self._forget_runs(container)
+        directory.mkdir(parents=True, exist_ok=True)
+        log = config.log or str(self.log_path(container))
+        Path(log).parent.mkdir(parents=True, exist_ok=True)
+        mounts = {**_own_directories(config, directory / "volumes"), **config.mounts}
+        if config.termination_log:
+            words = directory / _LAST_WORDS
+            words.touch()
+            words.chmod(0o666)  # the container may run as any user
+            mounts[config.termination_log] = str(words)
+        draft = directory / ".config.json"
+        group = self._group(container, config)
+        own = {"log": log, "mounts": mounts, "control_group": group}
+        draft.write_text(json.dumps({**asdict(config), **own}))
+        draft.chmod(0o600)  # environments hold secrets
+        draft.rename(directory / "config.json")
+        with (directory / "lock").open("wb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            self._shims[container] = subprocess.Popen(  # noqa: S603 - our own program
+                [sys.executable, "-I", "-S", shim.__file__, str(directory)],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+                pass_fds=[lock.fileno()],
+                cwd="/",
+            )
+
+    def _forget_runs(self, latest: ContainerId) -> None:
+        """Remove the files of a container's earlier runs, except the last one's."""
+        for old in self._directory(latest).parent.glob("[0-9]*"):
+            if int(old.name) < latest.attempt - 1:
+                shutil.rmtree(old)
+                self._ended.pop(latest._replace(attempt=int(old.name)), None)
+
+    def _group(self, container: ContainerId, config: ContainerConfig) -> str:
+        """Make the run's control group, if there are any here; return its directory."""
+        if self._groups is None:
+            return ""
+        try:
+            return str(self._groups.make(container, config))
+        except OSError as error:
+            raise CannotStart("CreateContainerError", f"no control group: {error}") from error
+
+    def signal(self, container: ContainerId, number: int) -> None:
+        """Send a signal to the run's first process; SIGKILL to its whole group."""
+        running = _read(self._directory(container) / "running.json")
+        if running is not None and _is_alive(running):
+            try:
+                send = os.killpg if number == signal.SIGKILL else os.kill
+                send(int(running["pid"]), number)
+            except ProcessLookupError:
+                return  # it has just ended
+
+    async def execute(
+        self, container: ContainerId, command: Sequence[str], timeout_s: float
+    ) -> tuple[int, str]:
+        """Run a command beside a run, in its environment and its view of the file system."""
+        nothing, piped = asyncio.subprocess.DEVNULL, asyncio.subprocess.PIPE
+        process = await self.open(container, command, nothing, piped, asyncio.subprocess.STDOUT)
+        if process is None:
+            return 126, "the container is not running"
+        try:
+            async with asyncio.timeout(timeout_s):
+                output, _ = await process.communicate()
+        except TimeoutError:
+            process.kill()
+            await process.wait()
+            return 124, f"command timed out after {timeout_s:g}s"
+        code = process.returncode or 0
+        return (code if code >= 0 else 128 - code), output[:_OUTPUT_BYTES_MAX].decode(
+            errors="replace"
+        )
+
+    async def open(
+        self,
+        container: ContainerId,
+        command: Sequence[str],
+        stdin: int,
+        stdout: int,
+        stderr: int,
+    ) -> asyncio.subprocess.Process | None:
+        """Start a command beside a run, with the given pipes; None if the run has ended."""
+        directory = self._directory(container)
+        running, config = _read(directory / "running.json"), _read(directory / "config.json")
+        if running is None or config is None or not _is_alive(running):
+            return None
+        program = [sys.executable, "-I", "-S", enter.__file__]
+        return await asyncio.create_subprocess_exec(
+            *program,
+            str(running["pid"]),
+            str(directory / "config.json"),
+            *command,
+            stdin=stdin,
+            stdout=stdout,
+            stderr=stderr,
+            env={},  # it starts with the kubelet's rights, and the loader obeys LD_PRELOAD
+            start_new_session=True,
+        )
+
+    async def command(
+        self, container: ContainerId, argv: Sequence[str], *, hears: bool, tty: bool
+    ) -> Conversation | None:
+        """Start a command with pipes, or with a terminal of its own."""
+        if tty:
+            ours, theirs = os.openpty()
+            ends = Ends({Channel.STDOUT: ours}, os.dup(ours), is_terminal=True)
+            given = (theirs, theirs, theirs)
+        else:
+            out, err = os.pipe(), os.pipe()
+            heard = os.pipe() if hears else (os.open(os.devnull, os.O_RDONLY), None)
+            ends = Ends({Channel.STDOUT: out[0], Channel.STDERR: err[0]}, heard[1])
+            given = (heard[0], out[1], err[1])
+        try:
+            process = await self.open(container, argv, *given)
+        finally:
+            for descriptor in set(given):
+                os.close(descriptor)
+        if process is None:
+            for end in (*ends.outputs.values(), ends.input):
+                if end is not None:
+                    os.close(end)
+            return None
+        return await Command.over(process, ends)
+
+    async def attach(self, container: ContainerId) -> Conversation | None:
+        """Connect to the witness."""
+        directory = os.open(self._directory(container), os.O_RDONLY)
+        try:
+            path = f"/proc/self/fd/{directory}/attach"
+            return Attachment(*await asyncio.open_unix_connection(path))
+        except (FileNotFoundError, ConnectionRefusedError):
+            return None
+        finally:
+            os.close(directory)
+
+    def end_all(self) -> None:
+        """End every container for good; volumes in memory are lost."""
+        for run in self.runs():
+            if run.phase is not Phase.EXITED:
+                self.signal(run.id, signal.SIGKILL)
+        for directory in self._root.iterdir():
+            leave_memory(directory)
+
+    def forget(self, pod_uid: str) -> None:
+        """Remove a pod's directory."""
+        for container in [one for one in self._ended if one.pod_uid == pod_uid]:
+            del self._ended[container]
+        leave_memory(self._root / pod_uid)
+        shutil.rmtree(self._root / pod_uid, ignore_errors=True)
+
+    def directory(self, pod_uid: str) -> Path:
+        """Return a pod's directory."""
+        found = self._root / pod_uid
+        found.mkdir(parents=True, exist_ok=True)
+        return found
+
+    def log_path(self, container: ContainerId) -> Path:
+        """Return the log of a run."""
+        return self._directory(container) / "log"
+
+    def _directory(self, container: ContainerId) -> Path:
+        pod_uid, name, attempt = container
+        return self._root / pod_uid / "containers" / name / str(attempt)
+
+    def _latest(self, pod: str) -> Iterator[ContainerId]:
+        for directory in sorted(self._root.glob(f"{pod}/containers/*")):
+            attempts = [int(one.name) for one in directory.iterdir() if one.name.isdecimal()]
+            if attempts:
+                yield ContainerId(directory.parts[-3], directory.name, max(attempts))
+
+    def _run(self, container: ContainerId) -> Run:
+        ended = self._ended.get(container)
+        if ended is not None:
+            return ended
+        directory = self._directory(container)
+        running = _read(directory / "running.json")
+        exited = _read(directory / "exited.json")
+        started_at = float(running["started_at"]) if running is not None else 0.0
+        image = str(running.get("image", "")) if running is not None else ""
+        if exited is None:
+            if _is_locked(directory) or (running is not None and _is_alive(running)):
+                phase = Phase.STARTING if running is None else Phase.RUNNING
+                return Run(container, phase, started_at, image=image)
+            exited = _read(directory / "exited.json")  # it may have ended since the first look
+        if exited is None:
+            run = Run(
+                container,
+                Phase.EXITED,
+                started_at,
+                started_at,
+                UNKNOWN_EXIT_CODE,
+                reason="ContainerStatusUnknown",
+                message=UNKNOWN_END,
+                image=image,
+            )
+        else:
+            code, number = int(exited["exit_code"]), int(exited["signal"])
+            run = Run(
+                container,
+                Phase.EXITED,
+                started_at,
+                float(exited["finished_at"]),
+                code,
+                number,
+                reason=_reason(exited),
+                message=self._last_words(container, has_failed=code != 0),
+                image=image,
+            )
+        self._ended[container] = run
+        return run
+
+    def _last_words(self, container: ContainerId, *, has_failed: bool) -> str:
+        """Return the container's own message why it ended."""
+        directory = self._directory(container)
+        try:
+            said = (directory / _LAST_WORDS).read_bytes()[-_LAST_WORDS_MAX:]
+        except FileNotFoundError:
+            said = b""
+        config = _read(directory / "config.json") or {}
+        if not said and has_failed and config.get("log_explains"):
+            said = end_of(self.log_path(container))
+        return said.decode(errors="replace")
+
+
+def can_mount() -> bool:
+    """Whether this process may mount directories for containers, which needs privileges."""
+    pid = os.fork()
+    if pid == 0:
+        os._exit(0 if ctypes.CDLL(None).unshare(_CLONE_NEWNS) == 0 else 1)
+    return os.waitpid(pid, 0)[1] == 0
+
+
+def can_mount_in_user_namespace() -> bool:
+    """Whether the kernel lets this process mount without privileges; many machines forbid it."""
+    pid = os.fork()
+    if pid == 0:
+        code = 1
+        try:
+            unshare_mounts(in_user_namespace=True)
+            code = 0
+        finally:
+            os._exit(code)
+    return os.waitpid(pid, 0)[1] == 0
+
+
+def _reason(exited: dict[str, Any]) -> str:
+    if exited.get("is_out_of_memory"):
+        return "OOMKilled"
+    return "Completed" if exited["exit_code"] == 0 else "Error"
+
+
+def _is_locked(directory: Path) -> bool:
+    """Whether the witness lives: it has the lock from its start to its end."""
+    try:
+        with (directory / "lock").open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except FileNotFoundError:
+        return False
+    except BlockingIOError:
+        return True
+    return False
+
+
+def _is_alive(running: dict[str, Any]) -> bool:
+    """Whether the pid still belongs to the process that was started, and it is no zombie."""
+    try:
+        return shim.born(int(running["pid"])) == running["born"] and not _is_zombie(running)
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
+def _is_zombie(running: dict[str, Any]) -> bool:
+    stat = Path(f"/proc/{int(running['pid'])}/stat").read_bytes()
+    return stat.rpartition(b")")[2].split()[0] == b"Z"
+
+
+def _read(path: Path) -> dict[str, Any] | None:
+    try:
+        return dict(json.loads(path.read_text()))
+    except FileNotFoundError:
+        return None
+
+
+def _own_directories(config: ContainerConfig, parent: Path) -> dict[str, str]:
+    """Make a run's own directories; return them by the paths where it sees them."""
+    found = {}
+    for number, place in enumerate(config.own_directories):
+        own, machines = parent / str(number), Path(place)
+        own.mkdir(parents=True, exist_ok=True)  # an earlier start may have failed after this
+        own.chmod(machines.stat().st_mode & 0o7777 if machines.is_dir() else 0o755)
+        found[place] = str(own)
+    return found

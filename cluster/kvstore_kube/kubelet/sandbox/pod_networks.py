@@ -1,0 +1,182 @@
+"""A network namespace for each pod, joined to this machine by a pair of virtual interfaces.
+
+The machine has a route to each pod, and a pod sends all packets to the machine. The machine's end
+of the pair has a fixed hardware address, so that pods need no ARP. Namespaces have names, so that
+they outlive the kubelet and the pod's containers.
+"""
+
+import asyncio
+import ctypes
+import logging
+import os
+import socket
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from ipaddress import IPv4Address, ip_address, ip_network
+from pathlib import Path
+from typing import TypeVar
+
+from kvstore_kube.kubelet.runtime.interface import CannotStart
+from kvstore_kube.kubelet.sandbox.host_ports import HostPort, forwarding, removal
+
+T = TypeVar("T")
+logger = logging.getLogger(__name__)
+
+_NAMESPACES = Path("/run/netns")
+_NAME = "pod-"
+_INTERFACES = Path("/sys/class/net")
+_SETTINGS = Path("/proc/sys/net/ipv4/conf")
+_FIRST_PORT = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
+_GATEWAY = "169.254.1.1"
+"""The next hop of pods. No machine has this address: it only leads to the hardware address."""
+_HARDWARE = "ee:ee:ee:ee:ee:ee"
+_COMPLETE = "joined"
+"""The alias of an interface that is completely set up: a kubelet may be killed before that."""
+_PUBLIC = "+ports"
+"""Its end if ports of the node lead to the pod, by a table of nftables."""
+_CLONE_NEWNET = 0x40000000
+
+
+class PodNetworks:
+    """Makes and removes pods' networks; `node` is this machine's address for pods."""
+
+    def __init__(self, node: str) -> None:
+        self._node = node
+
+    def namespace(self, address: str) -> Path:
+        """Return the file of the namespace of the pod with this address."""
+        return _NAMESPACES / f"{_NAME}{address}"
+
+    async def join(self, address: str, ports: Sequence[HostPort] = ()) -> None:
+        """Make the network of a pod, unless it exists; `ports` of the node lead to it.
+
+        Raises:
+            CannotStart: the machine does not allow it.
+        """
+        interface = _interface(address)
+        if _alias(interface).startswith(_COMPLETE):
+            return
+        await self.leave(address)
+        name = self.namespace(address).name
+        await _ip(
+            f"netns add {name}",
+            f"link add {interface} address {_HARDWARE} type veth peer name eth0 netns {name}",
+            f"link set {interface} up",
+            f"route replace {address}/32 dev {interface} src {self._node}",
+        )
+        for setting in ("forwarding", "route_localnet"):  # the API server listens at 127.0.0.1
+            (_SETTINGS / interface / setting).write_text("1")
+        await _ip(
+            "link set lo up",
+            f"addr add {address}/32 dev eth0",
+            "link set eth0 up",
+            f"route add {_GATEWAY} dev eth0 scope link",
+            f"route add default via {_GATEWAY} dev eth0",
+            f"neigh add {_GATEWAY} lladdr {_HARDWARE} dev eth0 nud permanent",
+            inside=name,
+        )
+        await _inside(self.namespace(address), _free_low_ports)
+        if ports:
+            await _ip(f"link set {interface} alias {_PUBLIC}")
+            await _nft(forwarding(interface, ports, pod=address, node=self._node))
+        await _ip(f"link set {interface} alias {_COMPLETE}{_PUBLIC if ports else ''}")
+
+    async def leave(self, address: str) -> None:
+        """Remove the network of a pod, if there is one; after a failure, `join` tries again."""
+        interface, namespace = _interface(address), self.namespace(address)
+        try:
+            if _alias(interface).endswith(_PUBLIC):
+                await _nft(removal(interface))
+            if (_INTERFACES / interface).exists():
+                await _ip(f"link del {interface}")
+            if namespace.exists():
+                await _ip(f"netns del {namespace.name}")
+        except CannotStart as error:
+            logger.warning("a network is left: %s", error.message)
+
+    async def keep_only(self, pods: str, addresses: Collection[str]) -> None:
+        """Remove the networks of the range `pods` that an earlier kubelet left, except these."""
+        for address in addresses_in(pods):
+            if address not in addresses:
+                await self.leave(address)
+
+
+def addresses_in(pods: str) -> list[str]:
+    """Return the addresses of the range `pods` whose pods have networks."""
+    found = [one.name.removeprefix(_NAME) for one in _NAMESPACES.glob(f"{_NAME}*")]
+    return [address for address in found if ip_address(address) in ip_network(pods)]
+
+
+async def connect_inside(namespace: Path, port: int) -> socket.socket:
+    """Return a socket that is connected to a port of the loopback of a namespace.
+
+    Raises:
+        OSError: nobody listens there.
+    """
+    made = await _inside(namespace, _new_socket)
+    try:
+        await asyncio.get_running_loop().sock_connect(made, ("127.0.0.1", port))
+    except BaseException:
+        made.close()
+        raise
+    return made
+
+
+async def _inside(namespace: Path, do: Callable[[], T]) -> T:
+    """Return what a function returns in a thread that has entered a namespace."""
+
+    def entered() -> T:
+        with namespace.open("rb") as file:
+            if ctypes.CDLL(None, use_errno=True).setns(file.fileno(), _CLONE_NEWNET):
+                number = ctypes.get_errno()
+                raise OSError(number, os.strerror(number))
+        return do()
+
+    with ThreadPoolExecutor(1) as thread:  # it stays in the namespace, and ends there
+        return await asyncio.wrap_future(thread.submit(entered))
+
+
+def _free_low_ports() -> None:
+    """Let every user listen at ports below 1024, as containerd does: they are the pod's own."""
+    _FIRST_PORT.write_text("0")
+
+
+def _new_socket() -> socket.socket:
+    made = socket.socket()
+    made.setblocking(False)  # noqa: FBT003 - its name
+    return made
+
+
+def _interface(address: str) -> str:
+    """Return the name of this machine's end, in at most 15 letters."""
+    return f"pod{int(IPv4Address(address)):08x}"
+
+
+def _alias(interface: str) -> str:
+    file = _INTERFACES / interface / "ifalias"
+    return file.read_text().strip() if file.exists() else ""
+
+
+async def _ip(*commands: str, inside: str = "") -> None:
+    where = ["-n", inside] if inside else []
+    await _run("ip", *where, "-batch", "-", script="\n".join(commands))
+
+
+async def _nft(script: str) -> None:
+    await _run("nft", "--file", "-", script=script)
+
+
+async def _run(*command: str, script: str) -> None:
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *command,
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.DEVNULL,
+            stderr=asyncio.subprocess.PIPE,
+        )
+    except FileNotFoundError as error:
+        raise CannotStart("ContainerCreating", f"no network for the pod: {error}") from error
+    _, complaints = await process.communicate(script.encode())
+    if process.returncode:
+        text = f"no network for the pod: {complaints.decode(errors='replace').strip()}"
+        raise CannotStart("ContainerCreating", text)

@@ -1,0 +1,306 @@
+"""Prepares a pod on its node: network, volumes, configuration and tokens."""
+
+import asyncio
+import base64
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from kvstore.base.clock import Clock
+from kvstore_kube.informer.api import Api, ApiError, Ref, is_not_found
+from kvstore_kube.informer.resources import (
+    CONFIG_MAPS,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    SECRETS,
+    SERVICE_ACCOUNTS,
+)
+from kvstore_kube.informer.store import Store
+from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
+from kvstore_kube.kube_api.resource import Resource
+from kvstore_kube.kube_api.times import unix_of
+from kvstore_kube.kube_api.volume_claims import claim_of
+from kvstore_kube.kubelet.runtime.interface import ContainerConfig, Runtime
+from kvstore_kube.kubelet.sandbox import dns, volumes
+from kvstore_kube.kubelet.sandbox.container_config import PodFacts, container_config
+from kvstore_kube.kubelet.sandbox.dns import HOSTS, RESOLV_CONF
+from kvstore_kube.kubelet.sandbox.host_ports import host_ports
+from kvstore_kube.kubelet.sandbox.images import Images
+from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
+from kvstore_kube.kubelet.sandbox.volumes import FailedMount
+
+_TOKEN_LIFE_USED = 0.8
+
+
+class LoadedSources:
+    """ConfigMaps and Secrets that were read before."""
+
+    def __init__(self) -> None:
+        self.config_maps: dict[str, JsonObject | None] = {}
+        self.secrets: dict[str, JsonObject | None] = {}
+
+    def config_map(self, name: str) -> Mapping[str, str] | None:
+        """Return its texts; None if there is none of that name."""
+        found = self.config_maps.get(name)
+        return None if found is None else object_at(found, "data")
+
+    def config_files(self, name: str) -> Mapping[str, bytes] | None:
+        """Return its texts and its binary data; None if there is none of that name."""
+        found = self.config_maps.get(name)
+        if found is None:
+            return None
+        texts = {key: text.encode() for key, text in object_at(found, "data").items()}
+        binary = object_at(found, "binaryData").items()
+        return texts | {key: base64.b64decode(encoded) for key, encoded in binary}
+
+    def secret(self, name: str) -> Mapping[str, bytes] | None:
+        """Return its data, decoded."""
+        found = self.secrets.get(name)
+        if found is None:
+            return None
+        return {key: base64.b64decode(text) for key, text in object_at(found, "data").items()}
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterDns:
+    """The cluster's DNS server and domain."""
+
+    address: str = ""
+    domain: str = "cluster.local"
+
+
+class NodePreparation:
+    """The adapter of `pod_worker.Preparation` over the API and a directory."""
+
+    def __init__(  # noqa: PLR0913 - one of each
+        self,
+        api: Api,
+        runtime: Runtime,
+        images: Images,
+        clock: Clock,
+        node: JsonObject,
+        *,
+        services: Store,
+        can_mount: bool,
+        has_user_namespaces: bool = False,
+        dns: ClusterDns | None = None,
+        networks: PodNetworks | None = None,
+    ) -> None:
+        self._api = api
+        self._runtime = runtime
+        self._images = images
+        self._clock = clock
+        self._host_ip = _address(node)
+        self._services = services
+        self._allocatable = object_at(node, "status", "allocatable")
+        self._can_mount = can_mount
+        self._has_user_namespaces = has_user_namespaces
+        self._dns = dns or ClusterDns()
+        self._networks = networks
+        self._prepared: dict[str, tuple[PodFacts, LoadedSources]] = {}
+        self._tokens: dict[tuple[str, str], tuple[float, str]] = {}
+        self.pod_ips: dict[str, str] = {}
+        """The addresses that the kubelet gave to pods, by uid."""
+
+    async def prepare(self, pod: JsonObject) -> None:
+        """Make the pod's network, read what it refers to, and make its volumes."""
+        uid = string_at(pod, "metadata", "uid")
+        if self._networks is not None and self._has_network(uid):
+            await self._networks.join(self.pod_ips[uid], host_ports(pod))
+        sources = LoadedSources()
+        wanted = {found for found in _references(pod) if found[1]}
+        namespace = string_at(pod, "metadata", "namespace")
+        for kind, name in sorted(wanted):
+            if kind == "configMap":
+                sources.config_maps[name] = await self._get(CONFIG_MAPS, namespace, name)
+            else:
+                sources.secrets[name] = await self._get(SECRETS, namespace, name)
+        tokens = await self._load_tokens(pod)
+        facts = PodFacts(
+            pod,
+            pod_ip=self.pod_ips.get(uid, self._host_ip),
+            host_ip=self._host_ip,
+            allocatable=self._allocatable,
+            services=self._services_for(namespace),
+            can_mount=self._can_mount,
+        )
+        directory = self._runtime.directory(uid)
+        mounts = await asyncio.to_thread(
+            volumes.prepare,
+            await self._with_claimed(pod),
+            directory,
+            facts,
+            sources,
+            lambda one: tokens[_token_key(one)],
+        )
+        files = await asyncio.to_thread(self._write_files, pod, directory, facts.pod_ip)
+        facts = replace(facts, mounts=mounts, files=files)
+        self._prepared[uid] = (facts, sources)
+
+    async def _with_claimed(self, pod: JsonObject) -> JsonObject:
+        """Return the pod with the bound volumes in place of its claims.
+
+        Raises:
+            FailedMount: one is not bound yet.
+        """
+        found = []
+        for volume in list_at(pod, "spec", "volumes"):
+            if name := claim_of(pod, volume):
+                source = await self._claimed(string_at(pod, "metadata", "namespace"), name)
+                volume = {"name": volume["name"], **source}  # noqa: PLW2901 - it stands for it
+            found.append(volume)
+        return {**pod, "spec": {**object_at(pod, "spec"), "volumes": found}}
+
+    async def _claimed(self, namespace: str, name: str) -> JsonObject:
+        """Return the source of the volume that a claim is bound to."""
+        claim = await self._get(PERSISTENT_VOLUME_CLAIMS, namespace, name)
+        if claim is None:
+            raise FailedMount(f'persistentvolumeclaim "{name}" not found')
+        if string_at(claim, "status", "phase") != "Bound":
+            raise FailedMount(f'persistentvolumeclaim "{name}" is not bound yet')
+        volume = await self._get(PERSISTENT_VOLUMES, "", string_at(claim, "spec", "volumeName"))
+        spec = object_at(volume or {}, "spec")
+        if local := string_at(spec, "local", "path"):
+            return {"local": {"path": local}}
+        facts = ("capacity", "claimRef", "nodeAffinity")
+        return {kind: spec[kind] for kind in spec if kind not in facts and object_at(spec, kind)}
+
+    def _write_files(self, pod: JsonObject, directory: Path, address: str) -> dict[str, str]:
+        """Write the pod's resolv.conf and hosts; return them by the paths that they replace."""
+        if not self._can_mount:
+            return {}
+        own = {path: Path(path).read_text() for path in (RESOLV_CONF, HOSTS) if Path(path).exists()}
+        texts = {HOSTS: dns.hosts_of(pod, address, self._dns.domain, own.get(HOSTS, ""))}
+        machine = dns.read(own.get(RESOLV_CONF, ""))
+        found = dns.resolver_of(pod, self._dns.address, self._dns.domain, machine)
+        if found is not None:
+            texts[RESOLV_CONF] = found.text()
+        files = {path: directory / Path(path).name for path in texts}
+        for path, file in files.items():
+            if not file.exists() or file.read_text() != texts[path]:
+                file.write_text(texts[path])  # do not replace it: containers have this file mounted
+        return {path: str(file) for path, file in files.items()}
+
+    def config(self, pod: JsonObject, container: JsonObject, image: str) -> ContainerConfig:
+        """Return the configuration of a container."""
+        uid = string_at(pod, "metadata", "uid")
+        facts, sources = self._prepared[uid]
+        facts = replace(facts, pod=pod)  # its annotations may have changed since
+        config = container_config(container, self._images.find(image), facts, sources)
+        if not self._can_mount and not self._has_user_namespaces:
+            config = volumes.without_mounts(config)
+        for source in config.mounts.values():
+            volumes.make_sub_path(source, facts.mounts.values())
+        return replace(config, network=str(self.namespace(uid) or ""))
+
+    def namespace(self, uid: str) -> Path | None:
+        """Return the file of a pod's network namespace; None if it sees this machine's network."""
+        if self._networks is None or not self._has_network(uid):
+            return None
+        return self._networks.namespace(self.pod_ips[uid])
+
+    def _has_network(self, uid: str) -> bool:
+        return self.pod_ips.get(uid, self._host_ip) != self._host_ip
+
+    async def forget_strangers(self, pods: str) -> None:
+        """Remove networks in the range `pods` that an earlier kubelet made for deleted pods."""
+        if self._networks is not None:
+            await self._networks.keep_only(pods, set(self.pod_ips.values()))
+
+    async def release(self, uid: str) -> None:
+        """Remove the network of a pod whose containers have ended, so that its address is free."""
+        address = self.pod_ips.pop(uid, "")
+        if self._networks is not None and address not in ("", self._host_ip):
+            await self._networks.leave(address)
+
+    def forget(self, uid: str) -> None:
+        """Remove everything that was prepared for a pod that is gone."""
+        self._prepared.pop(uid, None)
+        for key in [key for key in self._tokens if key[0] == uid]:
+            del self._tokens[key]
+
+    async def _get(self, resource: Resource, namespace: str, name: str) -> JsonObject | None:
+        try:
+            return await self._api.get(Ref(resource, namespace, name))
+        except ApiError as error:
+            if is_not_found(error):
+                return None
+            raise
+
+    def _services_for(self, namespace: str) -> list[JsonObject]:
+        """Return the services that a pod's variables tell of."""
+        api = self._services.get("default/kubernetes")
+        others = self._services.in_namespace(namespace)
+        return others if namespace == "default" or api is None else [*others, api]
+
+    async def _load_tokens(self, pod: JsonObject) -> dict[str, str]:
+        """Return a token for each projection; renew tokens when most of their time is over."""
+        uid = string_at(pod, "metadata", "uid")
+        account = string_at(pod, "spec", "serviceAccountName") or "default"
+        ref = Ref(SERVICE_ACCOUNTS, string_at(pod, "metadata", "namespace"), account)
+        found: dict[str, str] = {}
+        for wanted in _token_projections(pod):
+            key = _token_key(wanted)
+            known = self._tokens.get((uid, key))
+            if known is None or known[0] <= self._clock.unix():
+                known = self._tokens[uid, key] = await self._ask_token(ref, pod, wanted)
+            found[key] = known[1]
+        return found
+
+    async def _ask_token(self, ref: Ref, pod: JsonObject, wanted: JsonObject) -> tuple[float, str]:
+        audience = string_at(wanted, "audience")
+        request = {
+            "apiVersion": "authentication.k8s.io/v1",
+            "kind": "TokenRequest",
+            "spec": {
+                "audiences": [audience] if audience else [],
+                "expirationSeconds": integer_at(wanted, "expirationSeconds", default=3600),
+                "boundObjectRef": {
+                    "apiVersion": "v1",
+                    "kind": "Pod",
+                    "name": string_at(pod, "metadata", "name"),
+                    "uid": string_at(pod, "metadata", "uid"),
+                },
+            },
+        }
+        answer = await self._api.post(ref, "token", request)
+        now = self._clock.unix()
+        expires = unix_of(string_at(answer, "status", "expirationTimestamp"))
+        return now + (expires - now) * _TOKEN_LIFE_USED, string_at(answer, "status", "token")
+
+
+def _address(node: JsonObject) -> str:
+    for one in list_at(node, "status", "addresses"):
+        if string_at(one, "type") == "InternalIP":
+            return string_at(one, "address")
+    return "127.0.0.1"
+
+
+def _token_projections(pod: JsonObject) -> list[JsonObject]:
+    return [
+        object_at(source, "serviceAccountToken")
+        for volume in list_at(pod, "spec", "volumes")
+        for source in list_at(volume, "projected", "sources")
+        if "serviceAccountToken" in source
+    ]
+
+
+def _token_key(wanted: JsonObject) -> str:
+    return f"{string_at(wanted, 'audience')} {integer_at(wanted, 'expirationSeconds')}"
+
+
+def _references(pod: JsonObject) -> Iterable[tuple[str, str]]:
+    """Yield kind and name of every ConfigMap and Secret that a pod refers to."""
+    for kind in ("initContainers", "containers", "ephemeralContainers"):
+        for container in list_at(pod, "spec", kind):
+            for one in list_at(container, "envFrom"):
+                yield "configMap", string_at(one, "configMapRef", "name")
+                yield "secret", string_at(one, "secretRef", "name")
+            for one in list_at(container, "env"):
+                yield "configMap", string_at(one, "valueFrom", "configMapKeyRef", "name")
+                yield "secret", string_at(one, "valueFrom", "secretKeyRef", "name")
+    for volume in list_at(pod, "spec", "volumes"):
+        for source in [volume, *list_at(volume, "projected", "sources")]:
+            yield "configMap", string_at(source, "configMap", "name")
+            secret = object_at(source, "secret")
+            yield "secret", string_at(secret, "secretName") or string_at(secret, "name")

@@ -1,0 +1,311 @@
+"""Makes a pod's volumes, as directories of this machine.
+
+Files made from objects (ConfigMaps, Secrets, the pod itself, tokens) are replaced all at once: as
+in every kubelet, they are in a directory behind the link `..data`, so that a reader sees either the
+old files or the new ones.
+"""
+
+import ctypes
+import os
+import shutil
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from kvstore_kube.kube_api.objects import (
+    JsonObject,
+    integer_at,
+    list_at,
+    member,
+    object_at,
+    string_at,
+)
+from kvstore_kube.kube_api.quantity import parse_quantity
+from kvstore_kube.kubelet.runtime.interface import CannotStart, ContainerConfig
+from kvstore_kube.kubelet.sandbox.container_config import (
+    PodFacts,
+    Sources,
+    field_value,
+    resource_value,
+)
+
+_MODE = 0o644
+_DATA = "..data"
+_LIBC = ctypes.CDLL(None, use_errno=True)
+_MNT_DETACH = 2
+_HOST_PATH_KINDS: Mapping[str, Callable[[Path], bool]] = {
+    "Directory": Path.is_dir,
+    "DirectoryOrCreate": Path.is_dir,
+    "File": Path.is_file,
+    "FileOrCreate": Path.is_file,
+    "Socket": Path.is_socket,
+    "CharDevice": Path.is_char_device,
+    "BlockDevice": Path.is_block_device,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class File:
+    """The wanted content and mode of a file."""
+
+    content: bytes
+    mode: int = _MODE
+
+
+Token = Callable[[JsonObject], str]
+"""Returns a service account's token for a projection: audience and expirationSeconds."""
+
+
+class FailedMount(CannotStart):
+    """A volume is not available yet."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__("ContainerCreating", message)
+
+
+def prepare(
+    pod: JsonObject, directory: Path, facts: PodFacts, sources: Sources, token: Token
+) -> dict[str, str]:
+    """Make every volume of a pod below `directory`; return their paths by name.
+
+    Call it again to update the files that are made from objects.
+
+    Raises:
+        FailedMount: one of them is not available; those before it are.
+    """
+    found: dict[str, str] = {}
+    wanted = member(pod, "spec", "securityContext", "fsGroup")
+    group = wanted if isinstance(wanted, int) and facts.can_mount else None
+    for volume in list_at(pod, "spec", "volumes"):
+        name = string_at(volume, "name")
+        if "hostPath" in volume:
+            found[name] = _host_path(object_at(volume, "hostPath"), name)
+            continue
+        place = directory / "volumes" / name
+        if "local" in volume:
+            path = _host_path({**object_at(volume, "local"), "type": "Directory"}, name)
+            if group is not None and not place.exists():  # only once, since it may have many files
+                _give(Path(path), group)
+            place.mkdir(parents=True, exist_ok=True)
+            found[name] = path
+            continue
+        place.mkdir(parents=True, exist_ok=True)
+        if "emptyDir" in volume:
+            if string_at(volume, "emptyDir", "medium") == "Memory" and facts.can_mount:
+                _keep_in_memory(place, string_at(volume, "emptyDir", "sizeLimit"))
+            _open_to(place, 0o777, group)
+        else:
+            write_all(place, contents(volume, facts, sources, token), group)
+        found[name] = str(place)
+    return found
+
+
+def _give(directory: Path, group: int) -> None:
+    """Let a group read and write everything in a directory, including future files."""
+    for folder, _, names in os.walk(directory):
+        for path in (Path(folder), *(Path(folder) / name for name in names)):
+            os.chown(path, -1, group, follow_symlinks=False)
+            if not path.is_symlink():
+                _open_to(path, path.stat().st_mode & 0o7777 | 0o660, group)
+
+
+def _keep_in_memory(place: Path, size: str) -> None:
+    """Mount a file system in memory at a directory, with a maximum size."""
+    if place.is_mount():
+        return
+    limit = parse_quantity(size).units if size else 0
+    options = f"size={limit}" if limit else ""
+    if _LIBC.mount(b"tmpfs", os.fsencode(place), b"tmpfs", 0, options.encode()):
+        why = os.strerror(ctypes.get_errno())
+        raise FailedMount(f'volume "{place.name}" cannot be in memory: {why}')
+
+
+def leave_memory(pod_directory: Path) -> None:
+    """Unmount a pod's volumes in memory."""
+    for place in pod_directory.glob("volumes/*"):
+        if not place.is_symlink() and place.is_mount():
+            _LIBC.umount2(os.fsencode(place), _MNT_DETACH)
+
+
+def without_mounts(config: ContainerConfig) -> ContainerConfig:
+    """Return the configuration for a node that cannot mount: mount paths show the machine's files.
+
+    Raises:
+        CannotStart: the container could change such files, and take them for its volume.
+    """
+    for path in (*config.mounts, *config.own_directories):
+        source = config.mounts.get(path)
+        is_the_volume = source is not None and Path(source).resolve() == Path(path).resolve()
+        is_protected = path in config.read_only and not os.access(path, os.W_OK)
+        if os.path.lexists(path) and not is_the_volume and not is_protected:
+            raise CannotStart(
+                "CreateContainerConfigError",
+                f'mount path "{path}" exists on this machine, and this kubelet cannot mount a '
+                "volume over it: run it as root, allow user namespaces, or choose another path",
+            )
+    return replace(config, mounts={}, read_only=(), own_directories=(), has_user_namespace=False)
+
+
+def make_sub_path(path: str, places: Iterable[str]) -> None:
+    """Make a directory inside one of the volumes at `places`, with the volume's mode.
+
+    Nothing happens if the path exists, or is in none of them.
+
+    Raises:
+        CannotStart: a link leads out of the volume.
+    """
+    place = next((Path(one) for one in places if path.startswith(f"{one}/")), None)
+    if place is None:
+        return
+    if not Path(path).resolve().is_relative_to(place.resolve()):
+        sub = Path(path).relative_to(place)
+        raise CannotStart("CreateContainerConfigError", f'subPath "{sub}" leaves the volume')
+    facts = place.stat()
+    missing = [one for one in (Path(path), *Path(path).parents) if not one.exists()]
+    for one in reversed(missing):
+        one.mkdir()
+        os.chown(one, facts.st_uid, facts.st_gid)
+        one.chmod(facts.st_mode & 0o7777)
+
+
+def contents(
+    volume: JsonObject, facts: PodFacts, sources: Sources, token: Token
+) -> dict[str, File]:
+    """Return the files of a volume made from objects."""
+    for kind in ("configMap", "secret", "downwardAPI"):
+        if kind in volume:
+            source = object_at(volume, kind)
+            mode = integer_at(source, "defaultMode", default=_MODE)
+            return _files(kind, source, mode, facts, sources)
+    if "projected" not in volume:
+        kinds = ", ".join(sorted(set(volume) - {"name"}))
+        text = f'volume "{string_at(volume, "name")}": this node has no volumes of kind {kinds}'
+        raise FailedMount(text)
+    projected = object_at(volume, "projected")
+    mode = integer_at(projected, "defaultMode", default=_MODE)
+    found: dict[str, File] = {}
+    for source in list_at(projected, "sources"):
+        for kind in source:
+            if kind == "serviceAccountToken":
+                wanted = object_at(source, kind)
+                found[string_at(wanted, "path")] = File(token(wanted).encode(), mode)
+            else:
+                found |= _files(kind, object_at(source, kind), mode, facts, sources)
+    return found
+
+
+def _files(
+    kind: str, source: JsonObject, mode: int, facts: PodFacts, sources: Sources
+) -> dict[str, File]:
+    if kind == "downwardAPI":
+        return {
+            string_at(item, "path"): File(
+                _downward(item, facts), integer_at(item, "mode", default=mode)
+            )
+            for item in list_at(source, "items")
+        }
+    name = string_at(source, "name") or string_at(source, "secretName")
+    data = sources.config_files(name) if kind == "configMap" else sources.secret(name)
+    if data is None:
+        if source.get("optional") is True:
+            return {}
+        raise FailedMount(f'{kind.lower()} "{name}" not found')
+    items = list_at(source, "items")
+    if not items:
+        return {key: File(value, mode) for key, value in data.items()}
+    found: dict[str, File] = {}
+    for item in items:
+        key = string_at(item, "key")
+        if key in data:
+            found[string_at(item, "path")] = File(data[key], integer_at(item, "mode", default=mode))
+        elif source.get("optional") is not True:
+            raise FailedMount(f"references non-existent {kind.lower()} key: {key}")
+    return found
+
+
+def _downward(item: JsonObject, facts: PodFacts) -> bytes:
+    if reference := object_at(item, "fieldRef"):
+        return field_value(string_at(reference, "fieldPath"), facts).encode()
+    reference = object_at(item, "resourceFieldRef")
+    name = string_at(reference, "containerName")
+    for container in list_at(facts.pod, "spec", "containers"):
+        if string_at(container, "name") == name:
+            return resource_value(reference, container, facts).encode()
+    raise FailedMount(f'no container named "{name}"')
+
+
+def _host_path(source: JsonObject, name: str) -> str:
+    path, kind = Path(string_at(source, "path")), string_at(source, "type")
+    try:
+        if kind == "FileOrCreate":
+            path.touch()
+        elif kind == "DirectoryOrCreate" or (not kind and not path.exists()):
+            path.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise FailedMount(f'volume "{name}": {error}') from error
+    if not _HOST_PATH_KINDS.get(kind, Path.exists)(path):
+        raise FailedMount(f'volume "{name}": hostPath type check failed: {path} is not a {kind}')
+    return str(path)
+
+
+def _open_to(path: Path, mode: int, group: int | None) -> None:
+    """Set the mode, and the group, which also owns new files in a directory."""
+    if group is not None:
+        os.chown(path, -1, group)
+        mode |= 0o2110 if path.is_dir() else 0
+    path.chmod(mode)
+
+
+def write_all(place: Path, files: Mapping[str, File], group: int | None = None) -> None:
+    """Replace the files of a directory, all at once, if any differs; `group` may read them.
+
+    Raises:
+        FailedMount: a path leads out of the directory.
+    """
+    if any(".." in Path(name).parts or Path(name).is_absolute() for name in files):
+        raise FailedMount("a path leads out of its volume")
+    if group is not None:
+        files = {name: File(one.content, one.mode | 0o440) for name, one in files.items()}
+    link = place / _DATA
+    if link.exists() and _present(link) == dict(files):
+        return
+    generation = sum(1 for _ in place.glob("..generation-*"))
+    fresh = place / f"..generation-{generation}"
+    while fresh.exists():
+        generation += 1
+        fresh = place / f"..generation-{generation}"
+    for name, file in files.items():
+        path = fresh / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(file.content)
+        _open_to(path, file.mode, group)
+    fresh.mkdir(exist_ok=True)
+    for directory in (place, fresh, *(one for one in fresh.rglob("*") if one.is_dir())):
+        _open_to(directory, 0o755, group)
+    draft = place / "..data-next"
+    draft.symlink_to(fresh.name)
+    draft.rename(link)
+    _show(place, {Path(name).parts[0] for name in files})
+    for old in place.glob("..generation-*"):
+        if old != fresh:
+            shutil.rmtree(old)
+
+
+def _show(place: Path, names: set[str]) -> None:
+    """Link each top-level name to the present files, and remove obsolete links."""
+    for path in place.iterdir():
+        if path.is_symlink() and path.name != _DATA and path.name not in names:
+            path.unlink()
+    for name in names:
+        if not (place / name).is_symlink():
+            (place / name).symlink_to(f"{_DATA}/{name}")
+
+
+def _present(link: Path) -> dict[str, File]:
+    found: dict[str, File] = {}
+    for folder, _, names in os.walk(link.resolve()):
+        for name in names:
+            path = Path(folder) / name
+            relative = str(path.relative_to(link.resolve()))
+            found[relative] = File(path.read_bytes(), path.stat().st_mode & 0o7777)
+    return found

@@ -1,0 +1,17 @@
+"""Ended pods that nobody deletes."""
+
+from kvstore_kube.controllers.garbage_collection.pod_gc import EndedPodsController
+from kvstore_kube.informer.resources import PODS
+from tests.support.kube_objects import pod
+from tests.support.kube_world import World, set_pod_status
+
+
+def test_the_oldest_go_when_there_are_too_many() -> None:
+    with World(lambda environment: [EndedPodsController(environment, kept_max=2)]) as world:
+        for number, phase in enumerate(["Running", "Failed", "Succeeded", "Succeeded", "Failed"]):
+            one = world.api.put(PODS, pod(f"p{number}", nodeName="n1"))
+            set_pod_status(world, one, phase, ready=False)
+            world.elapse(10)
+        world.settle()
+        names = [one["metadata"]["name"] for one in world.api.objects(PODS)]
+        assert names == ["p0", "p3", "p4"]
