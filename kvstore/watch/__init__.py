@@ -1,29 +1,27 @@
-"""Watches: clients hear of every change that they asked for, in order. No write waits for them.
+"""Watches: delivers every matching change to each watcher, in order, without blocking writes.
 
-A watcher is *synced* (it has been offered every revision up to the hub's), *behind* (it is fed from
-history until it is synced) or of the *future* (its start revision has not come). New changes go to
-synced watchers only; an index by key range finds them, so that a change costs nothing per watcher
-of other keys.
+A watcher is *synced* (it has been offered every revision up to the hub's), *behind* (it replays
+history until it is synced; etcd calls this unsynced) or *future* (its start revision does not exist
+yet). New changes go to synced watchers only. They are indexed by key range, so watchers of other
+keys cost nothing.
 
-Invariants (their names are the checkers'):
+Invariants (named as in the checker):
 
-- Atomic: all events of one revision that a watcher wants are in one response, fragments aside.
-- Ordered, Unique, Reliable: `next_revision` of a watcher that is behind is the first revision of
-  which nothing was sent; everything below was. The last slice from history and the change to
-  synced happen in one step at one revision.
-- Bookmarkable: a progress response is queued behind the events that it covers, on the one queue of
-  its stream, and speaks of `hub.revision` only, which moves after a turn is offered whole.
-- Nobody is waited for: a stream with too many unsent bytes gets no more events; its watchers fall
-  behind and resume at their `next_revision` when it drains.
-- Compaction needs no call: every slice from history asks for the compact revision first.
+- Atomic: all of a watcher's events of one revision are in one response, unless it is fragmented.
+- Ordered, Unique, Reliable: a watcher that is behind has been sent everything below its
+  `next_revision`, and nothing else. It gets the last slice of history and becomes synced in one
+  step, at one revision.
+- Bookmarkable: a stream has one queue, so a progress response follows the events that it covers.
+  It reports `hub.revision`, which advances only after a whole batch has been offered.
+- Slow clients block nothing: a stream with too many unsent bytes gets no more events. Its watchers
+  fall behind, and resume at their `next_revision` when it drains.
+- Compaction does not notify the hub: each replay checks the compact revision first.
 
-The events of several revisions that one turn publishes share a response per watcher, with the last
-of these revisions in its header. etcd sends one response a revision; clients see whole revisions
-in order either way.
+Revisions that are published together share one response per watcher, with the last of them in its
+header. etcd sends one response per revision; either way clients see whole revisions in order.
 
-Owner of: watchers, and which revision each has been sent. Of queued bytes only the stream's sink
-knows. Reading order: `ports`, `watcher`, `encoding`, `range_index`, `stream`, `reminders`,
- `catch_up`, `hub`.
+This package owns the watchers and their positions; queued bytes belong to each stream's sink.
+Reading order: `interfaces`, `encoding`, `range_index`, `stream`, `progress`, `catch_up`, `hub`.
 """
 
 from kvstore.watch.hub import WatchHub

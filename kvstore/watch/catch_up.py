@@ -1,9 +1,8 @@
-"""Feeds history to watchers that are behind, until they are synced.
+"""Replays history to watchers that are behind, until they are synced.
 
-`WatchHub.catch_up` runs once in an iteration of the loop. It takes a batch of watchers from the
-`Backlog`, reads a slice of history, and sends each watcher its part (`Replay`). A watcher that has
-then seen the newest revision is synced, and hears of changes as they are applied. Others go to the
-end of the queue.
+`WatchHub.catch_up` runs once per loop iteration. It takes a batch of watchers from the `Backlog`,
+reads a slice of history, and sends each watcher its part (`Replay`). A watcher that reaches the
+latest revision becomes synced; the others go to the back of the queue.
 """
 
 from bisect import bisect_left
@@ -21,10 +20,10 @@ _BATCH_MAX = 512
 
 
 class Backlog:
-    """A queue of the watchers that are behind and whose streams have room.
+    """A FIFO queue of the watchers that are behind and whose streams are not full.
 
-    The first watcher decides which slice of history is read. Those of the next 511 that need the
-    same slice share it. A watcher that needs more goes to the end.
+    The first watcher determines which slice of history is read. Any of the next 511 that need the
+    same slice share it.
     """
 
     def __init__(self, slice_revisions: int) -> None:
@@ -32,20 +31,19 @@ class Backlog:
         self._slice_revisions = slice_revisions
 
     def __len__(self) -> int:
-        """Return the number of watchers that wait."""
         return len(self._queue)
 
     def add(self, watcher: Watcher) -> None:
-        """Put a watcher at the end; it must not be in the queue."""
+        """Append a watcher that is not already queued."""
         assert watcher not in self._queue
         self._queue[watcher] = None
 
     def discard(self, watcher: Watcher) -> None:
-        """Take a watcher out, if it is in the queue."""
+        """Remove a watcher if it is queued."""
         self._queue.pop(watcher, None)
 
     def batch(self) -> list[Watcher]:
-        """Return the watchers that the next slice is for; they stay in the queue."""
+        """Return the watchers that share the next slice, without removing them."""
         neighbours = list(islice(self._queue, _BATCH_MAX))
         since = neighbours[0].next_revision
         before = since + self._slice_revisions
@@ -56,15 +54,15 @@ class Response(NamedTuple):
     """One watcher's part of a slice."""
 
     fields: list[bytes]
-    """Encoded `events` fields; empty if it wants none of these revisions."""
+    """Encoded `events` fields; empty if no event in the slice matches."""
     next_revision: int
 
 
 class Replay:
-    """A slice of history, for a batch of watchers that may start anywhere in it.
+    """A slice of history for a batch of watchers, each of which may start anywhere in it.
 
-    Invariant: a response ends between two revisions (Atomic). It ends before the one that would
-    make it longer than `response_bytes`; the rest is left for a later slice.
+    Invariant (Atomic): a response ends on a revision boundary. It stops before the revision that
+    would make it exceed `response_bytes`; the rest is left for a later slice.
     """
 
     def __init__(
@@ -84,7 +82,7 @@ class Replay:
                     events.append(encoded)
 
     def response(self, watcher: Watcher) -> Response:
-        """Return the next response for `watcher`, one of the batch."""
+        """Return the next response for `watcher`, which must belong to the batch."""
         address = (watcher.keys, watcher.style, watcher.next_revision)
         response = self._ready.get(address)
         if response is None:
@@ -105,7 +103,7 @@ class Replay:
 
 
 def covering(watchers: Iterable[Watcher]) -> KeyRange:
-    """Return the smallest range that holds all their ranges."""
+    """Return the smallest key range that covers the ranges of all `watchers`."""
     start: bytes | None = None
     end: bytes | None = b""
     for watcher in watchers:

@@ -1,7 +1,7 @@
-"""Encodes a WatchResponse, each event once for all watchers (rpc.proto, kv.proto).
+"""Encodes WatchResponse messages, each event once for all watchers (rpc.proto, kv.proto).
 
-A response is `header | watch_id | flags | events` in the order of the field numbers. Only the watch
-id differs between the watchers of one range, so that a response is three concatenated byte strings.
+A response is `header | watch_id | flags | events`, in field number order. Only the watch id differs
+between the watchers of one range, so a response is three concatenated byte strings.
 """
 
 from collections.abc import Sequence
@@ -14,7 +14,7 @@ CREATED: Final = varint_field(3, 1)
 CANCELED: Final = varint_field(4, 1)
 FRAGMENT: Final = varint_field(7, 1)
 NO_WATCHER: Final = -1
-"""The watch id of a response that speaks of no particular watcher."""
+"""The watch id of a response that is not for a particular watcher."""
 
 _EVENT_TAG: Final = b"\x5a"
 _KV_TAG: Final = b"\x12"
@@ -27,7 +27,7 @@ NO_DELETE: Final = 4
 
 
 class EncodedEvent:
-    """An event as the field `events` of a response, encoded once in each form asked for."""
+    """An event as an `events` field, encoded lazily and at most once with and without `prev_kv`."""
 
     __slots__ = ("_change", "_plain", "_with_previous", "is_delete", "revision")
 
@@ -57,7 +57,7 @@ class EncodedEvent:
 
 
 def event_field(change: Change, previous: bytes) -> bytes:
-    """Return the field `events` of a response; empty `previous` leaves `prev_kv` out."""
+    """Return one `events` field of a response; an empty `previous` omits `prev_kv`."""
     key_value = change.key_value
     body = _KV_TAG + encode_varint(len(key_value)) + key_value
     if change.is_delete:
@@ -68,7 +68,7 @@ def event_field(change: Change, previous: bytes) -> bytes:
 
 
 def wanted(events: Sequence[EncodedEvent], style: int) -> Sequence[EncodedEvent]:
-    """Return the events that the filters of `style` let through."""
+    """Return the events that pass the filters in `style`."""
     if style & NO_PUT:
         events = [event for event in events if event.is_delete]
     if style & NO_DELETE:
@@ -77,7 +77,7 @@ def wanted(events: Sequence[EncodedEvent], style: int) -> Sequence[EncodedEvent]
 
 
 def event_fields(events: Sequence[EncodedEvent], style: int) -> list[bytes]:
-    """Return the events in the form that `style` asks for."""
+    """Return the encoded events, with `prev_kv` if `style` includes it."""
     if style & WITH_PREVIOUS:
         return [event.with_previous() for event in events]
     return [event.plain() for event in events]
@@ -86,9 +86,10 @@ def event_fields(events: Sequence[EncodedEvent], style: int) -> list[bytes]:
 def response_end(
     events: Sequence[EncodedEvent], fields: list[bytes], start: int, bytes_max: int
 ) -> int:
-    """Return where the response ends that begins at `start`; `fields` are the encoded `events`.
+    """Return the end index of the response that begins at `start`.
 
-    It ends between two revisions, and exceeds `bytes_max` only if its one revision does.
+    `fields` are the encoded `events`. The response ends on a revision boundary, and exceeds
+    `bytes_max` only if it holds a single revision that does.
     """
     size, end = 0, start
     for position in range(start, len(fields)):
@@ -101,26 +102,26 @@ def response_end(
 
 
 def watch_id_field(watch_id: int) -> bytes:
-    """Return the field `watch_id`; nothing for 0."""
+    """Return the `watch_id` field, which is empty for id 0."""
     return varint_field(2, watch_id)
 
 
 def compacted_fields(compact_revision: int) -> bytes:
-    """Return the fields after the watch id that cancel a watcher because of a compaction."""
+    """Return the fields that follow the watch id when a compaction cancels a watcher."""
     return CANCELED + varint_field(5, compact_revision)
 
 
 def refusal_fields(reason: str) -> bytes:
-    """Return the fields after the watch id that refuse a create."""
+    """Return the fields that follow the watch id when a create request is rejected."""
     return CREATED + CANCELED + message_field(6, reason.encode())
 
 
 def fragments(head: bytes, events: Sequence[bytes], bytes_max: int) -> list[bytes]:
-    """Return the messages that together carry `events` after `head` (header and watch id).
+    """Split `events` into messages that each begin with `head` (header and watch id).
 
-    One message if it is below `bytes_max` or has one event. Otherwise as few as fit, each below
-    `bytes_max` unless it is of one event; all but the last say that more follows. They must leave
-    without any other message of the stream between them: clients join what they receive.
+    Each message is below `bytes_max` unless it holds a single event. All but the last have the
+    `fragment` flag. No other message of the stream may be sent between them, because clients
+    concatenate consecutive fragments.
     """
     size = len(head) + sum(map(len, events))
     if size < bytes_max or len(events) == 1:

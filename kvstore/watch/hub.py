@@ -1,4 +1,4 @@
-"""The hub: offers each turn's changes to synced watchers, and feeds the others from history."""
+"""The watch hub: publishes new changes to synced watchers, and replays history to the others."""
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -22,11 +22,11 @@ _WATCH_ID_FIELD_BYTES_MAX: Final = 11
 class WatchHub:
     """All watchers of a member.
 
-    `revision` is the last one offered whole to every synced watcher; no response speaks of a later
-    one. `history` must already hold a change when it is published.
+    `revision` is the last revision that has been offered in full to every synced watcher; no
+    response reports a later one. A change must be in `history` before it is published.
     """
 
-    def __init__(  # noqa: PLR0913 - each is one of its collaborators
+    def __init__(  # noqa: PLR0913  # injected dependencies
         self,
         history: History,
         header: HeaderField,
@@ -36,7 +36,7 @@ class WatchHub:
         progress_interval_s: float = PROGRESS_INTERVAL_S,
         wake: Callable[[], None] = lambda: None,
     ) -> None:
-        """`wake` is called when `catch_up` gets something to do."""
+        """`wake` is called when `catch_up` has new work."""
         self.settle: Callable[[], None] = lambda: None
         """Publishes the changes that the member has deferred."""
         self._wake = wake
@@ -54,13 +54,13 @@ class WatchHub:
         self._streams: dict[WatchStream, None] = {}
         self._reminders = Reminders()
         self.events_sent = 0
-        """Counted once for each watcher that was sent one."""
+        """Total events sent; an event counts once per watcher."""
 
     @property
     def revision(self) -> int:
-        """The last revision published, and no older than any that a client was answered.
+        """The last published revision, at least as new as any that a client has seen.
 
-        Streams ask for it before they do anything for their client.
+        Streams read it before they handle a request.
         """
         self.settle()
         return self._revision
@@ -72,12 +72,12 @@ class WatchHub:
 
     @property
     def watcher_count(self) -> int:
-        """The number of watchers, wherever they stand. Counts streams, for metrics."""
+        """The number of watchers in any state. Iterates over all streams; meant for metrics."""
         return sum(stream.watcher_count for stream in self._streams)
 
     @property
     def behind_count(self) -> int:
-        """The number of watchers behind, those of full streams included."""
+        """The number of watchers that are behind, including those on full streams."""
         return len(self._backlog) + sum(len(stream.stalled) for stream in self._streams)
 
     def header(self, revision: int) -> bytes:
@@ -85,16 +85,16 @@ class WatchHub:
         return self._header(revision)
 
     def open(self, sink: Sink, failed: Callable[[Exception], None] = lambda _: None) -> WatchStream:
-        """Return a new stream without watchers; `failed` is called if `fail` ends the stream."""
+        """Return a new stream without watchers; `failed` is called if `fail` closes it."""
         stream = WatchStream(self, sink, self._limits, failed)
         self._streams[stream] = None
         return stream
 
     def fail(self, cause: Exception) -> None:
-        """End every stream: `cause` has interrupted a step of this hub.
+        """Close every stream, because `cause` interrupted the hub in the middle of an update.
 
-        So nobody knows which events each watcher has got. Clients open their streams again, at the
-        revision that they have reached.
+        It is then unknown which events each watcher has received. Clients reopen their streams at
+        the revision that they have reached.
         """
         streams = list(self._streams)
         self._streams.clear()
@@ -108,9 +108,9 @@ class WatchHub:
             stream.abandon(cause)
 
     def publish(self, turn: Iterable[Changes]) -> None:
-        """Offer a turn's changes to the synced watchers, in whole revisions; move `revision`.
+        """Offer a batch of whole revisions to the synced watchers, and advance `revision`.
 
-        Never waits: a watcher whose stream is full falls behind, at its first unsent revision.
+        Never blocks: a watcher whose stream is full falls behind at its first unsent revision.
         """
         first, last = self._revision + 1, self._history.revision
         if last < first:
@@ -142,7 +142,7 @@ class WatchHub:
         first: int,
         headers: dict[int, bytes],
     ) -> None:
-        """Send a turn's events in as few responses as clients can receive."""
+        """Send a group's events in as few responses as the size limit allows."""
         fallen: dict[Watcher, int] = {}
         for style, synced in audience.by_style.items():
             selected = wanted(events, style)
@@ -166,19 +166,19 @@ class WatchHub:
     def _deliver(
         self, watchers: Collection[Watcher], head: bytes, fields: list[bytes]
     ) -> list[Watcher]:
-        """Send one response to each watcher; return those whose stream had no room."""
+        """Send one response to each watcher; return the watchers whose streams were full."""
         self.events_sent += len(fields) * len(watchers)
         body = b"".join(fields) if len(fields) > 1 else fields[0]
         size = len(head) + _WATCH_ID_FIELD_BYTES_MAX + len(body)
         is_large = size >= self._fragment_bytes and len(fields) > 1
         fallen: list[Watcher] = []
-        # Messages to one client are sent together: a third of the cost per watcher.
+        # Batch the messages for each client: one `send` is much cheaper than one per watcher.
         gathered: dict[WatchStream, list[bytes]] = {}
         for watcher in watchers:
             stream = watcher.stream
             if stream.room < 0:
                 if heads := gathered.pop(stream, None):
-                    stream.sink.send(*heads, body=body)  # it counts for the room that is left
+                    stream.sink.send(*heads, body=body)  # so that `can_send` counts it
                 if not stream.has_room():
                     fallen.append(watcher)
                     continue
@@ -201,14 +201,14 @@ class WatchHub:
 
     @property
     def has_backlog(self) -> bool:
-        """Whether `catch_up` has something to do now."""
+        """Whether `catch_up` has work to do."""
         return len(self._backlog) > 0
 
     def catch_up(self) -> None:
-        """Feed one slice of history to some of the watchers that are behind.
+        """Replay one slice of history to some of the watchers that are behind.
 
-        A watcher that has all there is becomes synced in the same step; one whose next revision is
-        compacted is cancelled.
+        A watcher that reaches the latest revision becomes synced in the same step. A watcher whose
+        next revision has been compacted is canceled.
         """
         if not len(self._backlog):
             return
@@ -235,9 +235,9 @@ class WatchHub:
                 return
 
     def rebase(self, history: History) -> None:
-        """Go on from another keyspace that is ahead: a snapshot was installed.
+        """Switch to a newer keyspace after a snapshot has been installed.
 
-        The changes in between were not published, so synced watchers now read them from history.
+        The changes in between were never published, so synced watchers must replay them.
         """
         assert history.revision >= self._revision
         first = self._revision + 1
@@ -249,7 +249,7 @@ class WatchHub:
         self._start_due()
 
     def _servable(self, batch: list[Watcher]) -> list[Watcher]:
-        """Return those of a batch that need history and can take it; settle the others."""
+        """Return the watchers that can replay history now; stall, sync or cancel the others."""
         compact_revision = self._history.compact_revision
         servable = []
         for watcher in batch:
@@ -272,7 +272,7 @@ class WatchHub:
             self._fall_behind(watcher, next_revision)
 
     def _fall_behind(self, watcher: Watcher, next_revision: int) -> None:
-        """Queue a watcher that is in no other place."""
+        """Mark a watcher as behind and queue it; it must not be in any other index."""
         watcher.place = Place.BEHIND
         watcher.next_revision = next_revision
         if watcher.stream.is_full:
@@ -287,7 +287,7 @@ class WatchHub:
             self._wake()
 
     def _sync(self, watcher: Watcher) -> None:
-        """Offer the watcher all new changes; it is in no other place."""
+        """Mark a watcher as synced; it must not be in any other index."""
         watcher.place = Place.SYNCED
         audience = self._synced.get(watcher.keys)
         if audience is None:
@@ -302,7 +302,7 @@ class WatchHub:
             self._synced.remove(watcher.keys)
 
     def _start_due(self) -> None:
-        """Start the watchers of the future whose first revision is next, or past already."""
+        """Start the future watchers whose start revision is the next one or has passed."""
         while self._future_starts and self._future_starts[0] <= self._revision + 1:
             for watcher in self._future.pop(self._future_starts.pop(0)):
                 self.start(watcher)
@@ -314,10 +314,10 @@ class WatchHub:
             del self._future[start]
             del self._future_starts[bisect_left(self._future_starts, start)]
 
-    # --- for the streams --------------------------------------------------------------------------
+    # --- called by streams
 
     def start(self, watcher: Watcher) -> None:
-        """Serve a new watcher, from its start revision."""
+        """Register a new watcher at its start revision."""
         start = watcher.start_revision
         if start == 0 or start == self._revision + 1:
             self._sync(watcher)
@@ -331,7 +331,7 @@ class WatchHub:
             self._fall_behind(watcher, start)
 
     def forget(self, watcher: Watcher) -> None:
-        """Take a watcher out of its place; nothing is sent to it any more."""
+        """Unregister a watcher; it receives nothing more."""
         match watcher.place:
             case Place.SYNCED:
                 self._unsync(watcher)
@@ -346,26 +346,26 @@ class WatchHub:
         watcher.place = Place.GONE
 
     def resume(self, watchers: Iterable[Watcher]) -> None:
-        """Queue watchers whose stream has drained."""
+        """Requeue watchers whose stream has drained."""
         for watcher in watchers:
             self._enqueue(watcher)
 
     def remind(self, stream: WatchStream) -> None:
-        """Call the stream's `notify_progress` at each interval, counted from the next tick."""
+        """Call the stream's `notify_progress` periodically, starting from the next tick."""
         self._reminders.add(stream)
 
     def closed(self, stream: WatchStream) -> None:
-        """Forget a stream without watchers."""
+        """Unregister a stream that has no watchers left."""
         del self._streams[stream]
         self._reminders.discard(stream)
 
     def tick(self, now: float) -> None:
-        """Send the periodic progress responses that are due; cheap when none is."""
+        """Send the periodic progress responses that are due; cheap when there are none."""
         for stream in self._reminders.due(now):
             if stream.notify_progress():
                 self._reminders.add(stream)
         self._reminders.schedule(now, self._next_interval_s)
 
     def _next_interval_s(self) -> float:
-        # Watchers that reconnect together after a restart shall not all be told at once.
+        # Jitter spreads out the notifications of watchers that reconnect together after a restart.
         return self._progress_interval_s * (1 + _PROGRESS_JITTER * self._entropy.fraction())

@@ -1,4 +1,4 @@
-"""The hub's ports to the keyspace and to the wire."""
+"""The interfaces through which the hub reads the keyspace and writes to clients."""
 
 from collections.abc import Callable, Sequence
 from typing import Protocol
@@ -7,7 +7,7 @@ from kvstore.base.key_range import KeyRange
 
 
 class Change(Protocol):
-    """One event of a revision (kvstore.mvcc Event)."""
+    """One event of a revision (implemented by `kvstore.mvcc`'s `Event`)."""
 
     @property
     def is_delete(self) -> bool: ...
@@ -17,12 +17,12 @@ class Change(Protocol):
 
     @property
     def key_value(self) -> bytes:
-        """Encoded mvccpb.KeyValue; of a delete the key and the revision only."""
+        """The encoded mvccpb.KeyValue; for a delete it has only the key and the revision."""
         ...
 
     @property
     def previous(self) -> bytes | None:
-        """The encoded KeyValue before; None for a create, or once it is compacted."""
+        """The previous encoded KeyValue; None for a create, or if it has been compacted."""
         ...
 
 
@@ -30,11 +30,11 @@ Changes = tuple[int, Sequence[Change]]
 """A revision, and its events in order."""
 
 Turn = Sequence[Changes]
-"""The changes of one turn, or of a slice of history, by ascending revision."""
+"""The changes of one apply transaction or one slice of history, in revision order."""
 
 
 class History(Protocol):
-    """The changes of the keyspace that are not compacted."""
+    """The uncompacted changes of the keyspace."""
 
     @property
     def revision(self) -> int: ...
@@ -47,26 +47,26 @@ class History(Protocol):
     def changes(
         self, keys: KeyRange, since: int, until: int, revisions_max: int
     ) -> tuple[Turn, int]:
-        """Return the events in `keys` of [since, until], and the revision to go on from.
+        """Return the events for `keys` in [since, until], and the revision to resume from.
 
-        At most about `revisions_max` revisions are looked at; the second value is the first one
-        that was not, `until + 1` at the end.
+        Scans at most about `revisions_max` revisions. The second value is the first revision not
+        scanned, which is `until + 1` at the end.
         """
         ...
 
 
 class Sink(Protocol):
-    """Where a stream's responses go (kvstore.rpc StreamCall)."""
+    """The destination of a stream's responses (implemented by `kvstore.rpc`'s `StreamCall`)."""
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes handed to `send` that the client has not taken yet."""
+        """Bytes passed to `send` that are still buffered."""
         ...
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
-        """Queue a message for each of `heads`, all with the same `body` after it; never waits."""
+        """Queue one message per item of `heads`, each followed by `body`; never blocks."""
         ...
 
 
 HeaderField = Callable[[int], bytes]
-"""Returns the field `header` of a response, its tag included, with this store revision."""
+"""Returns the encoded `header` field of a response, tag included, for a store revision."""

@@ -1,4 +1,4 @@
-"""Finds the ranges that hold a key: single keys by dictionary, others by sorted blocks."""
+"""Finds the ranges that contain a key: single keys in a dict, intervals in sorted blocks."""
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator
@@ -12,11 +12,11 @@ Item = TypeVar("Item")
 
 
 class RangeIndex(Generic[Item]):
-    """One item per key range.
+    """Maps key ranges to items, one item per range.
 
-    `matching` costs a dictionary look-up, plus, where there are ranges of more than one key, a
-    comparison per block of 64 to 128 of them and a scan of each block that may hold a match. There
-    is nothing to rebuild, so no change is ever slow.
+    `matching` costs one dict lookup. If there are multi-key ranges, it also costs one comparison
+    per block of 64 to 128 ranges, and a scan of each block that may contain a match. The index is
+    never rebuilt, so updates have no latency spikes.
     """
 
     def __init__(self) -> None:
@@ -28,11 +28,9 @@ class RangeIndex(Generic[Item]):
         self._unbounded_starts: list[bytes] = []
 
     def __len__(self) -> int:
-        """Return the number of ranges."""
         return len(self._single) + len(self._bounded) + len(self._unbounded)
 
     def items(self) -> Iterator[Item]:
-        """Yield every item."""
         yield from self._single.values()
         yield from self._bounded.values()
         yield from self._unbounded.values()
@@ -46,7 +44,7 @@ class RangeIndex(Generic[Item]):
         return self._bounded.get(keys)
 
     def add(self, keys: KeyRange, item: Item) -> None:
-        """Add an item for a range that has none and is not empty."""
+        """Add an item for a non-empty range that is not in the index."""
         assert self.get(keys) is None
         assert not keys.is_empty
         start, end = keys
@@ -60,7 +58,7 @@ class RangeIndex(Generic[Item]):
             self._add_bounded(start, end, item)
 
     def remove(self, keys: KeyRange) -> None:
-        """Remove the item of a range that has one."""
+        """Remove a range that is in the index."""
         start, end = keys
         if end is None:
             del self._unbounded[start]
@@ -72,11 +70,11 @@ class RangeIndex(Generic[Item]):
             self._remove_bounded(start, end)
 
     def matching(self, key: bytes) -> list[Item]:
-        """Return the items of all ranges that hold `key`."""
+        """Return the items of all ranges that contain `key`."""
         single = self._single.get(key)
         found = [] if single is None else [single]
         if self._blocks:
-            # `key` plus a zero byte is the least start above it: blocks from there begin too late.
+            # `key` plus a zero byte is the next larger key; blocks that start there cannot match.
             count = bisect_right(self._block_starts, (key + b"\x00", b""))
             for block in self._blocks[:count]:
                 if block.highest_end > key:
@@ -113,7 +111,7 @@ class RangeIndex(Generic[Item]):
 
 
 class _Block(Generic[Item]):
-    """Neighbouring ranges, by (start, end), and the highest end among them."""
+    """Adjacent ranges sorted by (start, end), and their highest end."""
 
     __slots__ = ("entries", "highest_end")
 

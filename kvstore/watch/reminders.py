@@ -1,4 +1,4 @@
-"""Schedules the periodic progress responses of streams."""
+"""Timers for the periodic progress notifications of watch streams."""
 
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
@@ -9,7 +9,7 @@ _STALE_MIN = 64
 
 
 class Reminders:
-    """At most one reminder per stream, scheduled at the tick after it was added."""
+    """At most one timer per stream. A timer starts at the first tick after it is added."""
 
     def __init__(self) -> None:
         self._unscheduled: dict[WatchStream, None] = {}
@@ -18,17 +18,17 @@ class Reminders:
         self._sequence = 0
 
     def add(self, stream: WatchStream) -> None:
-        """Remind of a stream once, unless a reminder is scheduled."""
+        """Add a one-shot timer for a stream, unless one is already running."""
         if stream not in self._scheduled:
             self._unscheduled[stream] = None
 
     def discard(self, stream: WatchStream) -> None:
-        """Forget a stream."""
+        """Cancel a stream's timer."""
         self._unscheduled.pop(stream, None)
         self._scheduled.pop(stream, None)
 
     def due(self, now: float) -> list[WatchStream]:
-        """Return, and forget, the streams whose instant has come."""
+        """Remove the expired timers and return their streams."""
         found = []
         while self._heap and self._heap[0][0] <= now:
             instant, _, stream = heappop(self._heap)
@@ -38,7 +38,7 @@ class Reminders:
         return found
 
     def schedule(self, now: float, interval_s: Callable[[], float]) -> None:
-        """Set the instants of the streams added since the last call."""
+        """Start the timers that were added since the last call."""
         for stream in self._unscheduled:
             instant = now + interval_s()
             self._scheduled[stream] = instant

@@ -1,4 +1,4 @@
-"""One client stream: its watchers, and the one queue of its responses."""
+"""A client's watch stream and its watchers."""
 
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol
@@ -20,12 +20,12 @@ from kvstore.watch.watcher import Place, Watcher, WatchSpec
 RANGE_EMPTY: Final = "mvcc: watcher range is empty"
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 _ROOM_BYTES: Final = 64 * KIB
-"""The most that may be sent before the sink is asked again: it may have filled by other streams."""
+"""How much may be sent before rechecking the sink, which other streams may have filled."""
 _NO_WATCHER_FIELD: Final = watch_id_field(NO_WATCHER)
 
 
 class Watchers(Protocol):
-    """The hub, as its streams see it."""
+    """The part of the hub that streams use."""
 
     @property
     def revision(self) -> int: ...
@@ -35,35 +35,35 @@ class Watchers(Protocol):
         ...
 
     def start(self, watcher: Watcher) -> None:
-        """Take in a new watcher, to be served from its start revision."""
+        """Register a new watcher at its start revision."""
         ...
 
     def forget(self, watcher: Watcher) -> None:
-        """Send nothing to the watcher any more."""
+        """Unregister a watcher."""
         ...
 
     def resume(self, watchers: Iterable[Watcher]) -> None:
-        """Serve watchers again whose stream was full."""
+        """Requeue watchers whose stream was full."""
         ...
 
     def remind(self, stream: "WatchStream") -> None:
-        """Have `notify_progress` of the stream called from time to time."""
+        """Call the stream's `notify_progress` periodically."""
         ...
 
     def closed(self, stream: "WatchStream") -> None:
-        """Forget the stream."""
+        """Unregister the stream."""
         ...
 
 
 def _nothing(_: Exception) -> None:
-    """Do nothing: nobody needs to hear of the stream's end."""
+    """Ignore the failure of a stream."""
 
 
 class WatchStream:
-    """The watchers of one client stream. Everything it sends goes through `send`, in order.
+    """The watchers of one client stream. All responses go to one sink, in order.
 
-    `room` is how many bytes may be sent before the sink must be asked again: an event is sent while
-    it is not negative, so the sink may hold one response more than the limit.
+    `send_budget` is how many bytes may be sent before the sink must be checked again. Events are
+    sent while it is not negative, so the sink may exceed its limit by one response.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class WatchStream:
         limits: Limits,
         failed: Callable[[Exception], None] = _nothing,
     ) -> None:
-        """`failed` is called at most once, with the cause, if the hub gives the stream up."""
+        """`failed` is called at most once, with the cause, if the hub abandons the stream."""
         self._hub = hub
         self._failed = failed
         self.sink = sink
@@ -89,13 +89,12 @@ class WatchStream:
 
     @property
     def watcher_count(self) -> int:
-        """The number of watchers."""
         return len(self._watchers)
 
     def create(self, spec: WatchSpec, watch_id: WatchId = WatchId(0)) -> None:  # noqa: B008
-        """Start a watcher and say so, or say why not; id 0 lets the stream choose one.
+        """Create a watcher, or reject the request; with id 0 the stream picks the id.
 
-        Its first response says that it is created; calls are answered in their order.
+        A watcher's first response confirms its creation. Responses are in request order.
         """
         assert self._is_open
         if spec.start_revision < 0:
@@ -115,27 +114,27 @@ class WatchStream:
                 self._hub.remind(self)
 
     def refuse(self, reason: str) -> None:
-        """Answer a create with a refusal; the stream goes on."""
+        """Reject a create request; the stream stays open."""
         header = self._hub.header(self._hub.revision)
         self.send(header + _NO_WATCHER_FIELD + refusal_fields(reason))
 
     def cancel(self, watch_id: WatchId) -> None:
-        """End a watcher and say so; an unknown id is ignored."""
+        """Cancel a watcher and confirm it to the client; an unknown id is ignored."""
         watcher = self._watchers.get(watch_id)
         if watcher is not None:
             self._remove(watcher)
             self.send(self._hub.header(self._hub.revision) + watcher.id_field + CANCELED)
 
     def cancel_compacted(self, watcher: Watcher, compact_revision: int) -> None:
-        """End a watcher whose next revision is gone; the header carries revision 0, as etcd's."""
+        """Cancel a watcher whose next revision is compacted; as in etcd, the header revision is 0."""
         self._remove(watcher)
         fields = compacted_fields(compact_revision)
         self.send(self._hub.header(0) + watcher.id_field + fields)
 
     def progress(self) -> None:
-        """Say which revision all watchers have reached, if all have; otherwise nothing.
+        """Handle a progress request: send the current revision if all watchers are synced to it.
 
-        Nothing either if there is no watcher, or if one starts in the future.
+        Sends nothing if the stream has no watcher, or if one starts at a future revision.
         """
         if not self._watchers or not self.has_room():
             return
@@ -144,9 +143,9 @@ class WatchStream:
             self.send(self._hub.header(revision) + _NO_WATCHER_FIELD)
 
     def notify_progress(self) -> bool:
-        """Tell each quiet, synced watcher that asked for it the revision it has reached.
+        """Send the current revision to each idle, synced watcher that has `progress_notify`.
 
-        Return whether the stream wants to be reminded again.
+        Returns whether the stream needs another notification later.
         """
         revision = self._hub.revision
         is_wanted = False
@@ -160,7 +159,7 @@ class WatchStream:
         return is_wanted
 
     def drained(self) -> None:
-        """Go on: the sink has room again."""
+        """Resume the stalled watchers now that the sink has drained."""
         if not self._is_open:
             return
         self.is_full = False
@@ -168,9 +167,9 @@ class WatchStream:
         self._hub.resume(stalled)
 
     def abandon(self, cause: Exception) -> None:
-        """End the stream: the hub can no longer tell all that it should.
+        """Close the stream because the hub can no longer guarantee complete delivery.
 
-        Called by the hub, which forgets the watchers itself.
+        Called by the hub, which unregisters the watchers itself.
         """
         failed, self._failed = self._failed, _nothing
         self._is_open = False
@@ -179,7 +178,7 @@ class WatchStream:
         failed(cause)
 
     def close(self) -> None:
-        """End every watcher, without telling the client. Closing twice is harmless."""
+        """Remove every watcher without notifying the client. Idempotent."""
         if not self._is_open:
             return
         self._is_open = False
@@ -196,7 +195,7 @@ class WatchStream:
         self.sink.send(message)
 
     def has_room(self) -> bool:
-        """Whether events may be sent; after a no, not until the sink has drained."""
+        """Whether events may be sent; once false, it stays false until the sink has drained."""
         if self.room >= 0:
             return True
         if self.is_full:

@@ -21,11 +21,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatchSpec:
-    """The changes that a client wants to see (rpc.proto WatchCreateRequest)."""
+    """The parameters of a watch (rpc.proto WatchCreateRequest)."""
 
     keys: KeyRange
     start_revision: int = 0
-    """The first revision wanted; 0 means from now on."""
+    """The first revision to deliver; 0 means the next one."""
     prev_kv: bool = False
     progress_notify: bool = False
     fragment: bool = False
@@ -34,7 +34,7 @@ class WatchSpec:
 
     @property
     def style(self) -> int:
-        """The options that decide which events the watcher gets, and how, as one number."""
+        """A bit mask of the options that affect the filtering and encoding of events."""
         return (
             (WITH_PREVIOUS if self.prev_kv else 0)
             | (NO_PUT if self.no_put else 0)
@@ -43,19 +43,19 @@ class WatchSpec:
 
 
 class Place(Enum):
-    """Where a watcher gets its next event from."""
+    """Determines where a watcher's next event comes from."""
 
     SYNCED = "synced"
-    """From `publish`."""
+    """Receives new events from `publish`."""
     BEHIND = "behind"
-    """From history."""
+    """Replays history."""
     FUTURE = "future"
-    """From nowhere yet: its start revision has not come."""
+    """Waits for its start revision."""
     GONE = "gone"
 
 
 class Watcher:
-    """A watch of one stream. Invariant: while BEHIND, all wanted below `next_revision` was sent."""
+    """One watch on a stream. While BEHIND, all its events below `next_revision` have been sent."""
 
     __slots__ = (
         "fragment",
@@ -82,13 +82,13 @@ class Watcher:
         self.fragment = spec.fragment
         self.place = Place.GONE
         self.next_revision = 0
-        """Meaningful while BEHIND only: a synced watcher's is the hub's revision plus one."""
+        """Only valid while BEHIND; a synced watcher is at the hub's revision plus one."""
         self.is_quiet = True
         """Whether no event was sent since the last periodic progress response."""
 
 
 class Audience:
-    """The synced watchers of one range, by style, and the events to offer them in this turn."""
+    """The synced watchers of one key range, grouped by style, and their pending events."""
 
     __slots__ = ("by_style", "pending")
 
@@ -97,12 +97,10 @@ class Audience:
         self.pending: list[EncodedEvent] = []
 
     def __iter__(self) -> Iterator[Watcher]:
-        """Yield every watcher."""
         for watchers in self.by_style.values():
             yield from watchers
 
     def add(self, watcher: Watcher) -> None:
-        """Add a watcher of this range."""
         self.by_style.setdefault(watcher.style, {})[watcher] = None
 
     def remove(self, watcher: Watcher) -> bool:

@@ -1,8 +1,8 @@
-"""HTTP/1.1 on the client port, without I/O: one request at a time, by the `h11` library.
+"""Sans-I/O HTTP/1.1 for the client port, built on `h11`.
 
-For `/health`, `/metrics`, `/version` and the JSON gateway. A client may send its next request
-before the answer to the last; it is read once that answer has gone. A request may turn the
-connection into a websocket.
+Serves `/health`, `/metrics`, `/version` and the JSON gateway. Requests are handled one at a time: a
+pipelined request is parsed after the previous response has been sent. A request may upgrade the
+connection to a WebSocket.
 """
 
 from collections.abc import Callable, Mapping
@@ -25,13 +25,13 @@ from kvstore.wire.websocket import WebSocketConnection, acceptance, handshake_re
 _ERROR_HEADERS = [("content-type", "text/plain; charset=utf-8"), ("connection", "close")]
 _REASONS = {status.value: status.phrase for status in HTTPStatus} | {499: "Client Closed Request"}
 _UNSENT_BYTES_MAX = 1 << 20
-"""With more unsent than this, no further request is served."""
+"""No new request is handled while more than this is waiting to be sent."""
 
 _METHODS = (b"GET", b"HEAD", b"POST", b"PUT", b"DELETE", b"OPTIONS", b"PATCH", b"CONNECT", b"TRACE")
 
 
 def starts_http1(first_bytes: bytes) -> bool | None:
-    """Return whether a client speaks HTTP/1; None while its first bytes do not tell."""
+    """Return whether a client speaks HTTP/1; None if more bytes are needed to decide."""
     method, space, _ = first_bytes.partition(b" ")
     if space:
         return method in _METHODS
@@ -41,11 +41,11 @@ def starts_http1(first_bytes: bytes) -> bool | None:
 class Http1Connection:
     """One client's HTTP/1.1 connection.
 
-    After an error, or when either side wants no further request, `is_closing` is true: flush, then
-    close.
+    `is_closing` becomes true after an error, or when either side disables keep-alive. The caller
+    must then flush and close the socket.
     """
 
-    def __init__(  # noqa: PLR0913 - all but the first have names
+    def __init__(  # noqa: PLR0913  # all but the first are keyword-only
         self,
         serve: ServePlain,
         *,
@@ -55,38 +55,38 @@ class Http1Connection:
         client_name: str = "",
         is_secure: bool = False,
     ) -> None:
-        """`client_name`: the common name of the client's verified certificate."""
+        """`client_name` is the common name in the client's verified certificate."""
         self.is_closing = False
         self.is_ready = False
-        """A whole request head has arrived."""
+        """Whether a complete request head has arrived."""
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=header_bytes_max)
         self._serve = serve
         self._body_bytes_max = body_bytes_max
         self._wake = wake
         self._out: list[bytes] = []
         self.unsent_bytes = 0
-        """Bytes that wait for the socket."""
+        """Bytes waiting to be written to the socket."""
         self._unread_bytes = 0
-        """Received since the parser last ran out of input: requests that wait for their turn."""
+        """Bytes received since the parser last ran out of input, i.e. pipelined requests."""
         self._unread_bytes_max = header_bytes_max
         self._websocket: WebSocketConnection | None = None
         self._request: h11.Request | None = None
         self._body = bytearray()
         self._quiet_since: float | None = None
-        """When the client last sent something; None while it waits for an answer."""
+        """When the client last sent data; None while it is waiting for a response."""
         self._is_serving = False
         self._is_reading = False
         self._is_draining = False
         self._client_name = client_name
         self._is_secure = is_secure
         self._exchange: _Exchange | None = None
-        """The request that is being served."""
+        """The request being handled."""
         self.is_writable = True
-        """Whether the socket takes more; otherwise streamed bytes wait here."""
+        """Whether the socket accepts more data; if not, output is buffered here."""
 
     @property
     def is_idle(self) -> bool:
-        """Whether no request is being served, and no response waits for the socket."""
+        """Whether no request is in progress and no output is buffered."""
         return not self._is_serving and not self._out
 
     @property
@@ -96,15 +96,15 @@ class Http1Connection:
 
     @property
     def wants_input(self) -> bool:
-        """Whether the socket should be read; changes by `receive`, or before a flush ends."""
+        """Whether the socket should be read; may change in `receive` or during a flush."""
         if self._websocket is not None:
             return not self._websocket.has_backlog
         return self._unread_bytes <= self._unread_bytes_max
 
     def receive(self, data: bytes, now: float) -> None:
-        """Take the bytes that arrived at `now`; `b""` is the peer's end.
+        """Process bytes received at `now`; `b""` means EOF.
 
-        That ends a streamed answer, as in Go: otherwise a watch of quiet keys would go on for ever.
+        As in Go, EOF aborts a streaming response. Otherwise a watch on idle keys would never close.
         """
         self._quiet_since = now
         if self.is_closing:
@@ -133,7 +133,7 @@ class Http1Connection:
             self.close()
 
     def begin_shutdown(self) -> None:
-        """Finish the request at work, then close."""
+        """Finish the current request, then close."""
         self._is_draining = True
         if self._websocket is not None:
             self._websocket.shut_down()
@@ -141,13 +141,13 @@ class Http1Connection:
             self.close()
 
     def set_writable(self, *, is_writable: bool) -> None:
-        """Hear from the socket whether it takes more."""
+        """Record whether the socket accepts more data."""
         self.is_writable = is_writable
         if is_writable:
             self._wake()
 
     def lost(self) -> None:
-        """The connection is gone."""
+        """Abort the current request or WebSocket, because the connection was lost."""
         self.is_closing = True
         self._is_serving = False
         self.take()
@@ -159,7 +159,7 @@ class Http1Connection:
             websocket.lost()
 
     def take(self) -> bytes:
-        """Return the bytes to write now: all that are left if the connection closes."""
+        """Return the bytes to write now; when closing, all remaining bytes."""
         if not self.is_writable and not self.is_closing:
             return b""
         data = b"".join(self._out)
@@ -168,7 +168,7 @@ class Http1Connection:
         return data
 
     def flushed(self) -> None:
-        """Continue what waited for the socket; to be called after what `take` gave is written."""
+        """Resume work that was waiting for the socket; call it after writing the result of `take`."""
         if self._out or self.is_closing:
             return
         if self._websocket is not None:
@@ -179,7 +179,7 @@ class Http1Connection:
             self._read()
 
     def put(self, data: bytes) -> None:
-        """Queue bytes, possibly none, and ask for a flush."""
+        """Queue `data`, which may be empty, and request a flush."""
         if data:
             self._out.append(data)
             self.unsent_bytes += len(data)
@@ -187,7 +187,7 @@ class Http1Connection:
 
     def _read(self) -> None:
         if self._is_reading:
-            return  # an answer given at once: the loop below goes on
+            return  # reentered by a synchronous response; the loop below continues
         self._is_reading = True
         try:
             while not self._is_serving and not self.is_closing:
@@ -244,7 +244,7 @@ class Http1Connection:
         headers: Mapping[str, str],
         events: WebSocketEvents,
     ) -> WebSocket | None:
-        """The `Upgrade` of the request that is being served."""
+        """Upgrade the current request to a WebSocket (implements `Upgrade`)."""
         exchange = self._exchange
         assert exchange is not None
         if (refusal := handshake_refusal(method, request_headers)) is not None:
@@ -260,24 +260,24 @@ class Http1Connection:
         return self._websocket
 
     def respond(self, response: PlainResponse) -> None:
-        """Send a whole response to the request that is being served."""
+        """Send a complete response to the current request."""
         if self.is_closing:
             return
         self._answer(response, must_close=self._is_draining)
         self._served()
 
     def begin(self, status: int, headers: Mapping[str, str]) -> None:
-        """Send the head of a response whose body follows, in chunks."""
+        """Send the status and headers of a response with a chunked body."""
         if not self.is_closing:
             self._send(_head(status, list(headers.items())))
 
     def write(self, data: bytes) -> None:
-        """Send a part of that body."""
+        """Send a chunk of the response body."""
         if not self.is_closing:
             self._send(h11.Data(data=data))
 
     def end(self) -> None:
-        """End that body."""
+        """Finish the chunked response body."""
         if not self.is_closing:
             self._send(h11.EndOfMessage())
             self._served()
@@ -309,7 +309,7 @@ class Http1Connection:
             self.close()
 
     def _refuse(self, status: int) -> None:
-        """Answer an unreadable request, unless another answer has begun; then close."""
+        """Reject a malformed request, unless a response has already started, and close."""
         if self._http.our_state in {h11.IDLE, h11.SEND_RESPONSE}:
             headers = [*_ERROR_HEADERS, ("content-length", "0")]
             self._send(_head(status, headers))
@@ -323,19 +323,19 @@ class Http1Connection:
             self.put(data)
 
     def close(self) -> None:
-        """Close the socket, after everything queued."""
+        """Close the socket after all queued data."""
         self.is_closing = True
         self._wake()
 
 
 def _head(status: int, headers: list[tuple[str, str]]) -> h11.InformationalResponse | h11.Response:
-    """Return a response's head with its reason phrase: some health checks look for `200 OK`."""
+    """Build a response head with its reason phrase; some health checks match on `200 OK`."""
     kind = h11.InformationalResponse if status < HTTPStatus.OK else h11.Response
     return kind(status_code=status, headers=headers, reason=_REASONS.get(status, ""))
 
 
 class _Exchange:
-    """One request's `Respond`, and the `Body` of its response."""
+    """One request and its response; implements `Respond` and `Body`."""
 
     def __init__(self, connection: Http1Connection) -> None:
         self._connection = connection
@@ -349,7 +349,7 @@ class _Exchange:
 
     @property
     def is_streamed(self) -> bool:
-        """Whether a body is being sent bit by bit."""
+        """Whether a chunked body is being sent."""
         return self._events is not None
 
     def __call__(self, response: PlainResponse) -> None:
@@ -378,12 +378,12 @@ class _Exchange:
             self._connection.end()
 
     def drained(self) -> None:
-        """The socket takes more."""
+        """Notify the body's producer that the socket is writable again."""
         if self._events is not None:
             self._events.drained()
 
     def lost(self) -> None:
-        """The connection is gone."""
+        """Notify the body's producer that the connection was lost."""
         self._is_lost = True
         events, self._events = self._events, None
         if events is not None:

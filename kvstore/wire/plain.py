@@ -1,4 +1,4 @@
-"""Requests that are not gRPC, over any version of HTTP."""
+"""Request and response types for everything that is not gRPC, over HTTP/1.1 or HTTP/2."""
 
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
@@ -28,93 +28,93 @@ class PlainResponse(NamedTuple):
 
 
 class BodyEvents(Protocol):
-    """Events for the sender of a response's body."""
+    """Callbacks for the producer of a streamed response body."""
 
     def drained(self) -> None:
-        """`unsent_bytes` is low again, after it was not."""
+        """Resume writing: `unsent_bytes` has fallen below the low-water mark."""
         ...
 
     def closed(self) -> None:
-        """The client has gone; nothing can be sent any more."""
+        """Stop writing: the client has disconnected."""
         ...
 
 
 class Body(Protocol):
-    """The body of a response, written in pieces."""
+    """A response body that is written in chunks."""
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes that the client's windows and socket have not taken yet."""
+        """Bytes held back by flow control or by a full socket."""
         ...
 
     def write(self, data: bytes) -> None:
-        """Queue bytes; never waits."""
+        """Queue bytes; never blocks."""
         ...
 
     def end(self) -> None:
-        """End the response, after everything queued."""
+        """Finish the response after all queued data."""
         ...
 
 
 class WebSocketEvents(BodyEvents, Protocol):
-    """Events for the handler of a websocket; none follows `closed`, or its own `close`."""
+    """Callbacks for a WebSocket handler; none follows `closed`, or the handler's own `close`."""
 
     def message_received(self, message: bytes) -> None:
-        """A whole message of the client, text or binary."""
+        """Handle one complete text or binary message from the client."""
         ...
 
 
 class WebSocket(Protocol):
-    """An open websocket."""
+    """An open WebSocket."""
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes that the socket has not taken yet."""
+        """Bytes waiting to be written to the socket."""
         ...
 
     def send(self, text: bytes) -> None:
-        """Queue a text message in UTF-8; never waits."""
+        """Queue a UTF-8 text message; never blocks."""
         ...
 
     def close(self) -> None:
-        """Close normally, after everything queued."""
+        """Close normally after all queued messages."""
         ...
 
     def pause_reading(self) -> None:
-        """Deliver no further message."""
+        """Stop delivering messages."""
         ...
 
     def resume_reading(self) -> None:
-        """Deliver messages again; none during this call."""
+        """Resume delivering messages, but not from within this call."""
         ...
 
 
 Upgrade = Callable[[Mapping[str, str], WebSocketEvents], WebSocket | None]
-"""Accepts a websocket, with further response headers, in place of `Respond`.
+"""Accepts a WebSocket with extra response headers; used instead of `Respond`.
 
-Returns None if the handshake is not valid; it has been refused then.
+Returns None if the handshake is invalid, in which case an error response has been sent.
 """
 
 
 class Respond(Protocol):
-    """Answers a request once, now or later; a second answer is dropped."""
+    """Sends the response to a request, now or later; a second response is dropped."""
 
     @property
     def is_open(self) -> bool:
-        """Whether an answer can still reach the client."""
+        """Whether a response can still reach the client."""
         ...
 
     def __call__(self, response: PlainResponse) -> None:
-        """Answer with a whole response."""
+        """Send a complete response."""
         ...
 
     def begin(self, status: int, headers: Mapping[str, str], events: BodyEvents) -> Body:
-        """Answer with a response whose body follows."""
+        """Send the status and headers of `head`; the body is streamed afterwards."""
         ...
 
 
 ServePlain = Callable[[PlainRequest, Respond], None]
-"""Answers a request by way of `Respond`."""
+"""Handles a request and responds through `Respond`, now or later."""
 
 TOO_LARGE = PlainResponse(
     413, {"content-type": "text/plain; charset=utf-8"}, b"Request Entity Too Large\n"

@@ -1,22 +1,21 @@
-"""Protobuf's wire format, as far as replies and records built by hand need it.
+"""The parts of the protobuf wire format that hand-encoded responses and records need.
 
-Source: https://protobuf.dev/programming-guides/encoding/. A writer of these bytes must keep fields
-in ascending order and leave out zero values, as the generated code does: clients do not mind, but
-HashKV depends on it.
+See https://protobuf.dev/programming-guides/encoding/. Encoders must write fields in ascending order
+and omit zero values, as generated code does. Clients do not require this, but HashKV does.
 """
 
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 LENGTH_MORE: Final = 0x80
-"""A length from here on takes more than a byte."""
+"""The smallest length whose varint takes more than one byte."""
 _UINT64_MASK: Final = (1 << 64) - 1
 _SHIFT_MAX: Final = 63
 _SMALL: Final = 1 << 14
 
 
 class MalformedProtobuf(ValueError):
-    """The bytes are no protobuf message."""
+    """The bytes are not a valid protobuf message."""
 
 
 class WireType:
@@ -47,18 +46,18 @@ def _encode_varint_slowly(value: int) -> bytes:
 
 _LAST: Final = [bytes((bits,)) for bits in range(0x80)]
 _NOT_LAST: Final = [bytes((bits | 0x80,)) for bits in range(0x80)]
-"""The bytes of a varint, by their seven bits."""
+"""Varint bytes with the continuation bit set, indexed by their seven value bits."""
 
-# Nearly every length and tag is below this bound, and two look-ups make any revision below 2^28:
-# a tenth of the loop's cost.
+# Almost every length and tag is below 2^14, and two table lookups encode any revision below 2^28,
+# which is much faster than the loop.
 SMALL_VARINTS: Final = tuple(_LAST + [low + high for high in _LAST[1:] for low in _NOT_LAST])
-"""The varints of values below 2^14, by value."""
+"""The varints of the values below 2^14, indexed by value."""
 LOW_HALVES: Final = tuple([low + high for high in _NOT_LAST for low in _NOT_LAST])
-"""The first two bytes of a longer varint: its low 14 bits, by their value."""
+"""The first two bytes of a longer varint, indexed by its low 14 bits."""
 
 
 def encode_varint(value: int) -> bytes:
-    """Return `value` as a varint; a negative one as int64, in ten bytes."""
+    """Encode `value` as a varint; a negative value is an int64 and takes ten bytes."""
     if 0 <= value < _SMALL:
         return SMALL_VARINTS[value]
     if 0 < value < _SMALL * _SMALL:
@@ -67,21 +66,21 @@ def encode_varint(value: int) -> bytes:
 
 
 def encode_varints(values: Sequence[int]) -> list[bytes]:
-    """Return the varints of `values`; large ones in a range cost a third."""
+    """Encode each of `values` as a varint; faster for a `range` of large values."""
     if isinstance(values, range) and values.step == 1 and values:
         first, count = values[0], len(values)
         start = first & _SMALL - 1
-        if first >= _SMALL and start + count <= _SMALL:  # so all but the low half is the same
+        if first >= _SMALL and start + count <= _SMALL:  # only the low 14 bits differ
             high = encode_varint(first >> 14)
             return [low + high for low in LOW_HALVES[start : start + count]]
     return [encode_varint(value) for value in values]
 
 
 def decode_varint(data: bytes, position: int) -> tuple[int, int]:
-    """Return (unsigned value, position after it) of the varint at `position`.
+    """Decode the varint at `position`; return its unsigned value and the next position.
 
     Raises:
-        MalformedProtobuf: it is longer than ten bytes or than the data.
+        MalformedProtobuf: it is truncated or longer than ten bytes.
     """
     try:
         byte = data[position]
@@ -94,7 +93,7 @@ def decode_varint(data: bytes, position: int) -> tuple[int, int]:
             byte = data[position]
             value |= (byte & 0x7F) << shift
             if byte < 0x80:  # noqa: PLR2004 - the continuation bit
-                # Only a tenth byte can have bits too many; the mask is a slow, long integer.
+                # Only a tenth byte can overflow, and masking with a big integer is slow.
                 return value & _UINT64_MASK if shift == _SHIFT_MAX else value, position + 1
             shift += 7
     except IndexError:
@@ -103,12 +102,12 @@ def decode_varint(data: bytes, position: int) -> tuple[int, int]:
 
 
 def to_int64(value: int) -> int:
-    """Return the signed reading of a decoded varint (protobuf's int64)."""
+    """Interpret a decoded varint as a signed int64."""
     return value - (1 << 64) if value >> 63 else value
 
 
 def tag(number: int, wire_type: int) -> bytes:
-    """Return the bytes in front of a field."""
+    """Return the encoded tag of a field."""
     return encode_varint(number << 3 | wire_type)
 
 
@@ -127,15 +126,15 @@ def bytes_field(number: int, data: bytes) -> bytes:
 
 
 def message_field(number: int, data: bytes) -> bytes:
-    """Return the field of an embedded message, even of an empty one."""
+    """Return an embedded message field, even if the message is empty."""
     return encode_varint(number << 3 | 2) + encode_varint(len(data)) + data
 
 
 def fields(data: bytes, count_max: int | None = None) -> list[RawField]:
-    """Split a message into its fields, in the order in which they came.
+    """Split a message into its fields, in wire order.
 
     Raises:
-        MalformedProtobuf: the bytes are no message, use groups, or have over `count_max` fields.
+        MalformedProtobuf: the message is invalid, uses groups, or has over `count_max` fields.
     """
     found: list[RawField] = []
     position = 0

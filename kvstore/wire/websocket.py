@@ -1,4 +1,4 @@
-"""The server's side of a websocket (RFC 6455), without I/O; `wsproto` reads and writes frames."""
+"""The server side of a WebSocket (RFC 6455), without I/O; `wsproto` does the framing."""
 
 from collections.abc import Mapping
 from typing import Final, Protocol
@@ -14,12 +14,12 @@ _VERSION: Final = "13"
 _KEY_CHARACTERS: Final = 24
 """Sixteen bytes in base64."""
 _EVENTS_PER_STEP: Final = 256
-"""One read can hold 40,000 frames; other connections are served between slices of them."""
+"""One read can contain 40,000 frames; other connections are served between batches of this size."""
 _CLOSE_TIMEOUT_S: Final = 2.0
 
 
 def is_handshake(headers: Mapping[str, str]) -> bool:
-    """Return whether a request asks for a websocket."""
+    """Return whether a request is a WebSocket handshake."""
     return all(
         token in map(str.strip, headers.get(name, "").lower().split(","))
         for name, token in (("upgrade", "websocket"), ("connection", "upgrade"))
@@ -27,7 +27,7 @@ def is_handshake(headers: Mapping[str, str]) -> bool:
 
 
 def handshake_refusal(method: str, headers: Mapping[str, str]) -> PlainResponse | None:
-    """Return the response to a handshake that is not valid; None if it is."""
+    """Return the error response for an invalid handshake, or None for a valid one."""
     if method != "GET":
         status, text = 405, "a websocket handshake must use GET"
     elif _VERSION not in map(str.strip, headers.get("sec-websocket-version", "").split(",")):
@@ -47,7 +47,7 @@ def acceptance(headers: Mapping[str, str]) -> dict[str, str]:
 
 
 class Output(Protocol):
-    """The connection that carries a websocket."""
+    """The connection that carries a WebSocket."""
 
     @property
     def unsent_bytes(self) -> int: ...
@@ -58,23 +58,23 @@ class Output(Protocol):
         ...
 
     def put(self, data: bytes) -> None:
-        """Queue bytes, possibly none; `WebSocketConnection.flushed` follows."""
+        """Queue `data`, which may be empty; `WebSocketConnection.flushed` is called later."""
         ...
 
     def close(self) -> None:
-        """Close the socket, after everything queued."""
+        """Close the socket after all queued data."""
         ...
 
 
 class WebSocketConnection:
-    """One websocket after its handshake; its handler sees it as a `plain.WebSocket`."""
+    """One WebSocket after its handshake; implements `http.WebSocket`."""
 
     def __init__(
         self, output: Output, events: WebSocketEvents, received: bytes, *, message_bytes_max: int
     ) -> None:
-        """`received` came behind the handshake, and is processed at the first `flushed`."""
+        """`received` is data that followed the handshake; the first `flushed` processes it."""
         self.has_backlog = bool(received)
-        """Whether received bytes wait to be processed; the socket should not be read meanwhile."""
+        """Whether received bytes are still unprocessed; if so, the socket should not be read."""
         self._frames = Connection(ConnectionType.SERVER, trailing_data=received)
         self._output = output
         self._events: WebSocketEvents | None = events
@@ -83,13 +83,13 @@ class WebSocketConnection:
         self._message = bytearray()
         self._is_paused = False
         self._waiting_since: float | None = None
-        """Since when the client has owed the rest of a message, or its close frame."""
+        """When we began waiting for the rest of a message, or for the client's close frame."""
 
-    # --- calls of the handler
+    # --- called by the handler
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes that the socket has not taken yet."""
+        """Bytes waiting to be written to the socket."""
         return self._output.unsent_bytes
 
     def send(self, text: bytes) -> None:
@@ -98,37 +98,37 @@ class WebSocketConnection:
             self._output.put(self._frames.send(TextMessage(text.decode())))
 
     def close(self) -> None:
-        """Close normally, after everything queued."""
+        """Close normally after all queued messages."""
         self._begin_close(CloseReason.NORMAL_CLOSURE)
 
     def pause_reading(self) -> None:
-        """Deliver no further message."""
+        """Stop delivering messages."""
         self._is_paused = True
 
     def resume_reading(self) -> None:
-        """Deliver messages again, from the next flush on."""
+        """Resume delivering messages at the next flush."""
         self._is_paused = False
         if self.has_backlog:
             self._output.put(b"")
 
-    # --- calls of the connection
+    # --- called by the connection
 
     def receive(self, data: bytes) -> None:
-        """Take the bytes that arrived."""
+        """Process received bytes."""
         if self._events is not None:
             self._waiting_since = None
         self._frames.receive_data(data)
         self._process()
 
     def flushed(self) -> None:
-        """Continue: the socket has taken all that was queued."""
+        """Resume after all queued output has been written."""
         if self._events is not None:
             self._events.drained()
         if self.has_backlog:
             self._process()
 
     def tick(self, now: float, *, stalled_timeout_s: float) -> None:
-        """Close if the client stops within a message, or ignores our close frame."""
+        """Close if the client stalls within a message, or ignores our close frame."""
         if self._events is None:
             is_waiting, timeout_s = not self.unsent_bytes, _CLOSE_TIMEOUT_S
         else:
@@ -142,16 +142,16 @@ class WebSocketConnection:
             self._output.close()
 
     def shut_down(self) -> None:
-        """Close because the server stops."""
+        """Close because the server is stopping."""
         self._abandon(CloseReason.GOING_AWAY, "the server is stopping")
 
     def lost(self) -> None:
-        """Tell the handler that the connection is gone."""
+        """Notify the handler that the connection was lost."""
         events, self._events = self._events, None
         if events is not None:
             events.closed()
 
-    # --- inside
+    # --- internals
 
     def _process(self) -> None:
         self.has_backlog = True
@@ -187,7 +187,7 @@ class WebSocketConnection:
                 self._events.message_received(message)
 
     def _abandon(self, code: int, reason: str) -> None:
-        """Close although the handler has not asked for it, and tell the handler."""
+        """Close on the server's initiative, and notify the handler."""
         events = self._events
         self._begin_close(code, reason)
         if events is not None:
@@ -196,8 +196,8 @@ class WebSocketConnection:
     def _begin_close(self, code: int, reason: str = "") -> None:
         """Send the close frame.
 
-        The socket stays open for the client's: closing it with unread input would reset the
-        connection, and the client could lose our last messages.
+        The socket stays open until the client's close frame arrives. Closing it with unread input
+        would reset the connection, and the client could lose our last messages.
         """
         if self._events is None:
             return

@@ -1,11 +1,12 @@
-"""gRPC over `kvstore.wire.http2`, the server's half.
+"""The server side of gRPC, on top of `kvstore.wire.http2`.
 
-- `framing`: length-prefixed messages, gzip with a bound.
-- `metadata`: timeouts, `-bin` values, status texts.
-- `dispatch`: requests to routes; refusals with grpc-go's codes and texts, which clients match.
-- `calls`: `UnaryCall` and `StreamCall`, which a service holds: the ports of `kvstore.rpc.call`.
-- `replies`: responses as frames; `tallies`: counts of calls. Fast paths are in `fast`.
+- `framing`: length-prefixed messages, and gzip with a size limit.
+- `metadata`: timeouts, `-bin` values and status messages.
+- `replies`: encodes responses as frames. `tallies`: per-method counters for metrics.
+- `calls`: `UnaryCall` and `StreamCall`, which implement the interfaces in `kvstore.rpc.call`.
+- `dispatch`: routes requests, or rejects them with grpc-go's codes and messages.
+- `fast`: dispatches batches of unary calls.
 
-The service that holds a call answers it, in the same turn or a later one; no task or future stands
-behind it.
+A service keeps a call object and responds through it, in the same loop iteration or a later one.
+There is no task or future per call.
 """

@@ -1,6 +1,6 @@
-"""Calls in progress: a service holds each until it has answered.
+"""In-flight gRPC calls; a service keeps each one until it has responded.
 
-A call may outlive its stream: once the client has gone, answers are dropped here.
+A call may outlive its stream. Once the client has disconnected, responses are dropped here.
 """
 
 from collections.abc import Callable, Mapping
@@ -26,7 +26,7 @@ _ARE_FAST: Final = fast_paths.ARE_ON
 
 
 class _Call:
-    """A call in progress, and the facts about its request."""
+    """The state that unary and streaming calls have in common."""
 
     __slots__ = ("_rpc", "_sender", "_stream")
 
@@ -37,7 +37,7 @@ class _Call:
 
     @property
     def metadata(self) -> Mapping[str, str]:
-        """Request metadata, shared with other calls: do not change it."""
+        """Request metadata; shared with other calls, so it must not be modified."""
         return self._rpc.metadata
 
     @property
@@ -58,12 +58,12 @@ class _Call:
 
 
 class UnaryCall(_Call):
-    """One unary rpc. The first answer counts, later ones are dropped."""
+    """One unary RPC. Only the first response is sent; later ones are dropped."""
 
     __slots__ = ()
 
     def reply(self, message: bytes) -> None:
-        """End the call with OK and `message`."""
+        """Complete the call with status OK and `message`."""
         stream = self._stream
         if stream.is_open and stream.trailers is None:
             self._rpc.tally.sent += 1
@@ -75,12 +75,12 @@ class UnaryCall(_Call):
             self._rpc.tally.ended[Code.CANCELLED] += 1
 
     def begin(self, message_bytes: int, events: BodyEvents) -> "ReplyBody":
-        """End the call with OK and a message of `message_bytes`, which follow."""
+        """Start an OK response whose message of `message_bytes` is written in chunks."""
         self._rpc.tally.sent += 1
         return ReplyBody(self._sender, self._stream, message_bytes, events)
 
     def fail(self, code: int, text: str) -> None:
-        """End the call with a status other than OK."""
+        """Complete the call with an error status."""
         assert code, "a unary call that succeeds has a message"
         if self.is_open:
             self._rpc.tally.ended[code] += 1
@@ -88,7 +88,7 @@ class UnaryCall(_Call):
 
 
 class ReplyBody:
-    """Sends the message of a unary call in pieces, and hears of its stream meanwhile."""
+    """Writes a unary response in chunks, and forwards the stream's events to the producer."""
 
     expects_end = False
 
@@ -105,42 +105,42 @@ class ReplyBody:
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes that neither windows nor socket have taken."""
+        """Bytes held back by flow control or by a full socket."""
         return self._sender.unsent_bytes(self._stream)
 
     def write(self, data: bytes) -> None:
-        """Queue a piece; never waits."""
+        """Queue a chunk; never blocks."""
         self._left_bytes -= len(data)
-        assert self._left_bytes >= 0, "a message longer than was said"
+        assert self._left_bytes >= 0, "message is longer than announced"
         self._sender.data(self._stream, data)
 
     def end(self) -> None:
-        """End the call with OK, after everything queued."""
-        assert not self._left_bytes or not self._stream.is_open, "a message shorter than was said"
+        """Complete the call with status OK after all queued data."""
+        assert not self._left_bytes or not self._stream.is_open, "message is truncated"
         self._sender.end(self._stream, OK_TRAILERS)
 
-    # --- the stream's consumer, once the request is whole
+    # --- `Consumer` methods; the request is already complete
 
     def data(self, payload: bytes) -> None:
-        """Nothing follows a whole request."""
+        """Do nothing: the request is already complete."""
 
     def ended(self) -> None:
-        """Do nothing: the request was whole before."""
+        """Do nothing: the request is already complete."""
 
     def drained(self) -> None:
-        """Let the message go on."""
+        """Let the producer resume writing."""
         self._events.drained()
 
     def released(self) -> None:
-        """Nothing of the request is held."""
+        """Do nothing: no request data is buffered."""
 
     def aborted(self) -> None:
-        """The client is gone."""
+        """Notify the producer that the client has disconnected."""
         self._events.closed()
 
 
 class TimedUnaryCall(UnaryCall):
-    """A unary call whose time is measured, from its whole request to its answer."""
+    """A unary call that records its latency, from complete request to response."""
 
     __slots__ = ("_started",)
 
@@ -149,17 +149,17 @@ class TimedUnaryCall(UnaryCall):
         self._started = _now(rpc.tally)
 
     def reply(self, message: bytes) -> None:
-        """End the call with OK and `message`."""
+        """Record the latency and complete the call with status OK."""
         self._measure()
         super().reply(message)
 
     def begin(self, message_bytes: int, events: BodyEvents) -> ReplyBody:
-        """End the call with OK and a message that follows; measured up to here."""
+        """Record the latency up to this point and start a chunked response."""
         self._measure()
         return super().begin(message_bytes, events)
 
     def fail(self, code: int, text: str) -> None:
-        """End the call with a status other than OK."""
+        """Record the latency and complete the call with an error status."""
         self._measure()
         super().fail(code, text)
 
@@ -169,12 +169,12 @@ class TimedUnaryCall(UnaryCall):
 
 
 def _now(tally: Tally) -> float:
-    assert tally.clock is not None, "the time of these calls is not measured"
+    assert tally.clock is not None, "latency is not measured for this method"
     return tally.clock()
 
 
 class UnaryCalls:
-    """Unary rpcs of one connection that arrived together, all with the same head: a fast path."""
+    """A batch of unary RPCs that arrived together on one connection with identical headers."""
 
     __slots__ = ("_rpc", "_sender", "_streams")
 
@@ -185,56 +185,56 @@ class UnaryCalls:
 
     @property
     def metadata(self) -> Mapping[str, str]:
-        """Request metadata, shared with other calls: do not change it."""
+        """Request metadata; shared with other calls, so it must not be modified."""
         return self._rpc.metadata
 
     def one(self, index: int) -> UnaryCall:
-        """Return one of them, to answer it alone."""
+        """Return one call of the batch, so that it can be handled separately."""
         return UnaryCall(self._sender, self._streams[index], self._rpc)
 
     def reply_each(self, first: int, messages: list[bytes]) -> None:
-        """End the calls from `first` on with OK, each with its message."""
+        """Complete consecutive calls with status OK, starting at index `first`."""
         self._rpc.tally.sent += len(messages)
         send_replies(self._sender, self._streams[first : first + len(messages)], messages)
 
     def fail(self, code: int, text: str) -> None:
-        """End all that have not been answered with a status other than OK."""
+        """Fail every call of the batch that has no response yet."""
         for index in range(len(self._streams)):
             self.one(index).fail(code, text)
 
 
 class StreamCall(_Call):
-    """One streaming rpc, as its handler may use it."""
+    """One streaming RPC, as seen by its handler."""
 
     __slots__ = ("_started", "_tally")
 
     def __init__(self, sender: Sender, stream: Stream, rpc: "Rpc") -> None:
         super().__init__(sender, stream, rpc)
         self._tally: Tally | None = rpc.tally
-        """None once its end is counted."""
+        """None once the final status has been counted."""
         rpc.tally.started += 1
         self._started = rpc.tally.clock() if rpc.tally.clock is not None else 0.0
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes given to `send` that neither windows nor socket have taken."""
+        """Bytes passed to `send` that are held back by flow control or by a full socket."""
         return self._sender.unsent_bytes(self._stream)
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
-        """Queue a message for each of `heads`, all with the same `body` after it; never waits."""
+        """Queue one message per item of `heads`, each followed by `body`; never blocks."""
         stream = self._stream
         if stream.trailers is None:
             self._rpc.tally.sent += len(heads)
             send_messages(self._sender, stream, heads, body)
 
     def finish(self, code: int = 0, text: str = "") -> None:
-        """End the stream with a status, after everything queued."""
+        """Close the stream with a status after all queued messages."""
         if self.is_open:
             self.count_end(code)
             send_status(self._sender, self._stream, code, text)
 
     def pause_reading(self) -> None:
-        """Stop granting flow-control credit; what the client has been granted still arrives."""
+        """Stop granting flow-control credit; data within the current window still arrives."""
         self._stream.is_paused = True
 
     def resume_reading(self) -> None:
@@ -245,11 +245,11 @@ class StreamCall(_Call):
             self._sender.replenish(stream)
 
     def count_received(self, messages: int) -> None:
-        """Count messages of the client."""
+        """Count messages received from the client."""
         self._rpc.tally.received += messages
 
     def count_end(self, code: int) -> None:
-        """Count the end of the stream, if that has not been done."""
+        """Count the stream's final status, at most once."""
         tally, self._tally = self._tally, None
         if tally is not None:
             tally.ended[code] += 1
@@ -258,43 +258,43 @@ class StreamCall(_Call):
 
 
 class StreamHandler(Protocol):
-    """The service's side of one streaming rpc; see the port of the same name in `rpc.call`."""
+    """The service side of one streaming RPC; mirrors `StreamHandler` in `kvstore.rpc.call`."""
 
     def message_received(self, message: bytes) -> None:
-        """A whole message of the client."""
+        """Handle one complete message from the client."""
         ...
 
     def half_closed(self) -> None:
-        """The client sends no more."""
+        """Handle the end of the client's messages."""
         ...
 
     def drained(self) -> None:
-        """`unsent_bytes` is low again."""
+        """Resume sending: `unsent_bytes` has fallen below the low-water mark."""
         ...
 
     def closed(self) -> None:
-        """Nothing can be sent any more."""
+        """Release resources: the stream is closed."""
         ...
 
 
 class UnaryRoute(NamedTuple):
-    """Serves a method with one request and one reply."""
+    """The handlers of a unary method."""
 
     handle: Callable[[UnaryCall, bytes], None]
     handle_each: Callable[[UnaryCalls, list[bytes]], None] | None = None
-    """The same for calls that arrived together: a fast path."""
+    """Fast path: handles a batch of calls that arrived together."""
     only_reads: bool = False
-    """Whether no call changes anything, so that calls of other methods may overtake it."""
+    """Whether the method is read-only, so that calls of other methods may be handled first."""
 
 
 class StreamRoute(NamedTuple):
-    """Serves a method with any number of messages each way."""
+    """The handler factory of a streaming method."""
 
     open: Callable[[StreamCall], StreamHandler]
 
 
 class Refusal(NamedTuple):
-    """Answers every call with the same status."""
+    """A route that fails every call with the same status."""
 
     code: int
     text: str
@@ -302,7 +302,7 @@ class Refusal(NamedTuple):
 
 
 class Rpc:
-    """gRPC's part of a request's head; read once per header block, which keeps it as `route`."""
+    """The gRPC fields of a request head, parsed once per header block and cached as `route`."""
 
     __slots__ = ("encoding", "metadata", "route", "tally", "timeout_s")
 
@@ -312,7 +312,7 @@ class Rpc:
         headers: Mapping[str, str],
         tally: Tally = UNCOUNTED,
     ) -> None:
-        """Raises BadMetadata."""
+        """Raises BadMetadata if a header is malformed."""
         self.route = route
         self.tally = tally
         self.encoding = headers.get("grpc-encoding")

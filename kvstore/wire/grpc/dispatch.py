@@ -1,4 +1,4 @@
-"""Makes calls of requests: finds their method, or refuses them in grpc-go's words."""
+"""Routes HTTP/2 requests to gRPC methods, or rejects them with grpc-go's error messages."""
 
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -23,16 +23,16 @@ from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Consumer, Stream
 
 HELD_BYTES_MAX: Final = 64 << 20
-"""How many bytes of unfinished messages a connection may hold, unless messages may be large."""
+"""Default limit on the bytes of incomplete messages that one connection may buffer."""
 _HELD_MESSAGES_MIN: Final = 8
-"""So many messages of the largest size always fit."""
+"""The limit is raised so that this many messages of the maximum size fit."""
 
 OpenPlain = Callable[[Sender, Stream, RequestHead], Consumer]
-"""Serves a request that is not gRPC."""
+"""Returns the consumer for a non-gRPC request."""
 
 
 _PLAIN: Final = object()
-"""The route of a request that is not gRPC."""
+"""Sentinel route for non-gRPC requests."""
 
 
 class Routes:
@@ -46,7 +46,7 @@ class Routes:
         self._services = {path.rpartition("/")[0] for path in methods}
 
     def find(self, head: RequestHead) -> UnaryRoute | StreamRoute | Refusal:
-        """Return the route that serves `head`, or grpc-go's refusal of it."""
+        """Return the route for `head`, or the error with which grpc-go would reject it."""
         if head.method != "POST":
             text = f'Received a HEADERS frame with :method "{head.method}" which should be POST'
             return Refusal(Code.INTERNAL, text, 405)
@@ -66,7 +66,7 @@ class Routes:
         return Refusal(Code.UNIMPLEMENTED, f"unknown service {service}")
 
     def tally(self, head: RequestHead, route: UnaryRoute | StreamRoute | Refusal) -> Tally:
-        """Return the tally of calls with this head."""
+        """Return the counters for this method and client version."""
         if isinstance(route, Refusal):
             return UNCOUNTED
         version = head.headers.get("client-api-version", UNKNOWN)
@@ -74,7 +74,7 @@ class Routes:
 
 
 class Dispatcher:
-    """Serves the requests of one connection (`http2.connection.Requests`)."""
+    """Dispatches the requests of one connection (implements `http2.connection.Requests`)."""
 
     def __init__(
         self, sender: Sender, routes: Routes, open_plain: OpenPlain, *, message_bytes_max: int
@@ -87,7 +87,7 @@ class Dispatcher:
         self.held_bytes_max = max(HELD_BYTES_MAX, _HELD_MESSAGES_MIN * message_bytes_max)
 
     def prepare(self, head: RequestHead) -> None:
-        """Tell gRPC from other requests by the content type, and find the method."""
+        """Detect gRPC by the content type, and look up the method."""
         if not head.headers.get("content-type", "").startswith("application/grpc"):
             head.route = _PLAIN
             return
@@ -99,7 +99,7 @@ class Dispatcher:
         head.route = rpc
 
     def open(self, stream: Stream, head: RequestHead) -> Consumer:
-        """Serve a request whose body may follow."""
+        """Return the consumer for the body of a new request."""
         rpc = head.route
         if type(rpc) is not Rpc:
             return self._open_plain(self.sender, stream, head)
@@ -126,7 +126,7 @@ class Dispatcher:
 
 
 class _Nobody:
-    """Consumes a request that has been answered already."""
+    """Discards the body of a request that has already been rejected."""
 
     expects_end = False
 
@@ -150,7 +150,7 @@ _NOBODY: Final = _Nobody()
 
 
 class _Body:
-    """Counts the bytes that a call's reader holds towards the bound of its connection."""
+    """Charges the bytes buffered for one call against the connection's limit."""
 
     __slots__ = ("_dispatcher", "_held_bytes", "_reader")
 
@@ -169,11 +169,11 @@ class _Body:
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether a message has begun and not ended."""
+        """Whether a message has been only partly received."""
         return self._held_bytes > 0
 
     def drop(self) -> None:
-        """Hold nothing any more."""
+        """Return the buffered bytes to the connection's budget."""
         self._hold(0)
 
     def _hold(self, held_bytes: int) -> None:
@@ -182,7 +182,7 @@ class _Body:
 
 
 class _UnaryConsumer:
-    """Collects the one message of a unary call."""
+    """Collects the single request message of a unary call."""
 
     __slots__ = ("_body", "_call", "_message", "_route", "expects_end")
 
@@ -238,7 +238,7 @@ class _UnaryConsumer:
 
 
 class _StreamConsumer:
-    """Hands a streaming call's messages to its handler as they come."""
+    """Passes a streaming call's messages to its handler as they arrive."""
 
     __slots__ = ("_body", "_call", "_handler", "_is_closed", "expects_end")
 
@@ -257,13 +257,13 @@ class _StreamConsumer:
 
     def data(self, payload: bytes) -> None:
         if not self._call.is_open:
-            return  # ended by us; the client has not got all of the answer yet
+            return  # we finished the call, but the response is still being sent
         try:
             messages = self._body.messages(payload)
         except BadMessage as error:
             self._fail(error.code, error.text)
             return
-        # A peer that stops within a message owes us its end; between messages it may rest.
+        # The stall timeout applies within a message; between messages a client may be idle.
         self.expects_end = self._body.is_unfinished
         self._call.count_received(len(messages))
         for message in messages:

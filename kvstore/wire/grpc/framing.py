@@ -1,4 +1,4 @@
-"""Cuts the body of a call into messages (gRPC over HTTP/2, "Length-Prefixed-Message")."""
+"""Splits the body of a call into messages (gRPC over HTTP/2, "Length-Prefixed-Message")."""
 
 import zlib
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ _GZIP_WINDOW: Final = 16 + zlib.MAX_WBITS
 
 
 class BadMessage(Exception):
-    """A message that ends its call with `code` and `text`, which are grpc-go's."""
+    """An invalid message, which fails its call with grpc-go's `code` and `text`."""
 
     def __init__(self, code: Code, text: str) -> None:
         super().__init__(text)
@@ -24,7 +24,7 @@ class BadMessage(Exception):
 
 
 class MessageReader:
-    """Cuts one call's body into messages. Holds at most one unfinished message."""
+    """Splits one call's body into messages, buffering at most one incomplete message."""
 
     __slots__ = ("_buffer", "_encoding", "_message_bytes_max")
 
@@ -35,20 +35,20 @@ class MessageReader:
 
     @property
     def held_bytes(self) -> int:
-        """Bytes of a message whose end has not arrived."""
+        """The number of bytes buffered for an incomplete message."""
         return len(self._buffer)
 
     def messages(self, data: bytes) -> Iterator[bytes]:
         """Yield the messages that `data` completes.
 
         Raises:
-            BadMessage: a message is too large, as its prefix tells before it is held, or it is
-                compressed in a way that was not agreed on.
+            BadMessage: a message is too large (detected from its prefix, before it is buffered),
+                or uses a compression that was not negotiated.
         """
         buffer = self._buffer
         if not buffer and len(data) >= PREFIX_BYTES:
             flag, length = PREFIX.unpack_from(data)
-            if PREFIX_BYTES + length == len(data):  # the usual case, without the buffer
+            if PREFIX_BYTES + length == len(data):  # common case: skip the buffer
                 yield self._message(flag, length, data[PREFIX_BYTES:])
                 return
         buffer += data
@@ -84,10 +84,10 @@ class MessageReader:
 
 
 def gunzipped(body: bytes, bytes_max: int) -> bytes:
-    """Return the inflated `body`; stop after `bytes_max` and one byte.
+    """Decompress `body`, producing at most `bytes_max + 1` bytes.
 
     Raises:
-        BadMessage: not gzip, cut short, or larger than `bytes_max`.
+        BadMessage: it is not gzip, is truncated, or expands to more than `bytes_max`.
     """
     inflater = zlib.decompressobj(_GZIP_WINDOW)
     try:

@@ -1,4 +1,4 @@
-"""gRPC's headers: timeouts, metadata, status texts (gRPC over HTTP/2, "Requests")."""
+"""gRPC headers: timeouts, metadata and status messages (gRPC over HTTP/2, "Requests")."""
 
 import binascii
 from base64 import b64decode
@@ -12,14 +12,14 @@ _RESERVED = frozenset(
 
 
 class BadMetadata(ValueError):
-    """A header that gRPC forbids; the text is for the client."""
+    """A header that gRPC forbids; the message is sent to the client."""
 
 
 def timeout_s(text: str) -> float:
-    """Return the seconds that a `grpc-timeout` asks for.
+    """Parse a `grpc-timeout` header into seconds.
 
     Raises:
-        BadMetadata: not 1 to 8 digits and a unit.
+        BadMetadata: it is not 1 to 8 digits followed by a unit.
     """
     digits, unit = text[:-1], text[-1:]
     scale = _UNITS_S.get(unit)
@@ -34,15 +34,15 @@ def timeout_s(text: str) -> float:
 
 
 def metadata_of(headers: Mapping[str, str]) -> dict[str, str]:
-    """Return a call's metadata: its headers less gRPC's own, `-bin` values decoded to latin-1.
+    """Return a call's metadata: the non-reserved headers, with `-bin` values decoded as latin-1.
 
     Raises:
-        BadMetadata: a `-bin` value that is no base64.
+        BadMetadata: a `-bin` value is not valid base64.
     """
     metadata: dict[str, str] = {}
     for name, value in headers.items():
         if name.endswith("-bin"):
-            # Repeated headers were joined with commas, each encoded on its own.
+            # Repeated headers were joined with commas; each part is encoded separately.
             metadata[name] = ",".join(_binary(name, part) for part in value.split(","))
         elif name not in _RESERVED:
             metadata[name] = value
@@ -52,7 +52,7 @@ def metadata_of(headers: Mapping[str, str]) -> dict[str, str]:
 def _binary(name: str, text: str) -> str:
     text = text.strip()
     try:
-        # Senders may leave the padding out.
+        # Senders may omit the padding.
         return b64decode(text + "=" * (-len(text) % 4), validate=True).decode("latin-1")
     except (binascii.Error, ValueError) as error:
         raise BadMetadata(f'malformed binary metadata "{text}" in header "{name}"') from error
@@ -62,7 +62,7 @@ _PLAIN = frozenset(range(0x20, 0x7F)) - {0x25}
 
 
 def percent_encoded(text: str) -> bytes:
-    """Return `text` as a `grpc-message`: UTF-8, all but printable ASCII as %XX."""
+    """Encode `text` for `grpc-message`: UTF-8, with everything but printable ASCII as %XX."""
     raw = text.encode("utf-8", "replace")
     if all(byte in _PLAIN for byte in raw):
         return raw

@@ -1,4 +1,4 @@
-"""gRPC's responses as HTTP/2 frames."""
+"""Encodes gRPC responses as HTTP/2 frames."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -15,19 +15,19 @@ _CONTENT_TYPE: Final = (b"content-type", b"application/grpc")
 _OK: Final = (b"grpc-status", b"0")
 
 FREQUENT: Final = (_CONTENT_TYPE, _OK)
-"""The fields worth a place in the peer's dynamic table."""
+"""The header fields that are inserted into the peer's dynamic table."""
 RESPONSE: Fields = (_STATUS_200, _CONTENT_TYPE)
 OK_TRAILERS: Fields = (_OK,)
 
 
 def send_reply(sender: Sender, stream: Stream, message: bytes) -> None:
-    """Answer a unary call with OK and `message`."""
+    """Complete a unary call with status OK and `message`."""
     send_messages(sender, stream, (message,))
     sender.end(stream, OK_TRAILERS)
 
 
 def begin_message(sender: Sender, stream: Stream, message_bytes: int) -> None:
-    """Send the response headers and a message's prefix; its bytes follow as data."""
+    """Send the response headers and a message's length prefix; the message follows as DATA."""
     sender.headers(stream, RESPONSE)
     sender.data(stream, PREFIX.pack(0, message_bytes))
 
@@ -35,10 +35,10 @@ def begin_message(sender: Sender, stream: Stream, message_bytes: int) -> None:
 def send_messages(
     sender: Sender, stream: Stream, heads: Sequence[bytes], body: bytes = b""
 ) -> None:
-    """Send a message for each of `heads`, all with the same `body` after it.
+    """Send one message per item of `heads`, each followed by `body`.
 
-    The response headers go first, if they have not gone yet. As many messages share a DATA frame as
-    fit into one.
+    Sends the response headers first if necessary. Packs as many messages as fit into each DATA
+    frame.
     """
     if not stream.is_open:
         return
@@ -47,7 +47,7 @@ def send_messages(
     if not body and len(heads) == 1:
         (message,) = heads
         prefix = PREFIX.pack(0, len(message))
-        if len(message) > sender.frame_bytes_max:  # it is not copied for the five bytes before it
+        if len(message) > sender.frame_bytes_max:  # avoid copying it just to prepend five bytes
             sender.data(stream, prefix)
             sender.data(stream, message)
         else:
@@ -58,7 +58,7 @@ def send_messages(
     for start in range(0, len(heads), fitting):
         some = heads[start : start + fitting]
         sizes = set(map(len, some))
-        if len(sizes) == 1:  # as nearly always: then the join does all the work
+        if len(sizes) == 1:  # common case: a single join builds the frame
             prefix = prefixes[sizes.pop()]
             sender.data(stream, b"%b%b%b" % (prefix, (body + prefix).join(some), body))
             continue
@@ -69,7 +69,7 @@ def send_messages(
 def send_status(
     sender: Sender, stream: Stream, code: int, text: str, *, http_status: int = 200
 ) -> None:
-    """End a call with its status: as trailers, or alone ("Trailers-Only") if nothing was sent."""
+    """Send a call's final status as trailers, or as "Trailers-Only" if nothing was sent before."""
     if not stream.is_open:
         return
     if code:
@@ -90,5 +90,5 @@ def send_status(
 
 
 def cancel(sender: Sender, stream: Stream) -> None:
-    """Abandon a call without a status."""
+    """Reset a call's stream without sending a status."""
     sender.reset(stream, ErrorCode.CANCEL)

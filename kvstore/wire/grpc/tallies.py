@@ -1,7 +1,7 @@
-"""Counts the calls of each method, and how they ended: for metrics, at a few additions a call.
+"""Per-method call counters for metrics, at the cost of a few additions per call.
 
-Calls that come and go together are added together. A call has succeeded once it is answered; if its
-client left before, it counts as cancelled when the answer comes.
+A batch of calls is counted in one addition. A call counts as successful when its response is sent,
+or as canceled if the client had disconnected by then.
 """
 
 from collections import Counter
@@ -12,21 +12,21 @@ from kvstore.base.errors import Code
 from kvstore.base.histogram import RPC_BOUNDS_S, Histogram
 
 VERSIONS_MAX = 100
-"""Clients choose the name of their version, so further ones are counted together."""
+"""Limits label cardinality: clients choose their version string, so the rest share one label."""
 _OTHER = "other"
 UNKNOWN = "unknown"
 
 
 class SlowCalls(NamedTuple):
-    """Which unary calls are reported one by one, and how."""
+    """The latency threshold for slow unary calls, and the callback that reports them."""
 
     above_s: float
     tell: Callable[[str, float, str], None]
-    """Called with the path, the seconds that the call took, and its client's address."""
+    """Called with the method path, the latency in seconds and the client's address."""
 
 
 class Tally:
-    """The counts of one method, for clients of one version."""
+    """The counters of one method for one client version."""
 
     __slots__ = (
         "_path",
@@ -48,50 +48,50 @@ class Tally:
         clock: Callable[[], float] | None = None,
         slow: SlowCalls | None = None,
     ) -> None:
-        """`clock` returns seconds; without it the time of calls is not measured."""
+        """`clock` returns seconds; without it, latency is not measured."""
         self._path = path
         self._slow = slow
         self.is_stream = is_stream
         self.clock = clock
         self.started = 0
         self.received = 0
-        """Messages."""
+        """Messages received."""
         self.sent = 0
         self.ended: Counter[int] = Counter()
-        """Calls by their status; those of unary methods that succeeded are `sent`."""
+        """Completed calls by status code; successful unary calls are counted in `sent` instead."""
         self.seconds = Histogram(RPC_BOUNDS_S)
 
     def took(self, seconds: float, client: str) -> None:
-        """Count the time of a unary call of the client at this address; tell of a slow one."""
+        """Record the latency of a unary call, and report the call if it was slow."""
         self.seconds.observe(seconds)
         if self._slow is not None and seconds > self._slow.above_s:
             self._slow.tell(self._path, seconds, client)
 
     def by_code(self) -> Iterator[tuple[int, int]]:
-        """Yield each status that calls ended with, and their number."""
+        """Yield (status code, number of calls) for the completed calls."""
         if not self.is_stream and self.sent:
             yield Code.OK, self.sent
         yield from sorted(self.ended.items())
 
 
 UNCOUNTED = Tally()
-"""For calls of no known method."""
+"""A throwaway tally for calls of unknown methods."""
 
 
 class Tallies:
-    """The tallies of a server, by path and version of the client."""
+    """All call counters of a server, by method path and client version."""
 
     def __init__(
         self, *, clock: Callable[[], float] | None = None, slow: SlowCalls | None = None
     ) -> None:
-        """`clock` returns seconds; without it no call is measured, and none is slow."""
+        """`clock` returns seconds; without it, latency is not measured or reported."""
         self._clock = clock
         self._slow = slow
         self._tallies: dict[tuple[str, str], Tally] = {}
         self._versions: set[str] = set()
 
     def of(self, path: str, version: str, *, is_stream: bool) -> Tally:
-        """Return the tally of a method that is served."""
+        """Return the tally of a known method, creating it on first use."""
         if version not in self._versions:
             if len(self._versions) >= VERSIONS_MAX:
                 version = _OTHER

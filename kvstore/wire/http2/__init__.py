@@ -1,23 +1,22 @@
-"""The server's half of HTTP/2 (RFC 9113, RFC 7541), without I/O.
+"""The server side of HTTP/2 (RFC 9113, RFC 7541), without I/O.
 
 ```
-bytes → connection.receive → header_decoder, request_head → Requests.open → Consumer
-bytes ← sender.take ← headers, data, end, respond ← the answer
+  bytes → connection.receive → header_decoder, request_head → Requests.open → Consumer
+  bytes ← sender.take ← headers, data, end, respond ← handler
 ```
 
-- `connection`: the state machine of one client's connection; owns its streams' receiving half.
-- `sender`: windows and queues of the sending half. Data wait in their stream, never in the socket's
-  buffer alone, so that a slow reader can be seen and bounded.
-- `stream`, `stream_ids`: the state of streams, for both halves. `frames`, `errors`, `abuse`: bytes,
-  codes, limits.
-- `header_blocks`, `header_decoder`, `header_encoder`, `request_head`: headers, and their
-  compression.
-- `plain`: requests that are not gRPC.
+- `connection`: the state machine of one connection, and the receiving side of its streams.
+- `sender`: send windows and queues. Pending data is queued per stream, not only in the socket
+  buffer, so that slow readers can be detected and limited.
+- `stream`, `stream_ids`: stream state. `frames`, `errors`, `abuse`: framing, error codes and rate
+  limits.
+- `header_blocks`, `header_decoder`, `header_encoder`, `request_head`: headers and HPACK.
+- `exchange`: non-gRPC requests.
+- `fast`: batches requests that have a cached header block and a single-frame body, without
+  decoding headers or creating consumers.
 
-Invariants: the outcome never depends on how bytes were cut into segments; an error of the peer ends
-one stream or the connection, never raises to the shell; all that a peer can make us hold is
-bounded (header lists, unfinished bodies, resets and control frames a second, unsent bytes).
-
-The fast path is in `fast`: it takes requests in one piece whose header block was seen before at the
-same version of the dynamic table. Then no header is decoded, and no consumer made.
+Invariants: the result never depends on how the input was segmented. A peer's error closes one
+stream or the connection, and never raises to the caller. Everything that a peer can make us buffer
+or process is bounded: header lists, incomplete bodies, resets and control frames per second, and
+unsent bytes.
 """

@@ -1,14 +1,13 @@
-"""Limits on frames and calls that cost us more than the peer.
+"""Rate limits on frames and calls that cost the server more than the peer.
 
-Good clients seldom send some kinds of frames: too many of them end the connection
-(ENHANCE_YOUR_CALM). Calls that are given up do not: a thousand may have the same deadline, and
-watches and locks on the connection should outlive them. A client that opens streams only to reset
-them is read more slowly.
+A flood of control frames closes the connection with ENHANCE_YOUR_CALM. A flood of canceled calls
+does not, because a thousand calls may share a deadline, and the watches and locks on that
+connection should survive. Instead, a client that keeps opening and resetting streams is throttled.
 """
 
 PING_STRIKES_MAX = 2
 PING_WITHOUT_STREAM_INTERVAL_S = 7200.0
-"""Pings with no stream open are not permitted: grpc-go counts those closer than two hours."""
+"""As in grpc-go, pings without an open stream are strikes if less than two hours apart."""
 
 
 class RateLimit:
@@ -22,7 +21,7 @@ class RateLimit:
         self._count = 0
 
     def is_exceeded(self, now: float) -> bool:
-        """Count one event at `now`; return whether it is one too many."""
+        """Count one event at `now`; return whether the limit is exceeded."""
         if now - self._since >= 1.0:
             self._since = now
             self._count = 0
@@ -31,10 +30,10 @@ class RateLimit:
 
 
 class PingPolicy:
-    """grpc-go's enforcement (internal/transport/http2_server.go handlePing).
+    """The keepalive enforcement policy of grpc-go (`handlePing` in http2_server.go).
 
-    A ping too soon is a strike, and a response sent to the client forgives its strikes, so that
-    pings which measure bandwidth while data flows are free.
+    A ping that comes too soon is a strike. Sending a response clears the strikes, so the pings that
+    estimate bandwidth while data is flowing are not penalized.
     """
 
     __slots__ = ("_interval_min_s", "_last_ping", "_strikes")
@@ -45,9 +44,9 @@ class PingPolicy:
         self._strikes = 0
 
     def is_violated(self, now: float, *, has_streams: bool, has_responded: bool) -> bool:
-        """Judge a ping at `now`; return whether the client must go.
+        """Record a ping at `now`; return whether the connection must be closed.
 
-        `has_responded`: HEADERS or DATA have been sent to it since the last ping.
+        `has_responded` is whether HEADERS or DATA have been sent since the last ping.
         """
         since = now - self._last_ping
         self._last_ping = now

@@ -1,7 +1,7 @@
-"""The server's side of one HTTP/2 connection (RFC 9113), without I/O.
+"""The server side of one HTTP/2 connection (RFC 9113), without I/O.
 
-`receive` takes the bytes that arrived and calls `Requests` and the streams' consumers; the bytes to
-send collect in `sender`. The result is the same however the bytes were cut into segments.
+`receive` parses incoming bytes and calls `Requests` and the streams' consumers; output accumulates
+in `sender`. The result does not depend on how the input was segmented.
 """
 
 from collections.abc import Callable
@@ -55,35 +55,35 @@ from kvstore.wire.http2.stream import Consumer, Stream
 from kvstore.wire.http2.stream_ids import StreamIds
 
 STREAM_WINDOW: Final = 1 << 20
-"""How much a client may send on a stream before we acknowledge it."""
+"""The receive window of each stream."""
 CONNECTION_WINDOW: Final = 16 << 20
 STREAMS_UNLIMITED: Final = 2**32 - 1
 CONTROL_FRAMES_PER_S_MAX: Final = 1000
-"""SETTINGS and empty DATA: frames that cost us work and the peer nothing."""
+"""Limit on SETTINGS and empty DATA frames, which are cheap to send but cost us work."""
 
 _SHUTDOWN_PING: Final = b"shutdown"
 _KEEPALIVE_PING: Final = b"is alive"
 
 
 class Requests(Protocol):
-    """Serves the requests of a connection."""
+    """Handles the requests of a connection."""
 
     def prepare(self, head: RequestHead) -> None:
-        """Set `route` of a new head."""
+        """Set `route` on a newly decoded request head."""
         ...
 
     def open(self, stream: Stream, head: RequestHead) -> Consumer:
-        """Serve a request whose body may follow."""
+        """Return the consumer for the body of a new request."""
         ...
 
 
 class ServerConnection:
     """One client's connection.
 
-    After an error by the peer `is_closing` is true: flush `sender`, then close.
+    After a protocol error `is_closing` is true; the caller must flush `sender` and close.
     """
 
-    def __init__(  # noqa: PLR0913 - all but the first have names
+    def __init__(  # noqa: PLR0913  # all but the first are keyword-only
         self,
         requests_of: Callable[[Sender], Requests],
         *,
@@ -93,13 +93,14 @@ class ServerConnection:
         rest: Callable[[], None],
         now: float,
     ) -> None:
-        """`wake` is called when there is something to send.
+        """`wake` is called when there is output to send.
 
-        `rest` is called when the client gives up too many calls: read nothing from it for a second.
+        `rest` is called when the client cancels too many calls; the caller should then stop reading
+        from it for a second.
         """
         self.is_closing = False
         self.is_ready = False
-        """The peer's preface and first SETTINGS have arrived."""
+        """Whether the peer's preface and first SETTINGS have arrived."""
         self._limits = limits
         self._now = now
         self._preface = PREFACE
@@ -135,10 +136,10 @@ class ServerConnection:
         }
         self._greet()
 
-    # --- calls of the shell
+    # --- called by the I/O layer
 
     def receive(self, data: bytes, now: float) -> None:
-        """Take the bytes that arrived at `now` (monotonic seconds)."""
+        """Process bytes received at `now` (monotonic seconds)."""
         self._now = self._last_received = now
         self._ping_sent_at = None
         if self.is_closing:
@@ -155,45 +156,45 @@ class ServerConnection:
             self.fail(failure.code, failure.text)
 
     def fail(self, code: ErrorCode, text: str) -> None:
-        """End the connection with GOAWAY."""
+        """Close the connection with GOAWAY."""
         if not self.is_closing:
             self.is_closing = True
             self.accepts_streams = False
             self.sender.put(goaway_frame(self._ids.last, code, text))
 
     def begin_shutdown(self) -> None:
-        """Announce the end of the connection.
+        """Start a graceful shutdown with GOAWAY and a PING.
 
-        The client's answer to the PING calls `finish_shutdown`. Streams that the client opened
-        before it heard of the end are still served (RFC 9113 §6.8).
+        The PING's acknowledgment triggers `finish_shutdown`. Streams that the client opened before
+        it received the GOAWAY are still served (RFC 9113 §6.8).
         """
         if self.accepts_streams:
             self.sender.put(goaway_frame(STREAM_ID_MASK, ErrorCode.NO_ERROR))
             self.sender.put(ping_frame(_SHUTDOWN_PING, is_ack=False))
 
     def finish_shutdown(self) -> None:
-        """Accept no stream from now on; those open go on."""
+        """Stop accepting new streams; open streams continue."""
         if self.accepts_streams:
             self.accepts_streams = False
             self.sender.put(goaway_frame(self._ids.last, ErrorCode.NO_ERROR))
 
     @property
     def is_finished(self) -> bool:
-        """Whether to close once `sender` is flushed: failed, or shut down and nothing left."""
+        """Whether to close once `sender` is flushed: after an error, or a completed shutdown."""
         return self.is_closing or (not self.accepts_streams and not self._streams)
 
     def lost(self) -> None:
-        """Abort every open stream, since nothing can be sent any more."""
+        """Abort every open stream, because the connection was lost."""
         self.is_closing = True
         for stream in list(self._streams.values()):
             self._abort(stream)
-        self._receivers.clear()  # a cycle of references, which only the collector would free
+        self._receivers.clear()  # break a reference cycle
 
     def tick(self, now: float) -> None:
-        """End the streams whose requests do not go on; called about once a second.
+        """Reset streams whose request body has stalled; called about once a second.
 
-        A client may read slowly: the data that wait for it are bounded, and `keep_alive` and TCP
-        find clients that are gone.
+        Slow readers are not timed out: their queued data is bounded, and `keep_alive` and TCP
+        detect dead clients.
         """
         self._now = now
         timeout_s = self._limits.stalled_request_timeout_s
@@ -211,7 +212,7 @@ class ServerConnection:
                 self._abort(stream)
 
     def keep_alive(self, now: float, *, interval_s: float, timeout_s: float) -> bool:
-        """Ping a peer silent for `interval_s`; False if it has not answered for `timeout_s`."""
+        """Ping a peer that was silent for `interval_s`; return False after `timeout_s` more."""
         if self._ping_sent_at is not None:
             return now - self._ping_sent_at < timeout_s
         if now - self._last_received >= interval_s:
@@ -219,7 +220,7 @@ class ServerConnection:
             self.sender.put(ping_frame(_KEEPALIVE_PING, is_ack=False))
         return True
 
-    # --- the start
+    # --- connection preface
 
     def _greet(self) -> None:
         limits = self._limits
@@ -242,7 +243,7 @@ class ServerConnection:
     # --- frames
 
     def _receive_frames(self, data: bytes, end: int) -> int:
-        """Take every whole frame; return the position after the last."""
+        """Process every complete frame; return the position after the last one."""
         position = 0
         length_kind: int  # typed, so that compiled code compares integers, not objects
         flags: int
@@ -268,7 +269,7 @@ class ServerConnection:
             raise ConnectionFailed(ErrorCode.PROTOCOL_ERROR, "SETTINGS expected")
         check_frame(kind, stream_id, len(payload))
         receive = self._receivers.get(kind)
-        if receive is not None:  # else an unknown kind, or GOAWAY: open streams go on
+        if receive is not None:  # unknown types and GOAWAY are ignored
             receive(flags, stream_id, payload)
 
     # --- HEADERS and CONTINUATION
@@ -314,7 +315,7 @@ class ServerConnection:
             self._refuse(stream_id, ErrorCode.PROTOCOL_ERROR)
             return
         if not self.accepts_streams:
-            return  # GOAWAY has told the client that this stream is not served
+            return  # our GOAWAY already tells the client that this stream is not served
         if self._is_full():
             # Not counted as abuse: a client may open many streams before it sees our SETTINGS.
             self._ids.note_reset(stream_id)
@@ -326,7 +327,7 @@ class ServerConnection:
         self._begin(stream, head, is_end=is_end)
 
     def _begin(self, stream: Stream, head: RequestHead, *, is_end: bool) -> None:
-        """Have the request of a new stream served."""
+        """Dispatch the request of a new stream."""
         consumer = self._requests.open(stream, head)
         if stream.is_open:
             stream.consumer = consumer
@@ -335,7 +336,7 @@ class ServerConnection:
 
     def _receive_trailers(self, stream_id: int, block: bytes, *, is_end: bool) -> None:
         try:
-            # Decoded in any case: the tables must agree for the blocks to come.
+            # Always decode the block, to keep the HPACK table in sync with the peer's.
             check_trailers(self._blocks.fields(block))
             is_malformed = not is_end
         except (HeaderListTooLarge, MalformedRequest):
@@ -354,9 +355,9 @@ class ServerConnection:
             self._deliver(stream, b"", is_end=True)
 
     def _is_full(self) -> bool:
-        """Whether no further stream is served now; clients try refused streams again.
+        """Whether new streams must be refused for now; clients retry refused streams.
 
-        A client that has much unread must still be heard, or its WINDOW_UPDATEs would be missed.
+        Pausing reads is not an option, because it would block the client's WINDOW_UPDATEs.
         """
         limits = self._limits
         return (
@@ -409,12 +410,12 @@ class ServerConnection:
             self.sender.replenish(stream)
 
     def _acknowledge(self) -> None:
-        # At once, read or not: a connection window held back by one stream would stop all others.
-        # The streams' windows and message limits bound the bytes that a peer can make us hold.
+        # Replenish the connection window even for unconsumed data, or one stream could block all
+        # others. Stream windows and message limits bound how much a peer can make us buffer.
         self.sender.put(window_update_frame(0, self._unacknowledged_bytes))
         self._unacknowledged_bytes = 0
 
-    # --- the other frames
+    # --- other frames
 
     def _receive_window_update(self, _flags: int, stream_id: int, payload: bytes) -> None:
         increment = int.from_bytes(payload, "big") & STREAM_ID_MASK
@@ -477,10 +478,10 @@ class ServerConnection:
     def _receive_priority(self, _flags: int, stream_id: int, payload: bytes) -> None:
         check_priority(stream_id, payload)
 
-    # --- ends of streams
+    # --- closing streams
 
     def _check_not_idle(self, stream_id: int) -> None:
-        # After GOAWAY a client's ids are no longer followed: it may have used any odd one.
+        # After GOAWAY we stop tracking the client's ids, so it may have used any odd one.
         if self._ids.is_idle(stream_id) and (self.accepts_streams or not stream_id & 1):
             raise ConnectionFailed(ErrorCode.PROTOCOL_ERROR, "frame on an idle stream")
 
@@ -491,7 +492,7 @@ class ServerConnection:
         self.sender.put(rst_stream_frame(stream_id, code))
 
     def _reset(self, stream: Stream, code: ErrorCode) -> None:
-        """End a stream because the peer made an error."""
+        """Reset a stream because of a peer's error."""
         self._refuse(stream.id, code)
         self._abort(stream)
 
@@ -502,6 +503,6 @@ class ServerConnection:
             consumer.aborted()
 
     def _count_abandoned(self) -> None:
-        # Resets that the peer provokes count like its own: both make us open streams for nothing.
+        # Resets that the peer provokes count like its own: both waste the work of opening a stream.
         if self._abandoned.is_exceeded(self._now):
             self._rest()

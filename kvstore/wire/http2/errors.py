@@ -1,4 +1,4 @@
-"""Errors of HTTP/2: each ends one stream or the whole connection (RFC 9113 §5.4)."""
+"""HTTP/2 stream errors and connection errors (RFC 9113 §5.4)."""
 
 from enum import IntEnum
 
@@ -6,7 +6,7 @@ from kvstore.base.errors import ProtocolError
 
 
 class ErrorCode(IntEnum):
-    """RFC 9113 §7."""
+    """HTTP/2 error codes (RFC 9113 §7)."""
 
     NO_ERROR = 0
     PROTOCOL_ERROR = 1
@@ -25,7 +25,7 @@ class ErrorCode(IntEnum):
 
 
 class ConnectionFailed(ProtocolError):
-    """The peer broke the protocol for the whole connection: GOAWAY with `code`, then close."""
+    """A connection error: send GOAWAY with `code`, then close."""
 
     def __init__(self, code: ErrorCode, text: str) -> None:
         super().__init__(f"{code.name}: {text}")
@@ -38,4 +38,4 @@ class MalformedRequest(ProtocolError):
 
 
 class HeaderListTooLarge(ProtocolError):
-    """A header list over the limit; it was decoded to the end, so the tables still agree."""
+    """A header list over the size limit. It was fully decoded, so HPACK state is still in sync."""

@@ -1,8 +1,7 @@
-"""The frames of HTTP/2 (RFC 9113 §4.1, §6) as bytes.
+"""Encoding and validation of HTTP/2 frames (RFC 9113 §4.1, §6).
 
-A frame is a 9-byte head and a payload. The head is read and written as three integers, the 24-bit
-length and the 8-bit type sharing the first: one `unpack_from` instead of index arithmetic halves
-the cost of a frame.
+A frame is a 9-byte header and a payload. The header is packed as three integers, the first of which
+holds both the 24-bit length and the 8-bit type, so that one `unpack_from` reads it.
 """
 
 from collections.abc import Callable, Mapping
@@ -13,11 +12,11 @@ from typing import Final
 from kvstore.wire.http2.errors import ConnectionFailed, ErrorCode
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-"""The first bytes of every client (RFC 9113 §3.4)."""
+"""The connection preface that every client sends first (RFC 9113 §3.4)."""
 
 FRAME_HEAD_BYTES: Final = 9
 FRAME_START_BYTES: Final = 5
-"""Of them length, kind and flags; then the stream id."""
+"""The length, type and flags in a frame header; the stream id follows them."""
 FRAME_BYTES_MAX: Final = 16_384
 """The largest payload we accept: the protocol's default, never raised by our SETTINGS."""
 WINDOW_MAX: Final = 2**31 - 1
@@ -50,7 +49,7 @@ _SETTING: Final = Struct(">HI")
 
 
 class Setting(IntEnum):
-    """RFC 9113 §6.5.2."""
+    """SETTINGS parameters (RFC 9113 §6.5.2)."""
 
     HEADER_TABLE_SIZE = 1
     ENABLE_PUSH = 2
@@ -75,7 +74,7 @@ SETTINGS_ACK: Final = frame(SETTINGS, ACK, 0)
 
 
 def ping_frame(payload: bytes, *, is_ack: bool) -> bytes:
-    """Return a PING; `payload` is the 8 bytes that come back."""
+    """Return a PING frame; the peer echoes its 8-byte `payload`."""
     return frame(PING, ACK if is_ack else 0, 0, payload)
 
 
@@ -96,7 +95,7 @@ def goaway_frame(last_stream_id: int, code: ErrorCode, text: str = "") -> bytes:
 
 
 def header_frames(stream_id: int, block: bytes, *, end_stream: bool, frame_bytes_max: int) -> bytes:
-    """Return HEADERS, and CONTINUATION frames if `block` is longer than a frame may be."""
+    """Return a HEADERS frame, plus CONTINUATION frames if `block` exceeds the frame size."""
     flags = END_STREAM if end_stream else 0
     if len(block) <= frame_bytes_max:
         return frame(HEADERS, flags | END_HEADERS, stream_id, block)
@@ -115,11 +114,10 @@ _GOAWAY_BYTES_MIN: Final = 8
 
 
 def check_frame(kind: int, stream_id: int, size: int) -> None:
-    """Check the rules for frames of `kind` that hold in every state (RFC 9113 §6).
+    """Check the rules for a frame type that apply in every state (RFC 9113 §6).
 
     Raises:
-        ConnectionFailed: on a stream where it belongs to the connection or the reverse, or of a
-            length that `kind` cannot have.
+        ConnectionFailed: the stream id or the length is invalid for `kind`.
     """
     if kind in _ON_CONNECTION if stream_id else kind in _ON_STREAM:
         raise ConnectionFailed(ErrorCode.PROTOCOL_ERROR, f"frame {kind} on stream {stream_id}")
@@ -142,16 +140,16 @@ def without_priority(stream_id: int, payload: bytes) -> bytes:
 
 
 def check_priority(stream_id: int, payload: bytes) -> None:
-    """Check a priority, which begins `payload`; raises as `without_priority`."""
+    """Validate the priority field at the start of `payload`; raises like `without_priority`."""
     if int.from_bytes(payload[:4], "big") & STREAM_ID_MASK == stream_id:
         raise ConnectionFailed(ErrorCode.PROTOCOL_ERROR, "stream depends on itself")
 
 
 def setting_values(payload: bytes) -> list[tuple[int, int]]:
-    """Return the pairs of a SETTINGS payload, in order, after checking each.
+    """Validate a SETTINGS payload and return its (identifier, value) pairs in order.
 
     Raises:
-        ConnectionFailed: a length or value that RFC 9113 §6.5 forbids.
+        ConnectionFailed: it has a length or value that RFC 9113 §6.5 forbids.
     """
     if len(payload) % _SETTING.size:
         raise ConnectionFailed(ErrorCode.FRAME_SIZE_ERROR, "length of SETTINGS")

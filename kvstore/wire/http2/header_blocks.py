@@ -1,9 +1,9 @@
-"""A connection's header blocks: put together from frames, decoded, and remembered.
+"""Reassembles, decodes and caches the header blocks of a connection.
 
-A client that makes the same call again sends the same block, once its fields are in the dynamic
-table. The head that a block decodes to is kept with the version of the table, and valid at that
-version only. So nothing is cleared when a call inserts a field (grpc-go's `grpc-timeout`): old
-entries leave as new ones come.
+A client that repeats a call sends an identical block once its fields are in the dynamic table. Each
+decoded head is cached with the table's version, and is valid only at that version. So an insertion
+(such as grpc-go's `grpc-timeout`) does not need to clear the cache; stale entries are evicted in
+FIFO order.
 """
 
 from kvstore.base.limits import Limits
@@ -16,7 +16,7 @@ _HEAD_BLOCK_BYTES_MAX = 1024
 
 
 class HeaderBlocks:
-    """The blocks of one connection, in the order they arrived: the order is the tables' state."""
+    """The header blocks of one connection. HPACK is stateful, so they must be decoded in order."""
 
     __slots__ = (
         "_bytes_max",
@@ -33,21 +33,21 @@ class HeaderBlocks:
     def __init__(self, limits: Limits) -> None:
         self.decoder = HeaderDecoder(list_bytes_max=limits.header_list_bytes_max)
         self.heads: dict[bytes, tuple[int, RequestHead]] = {}
-        """Block to (table version, head); valid only at that version."""
+        """Maps a block to (table version, head); an entry is valid only at that version."""
         self.is_unfinished = False
-        """Only CONTINUATION may follow."""
+        """Whether a block is incomplete, so that only CONTINUATION may follow."""
         self.stream_id = 0
-        """The stream of the unfinished block."""
+        """The stream id of the incomplete block."""
         self.flags = 0
         self._parts: list[bytes] = []
         self._size = 0
         self._frames_max = limits.continuation_frames_max + 1
-        # Fields that the table holds take one byte, so a legal block is seldom larger than its
-        # list. Twice that bounds the work of decoding a list that is then refused.
+        # Indexed fields take one byte, so a valid block is rarely larger than its header list. A
+        # limit of twice the list size bounds the work of decoding a list that is then rejected.
         self._bytes_max = 2 * limits.header_list_bytes_max
 
     def begin(self, stream_id: int, flags: int, part: bytes) -> None:
-        """Take the part that HEADERS without END_HEADERS brought."""
+        """Start a block with the fragment of a HEADERS frame that lacks END_HEADERS."""
         self.stream_id = stream_id
         self.flags = flags
         self.is_unfinished = True
@@ -55,10 +55,10 @@ class HeaderBlocks:
         self._size = len(part)
 
     def append(self, part: bytes) -> None:
-        """Take the part of a CONTINUATION.
+        """Append the fragment of a CONTINUATION frame.
 
         Raises:
-            ConnectionFailed: none was expected, or they are too many.
+            ConnectionFailed: no CONTINUATION was expected, or the block is too long.
         """
         if not self.is_unfinished:
             raise ConnectionFailed(ErrorCode.PROTOCOL_ERROR, "CONTINUATION without HEADERS")
@@ -68,21 +68,21 @@ class HeaderBlocks:
             raise ConnectionFailed(ErrorCode.ENHANCE_YOUR_CALM, "header block too long")
 
     def finish(self) -> bytes:
-        """Return the whole block."""
+        """Return the reassembled block."""
         block = b"".join(self._parts)
         self._parts.clear()
         self.is_unfinished = False
         return block
 
     def fields(self, block: bytes) -> list[Field]:
-        """Return the fields of a block; raises as `HeaderDecoder.decode`."""
+        """Decode a block into fields; raises like `HeaderDecoder.decode`."""
         return self.decoder.decode(block)
 
     def head(self, block: bytes) -> RequestHead:
-        """Return the request head that `block` means now.
+        """Decode `block` into a request head, using the cache if possible.
 
         Raises:
-            MalformedRequest: see `request_head`; and as `HeaderDecoder.decode`.
+            MalformedRequest: see `request_head`. Also raises like `HeaderDecoder.decode`.
         """
         decoder = self.decoder
         version = decoder.version
@@ -91,7 +91,7 @@ class HeaderBlocks:
             return known[1]
         head = request_head(decoder.decode(block))
         if decoder.version == version and len(block) <= _HEAD_BLOCK_BYTES_MAX:
-            self.heads.pop(block, None)  # so that a renewed entry counts as new
+            self.heads.pop(block, None)  # move a refreshed entry to the back of the queue
             if len(self.heads) >= _HEADS_MAX:
                 del self.heads[next(iter(self.heads))]
             self.heads[block] = (version, head)

@@ -1,9 +1,9 @@
-"""Header blocks into header fields (RFC 7541), fast when every block changes the table.
+"""An HPACK decoder (RFC 7541) that stays fast when every block changes the dynamic table.
 
-grpc-go inserts each call's `grpc-timeout` into the dynamic table, so a cache of whole blocks is not
-enough. A field is checked and classified once, when it enters the table; a block of indexed fields
-then costs about 0.1 µs a field, against 1 µs in the `hpack` library, whose tables and Huffman code
-are used here. Tests hold this decoder against the library's.
+grpc-go inserts each call's `grpc-timeout` into the dynamic table, so caching whole blocks is not
+enough. Each field is validated and classified once, when it enters the table, which makes indexed
+fields much cheaper than in the `hpack` library. That library provides the static and Huffman
+tables, and tests compare this decoder with it.
 """
 
 import re
@@ -23,10 +23,10 @@ from kvstore.wire.http2.errors import ConnectionFailed, ErrorCode, HeaderListToo
 REGULAR, METHOD, SCHEME, AUTHORITY, PATH, MALFORMED = range(6)
 
 Field = tuple[int, str, str, int]
-"""Kind, name, value (both latin-1), size by RFC 7541 §4.1. Quicker to make than a class."""
+"""Kind, name, value (both latin-1) and size (RFC 7541 §4.1). Cheaper to create than an object."""
 
 TABLE_BYTES_MAX = HeaderTable.DEFAULT_SIZE
-"""The dynamic table that peers may use with us: the protocol's default."""
+"""The maximum size of our dynamic table: the protocol's default."""
 
 _FIRST_DYNAMIC = HeaderTable.STATIC_TABLE_LENGTH + 1
 _ENTRY_OVERHEAD = 32
@@ -53,19 +53,19 @@ _BAD_VALUE = re.compile(r"[\0\r\n]|^[ \t]|[ \t]\Z").search
 _names: dict[bytes, tuple[int, str]] = {}
 
 _HUFFMAN_STEPS_MAX = 8192
-"""A client could provoke all 65,536, which take 10 MB; real text uses a few thousand."""
+"""Cache limit. A client could force all 65,536 entries (10 MB); real text needs a few thousand."""
 
 _huffman_steps: dict[int, tuple[int, bytes, int]] = {}
 
 
 def field_of(name: bytes, value: bytes) -> Field:
-    """Return the field with its kind: MALFORMED if RFC 9113 §8.2 forbids it."""
+    """Build and classify a field; its kind is MALFORMED if RFC 9113 §8.2 forbids it."""
     known = _names.get(name)
     if known is None:
         known = _kind_and_text(name)
     kind, name_text = known
     value_text = value.decode("latin-1")
-    # Printable ASCII without spaces needs no closer look.
+    # Skip the regular expression for printable ASCII without spaces.
     if not (value_text.isascii() and value_text.isprintable() and " " not in value_text) and (
         _BAD_VALUE(value_text) is not None
     ):
@@ -90,10 +90,10 @@ _STATIC_NAMES = [name for name, _ in HeaderTable.STATIC_TABLE]
 
 
 class HeaderDecoder:
-    """The receiving half of a connection's header compression.
+    """The HPACK decoder of one connection.
 
-    `version` changes whenever the dynamic table does: the same block decoded at the same version
-    gives the same fields, so blocks can be cached.
+    `version` changes whenever the dynamic table does. The same block at the same version decodes to
+    the same fields, so blocks can be cached.
     """
 
     __slots__ = ("_bytes", "_bytes_max", "_entries", "_list_bytes_max", "_names", "version")
@@ -110,8 +110,8 @@ class HeaderDecoder:
         """Return the fields of `block` in order.
 
         Raises:
-            ConnectionFailed: the block is no header block; the tables no longer agree.
-            HeaderListTooLarge: over the limit, but wholly decoded: the connection can go on.
+            ConnectionFailed: the block is invalid, so the HPACK tables are out of sync.
+            HeaderListTooLarge: the list exceeds the limit; the connection remains usable.
         """
         try:
             return self._decode(block)
@@ -221,13 +221,13 @@ def _string(block: bytes, position: int) -> tuple[bytes, int]:
 
 
 def huffman_text(raw: bytes) -> bytes:
-    """Return the text that `raw` encodes (RFC 7541 §5.2), decoded a byte at a time.
+    """Decode a Huffman-coded string (RFC 7541 §5.2), one byte at a time.
 
-    The `hpack` library steps by half bytes. Two of its steps are joined here on first use and kept:
-    a `grpc-timeout`, which differs in every call, takes 1 µs in place of 3.5.
+    The `hpack` library's state table advances by nibbles. Pairs of its transitions are combined and
+    cached on first use, which speeds up `grpc-timeout`, a value that differs in every call.
 
     Raises:
-        HPACKDecodingError: a code that does not exist, or wrong padding.
+        HPACKDecodingError: an invalid code or invalid padding.
     """
     steps = _huffman_steps
     text = bytearray()

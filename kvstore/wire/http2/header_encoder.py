@@ -1,8 +1,8 @@
-"""Encodes response fields as header blocks (RFC 7541), a frequent field in one byte.
+"""An HPACK encoder (RFC 7541) that encodes each frequent field in one byte.
 
-The few fields that every response carries enter the peer's dynamic table once and stay there,
-since nothing else is ever inserted; everything else goes as a literal. So indexes never move,
-and once all frequent fields are in, the same fields always give the same bytes (`is_primed`).
+The few fields that every response carries are inserted into the peer's dynamic table once; all
+others are sent as literals and never inserted. So indexes are stable, and once all frequent fields
+are in the table (`is_primed`), the same fields always encode to the same bytes.
 """
 
 from collections.abc import Sequence
@@ -23,7 +23,7 @@ _ENTRY_OVERHEAD = 32
 
 
 class HeaderEncoder:
-    """The sending half of a connection's header compression."""
+    """The HPACK encoder of one connection."""
 
     __slots__ = (
         "_frequent",
@@ -42,11 +42,11 @@ class HeaderEncoder:
         self._table_bytes = HeaderTable.DEFAULT_SIZE
         self._size_updates: list[int] = []
         self._known: dict[Fields, bytes] = {}
-        """The blocks of fields that are all in a table: they stay the same."""
+        """Cached blocks that consist only of indexed fields."""
         self.is_primed = False
 
     def set_table_size(self, size: int) -> None:
-        """Obey the peer's SETTINGS_HEADER_TABLE_SIZE; announced in the next block (§4.2)."""
+        """Apply the peer's SETTINGS_HEADER_TABLE_SIZE; the next block announces it (§4.2)."""
         size = min(size, HeaderTable.DEFAULT_SIZE)
         if size == self._table_bytes:
             return
@@ -58,14 +58,14 @@ class HeaderEncoder:
         self.is_primed = False
 
     def encode(self, fields: Fields) -> bytes:
-        """Return the block; it must be sent before the next one is encoded."""
+        """Encode a header block; blocks must be sent in the order in which they are encoded."""
         if fields in self._known:
             return self._known[fields]
         pieces: list[bytes] = [_integer(size, 0x1F, 0x20) for size in self._size_updates]
         self._size_updates.clear()
         pieces += [self._field(field) for field in fields]
         block = b"".join(pieces)
-        if self.is_primed and len(block) == len(fields):  # a byte for each: none is a literal
+        if self.is_primed and len(block) == len(fields):  # one byte per field: no literals
             self._known[fields] = block
         return block
 
@@ -93,7 +93,7 @@ def _literal(name: bytes, value: bytes, mask: int, pattern: int) -> bytes:
 
 
 def _integer(value: int, mask: int, pattern: int) -> bytes:
-    """Return an integer with `mask` prefix bits below `pattern` (§5.1)."""
+    """Encode an integer in the prefix bits `mask`, after the high bits `pattern` (§5.1)."""
     if value < mask:
         return bytes((pattern | value,))
     pieces = bytearray((pattern | mask,))

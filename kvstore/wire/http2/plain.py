@@ -1,4 +1,4 @@
-"""Requests that are not gRPC, over HTTP/2."""
+"""Non-gRPC requests over HTTP/2."""
 
 from collections.abc import Mapping
 
@@ -10,7 +10,7 @@ from kvstore.wire.plain import TOO_LARGE, BodyEvents, PlainRequest, PlainRespons
 
 
 class PlainConsumer:
-    """Collects a request's body and sends the answer: a `Respond`, and its `Body`."""
+    """Collects a request's body and sends its response; implements `Respond` and `Body`."""
 
     __slots__ = (
         "_body",
@@ -45,7 +45,7 @@ class PlainConsumer:
 
     def data(self, payload: bytes) -> None:
         if self._stream.has_headers:
-            return  # refused already; the client has not heard it yet
+            return  # already rejected, but the client is still sending
         self._body += payload
         if len(self._body) > self._body_bytes_max:
             self(TOO_LARGE)
@@ -83,11 +83,11 @@ class PlainConsumer:
 
     @property
     def is_open(self) -> bool:
-        """Whether an answer can still reach the client."""
+        """Whether a response can still reach the client."""
         return self._stream.is_open and not self._stream.has_headers
 
     def __call__(self, response: PlainResponse) -> None:
-        """Answer with a whole response."""
+        """Send a complete response."""
         if not self.is_open:
             return
         length = (b"content-length", str(len(response.body)).encode())
@@ -96,7 +96,7 @@ class PlainConsumer:
         self._sender.respond(self._stream, fields, body)
 
     def begin(self, status: int, headers: Mapping[str, str], events: BodyEvents) -> "PlainConsumer":
-        """Answer with a response whose body follows."""
+        """Start a response whose body is streamed."""
         assert not self._stream.has_headers
         self._events = events
         self._sender.headers(self._stream, _fields(status, headers))
@@ -104,16 +104,16 @@ class PlainConsumer:
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes that neither windows nor socket have taken."""
+        """Bytes held back by flow control or by a full socket."""
         return self._sender.unsent_bytes(self._stream)
 
     def write(self, data: bytes) -> None:
-        """Queue a part of the body."""
+        """Queue a chunk of the body."""
         if self._stream.is_open and self._stream.trailers is None:
             self._sender.data(self._stream, data)
 
     def end(self) -> None:
-        """End the response, after everything queued."""
+        """Finish the response after all queued data."""
         self._sender.end(self._stream)
 
 

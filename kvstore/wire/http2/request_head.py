@@ -1,4 +1,4 @@
-"""The head of a request: header fields checked by RFC 9113 §8.3."""
+"""The pseudo-headers and headers of a request, validated according to RFC 9113 §8.3."""
 
 from collections.abc import Callable, Iterable
 
@@ -9,11 +9,11 @@ _CONTENT_LENGTH_DIGITS_MAX = 18
 
 
 class RequestHead:
-    """A request's head, shared by all requests with the same header block: never changed.
+    """Decoded request headers, shared read-only by all requests with the same header block.
 
-    Only the layer above sets three attributes, once per block: `route`, and two for a fast path.
-    `serve_whole` is called with this head and the streams and bodies of several requests, each of
-    which came in one piece. `only_reads`: requests with another head may be served before these.
+    The dispatcher sets `route` once per block, and two attributes for the fast path. `serve_batch`
+    is called with this head and the streams and complete bodies of several requests. `only_reads`
+    allows requests with other heads to be served before these.
     """
 
     __slots__ = (
@@ -42,10 +42,10 @@ class RequestHead:
 
 
 def request_head(fields: Iterable[Field]) -> RequestHead:
-    """Return the head of a request.
+    """Validate decoded fields and build a request head.
 
     Raises:
-        MalformedRequest: RFC 9113 §8.1.1.
+        MalformedRequest: the fields violate RFC 9113 §8.1.1.
     """
     pseudo: list[str | None] = [None] * 5
     headers: dict[str, str] = {}
@@ -57,7 +57,7 @@ def request_head(fields: Iterable[Field]) -> RequestHead:
             else:
                 headers[name] = value
         elif kind > PATH or headers or pseudo[kind] is not None:
-            # Forbidden, or a pseudo-header after a regular field, or one that is repeated.
+            # A forbidden field, a pseudo-header after a regular field, or a repeated one.
             raise MalformedRequest(name)
         else:
             pseudo[kind] = value

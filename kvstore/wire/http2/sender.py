@@ -1,8 +1,8 @@
-"""The sending half of a connection: data go to `out` if they may, else they wait in their stream.
+"""The sending side of a connection: flow control and per-stream queues.
 
-Data wait for three reasons: the peer's window for the stream, its window for the connection, and
-the socket (`is_writable`, and a bound on the bytes of one flush). Waiting streams send one frame
-at a time, so that one huge list does not starve the others.
+Data goes straight to `out` unless it is held back by the stream's window, the connection's window
+or the socket (`is_writable`, and a limit per flush). Queued streams are served round-robin, one
+frame at a time, so that a huge response does not starve the others.
 """
 
 from collections import deque
@@ -24,11 +24,11 @@ from kvstore.wire.http2.header_encoder import Fields, HeaderEncoder, RawField
 from kvstore.wire.http2.stream import Stream
 
 UNFLUSHED_BYTES_MAX: Final = 1 << 20
-"""One flush carries about this much: the rest waits where `unsent_bytes` can see it."""
+"""The approximate limit of one flush; the rest stays queued, where `unsent_bytes` counts it."""
 
 
 class Sender:
-    """Everything a connection sends. `wake` is called once, when there is something to flush."""
+    """All output of one connection. `wake` is called once when there is something to flush."""
 
     __slots__ = (
         "_drained",
@@ -63,15 +63,15 @@ class Sender:
         on_reset: Callable[[int], None],
     ) -> None:
         self.client_name = ""
-        """The common name of the client's verified certificate; the shell sets it."""
+        """The common name in the client's verified certificate; set by the I/O layer."""
         self.client_address = ""
-        """`host:port`, or another name that the shell has for the client."""
+        """The client's address, usually `host:port`; set by the I/O layer."""
         self.is_secure = False
-        """Whether the connection has TLS; the shell says so."""
+        """Whether the connection uses TLS; set by the I/O layer."""
         self.encoder = HeaderEncoder(frequent)
         self.streams: dict[int, Stream] = {}
         self.waiting: dict[int, Stream] = {}
-        """Streams that have something queued and a window for it; the first one sends next."""
+        """Streams with queued data and an open window, in round-robin order."""
         self.out: list[bytes] = []
         self.window = 65_535
         self.initial_window = 65_535
@@ -81,10 +81,10 @@ class Sender:
         self.is_awake = False
         self.is_writable = True
         self.has_responded = False
-        """HEADERS or DATA went out since a PING was last judged."""
+        """Whether HEADERS or DATA have been sent since the last PING was received."""
         self.drain_mark = drain_mark
         self.crowded_bytes = crowded_bytes
-        """With more than this unsent in all, a stream that has data waiting may not add to it."""
+        """Above this many queued bytes in total, a stream with queued data must not add more."""
         self.on_reset = on_reset
         self._drained: list[Stream] = []
         self._wake = wake
@@ -92,13 +92,13 @@ class Sender:
     # --- frames in general
 
     def wake(self) -> None:
-        """Ask for a flush, once until `take`."""
+        """Request a flush, at most once until the next `take`."""
         if not self.is_awake:
             self.is_awake = True
             self._wake()
 
     def put(self, frames: bytes) -> None:
-        """Send frames that no window holds back."""
+        """Queue frames that are not subject to flow control."""
         self.out.append(frames)
         self.unflushed_bytes += len(frames)
         if not self.is_awake:
@@ -109,7 +109,7 @@ class Sender:
         return b"".join(self.take_pieces())
 
     def take_pieces(self) -> list[bytes]:
-        """Return the pieces to write now."""
+        """Return the buffers to write now."""
         if self.waiting:
             self.pump()
         has_more = self.unflushed_bytes >= UNFLUSHED_BYTES_MAX and bool(self.waiting)
@@ -123,14 +123,14 @@ class Sender:
     # --- one response
 
     def headers(self, stream: Stream, fields: Fields) -> None:
-        """Send the response headers; once a stream."""
+        """Send the response headers; only once per stream."""
         if not stream.is_open:
             return
         assert not stream.has_headers
         self._header_frames(stream, fields, end_stream=False)
 
     def data(self, stream: Stream, payload: bytes) -> None:
-        """Send body bytes, or queue those that the windows or the socket do not take yet."""
+        """Send body bytes, or queue them if flow control or the socket holds them back."""
         if not stream.is_open:
             return
         assert stream.has_headers
@@ -156,7 +156,7 @@ class Sender:
             self._queue(stream, payload)
 
     def end(self, stream: Stream, trailers: Fields = ()) -> None:
-        """End the stream with `trailers` after all that is queued."""
+        """Close the stream with `trailers` after all queued data."""
         if not stream.is_open or stream.trailers is not None:
             return
         stream.trailers = trailers
@@ -166,12 +166,12 @@ class Sender:
             self._enqueue(stream)
 
     def respond(self, stream: Stream, fields: Fields, body: bytes = b"") -> None:
-        """Send a whole response without trailers."""
+        """Send a complete response without trailers."""
         if not stream.is_open:
             return
         if body:
             self.headers(stream, fields)
-            stream.trailers = ()  # known before the data go, so the last frame carries the end
+            stream.trailers = ()  # set before queuing, so that the last frame has END_STREAM
             self._queue(stream, body)
         else:
             stream.trailers = fields
@@ -179,16 +179,16 @@ class Sender:
             self.close(stream)
 
     def reset(self, stream: Stream, code: ErrorCode) -> None:
-        """Abandon the stream with RST_STREAM; its consumer is not told."""
+        """Reset the stream with RST_STREAM, without calling its consumer's `aborted`."""
         if stream.is_open:
             self.put(rst_stream_frame(stream.id, code))
             self.on_reset(stream.id)
             self.forget(stream)
 
     def close(self, stream: Stream) -> None:
-        """Forget a stream whose END_STREAM has been sent.
+        """Remove a stream whose END_STREAM has been sent.
 
-        A peer that is still sending its request is told to stop (RFC 9113 §8.1).
+        If the peer is still sending its request, RST_STREAM stops it (RFC 9113 §8.1).
         """
         if not stream.is_remote_closed:
             self.put(rst_stream_frame(stream.id, ErrorCode.NO_ERROR))
@@ -196,7 +196,7 @@ class Sender:
         self.forget(stream)
 
     def forget(self, stream: Stream) -> None:
-        """Drop the stream and all it has queued."""
+        """Remove the stream and discard its queued data."""
         stream.is_open = False
         del self.streams[stream.id]
         if stream.pending is not None:
@@ -204,14 +204,14 @@ class Sender:
             stream.queued_bytes = 0
             stream.pending = None
         self.waiting.pop(stream.id, None)
-        consumer, stream.consumer = stream.consumer, None  # else they would hold each other
+        consumer, stream.consumer = stream.consumer, None  # break the reference cycle
         if consumer is not None:
             consumer.released()
 
     def unsent_bytes(self, stream: Stream) -> int:
-        """Return how many bytes wait for the peer: of the stream, or of all if they are too many.
+        """Return the stream's queued bytes, or the connection's if they exceed `crowded_bytes`.
 
-        A stream with nothing waiting may always go on. Others are told by `drained` when they may.
+        A stream with nothing queued may always continue. The others are resumed by `drained`.
         """
         if not stream.queued_bytes or self.queued_bytes <= self.crowded_bytes:
             return stream.queued_bytes
@@ -221,7 +221,7 @@ class Sender:
     # --- windows
 
     def replenish(self, stream: Stream) -> None:
-        """Give the peer back the part of the stream's receive window that it has used."""
+        """Send a WINDOW_UPDATE for the consumed part of the stream's receive window."""
         if stream.is_open and stream.unacknowledged_bytes and not stream.is_remote_closed:
             self.put(window_update_frame(stream.id, stream.unacknowledged_bytes))
             stream.unacknowledged_bytes = 0
@@ -245,9 +245,9 @@ class Sender:
         return True
 
     def set_initial_window(self, size: int) -> bool:
-        """Move every stream's window by the difference (RFC 9113 §6.9.2); False on overflow.
+        """Adjust every stream's window by the difference (RFC 9113 §6.9.2); False on overflow.
 
-        `pump` must follow, once the SETTINGS have been acknowledged.
+        Call `pump` after acknowledging the SETTINGS.
         """
         change = size - self.initial_window
         self.initial_window = size
@@ -260,7 +260,7 @@ class Sender:
         return True
 
     def set_writable(self, *, is_writable: bool) -> None:
-        """Hear from the socket whether it takes more."""
+        """Record whether the socket accepts more data."""
         self.is_writable = is_writable
         if is_writable:
             self.pump()
@@ -276,7 +276,7 @@ class Sender:
         ):
             stream = waiting.pop(next(iter(waiting)))
             if stream.window <= 0:
-                continue  # until it grows: slow readers cost the others nothing
+                continue  # requeued when its window grows, so slow readers cost nothing
             self._send_one_frame(stream)
             if stream.pending is not None:
                 waiting[stream.id] = stream
@@ -287,7 +287,7 @@ class Sender:
             if stream.is_open and stream.consumer is not None:
                 stream.consumer.drained()
 
-    # --- inside
+    # --- internals
 
     def _queue(self, stream: Stream, payload: bytes) -> None:
         size = len(payload)
@@ -304,7 +304,7 @@ class Sender:
         if stream.window > 0:
             self.waiting.setdefault(stream.id, stream)
             if self.is_writable and self.window > 0:
-                self.wake()  # `take` pumps, so that all data of a turn go in full frames
+                self.wake()  # `take` pumps, so one loop iteration's data fills whole frames
 
     def _send_one_frame(self, stream: Stream) -> None:
         pending = stream.pending

@@ -1,4 +1,4 @@
-"""One stream of a connection, and the port through which its body is received."""
+"""The state of one HTTP/2 stream, and the interface that receives its request body."""
 
 from collections import deque
 from typing import Protocol
@@ -11,45 +11,45 @@ class Consumer(Protocol):
     """Receives the body of one request."""
 
     expects_end: bool
-    """Whether the peer owes us the rest of a body: if it stalls, the stream is reset."""
+    """Whether more of the body is required; if so, a stalled stream is reset."""
 
     def data(self, payload: bytes) -> None:
-        """Take a part of the body, of any length."""
+        """Handle a chunk of the body, of any length."""
         ...
 
     def ended(self) -> None:
-        """Nothing more will come. May be the last call, if the answer has gone out."""
+        """Handle the end of the body. May be the last call if the response has been sent."""
         ...
 
     def drained(self) -> None:
-        """`queued_bytes` fell to the low mark after having been above it."""
+        """Resume sending: `queued_bytes` has fallen to the low-water mark."""
         ...
 
     def released(self) -> None:
-        """The stream is closed, by us or the client: hold nothing of its body any more.
+        """Free any buffered body: either side has closed the stream.
 
-        Not called for a stream that is answered at once after its whole body has come.
+        Not called if the response is sent immediately after the complete body has arrived.
         """
         ...
 
     def aborted(self) -> None:
-        """The stream is gone, by the peer or with the connection. The last call."""
+        """Handle a reset by the peer or a lost connection. Always the last call."""
         ...
 
 
 class Stream:
-    """The state of one stream; the connection and its sender change it, but for `is_paused`.
+    """The state of one stream. Only the connection and its sender modify it, except `is_paused`.
 
-    Invariants: in `sender.streams` exactly while `is_open`; `pending` is sent in order before
-    `trailers`; `queued_bytes` is the sum of `pending` less `offset`.
+    Invariants: it is in `sender.streams` exactly while `is_open`; `pending` is sent in order before
+    `trailers`; `queued_bytes` is the size of `pending` minus `offset`.
     """
 
-    # Defaults are attributes of the class: that halves the cost of making a stream.
+    # Class-level defaults make streams cheaper to create.
     is_open = True
     has_headers = False
-    """Response headers have been sent."""
+    """Whether the response headers have been sent."""
     head: RequestHead | None = None
-    """The request's head, while the stream waits for its body without a consumer."""
+    """The request head, while the fast path waits for the body without a consumer."""
     content_length: int | None = None
     received_bytes = 0
     unacknowledged_bytes = 0
@@ -63,15 +63,15 @@ class Stream:
     """The trailers that follow `pending`; `()` is a bare END_STREAM."""
     was_full = False
     stalled_since: float | None = None
-    """Since when the rest of a request has been missing; None while none is."""
+    """When the request body stopped arriving; None if no more of it is expected."""
 
     def __init__(self, stream_id: int, window: int, *, is_remote_closed: bool = False) -> None:
         self.id = stream_id
-        self.consumer: Consumer | None = None  # not above: mypyc forgets a protocol's default
+        self.consumer: Consumer | None = None  # no class default: mypyc drops it for a Protocol
         self.window = window
-        """How many bytes the peer still takes; negative after it shrank its initial window."""
+        """The send window; negative if the peer has reduced its initial window."""
         self.is_remote_closed = is_remote_closed
-        """The peer has sent END_STREAM."""
+        """Whether the peer has sent END_STREAM."""
 
     def has_wrong_length(self, *, is_end: bool) -> bool:
         """Whether the body received contradicts `content-length` (RFC 9113 §8.1.1)."""

@@ -1,4 +1,4 @@
-"""Makes calls of requests that came together, each in one piece, without a consumer for each."""
+"""Fast path: dispatches batches of single-frame unary requests without a consumer for each."""
 
 from kvstore.wire.grpc.calls import Rpc, TimedUnaryCall, UnaryCall, UnaryCalls, UnaryRoute
 from kvstore.wire.grpc.dispatch import Dispatcher
@@ -8,10 +8,10 @@ from kvstore.wire.http2.stream import Stream
 
 
 class FastDispatcher(Dispatcher):
-    """A dispatcher that takes unary calls whole."""
+    """A dispatcher that accepts complete unary requests in batches."""
 
     def prepare(self, head: RequestHead) -> None:
-        """Find the method, and say whether its calls are taken whole."""
+        """Look up the method, and enable batching if it is unary."""
         super().prepare(head)
         rpc = head.route
         if type(rpc) is Rpc and type(rpc.route) is UnaryRoute:
@@ -19,7 +19,7 @@ class FastDispatcher(Dispatcher):
             head.only_reads = rpc.route.only_reads
 
     def whole(self, head: RequestHead, streams: list[Stream], bodies: list[bytes]) -> None:
-        """Serve requests that arrived together, each in one piece."""
+        """Dispatch a batch of requests, each with its complete body."""
         rpc = head.route
         if type(rpc) is Rpc and type(rpc.route) is UnaryRoute:
             messages = _messages(bodies, self.message_bytes_max)
@@ -46,12 +46,12 @@ class FastDispatcher(Dispatcher):
 
 
 def _messages(bodies: list[bytes], bytes_max: int) -> list[bytes] | None:
-    """Return the one uncompressed message in each body, or None if a body holds anything else."""
+    """Return the single uncompressed message of each body; None if any body is different."""
     for body in bodies:
         size = len(body) - PREFIX_BYTES
         if not 0 <= size <= bytes_max:
             return None
-        # A body is one frame, so two bytes hold its length.
+        # A body is one frame, so its length fits in two bytes.
         if body[0] or body[1] or body[2] or body[3] * 256 + body[4] != size:
             return None
     return [body[PREFIX_BYTES:] for body in bodies]

@@ -27,20 +27,25 @@ _RESPONSE_BLOCK: Final = _primed_blocks()[0]
 _TRAILERS_BLOCK: Final = _primed_blocks()[1]
 
 _FRAME_START: Final = Struct(">IB")
-"""The head of a frame without its stream id: `length << 8 | type`, flags."""
+"""A frame header without the stream id: `length << 8 | type`, flags."""
 _HEADERS_START: Final = _FRAME_START.pack(len(_RESPONSE_BLOCK) << 8 | HEADERS, END_HEADERS)
 _TRAILERS_START: Final = _FRAME_START.pack(
     len(_TRAILERS_BLOCK) << 8 | HEADERS, END_HEADERS | END_STREAM
 )
 _FRAMES_BYTES: Final = 3 * FRAME_HEAD_BYTES + len(_RESPONSE_BLOCK) + len(_TRAILERS_BLOCK)
-"""Of a reply, without the payload of its DATA frame."""
+"""The size of a response, excluding the payload of its DATA frame."""
 
 
 def send_replies(sender: Sender, streams: list[Stream], messages: list[bytes]) -> None:
-    """Answer unary calls with OK, each with its message; there is one at least."""
+    """Fast path for `send_reply`: complete one or more unary calls with status OK.
+
+    HEADERS, DATA and trailers are formatted in one step; the two header blocks total three bytes
+    once our fields are in the peer's dynamic table. Falls back to `send_reply` for a response that
+    does not fit one frame or the send windows.
+    """
     out, open_streams = sender.out, sender.streams
     size_max = sender.frame_bytes_max if sender.encoder.is_primed and sender.is_writable else -1
-    window, unflushed_bytes = sender.window, sender.unflushed_bytes  # written back for others
+    window, unflushed_bytes = sender.window, sender.unflushed_bytes  # written back below
     length_before, size_field, length_field = -1, b"", b""
     for index, stream in enumerate(streams):
         message = messages[index]
@@ -59,7 +64,7 @@ def send_replies(sender: Sender, streams: list[Stream], messages: list[bytes]) -
                 size_field, length_field = size.to_bytes(3, "big"), length.to_bytes(4, "big")
             stream_id = stream.id
             named = stream_id.to_bytes(4, "big")
-            # The zeros are the kind and the flags of DATA, and "not compressed".
+            # The zeros are the type and flags of the DATA frame, and the "compressed" flag.
             out.append(
                 b"%b%b%b%b\0\0%b\0%b%b%b%b%b"
                 % (
