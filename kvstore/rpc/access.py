@@ -1,8 +1,8 @@
-"""Finds out who calls, and checks permissions before a service acts for a client.
+"""Authenticates callers and checks their permissions.
 
-While authentication is off this costs a look at a flag. While it is on, writes travel through the
-log with the identity of their caller and are judged when they are applied; other requests are
-judged here, against the users and roles that this member has applied.
+With authentication disabled this costs one flag check. With it enabled, writes carry their caller's
+identity through the log and are authorized when they are applied. Other requests are authorized
+here, against the users and roles that this member has applied.
 """
 
 from collections.abc import Callable, Mapping
@@ -26,7 +26,7 @@ PROPOSAL_OVERHEAD_BYTES: Final = 18
 
 
 class Need(Enum):
-    """The permission that an rpc needs from every caller, while authentication is on."""
+    """What an RPC requires of every caller while authentication is enabled."""
 
     NOTHING = "nothing"
     IDENTITY = "any identity"
@@ -34,7 +34,7 @@ class Need(Enum):
 
 
 class Caller(Protocol):
-    """The parts of a call that tell who calls."""
+    """The parts of a call that identify its caller."""
 
     @property
     def metadata(self) -> Mapping[str, str]:
@@ -48,22 +48,22 @@ class Caller(Protocol):
 
 
 class Tokens(Protocol):
-    """Tells which user a token stands for."""
+    """Resolves auth tokens to users."""
 
     def identity_of(self, token: str, store: AuthStore) -> Identity | None:
-        """Return the user of `token`; None if it is wrong, expired or not known yet."""
+        """Return the user of `token`; None if it is invalid, expired or not applied yet."""
         ...
 
     def assigned_at(self, token: str) -> int:
-        """Return the index of the entry that assigned `token`; 0 if it needs none."""
+        """Return the log index at which `token` was assigned; 0 for stateless tokens."""
         ...
 
 
 class AccessControl:
-    """Finds out who calls, and refuses calls without the permission."""
+    """Authenticates callers and rejects calls that lack permission."""
 
     def __init__(self, member: Member, tokens: Tokens, *, trusts_certificates: bool) -> None:
-        """`trusts_certificates`: the name in a client's certificate is a user's."""
+        """With `trusts_certificates`, a client certificate's common name is a user name."""
         self._member = member
         self._keyspace = member.keyspace
         self._tokens = tokens
@@ -76,16 +76,16 @@ class AccessControl:
 
     @property
     def is_on(self) -> bool:
-        """Whether authentication is on, as of the last applied write; apply checks writes again."""
+        """Whether authentication is enabled in the applied state; apply rechecks writes."""
         return self._keyspace.is_auth_enabled
 
-    # --- the caller
+    # --- authentication
 
     def identity(self, caller: Caller) -> Identity:
-        """Return the caller's identity; `ANONYMOUS` if the call has no token.
+        """Return the caller's identity, or `ANONYMOUS` if it has no credentials.
 
         Raises:
-            InvalidAuthToken: the token stands for nobody.
+            InvalidAuthToken: the token is invalid or expired.
         """
         store = self.store
         token = _token_of(caller.metadata)
@@ -99,9 +99,9 @@ class AccessControl:
         return ANONYMOUS
 
     def must_wait(self, metadata: Mapping[str, str]) -> bool:
-        """Whether the caller's token was assigned by an entry that is not applied here yet.
+        """Whether the caller's token was assigned by an entry that this member has not applied.
 
-        Then this member may not even know that authentication is on.
+        In that case this member may not even know yet that authentication is enabled.
         """
         token = _token_of(metadata)
         return token is not None and (
@@ -109,13 +109,13 @@ class AccessControl:
         )
 
     def when_known(self, then: Callable[[RpcError | None], None]) -> None:
-        """Call `then` once this member knows all tokens that were handed out before now."""
+        """Call `then` once this member has applied every token issued so far."""
         self._member.read(then)
 
-    # --- permissions: checks raise a refusal, and do nothing while authentication is off
+    # --- authorization: each check raises on failure, and is a no-op while authentication is off
 
     def require(self, caller: Caller, need: Need) -> None:
-        """Check the permission that an rpc needs from every caller."""
+        """Check the requirement that an RPC places on every caller."""
         if need is Need.NOTHING:
             return
         store = self.store
@@ -128,10 +128,10 @@ class AccessControl:
             raise UserNameEmpty
 
     def check_range(self, caller: Caller, keys: KeyRange) -> None:
-        """Check that the caller may read all of `keys`, or an empty range's first key.
+        """Check that the caller may read all of `keys`; for an empty range, its start key.
 
-        etcd judges empty ranges so since 3.7. In the log they are judged as before: members of all
-        versions must judge alike there.
+        etcd treats empty ranges this way since 3.7. Logged operations keep the older rule, because
+        members of all versions must apply them identically.
         """
         store = self.store
         if store.is_enabled:
@@ -139,12 +139,12 @@ class AccessControl:
             store.check(self.identity(caller), Access.READ, asked)
 
     def check_txn(self, caller: Caller, request: rpc_pb2.TxnRequest) -> None:
-        """Check a transaction that is not going through the log."""
+        """Authorize a read-only transaction, which does not go through the log."""
         if self.store.is_enabled:
             self._permits(self.identity(caller)).check_txn(request)
 
     def check_leases(self, caller: Caller, access: Access, *leases: LeaseId) -> None:
-        """Check that the caller is known, and has `access` to all keys of these leases."""
+        """Check that the caller is authenticated and has `access` to every key of `leases`."""
         if not self.store.is_enabled:
             return
         identity = self.identity(caller)
@@ -161,17 +161,17 @@ class AccessControl:
     # --- proposals
 
     def check_size(self, caller: Caller, payload: bytes) -> None:
-        """Refuse a proposal that is too long; before that, a caller whose token is wrong."""
+        """Reject an oversized proposal; an invalid token takes precedence over that error."""
         if len(payload) + PROPOSAL_OVERHEAD_BYTES > self._member.config.limits.request_bytes_max:
             if self.is_on:
                 self.identity(caller)
             raise RequestTooLarge
 
     def propose(self, caller: Caller, kind: OperationKind, payload: bytes, done: Done) -> None:
-        """Put a request through the log, for its caller.
+        """Propose a request on behalf of its caller.
 
         Raises:
-            InvalidAuthToken: the token stands for nobody.
+            InvalidAuthToken: the token is invalid or expired.
         """
         if self.is_on:
             identity = self.identity(caller)
@@ -183,7 +183,7 @@ class AccessControl:
     def stream(
         self, open_: Callable[[StreamCall], StreamHandler], *, needs: Need = Need.NOTHING
     ) -> Callable[[StreamCall], StreamHandler]:
-        """Return a function that opens a stream once its caller is known and permitted."""
+        """Wrap `open_` so that the stream opens only after its caller has been authorized."""
 
         def opened(call: StreamCall) -> StreamHandler:
             if self.must_wait(call.metadata):
@@ -209,7 +209,7 @@ def _token_of(metadata: Mapping[str, str]) -> str | None:
 
 
 class _Nobody:
-    """Ignores further messages of a refused stream."""
+    """Discards further messages of a rejected stream."""
 
     def message_received(self, message: bytes) -> None:
         pass
@@ -229,7 +229,7 @@ _MESSAGES_HELD_MAX: Final = 64
 
 
 class _UnknownCaller:
-    """Holds a stream's messages until this member knows the client's token."""
+    """Buffers a stream's messages until this member has applied the client's token."""
 
     def __init__(
         self,

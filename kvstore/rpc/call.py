@@ -1,8 +1,8 @@
-"""The ports between the wire and the services: calls that may be answered later.
+"""The interfaces between the wire layer and the services.
 
-A handler is an ordinary function. It may answer at once, or keep the call and answer in a later
-turn; no task or future stands behind a call. The answers of one turn leave in one write for each
-connection.
+A handler is an ordinary function. It may respond immediately, or keep the call and respond in a
+later loop iteration; there is no task or future per call. All responses of one iteration are sent
+in one write per connection.
 """
 
 from collections.abc import Callable, Mapping
@@ -13,11 +13,11 @@ from kvstore.wire.plain import Body, BodyEvents, Upgrade
 
 
 class UnaryCall(Protocol):
-    """One unary rpc in progress. Answered once; answers after the client left are dropped."""
+    """An in-flight unary RPC. It gets one response, which is dropped if the client has left."""
 
     @property
     def metadata(self) -> Mapping[str, str]:
-        """Request metadata; keys in lower case; `-bin` values base64-decoded as latin-1."""
+        """Request metadata, with lowercase keys and `-bin` values base64-decoded as latin-1."""
         ...
 
     @property
@@ -32,24 +32,24 @@ class UnaryCall(Protocol):
 
     @property
     def is_open(self) -> bool:
-        """Whether an answer can still reach the client."""
+        """Whether a response can still reach the client."""
         ...
 
     def reply(self, message: bytes) -> None:
-        """End the call with OK and `message`."""
+        """Complete the call with status OK and `message`."""
         ...
 
     def begin(self, message_bytes: int, events: BodyEvents) -> Body:
-        """End the call with OK and a message of `message_bytes`, which is written in pieces."""
+        """Start an OK response whose message of `message_bytes` is written in chunks."""
         ...
 
     def fail(self, code: int, text: str) -> None:
-        """End the call with a gRPC status other than OK."""
+        """Complete the call with a gRPC error status."""
         ...
 
 
 class WholeReply:
-    """The `Body` of a call that can only be answered whole: it keeps the pieces until the end."""
+    """A `Body` for calls that cannot stream: it buffers the chunks and responds at the end."""
 
     unsent_bytes = 0
 
@@ -58,40 +58,40 @@ class WholeReply:
         self._parts: list[bytes] = []
 
     def write(self, data: bytes) -> None:
-        """Take a piece."""
+        """Buffer a chunk."""
         self._parts.append(data)
 
     def end(self) -> None:
-        """Answer with all pieces."""
+        """Respond with the concatenated chunks."""
         self._reply(b"".join(self._parts))
 
 
 class UnaryCalls(Protocol):
-    """Unary rpcs of one method that arrived together, with the same metadata.
+    """A batch of unary RPCs that arrived together, with the same method and metadata.
 
-    Each costs a fraction of a single call.
+    Handling them as a batch is much cheaper than handling each one separately.
     """
 
     @property
     def metadata(self) -> Mapping[str, str]:
-        """The metadata that they share, as in `UnaryCall`."""
+        """The request metadata that all calls of the batch share."""
         ...
 
     def one(self, index: int) -> UnaryCall:
-        """Return one of them, to answer it alone."""
+        """Return one call of the batch, so that it can be handled separately."""
         ...
 
     def reply_each(self, first: int, messages: list[bytes]) -> None:
-        """End the calls from `first` on with OK, each with its message."""
+        """Complete consecutive calls with status OK, starting at index `first`."""
         ...
 
     def fail(self, code: int, text: str) -> None:
-        """End all that have not been answered with a status other than OK."""
+        """Fail every call of the batch that has no response yet."""
         ...
 
 
 class StreamCall(Protocol):
-    """One streaming rpc in progress, as its handler may use it."""
+    """An in-flight streaming RPC, as seen by its handler."""
 
     @property
     def metadata(self) -> Mapping[str, str]:
@@ -100,7 +100,7 @@ class StreamCall(Protocol):
 
     @property
     def client_name(self) -> str:
-        """The client's certified name, as in `UnaryCall`."""
+        """The common name of the client's verified certificate; empty without one."""
         ...
 
     @property
@@ -110,18 +110,18 @@ class StreamCall(Protocol):
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes handed to `send` that the client's windows and socket have not taken yet."""
+        """Bytes passed to `send` that are held back by flow control or by a full socket."""
         ...
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
-        """Queue a message for each of `heads`, all with the same `body` after it; never waits.
+        """Queue one message per item of `heads`, each followed by `body`; never blocks.
 
-        Watch `unsent_bytes`, and resume at `drained`.
+        For back-pressure, stop when `unsent_bytes` is high and resume on `drained`.
         """
         ...
 
     def finish(self, code: int = 0, text: str = "") -> None:
-        """End the stream with a gRPC status, after everything queued."""
+        """Close the stream with a gRPC status after all queued messages."""
         ...
 
     def pause_reading(self) -> None:
@@ -134,37 +134,37 @@ class StreamCall(Protocol):
 
 
 class StreamHandler(Protocol):
-    """The server's side of one streaming rpc."""
+    """The server side of one streaming RPC."""
 
     def message_received(self, message: bytes) -> None:
-        """A whole message of the client."""
+        """Handle one complete message from the client."""
         ...
 
     def half_closed(self) -> None:
-        """The client sends no more."""
+        """Handle the end of the client's messages."""
         ...
 
     def drained(self) -> None:
-        """`unsent_bytes` has fallen to at most a quarter of the limit for watch streams."""
+        """Resume sending: `unsent_bytes` is down to a quarter of the limit for watch streams."""
         ...
 
     def closed(self) -> None:
-        """The client cancelled or its connection is gone; nothing can be sent any more."""
+        """Release resources: the client canceled the stream or disconnected."""
         ...
 
 
 class UnaryMethod(NamedTuple):
-    """A route to a unary handler, called with the call and the request's bytes."""
+    """The handlers of a unary RPC, which receive the call and the encoded request."""
 
     handle: Callable[[UnaryCall, bytes], None]
     handle_each: Callable[[UnaryCalls, list[bytes]], None] | None = None
-    """The same for calls that arrived together, and their requests: a fast path."""
+    """Fast path: handles a batch of calls that arrived together."""
     only_reads: bool = False
-    """Whether no call changes anything, so that calls of other methods may overtake it."""
+    """Whether the method is read-only, so that calls of other methods may be handled first."""
 
 
 class StreamMethod(NamedTuple):
-    """A route to a streaming rpc: `open` returns the handler of one new stream."""
+    """A streaming RPC; `open` returns the handler for a new stream."""
 
     open: Callable[[StreamCall], StreamHandler]
 
@@ -174,7 +174,7 @@ Method = UnaryMethod | StreamMethod
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HttpRequest:
-    """A request that is not gRPC, over HTTP/1.1 or HTTP/2."""
+    """A complete non-gRPC request; header names are lowercase."""
 
     method: str
     path: str
@@ -184,14 +184,14 @@ class HttpRequest:
     client_name: str = ""
     """The common name of the client's verified certificate; empty without one."""
     is_secure: bool = False
-    """Whether it came over TLS."""
+    """Whether the request arrived over TLS."""
     upgrade: Upgrade | None = None
-    """Set if the request asks for a websocket."""
+    """Set for a WebSocket handshake; a handler may ignore it and respond as usual."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HttpResponse:
-    """A whole answer to a `HttpRequest`."""
+    """A complete response; `content-length` is added when it is sent."""
 
     status: int
     body: bytes = b""

@@ -8,7 +8,7 @@ from kvstore.rpc.call import StreamCall, StreamHandler
 
 
 class GuardedStream:
-    """Passes events on to a stream's handler; ends the stream if the handler fails."""
+    """Wraps a stream's handler so that an exception in it fails only that stream."""
 
     __slots__ = ("_call", "_handler")
 
@@ -17,11 +17,11 @@ class GuardedStream:
         self._handler: StreamHandler | None = None
         try:
             self._handler = open_(call)
-        except Exception as cause:  # any error, here and below, ends this stream only
+        except Exception as cause:
             self._fail(request_failed(cause))
 
     def message_received(self, message: bytes) -> None:
-        """Pass on a message."""
+        """Forward a message to the handler."""
         if self._handler is not None:
             try:
                 self._handler.message_received(message)
@@ -29,7 +29,7 @@ class GuardedStream:
                 self._fail(request_failed(cause))
 
     def half_closed(self) -> None:
-        """Pass on the client's end."""
+        """Forward the client's half-close to the handler."""
         if self._handler is not None:
             try:
                 self._handler.half_closed()
@@ -37,7 +37,7 @@ class GuardedStream:
                 self._fail(request_failed(cause))
 
     def drained(self) -> None:
-        """Pass on that there is room."""
+        """Forward the drain event to the handler."""
         if self._handler is not None:
             try:
                 self._handler.drained()
@@ -45,15 +45,15 @@ class GuardedStream:
                 self._fail(request_failed(cause))
 
     def closed(self) -> None:
-        """Pass on the end."""
+        """Close the handler, at most once."""
         handler, self._handler = self._handler, None
         if handler is not None:
             try:
                 handler.closed()
             except Exception as cause:
-                request_failed(cause)  # for the log: the client has its answer already
+                request_failed(cause)  # only logs: the stream is already closed
 
     def _fail(self, error: RpcError) -> None:
-        """Let the handler free what it holds, then tell the client."""
+        """Let the handler release its resources, then send the error status."""
         self.closed()
         self._call.finish(error.code, error.message)

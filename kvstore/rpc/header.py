@@ -1,4 +1,4 @@
-"""The header that begins every response: who answers, at which revision and term."""
+"""Encodes the ResponseHeader of every response: cluster id, member id, revision and term."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -10,7 +10,7 @@ _NONE: Final = -1
 
 
 class ResponseHeaders:
-    """Encodes a member's header fields, and keeps the parts that rarely change."""
+    """Encodes a member's response headers, caching the parts that rarely change."""
 
     __slots__ = ("_field", "_identity", "_revision", "_term", "_term_field")
 
@@ -20,7 +20,7 @@ class ResponseHeaders:
         self._term_field = b""
         self._revision = _NONE
         self._field = b""
-        """The field for `_revision`, the last one asked for: many reads come between two writes."""
+        """The cached field for `_revision`; many reads come between two writes."""
 
     def field(self, revision: int, term: int) -> bytes:
         """Return field 1 of a response, tag and length included (rpc.proto ResponseHeader)."""
@@ -32,7 +32,7 @@ class ResponseHeaders:
         return self._field
 
     def fields(self, revisions: Sequence[int], term: int) -> list[bytes]:
-        """Return `field` for each revision; they are above 0 and ascend."""
+        """Return `field` for each of `revisions`, which must be positive and ascending."""
         if term != self._term:
             self._know(term)
         varints = encode_varints(revisions)

@@ -1,6 +1,6 @@
-"""Checks requests of the KV service before they are proposed, in etcd's order and words.
+"""Validates KV requests before they are proposed, in etcd's order and with its errors.
 
-Source: the documented behaviour of etcd's v3 API (rpc.proto KV).
+Source: the documented behavior of etcd's v3 API (rpc.proto KV).
 """
 
 from collections.abc import Callable, Sequence
@@ -43,7 +43,7 @@ def parse_range(raw: bytes) -> rpc_pb2.RangeRequest:
 
 
 def check_range(request: rpc_pb2.RangeRequest) -> None:
-    """Refuse a range that is not valid."""
+    """Reject an invalid range request."""
     if not request.key:
         raise KeyNotProvided
     if request.sort_order not in _SORT_ORDERS or request.sort_target not in _SORT_TARGETS:
@@ -51,7 +51,7 @@ def check_range(request: rpc_pb2.RangeRequest) -> None:
 
 
 def check_put(request: PutRequest | rpc_pb2.PutRequest) -> None:
-    """Refuse a put that is not valid."""
+    """Reject an invalid put request."""
     if not request.key:
         raise KeyNotProvided
     if request.ignore_value and request.value:
@@ -72,7 +72,7 @@ def parse_delete_range(raw: bytes) -> rpc_pb2.DeleteRangeRequest:
 
 
 class NestedTooDeep(RequestRefused):
-    """Some member could not apply this transaction."""
+    """The transaction nests deeper than some member of the cluster can decode."""
 
     code = Code.FAILED_PRECONDITION
     message = (
@@ -82,9 +82,9 @@ class NestedTooDeep(RequestRefused):
 
 
 def parse_txn(raw: bytes, can_nest_deep: Callable[[], bool] = lambda: False) -> rpc_pb2.TxnRequest:
-    """Decode a TxnRequest; `check_txn` checks it.
+    """Decode a TxnRequest without validating it (see `check_txn`).
 
-    `can_nest_deep`: whether all members decode what the protobuf library does not.
+    `can_nest_deep` returns whether all members can decode nesting beyond protobuf's own limit.
     """
     try:
         return rpc_pb2.TxnRequest.FromString(raw)
@@ -99,7 +99,7 @@ def parse_txn(raw: bytes, can_nest_deep: Callable[[], bool] = lambda: False) -> 
 
 
 def check_txn(request: rpc_pb2.TxnRequest, ops_max: int) -> Sliced[None]:
-    """Refuse a transaction with too many operations, an invalid one, or overlaps."""
+    """Reject a transaction with too many operations, an invalid one, or overlapping writes."""
     meter = SliceMeter()
     success, failure = yield from _check_operations(request, ops_max, meter)
     if max(success.count, failure.count) > 1:
@@ -109,7 +109,7 @@ def check_txn(request: rpc_pb2.TxnRequest, ops_max: int) -> Sliced[None]:
 def _check_operations(
     request: rpc_pb2.TxnRequest, ops_max: int, meter: SliceMeter
 ) -> Sliced[tuple[BranchWrites, BranchWrites]]:
-    """Check each operation by itself; return the writes of both branches."""
+    """Validate each operation on its own; return the writes of both branches."""
     longest = max(len(request.compare), len(request.success), len(request.failure))
     if longest > ops_max:
         raise TooManyOperations
@@ -154,7 +154,7 @@ def _check_branch(
 
 
 def is_read_only(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether both branches hold ranges only, and no nested transaction."""
+    """Whether both branches contain only ranges, and no nested transaction."""
     return all(
         operation.WhichOneof("request") == "request_range"
         for branch in (request.success, request.failure)

@@ -1,8 +1,8 @@
-"""Responses that hold lists of keys, of any length, without holding all of them in memory.
+"""Sends range results of any size without buffering them in full.
 
-A short response is read in one step from the shared view, and takes no reader of the storage
-engine. A longer one is read in slices from a pinned view: once to measure it, and, unless it is
-small enough to keep, again as fast as the client takes it.
+A short response is read in one step from the shared view, without taking an LMDB reader slot. A
+long one is read in slices from a pinned view: once to measure it and, unless it is small enough to
+buffer, a second time at the client's pace.
 """
 
 from collections.abc import Callable, Generator
@@ -24,29 +24,31 @@ from kvstore.rpc.steps import run_step, step_later
 from kvstore.wire.plain import Body
 
 SHORT_BYTES_MAX: Final = 1 * MIB
-"""A longer response is not read in one step."""
+"""The largest response that is read in one step."""
 SHORT_SLICES: Final = 16
 """The most slices read in one step: a few thousand keys, in about a millisecond."""
 FEW_SLICES: Final = 4
-"""So many, some hundred keys, are read in one step even on a slow machine."""
+"""This many slices (a few hundred keys) are read in one step regardless of the deadline."""
 KEPT_BYTES_MAX: Final = 4 * MIB
-"""A response of up to this size is read only once,"""
+"""A response up to this size is buffered, and so read only once."""
 _KEEPING_READERS_MAX: Final = 16
-"""while no more readers than this are open."""
+"""`KEPT_BYTES_MAX` applies only while at most this many readers are open."""
 _KEPT_BYTES_MIN: Final = 32 * KIB
-"""The same among any number of readers."""
+"""The buffering limit when more readers are open."""
 EMPTY_SLICES_MAX: Final = 8
-"""Slices without keys that are read in one step: about a millisecond of work."""
+"""The most slices without matching keys that are read in one step: about a millisecond."""
 WRITE_READERS_MAX: Final = 3900
-"""The response to a write cannot wait for a reader, so it may take one of those that reads leave
-free. The engine has 4096."""
+"""A write's response cannot wait for a reader slot, so it may use those that reads leave free.
+
+LMDB is configured with 4096.
+"""
 
 Read = Callable[[ReadView], Sliced[Reply]]
-"""Works out the parts of a response from a view; may be called again with another."""
+"""Computes the parts of a response from a view; may be called again with another view."""
 
 
 class ResponseDropped(OutcomeUnknown):
-    """A write was applied, and no reader is free for its long response."""
+    """The write was applied, but no reader slot is free for its long response."""
 
     message = (
         "the request was applied, but its response was dropped: too many clients are slow to read"
@@ -55,13 +57,13 @@ class ResponseDropped(OutcomeUnknown):
 
 
 class ResponseTooLarge(OutcomeUnknown):
-    """A write was applied, so its client must not get the code of a refusal."""
+    """The write was applied, so its oversized response must not look like a rejection."""
 
     message = "the request was applied, but its response exceeds 2 GiB; read the keys in pages"
 
 
 class _PinnedView:
-    """A reader of the storage engine, which the responses of one turn share."""
+    """A reference-counted read view; write responses of one loop iteration can share it."""
 
     def __init__(self, member: Member, queue: StepQueue, *, is_for_read: bool) -> None:
         self.view = member.keyspace.open_view(is_for_client=is_for_read)
@@ -80,7 +82,7 @@ class _PinnedView:
 
 
 class ListReplies:
-    """Sends the responses of one service that may be long."""
+    """Sends the potentially long responses of one service."""
 
     def __init__(self, member: Member, headers: ResponseHeaders, queue: StepQueue) -> None:
         self._member = member
@@ -92,21 +94,22 @@ class ListReplies:
     def read(
         self, call: UnaryCall, authorize: Callable[[], None], read: Read, short_slices: int
     ) -> None:
-        """Respond to a read, now or when it is its turn.
+        """Respond to a read, now or when the step queue reaches it.
 
-        `authorize` is called in the step that takes the view. A response that needs no more than
-        `short_slices` takes no reader.
+        `authorize` is called in the same step that opens the view. A response that fits in
+        `short_slices` does not take a reader slot.
 
         Raises:
-            TooManyRequests: too many reads wait already.
+            TooManyRequests: too many reads are already queued.
         """
         step = partial(self._begin_read, call, authorize, read, short_slices)
         self._queue.start(step, partial(fail_call, call))
 
     def finish_write(self, call: UnaryCall, reply: Reply) -> None:
-        """Respond to a write with deferred reads. Call it in the step that committed the write.
+        """Respond to a write that has deferred reads.
 
-        Later, a compaction could have removed the versions that it reads.
+        Must be called in the step that committed the write, before a compaction can remove the
+        versions that it reads.
         """
         if not call.is_open:
             return
@@ -119,7 +122,7 @@ class ListReplies:
         self, call: UnaryCall, authorize: Callable[[], None], read: Read, short_slices: int
     ) -> None:
         if not call.is_open:
-            self._queue.reader_freed()  # it may have been woken for one
+            self._queue.reader_freed()  # pass on the slot that it may have been woken for
             return
         authorize()
         if self._reply_short(call, read, short_slices):
@@ -133,7 +136,7 @@ class ListReplies:
         self._reply_long(call, read, pinned)
 
     def _reply_short(self, call: UnaryCall, read: Read, slices_max: int) -> bool:
-        """Respond in this step; return False if that takes too long."""
+        """Try to respond in this step; return False if the response is too long."""
         member = self._member
         started = member.clock.monotonic()
         view = self._keyspace.view()
@@ -177,25 +180,25 @@ class ListReplies:
 
 
 def known_reply(reply: Reply, _view: ReadView) -> Sliced[Reply]:
-    """The `Read` of a response whose parts do not depend on the view."""
+    """A `Read` for a response whose parts do not depend on the view."""
     yield from ()
     return reply
 
 
 def _measure(read: Read, view: ReadView, body: MeasuredBody) -> Sliced[int]:
-    """Fill `body`; return the revision for the header: the reply's, or for 0 the view's."""
+    """Measure the response into `body`; return its revision, which defaults to the view's."""
     reply = yield from read(view)
     yield from body.measure(reply.parts or (reply.body,))
     return reply.revision or view.revision
 
 
 def fail_call(call: UnaryCall, error: RpcError) -> None:
-    """End a call with an error."""
+    """Complete a call with `error`."""
     call.fail(error.code, error.message)
 
 
 class _LongReply:
-    """One response from a pinned view, which it releases at its end."""
+    """Streams one response from a pinned view, and releases the view afterwards."""
 
     def __init__(
         self,
@@ -219,17 +222,17 @@ class _LongReply:
         self._is_waiting = False
         self._patience = Patience(member)
         self._is_watched = False
-        # `drained` is called when no more than this is left.
+        # The low-water mark at which the wire layer calls `drained`.
         self._unsent_bytes_max = member.config.limits.watch_unsent_bytes_max // 4
 
     def begin(self, read: Read) -> None:
-        """Queue the first step; the others follow by themselves."""
+        """Queue the first step; each step schedules the next."""
         assert self._pinned is not None
         self._measuring = _measure(read, self._pinned.view, self._measured)
         self._queue.soon(self._measure, self._fail)
 
     def _measure(self) -> None:
-        """Measure one slice, or several without keys; after the last one, begin to send."""
+        """Measure one slice, or several empty ones; start sending after the last."""
         if not self._call.is_open or self._measuring is None:
             self._release()
             return
@@ -260,13 +263,13 @@ class _LongReply:
         body.write(header)
         self._pieces = pieces = self._measured.pieces()
         if self._measured.is_whole and size <= KEPT_BYTES_MAX:
-            # It is in memory anyway: do not hold the view for a slow client.
+            # Already buffered, so do not keep the view open for a slow client.
             for piece in pieces:
                 body.write(piece)
         run_step(self._send, self._fail)
 
     def _send(self) -> None:
-        """Send one slice; then wait if the client is behind."""
+        """Send one slice, then pause if the client is not keeping up."""
         body, pieces = self._body, self._pieces
         if body is None or pieces is None:
             return
@@ -284,7 +287,7 @@ class _LongReply:
             self._queue.soon(self._send, self._fail)
 
     def _watch(self) -> None:
-        """Look from time to time whether the client that we wait for still reads."""
+        """Schedule a check that the blocked client is still reading."""
         if not self._is_watched:
             self._is_watched = True
             step_later(self._member.scheduler, LOOK_INTERVAL_S, self._look, self._fail)
@@ -297,21 +300,21 @@ class _LongReply:
             raise NotRead
         self._watch()
 
-    # --- calls of the wire while the response is under way
+    # --- `BodyEvents`
 
     def drained(self) -> None:
-        """The client has taken most of the bytes sent."""
+        """Resume sending now that the client has caught up."""
         if self._is_waiting:
             self._is_waiting = False
             self._queue.soon(self._send, self._fail)
 
     def closed(self) -> None:
-        """Nothing more is to be sent."""
+        """Stop sending and release the view."""
         self._body = None
         self._release()
 
     def _fail(self, error: RpcError) -> None:
-        """End the call with an error, even if a part of the response has gone out."""
+        """Fail the call, even if part of the response has been sent."""
         self.closed()
         self._call.fail(error.code, error.message)
 
@@ -319,8 +322,8 @@ class _LongReply:
         pinned, self._pinned = self._pinned, None
         if pinned is None:
             return
-        # The stream and this reply refer to each other, and are freed late: drop the data now.
-        # The engine's cursors go with the generators.
+        # The stream and this object form a reference cycle, so free the data explicitly. Closing
+        # the generators also closes their LMDB cursors.
         if self._measuring is not None:
             self._measuring.close()
         if self._pieces is not None:

@@ -1,7 +1,7 @@
-"""Lets one service call another on behalf of a client.
+"""In-process calls from one service to another, on behalf of a client.
 
-The calls pass the same handlers as a client's, with that client's identity: a lock may do for a
-client only what the KV service would.
+They go through the same handlers as remote calls, with the client's identity. So the Lock service
+can do only what the KV service would allow that client to do.
 """
 
 from collections.abc import Callable, Mapping
@@ -22,7 +22,7 @@ UNSENT_BYTES_MAX = 4 << 20
 
 
 class Client(Protocol):
-    """A client's call, unary or not."""
+    """The unary or streaming call on whose behalf a local call is made."""
 
     @property
     def metadata(self) -> Mapping[str, str]: ...
@@ -35,7 +35,7 @@ class Client(Protocol):
 
 
 class CallFailed(RequestRefused):
-    """Such a call has failed; the text is for the client."""
+    """The error status of a local call; its message is passed on to the client."""
 
     def __init__(self, code: int, message: str) -> None:
         self.code = Code(code)
@@ -44,7 +44,7 @@ class CallFailed(RequestRefused):
 
 
 class LocalCalls:
-    """The methods of this member, called without a wire."""
+    """Invokes this member's gRPC methods in process."""
 
     def __init__(self, methods: Mapping[str, Method], scheduler: Scheduler) -> None:
         self._methods = methods
@@ -58,7 +58,7 @@ class LocalCalls:
         client: Client,
         done: Callable[[_Reply | RpcError], None],
     ) -> None:
-        """Call a unary method; `done` gets its reply or how it failed, now or later."""
+        """Call a unary method; `done` receives the response or the error, now or later."""
         method = self._methods[path]
         assert isinstance(method, UnaryMethod)
 
@@ -77,10 +77,10 @@ class LocalCalls:
         received: Callable[[bytes], None],
         ended: Callable[[RpcError | None], None],
     ) -> Callable[[], None]:
-        """Open a streaming method with one request; return a function that closes it.
+        """Open a streaming method with one request; return a function that closes the stream.
 
-        `received` gets each message; `ended` is called once, unless the stream is closed first.
-        A message that `received` cannot take ends the stream.
+        `received` is called with each message; if it raises, the stream fails. `ended` is called
+        once, unless the caller closes the stream first.
         """
         method = self._methods[path]
         assert isinstance(method, StreamMethod)
@@ -93,7 +93,7 @@ class LocalCalls:
 
 
 class _UnaryCall:
-    """`UnaryCall` whose answer goes to a function."""
+    """A `UnaryCall` that passes its response to a callback."""
 
     timeout_s: float | None = None
 
@@ -111,7 +111,7 @@ class _UnaryCall:
 
     @property
     def is_open(self) -> bool:
-        # Even if the client has left: the work begun for it may have to be undone.
+        # Stays open even if the client has left, because work done for it may need undoing.
         return self._answered is not None
 
     def reply(self, message: bytes) -> None:
@@ -130,9 +130,9 @@ class _UnaryCall:
 
 
 class _StreamCall:
-    """`StreamCall` whose messages go to a function, in a step of their own.
+    """A `StreamCall` that passes each message to a callback in a later loop iteration.
 
-    The sender may be in the middle of its work, as a watch hub that publishes is.
+    Delivery is deferred because the sender, such as a publishing watch hub, may not be reentrant.
     """
 
     unsent_bytes = 0
@@ -150,9 +150,9 @@ class _StreamCall:
         self._ended = ended
         self._is_open = True
         self._is_closed = False
-        """Whether the caller has closed it, and listens no more."""
+        """Whether the caller has closed the stream; nothing is delivered afterwards."""
         self.handler: StreamHandler | None = None
-        """The handler, which is told when the caller closes the stream."""
+        """Notified when the caller closes the stream."""
 
     @property
     def metadata(self) -> Mapping[str, str]:
@@ -177,10 +177,10 @@ class _StreamCall:
             self._scheduler.soon(partial(self._end, error))
 
     def pause_reading(self) -> None:
-        """Do nothing: the caller sends one request only."""
+        """Do nothing: the caller sends only one request."""
 
     def resume_reading(self) -> None:
-        """Do nothing, as `pause_reading`."""
+        """Do nothing: reading is never paused."""
 
     def close(self) -> None:
         self._is_closed = True
@@ -194,7 +194,7 @@ class _StreamCall:
             return
         try:
             self._received(message)
-        except Exception as cause:  # any error ends this call only
+        except Exception as cause:  # an error fails only this call
             self.close()
             tell_request(self._ended, request_failed(cause))
 

@@ -1,4 +1,4 @@
-"""Limits how long a client that reads slowly may keep a view of the keyspace open."""
+"""Limits how long a client that has stopped reading can keep a view of the keyspace open."""
 
 from typing import Final
 
@@ -9,16 +9,16 @@ LOOK_INTERVAL_S: Final = 10.0
 
 
 class NotRead(RequestRefused):
-    """The client has stopped reading its answer."""
+    """The client has stopped reading its response."""
 
     code = Code.DEADLINE_EXCEEDED
-    message = "the client stopped reading this answer for too long; ask again"
+    message = "the client stopped reading the response for too long; retry the request"
 
 
 class Patience:
-    """Tells a client that has stopped reading from one that reads slowly.
+    """Distinguishes a client that has stopped reading from one that reads slowly.
 
-    A view holds pages of the store that nothing else can use meanwhile: it must not stay for ever.
+    An open view prevents LMDB from reusing freed pages, so it must not stay open indefinitely.
     """
 
     def __init__(self, member: Member) -> None:
@@ -28,7 +28,7 @@ class Patience:
         self._since = 0.0
 
     def is_over(self, unsent_bytes: int) -> bool:
-        """Whether the same bytes have waited for too long; ask only while nothing is sent."""
+        """Whether `unsent_bytes` has not changed for too long; call it only while not sending."""
         now = self._clock.monotonic()
         if unsent_bytes != self._unsent_bytes:
             self._unsent_bytes, self._since = unsent_bytes, now

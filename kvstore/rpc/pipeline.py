@@ -1,4 +1,7 @@
-"""The checks before every handler, in etcd's order: learner, client version, leader."""
+"""The checks that precede every handler, in etcd's order: learner, client version, leader.
+
+Also catches exceptions from handlers, so that an error fails only its own call or stream.
+"""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -30,7 +33,7 @@ Handler = Callable[[UnaryCall, bytes], None]
 
 
 class Gatekeeper(Protocol):
-    """The pipeline's questions to the member."""
+    """The member state that the pipeline's checks depend on."""
 
     @property
     def is_learner(self) -> bool: ...
@@ -39,10 +42,10 @@ class Gatekeeper(Protocol):
 
 
 class Pipeline:
-    """The checks that are the same for every rpc of a member."""
+    """Wraps handlers in the checks that all RPCs share, like gRPC interceptors."""
 
     def __init__(self, member: Gatekeeper, access: AccessControl | None = None) -> None:
-        """Without `access`, callers are not identified."""
+        """Without `access`, callers are not authenticated."""
         self._member = member
         self._access = access
 
@@ -53,17 +56,17 @@ class Pipeline:
         on_learner: bool = False,
         needs: Need = Need.NOTHING,
     ) -> UnaryMethod:
-        """Return `handle` behind the checks; an error that it raises becomes the call's status."""
+        """Wrap a unary handler in the checks; an error that it raises becomes the call's status."""
 
         def checked(call: UnaryCall, message: bytes) -> None:
             try:
                 self.check(call.metadata, on_learner=on_learner)
-                # Without metadata there is no token that could be waited for.
+                # Without metadata there is no token to wait for.
                 if self._access is not None and (call.metadata or needs is not Need.NOTHING):
                     self._identified(handle, needs, call, message)
                 else:
                     handle(call, message)
-            except Exception as cause:  # any error ends this call only
+            except Exception as cause:  # an error fails only this call
                 error = request_failed(cause)
                 call.fail(error.code, error.message)
 
@@ -72,7 +75,7 @@ class Pipeline:
     def stream(
         self, open_: Callable[[StreamCall], StreamHandler], *, needs: Need = Need.NOTHING
     ) -> StreamMethod:
-        """Return a streaming method that opens once its caller is known and permitted.
+        """Return a streaming method that opens only after its caller has been authorized.
 
         An error that its handler raises becomes the stream's status.
         """
@@ -80,7 +83,7 @@ class Pipeline:
         return StreamMethod(lambda call: GuardedStream(call, checked))
 
     def check(self, metadata: Mapping[str, str], *, on_learner: bool = False) -> None:
-        """Refuse a call, by its metadata and this member's state."""
+        """Reject a call if its metadata or this member's state requires it."""
         if not on_learner and self._member.is_learner:
             raise LearnerRefused
         if not metadata:
@@ -92,12 +95,12 @@ class Pipeline:
             raise NoLeader
 
     def require(self, call: UnaryCall, needs: Need) -> None:
-        """Check the caller, for a handler that has to look at the request first."""
+        """Authorize the caller, for a handler that must validate the request first."""
         if self._access is not None:
             self._access.require(call, needs)
 
     def _identified(self, handle: Handler, needs: Need, call: UnaryCall, message: bytes) -> None:
-        """Call the handler once the caller's token is known here, if the caller is permitted."""
+        """Wait until the caller's token is applied here, authorize it, and call the handler."""
         access = self._access
         assert access is not None
         if access.must_wait(call.metadata):
@@ -124,13 +127,13 @@ class Pipeline:
             call.fail(refusal.code, refusal.message)
 
     def check_voter(self) -> None:
-        """Refuse calls on a learner."""
+        """Reject the call if this member is a learner."""
         if self._member.is_learner:
             raise LearnerRefused
 
 
 def decoded(kind: type[_Request], raw: bytes) -> _Request:
-    """Return the request that `raw` holds.
+    """Decode `raw` as a message of type `kind`.
 
     Raises:
         InvalidRequest: `raw` is malformed.
@@ -142,7 +145,7 @@ def decoded(kind: type[_Request], raw: bytes) -> _Request:
 
 
 def malformed(error: Exception) -> InvalidRequest:
-    """Return the refusal of a message that is not the rpc's protobuf."""
+    """Return the error for a request that is not valid protobuf."""
     return InvalidRequest(str(error))
 
 

@@ -1,6 +1,6 @@
-"""The space quota: checked where a request arrives, so that the cluster never has to refuse late.
+"""The space quota, checked by the member that receives a request, before it is proposed.
 
-Live pages are counted, not the file's size: space that compaction has freed can be used at once.
+It counts live pages, not the file size, so space freed by compaction is available immediately.
 """
 
 from typing import Final
@@ -12,14 +12,14 @@ from kvstore.member import Member
 from kvstore.wire.pb import rpc_pb2
 
 _ENTRIES_PER_COUNT: Final = 64
-"""Counting live pages costs as much as several puts, so it is not done for each."""
+"""Counting live pages costs as much as several puts, so it is done once per this many entries."""
 
 
 class Quota:
-    """Checks requests against the quota, and raises the cluster's alarm when it is used up.
+    """Checks requests against the quota, and raises the NOSPACE alarm when it is exhausted.
 
-    Live pages are counted from time to time. In between, the costs of this member's own requests
-    are added up, so they are never underestimated; other members do the same for theirs.
+    Live pages are counted periodically. In between, the costs of this member's own requests are
+    added to the count, so they are never underestimated; other members do the same for theirs.
     """
 
     def __init__(self, member: Member) -> None:
@@ -30,10 +30,10 @@ class Quota:
         self._count_again_at = 0
 
     def check(self, cost_bytes: int) -> None:
-        """Let a request pass that may add `cost_bytes` to the keyspace.
+        """Admit a request that may add `cost_bytes` to the keyspace.
 
         Raises:
-            SpaceExceeded: it would not fit; the NOSPACE alarm is raised for the cluster.
+            SpaceExceeded: it would exceed the quota; this also raises the NOSPACE alarm.
         """
         if self._quota_bytes < 0:
             return

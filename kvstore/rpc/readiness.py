@@ -1,10 +1,10 @@
-"""Sends clients to other members while this one has not joined its cluster and caught up.
+"""Redirects clients to other members until this one has joined its cluster and caught up.
 
-etcd accepts no connection until then, so it cannot even be backed up without a quorum. Here each
-request is judged instead. etcd's Go client retries any request, even a write, at its next endpoint
-if it fails with one particular text: the one that means that it was never sent. That is true here,
-since the request is refused before any handler sees it. Other clients might not retry, so their
-requests wait for the cluster as usual.
+etcd accepts no connections until then, so it cannot even be backed up without a quorum. Here the
+decision is made per request. etcd's Go client retries any request, even a write, on its next
+endpoint if it fails with the one message that means "never sent". That is safe here, because the
+request is rejected before any handler sees it. Other clients might not retry, so their requests
+wait for the cluster as usual.
 """
 
 import logging
@@ -32,12 +32,15 @@ from kvstore.wire.pb import rpc_pb2
 logger = logging.getLogger(__name__)
 
 NOT_READY: Final = "there is no connection available"
-"""Clients compare the whole text, so it cannot name the cause: the log does."""
+"""Clients match the exact message, so the cause is only logged."""
 _RETRYING_CLIENT: Final = "client-api-version"
-"""Metadata of etcd's Go client, and of our own if it has several endpoints."""
+"""Sent as metadata by etcd's Go client, and by our own client if it has several endpoints."""
 _CLIENT_ATTEMPTS: Final = 100
-"""The Go client gives up after so many. Each refusal is delayed by that fraction of the request
-timeout, so a client with this endpoint alone waits for an election as long as any other client."""
+"""The Go client's retry limit.
+
+Each rejection is delayed by the request timeout divided by this, so a client with only this
+endpoint waits for an election as long as any other client.
+"""
 
 _ABOUT_THIS_MEMBER: Final = (
     "/grpc.health.",
@@ -46,9 +49,9 @@ _ABOUT_THIS_MEMBER: Final = (
     "/etcdserverpb.Maintenance/Defragment",
     "/etcdserverpb.Maintenance/MoveLeader",
 )
-"""Prefixes of the unary methods that no other member could serve in its place."""
+"""Prefixes of the unary methods that concern this particular member."""
 _REOPENED_STREAMS: Final = ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive")
-"""The Go client would not retry the others: backups, streamed ranges, `Observe`."""
+"""The streams that the Go client retries; it does not retry Snapshot, RangeStream or Observe."""
 
 
 def _is_serializable_txn(raw: bytes) -> bool:
@@ -70,11 +73,11 @@ _IS_LOCAL_READ: Final[Mapping[str, Callable[[bytes], bool]]] = {
     "/etcdserverpb.Lease/LeaseLeases": lambda _: True,
     "/kvstorepb.Revisions/Times": lambda _: True,
 }
-"""Whether a request needs no quorum, for the methods that have such requests."""
+"""For each method that can be served without a quorum, a test of whether a request can be."""
 
 
 class Readiness:
-    """Knows whether a member is ready, and refuses the requests that another one serves better.
+    """Tracks whether a member is ready, and rejects requests that another member should serve.
 
     A member is ready once a linearizable read has succeeded. That proves a leader, a quorum and an
     up-to-date keyspace, and unlike a write it also succeeds on a full disk.
@@ -89,7 +92,7 @@ class Readiness:
         self._has_logged = False
 
     def tick(self) -> None:
-        """Notice that the member cannot serve any more, and find out whether it can again."""
+        """Detect a loss of readiness, and probe with a linearizable read while not ready."""
         if self._is_receiving_snapshot() or self._member.stalls.problem:
             self._is_ready = False
         if not self._is_ready and not self._is_probing:
@@ -97,7 +100,7 @@ class Readiness:
             self._member.read(self._probed)
 
     def guarded(self, path: str, method: Method) -> Method:
-        """Return `method` behind the check for readiness."""
+        """Wrap `method` in the readiness check."""
         if isinstance(method, StreamMethod):
             if path not in _REOPENED_STREAMS:
                 return method
@@ -141,7 +144,7 @@ class Readiness:
             return False  # the handler reports it
 
     def _is_newer_data_available(self) -> bool:
-        """Whether a retry finds newer data than this member's, which may be none at all."""
+        """Whether another member is likely to have newer data; this one may have none at all."""
         member = self._member
         if member.is_leader:
             return not member.is_apply_blocked
@@ -160,7 +163,7 @@ class Readiness:
         if self._is_ready or _RETRYING_CLIENT not in call.metadata:
             return method.open(call)
         self._log_refusal()
-        # Delayed as well: the Go client's `KeepAliveOnce` retries without a pause.
+        # Also delayed, because the Go client's `KeepAliveOnce` retries without backoff.
         self._member.scheduler.later(self._delay_s, partial(_refuse_stream, call))
         return IGNORED_STREAM
 

@@ -1,7 +1,7 @@
-"""Shares the loop among requests that take many steps, however many of them there are.
+"""Shares the event loop fairly among any number of multi-step requests.
 
-Each iteration of the loop runs a bounded number of their steps, in turns. The others wait, so
-thousands of lists make each other slower, but not heartbeats, writes or reads of one key.
+Each loop iteration runs a bounded number of steps, round-robin. So thousands of large ranges slow
+each other down, but do not delay heartbeats, writes or single-key reads.
 """
 
 from collections import deque
@@ -13,16 +13,16 @@ from kvstore.rpc.steps import Failed, Step, run_step
 
 SLICES_PER_ITERATION: Final = 64
 QUEUED_MAX: Final = 100_000
-"""New requests are refused while so many wait."""
+"""New requests are rejected while this many are queued."""
 _READER_RETRY_S: Final = 0.05
 
 
 class StepQueue:
-    """The steps of long requests that are ready to run, and the requests that need a reader."""
+    """Queues the steps that are ready to run, and those waiting for an LMDB reader slot."""
 
     def __init__(self, member: Member) -> None:
         self.iteration = 0
-        """Changes after each iteration of the loop in which a step ran or was queued."""
+        """Incremented after each loop iteration in which a step ran or was queued."""
         self._scheduler = member.scheduler
         self._monotonic = member.clock.monotonic
         self._slice_s = member.config.limits.slice_s
@@ -35,23 +35,23 @@ class StepQueue:
 
     @property
     def has_time(self) -> bool:
-        """Whether this iteration of the loop may run another step."""
+        """Whether this loop iteration has budget left for another step."""
         return self._slices == 0 or (
             self._slices < SLICES_PER_ITERATION and self._monotonic() < self._deadline
         )
 
     def spend(self, slices: int = 1) -> None:
-        """Count slices of work against this iteration."""
+        """Charge slices of work to this iteration's budget."""
         if self._slices == 0:
             self._deadline = self._monotonic() + self._slice_s
             self._schedule()
         self._slices += slices
 
     def start(self, step: Step, failed: Failed) -> None:
-        """Take the first step of a request, at once if there is time.
+        """Run the first step of a request: immediately if there is budget, otherwise later.
 
         Raises:
-            TooManyRequests: too many wait already.
+            TooManyRequests: the queue is full.
         """
         if self.has_time:
             self.spend()
@@ -62,23 +62,23 @@ class StepQueue:
             self.soon(step, failed)
 
     def soon(self, step: Step, failed: Failed) -> None:
-        """Take a step in a later iteration, after those that are queued."""
+        """Queue a step for a later iteration, behind those already queued."""
         self._ready.append((step, failed))
         self._schedule()
 
     def when_reader_is_free(self, step: Step, failed: Failed) -> None:
-        """Take a step again that found all readers of the storage engine in use."""
+        """Queue a step for a retry because all reader slots were in use."""
         self._without_reader.append((step, failed))
         self._schedule_retry()
 
     def reader_freed(self) -> None:
-        """Let the request that has waited longest for a reader try again."""
+        """Retry the step that has waited longest for a reader slot."""
         if self._without_reader:
             step, failed = self._without_reader.popleft()
             self.soon(step, failed)
 
     def _schedule_retry(self) -> None:
-        # Backups and hashes hold readers too, and do not report here.
+        # Poll, because backups and hashes also hold readers and do not call `reader_freed`.
         if self._without_reader and not self._is_retry_scheduled:
             self._is_retry_scheduled = True
             self._scheduler.later(_READER_RETRY_S, self._retry)

@@ -1,7 +1,7 @@
-"""Work for one call that takes several steps, with other calls served in between.
+"""Runs the steps of a multi-step call, with other calls served in between.
 
-If a step raises, the call fails: `failed` gets the error, frees all that the call holds, and
-answers. No reference is kept here, so all that a call holds goes with its last step.
+If a step raises, `failed` receives the error and must release the call's resources and respond.
+This module keeps no references, so a call's state is freed after its last step.
 """
 
 from collections.abc import Callable
@@ -16,18 +16,18 @@ Failed = Callable[[RpcError], None]
 
 
 def run_step(step: Step, failed: Failed) -> None:
-    """Take a step now."""
+    """Run a step now."""
     try:
         step()
-    except Exception as cause:  # any error ends this call only
+    except Exception as cause:  # an error fails only this call
         failed(request_failed(cause))
 
 
 def step_soon(scheduler: Scheduler, step: Step, failed: Failed) -> None:
-    """Take a step in the next iteration of the loop."""
+    """Run a step in the next loop iteration."""
     scheduler.soon(partial(run_step, step, failed))
 
 
 def step_later(scheduler: Scheduler, delay_s: float, step: Step, failed: Failed) -> None:
-    """Take a step after a delay."""
+    """Run a step after a delay."""
     scheduler.later(delay_s, partial(run_step, step, failed))

@@ -1,4 +1,4 @@
-"""The two kinds of token that a cluster may use, as `--auth-token` names them."""
+"""The two token providers that `--auth-token` can select: `simple` and `jwt`."""
 
 from typing import TYPE_CHECKING, Protocol
 
@@ -13,22 +13,22 @@ if TYPE_CHECKING:
 
 
 class TokenProvider(Protocol):
-    """Makes tokens for users, and tells which user a token stands for."""
+    """Issues auth tokens and resolves them to users."""
 
     def identity_of(self, token: str, store: AuthStore) -> Identity | None:
-        """Return the user of `token`; None if it is wrong, expired or not known yet."""
+        """Return the user of `token`; None if it is invalid, expired or not applied yet."""
         ...
 
     def assigned_at(self, token: str) -> int:
-        """Return the index of the entry that assigned `token`; 0 if it needs none."""
+        """Return the log index at which `token` was assigned; 0 for stateless tokens."""
         ...
 
     def draw_prefix(self) -> str:
-        """Return the start of a new token that the log completes; empty if tokens need no log."""
+        """Return a random prefix that the log index completes; empty for stateless tokens."""
         ...
 
     def signed(self, user: Identity) -> str:
-        """Return a token that needs no log.
+        """Return a signed, stateless token.
 
         Raises:
             TokensNotIssued: this member can only verify tokens.
@@ -36,12 +36,12 @@ class TokenProvider(Protocol):
         ...
 
     def tick(self, store: AuthStore) -> None:
-        """Forget expired tokens; called now and then."""
+        """Remove expired tokens; called periodically."""
         ...
 
 
 class SimpleTokenProvider:
-    """Random tokens that every member remembers; each use starts their time again."""
+    """Random tokens that are replicated to every member; each use resets a token's TTL."""
 
     def __init__(self, clock: Clock, entropy: Entropy, *, ttl_s: float) -> None:
         self._clock = clock
@@ -49,12 +49,12 @@ class SimpleTokenProvider:
         self._ttl_s = ttl_s
 
     def identity_of(self, token: str, store: AuthStore) -> Identity | None:
-        """Return the user of `token`, as of now: changed roles do not make it void."""
+        """Return the token's user at the current auth revision; role changes do not revoke it."""
         user = store.tokens.user_of(token, now=self._clock.monotonic(), ttl_s=self._ttl_s)
         return None if user is None else Identity(user, store.revision)
 
     def assigned_at(self, token: str) -> int:
-        """Return the number that the token ends with."""
+        """Return the log index at the end of the token."""
         return index_of(token) or 0
 
     def draw_prefix(self) -> str:
@@ -62,33 +62,33 @@ class SimpleTokenProvider:
         return draw_prefix(self._entropy)
 
     def signed(self, user: Identity) -> str:
-        """Refuse: these tokens go through the log."""
+        """Raise TokensNotIssued: simple tokens are assigned through the log."""
         raise TokensNotIssued
 
     def tick(self, store: AuthStore) -> None:
-        """Forget expired tokens."""
+        """Remove expired tokens."""
         store.tokens.sweep(now=self._clock.monotonic(), ttl_s=self._ttl_s)
 
 
 class JwtProvider:
-    """Signed tokens, which name their user and an auth revision themselves."""
+    """Signed JWTs that carry the user name and the auth revision."""
 
     def __init__(self, keys: "JwtKeys", clock: Clock) -> None:
         self._keys = keys
         self._clock = clock
 
     def identity_of(self, token: str, store: AuthStore) -> Identity | None:
-        """Return the identity in the token, if its signature and its dates are right."""
-        del store  # an old auth revision is refused where permissions are checked
+        """Return the token's identity if its signature and time claims are valid."""
+        del store  # a stale auth revision is rejected by the permission checks
         return self._keys.identity_of(token, now=self._clock.unix())
 
     def assigned_at(self, token: str) -> int:
-        """Return 0: the key is enough to verify a token."""
+        """Return 0: verifying a JWT needs only the key."""
         del token
         return 0
 
     def draw_prefix(self) -> str:
-        """Return nothing: the log is not needed."""
+        """Return an empty prefix: JWTs do not go through the log."""
         return ""
 
     def signed(self, user: Identity) -> str:
@@ -96,4 +96,4 @@ class JwtProvider:
         return self._keys.sign(user, now=self._clock.unix())
 
     def tick(self, store: AuthStore) -> None:
-        """Nothing is remembered."""
+        """Do nothing: JWTs are not stored."""

@@ -1,9 +1,9 @@
-"""Finds a key that one transaction would write twice, in O(n log n).
+"""Detects keys that one transaction would write twice, in O(n log n).
 
-etcd's rule: within a branch come first its deletes, then its nested transactions, then its puts. A
-put conflicts with every put or delete of its key that comes earlier in this order, unless the two
-are in opposite branches of one transaction. So a put in a nested transaction and a delete in a
-later one do not conflict, here as in etcd.
+etcd's rule: within a branch, deletes are considered first, then nested transactions, then puts. A
+put conflicts with every earlier put or delete of its key, unless the two are in opposite branches
+of one transaction. So, as in etcd, a put in a nested transaction does not conflict with a delete in
+a later one.
 """
 
 from sortedcontainers import SortedList
@@ -29,20 +29,20 @@ class BranchWrites:
 
 
 class Overlaps:
-    """Visits the writes of one transaction in etcd's order."""
+    """Checks the writes of one transaction for conflicts, in etcd's order."""
 
     def __init__(self, meter: SliceMeter) -> None:
         self._meter = meter
         self._visible: list[Write] = []
-        """The writes with which the next put may conflict; the three below index them."""
+        """The writes that the next put may conflict with; the next three attributes index them."""
         self._keys: dict[bytes, int] = {}
         self._starts: SortedList[bytes] = SortedList()
         self._ends: SortedList[bytes] = SortedList()
 
     def check(self, success: BranchWrites, failure: BranchWrites) -> Sliced[None]:
         """Raise DuplicateKey if either branch has a conflict."""
-        # The first branch is hidden while the second is checked. Taking the smaller one first
-        # hides each write at most log n times.
+        # The first branch's writes are hidden while the second is checked. Checking the smaller
+        # branch first hides each write at most log n times.
         first, second = (success, failure) if success.count < failure.count else (failure, success)
         mark = len(self._visible)
         yield from self._check_branch(first)
@@ -77,7 +77,9 @@ class Overlaps:
         key, end = write
         if not end:
             self._keys[key] = self._keys.get(key, 0) + 1
-        elif key < end:  # as in etcd, an end of one zero byte is taken literally: an empty interval
+        elif (
+            key < end
+        ):  # as in etcd, a range end of one zero byte is literal here, so the range is empty
             self._starts.add(key)
             self._ends.add(end)
 

@@ -126,7 +126,7 @@ class WatchStream:
             self.send(self._hub.header(self._hub.revision) + watcher.id_field + CANCELED)
 
     def cancel_compacted(self, watcher: Watcher, compact_revision: int) -> None:
-        """Cancel a watcher whose next revision is compacted; as in etcd, the header revision is 0."""
+        """Cancel a compacted watcher; as in etcd, the response header has revision 0."""
         self._remove(watcher)
         fields = compacted_fields(compact_revision)
         self.send(self._hub.header(0) + watcher.id_field + fields)

@@ -168,7 +168,7 @@ class Http1Connection:
         return data
 
     def flushed(self) -> None:
-        """Resume work that was waiting for the socket; call it after writing the result of `take`."""
+        """Resume work that waited for the socket; call it after writing the result of `take`."""
         if self._out or self.is_closing:
             return
         if self._websocket is not None:

@@ -1,4 +1,4 @@
-"""The calls that the JSON gateway hands to the services, and their responses in JSON."""
+"""The call objects that the JSON gateway passes to services; they respond in JSON."""
 
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -35,21 +35,21 @@ _STATUS = {
     Code.UNAUTHENTICATED: 401,
 }
 _CLIENT = "gateway"
-"""The address of the client with which slow requests are logged."""
+"""The client address under which slow gateway requests are logged."""
 _JSON = "application/json"
 _HEADERS = {"grpc-metadata-content-type": "application/grpc"}
 _HEAD = HttpResponse(status=200, content_type=_JSON, headers=_HEADERS)
 
 
 def error_response(code: int, text: str, *, is_stream: bool = False) -> HttpResponse:
-    """Return a gRPC status as etcd's gateway writes it."""
+    """Format a gRPC status as etcd's gateway does."""
     status = {"code": int(code), "message": text}
     body = json_text({"error": status} if is_stream else status).encode()
     return HttpResponse(status=_STATUS.get(Code(code), 500), body=body, content_type=_JSON)
 
 
 class CallContext(NamedTuple):
-    """What a call of either kind is made of."""
+    """The inputs that unary and streaming gateway calls share."""
 
     route: GatewayRoute
     metadata: Mapping[str, str]
@@ -59,17 +59,17 @@ class CallContext(NamedTuple):
 
 
 def _begin(tally: Tally) -> float:
-    """Count a call; return when it began, if its time is measured."""
+    """Count a new call; return its start time, or 0 if latency is not measured."""
     tally.started += 1
     return 0.0 if tally.clock is None else tally.clock()
 
 
 class JsonUnaryCall:
-    """`UnaryCall` that is answered in JSON: a short response whole, a long one in chunks."""
+    """A `UnaryCall` that responds in JSON; large responses are streamed in chunks."""
 
     timeout_s: float | None = None
     client_name = ""
-    """Clients of the gateway are known by their token only."""
+    """Gateway clients are authenticated by token only."""
 
     def __init__(self, context: CallContext) -> None:
         self.metadata = context.metadata
@@ -84,7 +84,7 @@ class JsonUnaryCall:
         return self._context.respond.is_open
 
     def reply(self, message: bytes) -> None:
-        """End the call with OK and `message`."""
+        """Complete the call with status OK and `message`."""
         self._end(Code.OK)
         if len(message) <= SLICE_BYTES:
             body = json_of(self._context.route.reply.FromString(message)).encode()
@@ -97,7 +97,7 @@ class JsonUnaryCall:
             writer.end()
 
     def begin(self, message_bytes: int, events: BodyEvents) -> Body:
-        """End the call with OK and a message that follows in pieces."""
+        """Start an OK response whose message is written in chunks."""
         if message_bytes <= SLICE_BYTES:
             return WholeReply(self.reply)
         self._end(Code.OK)
@@ -108,7 +108,7 @@ class JsonUnaryCall:
         return self._begin_chunks(message_bytes)
 
     def fail(self, code: int, text: str) -> None:
-        """End the call with an error; after a part of the response, that becomes invalid JSON."""
+        """Fail the call; a partly sent response is left as invalid JSON."""
         response = error_response(code, text)
         if self._writer is None:
             self._end(code)
@@ -117,12 +117,12 @@ class JsonUnaryCall:
             self._writer.abort(f"\n{response.body.decode()}\n")
 
     def drained(self) -> None:
-        """Continue: the client has caught up."""
+        """Resume writing now that the client has caught up."""
         if self._writer is not None:
             self._writer.proceed()
 
     def closed(self) -> None:
-        """Stop: the client has gone."""
+        """Stop writing because the client has disconnected."""
         if self._writer is not None:
             self._writer.close()
         source, self._source = self._source, None
@@ -157,7 +157,7 @@ class JsonUnaryCall:
 
 
 class JsonStreamCall:
-    """`StreamCall` whose messages go out as lines of JSON."""
+    """A `StreamCall` that sends each message as one line of JSON."""
 
     client_name = ""
 
@@ -169,7 +169,7 @@ class JsonStreamCall:
         self._writer: JsonWriter | None = None
         self._handler: StreamHandler | None = None
         self._requests: deque[bytes] = deque()
-        """Those that have arrived and are not delivered yet."""
+        """Requests that have not been delivered to the handler yet."""
         self._delivered: Callable[[], None] | None = None
         self._is_paused = False
 
@@ -178,7 +178,7 @@ class JsonStreamCall:
         self._handler = method.open(self)
 
     def receive(self, requests: list[bytes] | RpcError, then: Callable[[], None]) -> None:
-        """Deliver requests in slices and call `then`; an error ends the stream instead."""
+        """Deliver requests in slices, then call `then`; an error closes the stream instead."""
         if isinstance(requests, RpcError):
             self._refuse(requests)
         elif self.is_open:
@@ -187,19 +187,19 @@ class JsonStreamCall:
             self._deliver()
 
     def half_close(self) -> None:
-        """Tell the handler that no further request comes."""
+        """Notify the handler that there are no more requests."""
         assert self._handler is not None
         self._handler.half_closed()
 
-    # --- calls of the handler
+    # --- called by the handler
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes that the client has not taken yet."""
+        """Bytes that have not been sent to the client yet."""
         return 0 if self._writer is None else self._writer.unsent_bytes
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
-        """Queue a message for each of `heads`, all with the same `body` after it."""
+        """Queue one message per item of `heads`, each followed by `body`."""
         if not self.is_open or (writer := self._begun()) is None:
             return
         self._context.tally.sent += len(heads)
@@ -211,7 +211,7 @@ class JsonStreamCall:
             writer.text("}\n")
 
     def finish(self, code: int = 0, text: str = "") -> None:
-        """End the stream with a status, after everything queued."""
+        """Close the stream with a status after all queued messages."""
         if not self.is_open:
             return
         self._end(code)
@@ -223,24 +223,24 @@ class JsonStreamCall:
             writer.end()
 
     def pause_reading(self) -> None:
-        """Deliver no further request."""
+        """Stop delivering requests."""
         self._is_paused = True
 
     def resume_reading(self) -> None:
-        """Deliver requests again, from the next iteration of the loop on."""
+        """Resume delivering requests in the next loop iteration."""
         if self._is_paused:
             self._is_paused = False
             self._deliver_soon()
 
-    # --- events of the body
+    # --- `BodyEvents`
 
     def drained(self) -> None:
-        """Continue: the client has caught up."""
+        """Resume writing now that the client has caught up."""
         if self._writer is not None:
             self._writer.proceed()
 
     def closed(self) -> None:
-        """Stop: the client has gone."""
+        """Stop writing because the client has disconnected."""
         if self._writer is not None:
             self._writer.close()
         if self.is_open:
@@ -248,7 +248,7 @@ class JsonStreamCall:
             if self._handler is not None:
                 self._handler.closed()
 
-    # --- inside
+    # --- internals
 
     def _deliver(self) -> None:
         assert self._handler is not None
@@ -292,11 +292,11 @@ class JsonStreamCall:
             tally.seconds.observe(tally.clock() - self._started)
 
     def _begun(self) -> JsonWriter | None:
-        """Return the writer of the body; None if the client left before there was one."""
+        """Return the body's writer, starting the response if needed; None if the client left."""
         context = self._context
         if self._writer is None:
             if not context.respond.is_open:
-                context.scheduler.soon(self.closed)  # not now: the handler is in mid-step
+                context.scheduler.soon(self.closed)  # deferred: the handler is running
                 return None
             body = context.respond.begin(_HEAD, self)
             self._writer = JsonWriter(

@@ -1,8 +1,8 @@
-"""The JSON gateway: every rpc as `POST /v3/...`, with JSON in and out as etcd's gateway writes it.
+"""Serves every RPC as `POST /v3/...`, with the same JSON as etcd's gateway.
 
-A request calls the same handlers as gRPC does, and counts in the same metrics. A stream's messages
-come as one JSON object a line, `{"result":{...}}`, as they happen; the body of a watch may hold
-several requests. Every path can also be opened as a websocket, which carries the same lines.
+Requests use the same handlers and metrics as gRPC. A stream sends each message as one line,
+`{"result":{...}}`, and the body of a watch may contain several requests. Every path can also be
+opened as a WebSocket, which carries the same lines.
 """
 
 from collections.abc import Mapping
@@ -35,9 +35,9 @@ _NAMED_CLIENT = HttpResponse(
 
 
 class Gateway:
-    """Serves requests below `/v3/` by the methods of a member."""
+    """Serves HTTP requests under `/v3/` by calling the member's gRPC methods."""
 
-    def __init__(  # noqa: PLR0913 - its collaborators, and two settings
+    def __init__(  # noqa: PLR0913  # dependencies and two settings
         self,
         methods: Mapping[str, Method],
         access: AccessControl,
@@ -47,7 +47,7 @@ class Gateway:
         trusts_certificates: bool,
         message_bytes_max: int = 2**31 - 1,
     ) -> None:
-        """`message_bytes_max` limits a request in its protobuf form."""
+        """`message_bytes_max` limits the size of a request after conversion to protobuf."""
         self._parser = RequestParser(scheduler, message_bytes_max)
         self._methods = methods
         self._access = access
@@ -56,7 +56,7 @@ class Gateway:
         self._trusts_certificates = trusts_certificates
 
     def __call__(self, request: HttpRequest, respond: Respond) -> None:
-        """Answer one request: whole, or a stream in pieces."""
+        """Route one HTTP request or WebSocket handshake to its RPC."""
         path = request.path
         if path.startswith("/v3beta/"):
             path = "/v3/" + path.removeprefix("/v3beta/")
@@ -114,7 +114,7 @@ class Gateway:
         call = JsonStreamCall(self._context(route, headers, exchange))
 
         def receive(body: bytes) -> None:
-            socket.pause_reading()  # until the handler has taken the requests of this message
+            socket.pause_reading()  # until the handler has consumed this message's requests
             parsed = partial(call.receive, then=socket.resume_reading)
             self._parser.parse(route, body, parsed, lambda: call.is_open)
 
@@ -129,7 +129,7 @@ class Gateway:
 
 
 def _metadata(headers: Mapping[str, str]) -> Mapping[str, str]:
-    """Return the metadata of a call that comes through the gateway."""
+    """Convert HTTP headers to gRPC metadata."""
     metadata = {
         name.removeprefix(_METADATA_PREFIX): value
         for name, value in headers.items()

@@ -1,7 +1,7 @@
-"""Messages from and to JSON, by the rules of Go's protojson, which etcd's gateway uses.
+"""Converts messages to and from JSON by the rules of Go's protojson, which etcd's gateway uses.
 
-Python's own reader accepts more: it drops characters that are not base64 from a key, and takes the
-last of several values of a field. Here both are refused, before they store or delete anything.
+Python's protobuf parser is too lenient: it drops non-base64 characters from a key, and keeps the
+last value of a duplicate field. Both are rejected here, before they can write or delete anything.
 """
 
 import binascii
@@ -17,29 +17,29 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
 SPACE = " \t\r\n"
-"""The characters that may stand between values."""
+"""JSON whitespace."""
 _NUMBER = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?", re.ASCII)
 _DIGITS_MAX = 20
-"""No number that fits a field is longer."""
+"""The most digits that a 64-bit integer can have."""
 _DEPTH_MAX = 90
-"""How deep messages may be nested. Answers are a little deeper, and readers allow 100 levels."""
+"""The nesting limit for requests. Responses nest slightly deeper, and decoders allow 100 levels."""
 _PADDING_MAX = 2
 _SHOWN_MAX = 100
-"""Characters of a wrong value that its sender is shown."""
+"""How many characters of an invalid value an error message quotes."""
 
 
 class _Number(str):
-    """A number as it was written: only its field can say whether it fits."""
+    """A number's source text; its valid range depends on the field."""
 
     __slots__ = ()
 
 
 class _Object(list[tuple[str, object]]):
-    """The members of an object, repeated ones included."""
+    """The members of a JSON object, including duplicates."""
 
 
 def _no_number(name: str) -> NoReturn:
-    raise ValueError(f"{name} is no number in JSON")
+    raise ValueError(f"{name} is not a valid JSON number")
 
 
 _DECODER = json.JSONDecoder(
@@ -49,17 +49,17 @@ _ENCODER = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 
 
 def work_of(size: int) -> int:
-    """Return the work for a value of `size` bytes, in units of one short field."""
+    """Return the cost of parsing a value of `size` bytes; a short field costs 1."""
     return 1 + size // 1024
 
 
 def read_message(text: str, position: int, message: Message) -> Generator[int, None, int]:
-    """Fill `message` from the object that begins at `position`; return where it ends.
+    """Parse the JSON object at `position` into `message`; return the position after it.
 
-    Yields the work done, wherever the caller may pause.
+    Yields the cost of the work done at each point where the caller may pause.
 
     Raises:
-        ValueError: it is not JSON, or does not fit the message.
+        ValueError: the text is not JSON, or does not match the message type.
     """
     try:
         content, end = _DECODER.raw_decode(text, position)
@@ -73,23 +73,23 @@ def read_message(text: str, position: int, message: Message) -> Generator[int, N
 
 
 def json_of(message: Message) -> str:
-    """Return a message in proto3's JSON, with the proto's names and without a space."""
+    """Encode a message as compact proto3 JSON, with the original field names."""
     return json_text(dict_of(message))
 
 
 def dict_of(message: Message) -> dict[str, object]:
-    """Return the fields of a message that are set, as values of proto3's JSON."""
+    """Return the fields that are set in `message`, as proto3 JSON values."""
     return json_format.MessageToDict(message, preserving_proto_field_name=True)
 
 
 def json_text(value: object) -> str:
-    """Return JSON without spaces."""
+    """Encode `value` as compact JSON."""
     return _ENCODER.encode(value)
 
 
 @lru_cache(None)
 def _fields(message: Descriptor) -> dict[str, FieldDescriptor]:
-    """Return the fields of a message by both names that they have in JSON."""
+    """Index a message's fields by both their proto name and their JSON name."""
     by_proto_name = {field.name: field for field in message.fields}
     return by_proto_name | {field.json_name: field for field in message.fields}
 
@@ -105,7 +105,7 @@ def _fill(message: Message, content: object, depth: int = 1) -> Iterator[int]:
 
 
 def _given(message: Message, content: _Object) -> Iterator[tuple[FieldDescriptor, object]]:
-    """Yield the fields that an object sets; unknown ones and those that are null set nothing."""
+    """Yield the fields that an object sets, skipping unknown fields and null values."""
     fields = _fields(message.DESCRIPTOR)
     seen: set[str] = set()
     for name, value in content:
@@ -145,7 +145,7 @@ def _set(message: Message, field: FieldDescriptor, value: object, depth: int) ->
 
 
 def _scalar(field: FieldDescriptor, value: object) -> object:
-    """Return the value of a field; None for a name of an enum that does not exist."""
+    """Parse a scalar field; return None for an unknown enum name."""
     kind, read = _READERS[field.type]
     try:
         return read(field, value)
@@ -155,35 +155,35 @@ def _scalar(field: FieldDescriptor, value: object) -> object:
 
 
 def _bytes(_: FieldDescriptor, value: object) -> bytes:
-    """Read base64 of either alphabet, with or without padding; line ends are ignored."""
+    """Decode standard or URL-safe base64, padded or not, ignoring newlines."""
     text = _text(_, value)
     is_padded = len(text) % 4 == 0
     if "-" in text or "_" in text:
         if "+" in text or "/" in text:
-            raise ValueError("it mixes two alphabets")
+            raise ValueError("mixed base64 alphabets")
         text = text.replace("-", "+").replace("_", "/")
-    if "\r" in text or "\n" in text:  # searching is much quicker than replacing nothing
+    if "\r" in text or "\n" in text:  # searching is much faster than a no-op replace
         text = text.replace("\r", "").replace("\n", "")
     if not is_padded:
         if "=" in text:
-            raise ValueError("its padding is too short")
+            raise ValueError("padding is too short")
         text += "=" * (-len(text) % 4)
     if text.endswith("=" * (_PADDING_MAX + 1)):
-        raise ValueError("its padding is too long")
+        raise ValueError("padding is too long")
     return binascii.a2b_base64(text, strict_mode=True)
 
 
 def _text(_: FieldDescriptor, value: object) -> str:
     if type(value) is not str:
-        raise ValueError("it is no text")
+        raise ValueError("not a string")
     if not value.isascii():
-        value.encode()  # refuses half of a surrogate pair
+        value.encode()  # raises on a lone surrogate
     return value
 
 
 def _truth(_: FieldDescriptor, value: object) -> bool:
     if type(value) is not bool:
-        raise ValueError("it is neither true nor false")
+        raise ValueError("not a boolean")
     return value
 
 
@@ -196,9 +196,9 @@ def _choice(field: FieldDescriptor, value: object) -> int | None:
 
 
 def _whole(bits: int, value: object, *, is_signed: bool) -> int:
-    """Read a number, or the text of one; `1.0` and `1e3` are whole."""
+    """Parse an integer from a JSON number or string; `1.0` and `1e3` are accepted."""
     if not isinstance(value, str) or not _NUMBER.fullmatch(value):
-        raise ValueError("it is no number")
+        raise ValueError("not a number")
     try:
         number = int(value)
     except ValueError:
@@ -208,7 +208,7 @@ def _whole(bits: int, value: object, *, is_signed: bool) -> int:
         number = int(exact)
     lowest = -(1 << bits - 1) if is_signed else 0
     if not lowest <= number < lowest + (1 << bits):
-        raise ValueError("it does not fit")
+        raise ValueError("out of range")
     return number
 
 
@@ -226,11 +226,11 @@ _READERS: dict[int, tuple[str, Callable[[FieldDescriptor, object], object]]] = {
     FieldDescriptor.TYPE_UINT32: ("uint32", _number(32, is_signed=False)),
     FieldDescriptor.TYPE_UINT64: ("uint64", _number(64, is_signed=False)),
 }
-"""Every kind that etcd's requests have."""
+"""Every scalar type that occurs in etcd's requests."""
 
 
 def _shown(value: object) -> str:
-    """Return a value as it stood in the request, cut if it is long."""
+    """Format a value for an error message, truncated if it is long."""
     text = value if type(value) is _Number else json.dumps(value, ensure_ascii=False, default=str)
-    text = text.encode(errors="backslashreplace").decode()  # for halves of surrogate pairs
+    text = text.encode(errors="backslashreplace").decode()  # escape lone surrogates
     return text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}..."

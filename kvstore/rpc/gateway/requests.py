@@ -1,4 +1,4 @@
-"""Turns JSON request bodies into protobuf; long ones in slices that do not hold the loop."""
+"""Converts JSON request bodies to protobuf; large ones in slices, so as not to block the loop."""
 
 from collections import deque
 from collections.abc import Callable, Generator
@@ -14,21 +14,21 @@ from kvstore.rpc.local_calls import CallFailed
 
 _SHORT_BODY_BYTES: Final = 8 * KIB
 _STEP_WORK: Final = 2000
-"""In the units of `gateway_json.work_of`: about 10 ms."""
+"""The budget of one step in units of `protojson.work_of`: about 10 ms."""
 
 Parsed = Callable[[list[bytes] | RpcError], None]
-"""Gets the requests of a body, at least one, or the refusal of the body."""
+"""Receives a body's requests (at least one), or the error that rejects it."""
 _Parsing = Generator[int, None, list[bytes]]
 
 
 class RequestParser:
-    """Parses short bodies at once, and long ones one after the other.
+    """Parses small bodies immediately, and large ones one at a time.
 
-    Parsed JSON can take thirty times the memory of its text, so only one long body is in that form.
+    Parsed JSON can take thirty times the memory of its text, so large bodies are not interleaved.
     """
 
     def __init__(self, scheduler: Scheduler, message_bytes_max: int) -> None:
-        """`message_bytes_max` limits a request in its protobuf form."""
+        """`message_bytes_max` limits the size of a request after conversion to protobuf."""
         self._scheduler = scheduler
         self._message_bytes_max = message_bytes_max
         self._queue: deque[tuple[_Parsing, Parsed, Callable[[], bool]]] = deque()
@@ -36,7 +36,7 @@ class RequestParser:
     def parse(
         self, route: GatewayRoute, body: bytes, done: Parsed, is_wanted: Callable[[], bool]
     ) -> None:
-        """Call `done` now or later; never if the client has gone, as `is_wanted` tells."""
+        """Parse `body` and call `done`, now or later, unless `is_wanted` has become false."""
         parsing = self._requests(route, body)
         if len(body) <= _SHORT_BODY_BYTES:
             while (outcome := _advance(parsing)) is None:
@@ -59,10 +59,10 @@ class RequestParser:
             tell_request(done, outcome)
 
     def _requests(self, route: GatewayRoute, body: bytes) -> _Parsing:
-        """Return the requests in a body: one, or as many as there are for a stream.
+        """Parse the requests in a body: one for a unary RPC, any number for a stream.
 
         Raises:
-            ValueError: the body is not the JSON of this rpc's requests.
+            ValueError: the body is not valid JSON for this RPC.
             CallFailed: a request is too large.
         """
         try:
@@ -87,7 +87,7 @@ class RequestParser:
 
 
 def _advance(parsing: _Parsing) -> list[bytes] | RpcError | None:
-    """Do one step's work; return the outcome, or None if there is more to do."""
+    """Parse for one step; return the result, or None if parsing is not finished."""
     work = 0
     try:
         while work < _STEP_WORK:
@@ -97,6 +97,6 @@ def _advance(parsing: _Parsing) -> list[bytes] | RpcError | None:
         return requests
     except ValueError as problem:
         return CallFailed(Code.INVALID_ARGUMENT, f"proto: {problem}")
-    except Exception as cause:  # any error ends this call only
+    except Exception as cause:  # an error fails only this call
         return request_failed(cause)
     return None

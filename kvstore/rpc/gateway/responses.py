@@ -1,6 +1,6 @@
-"""Turns protobuf responses into JSON in slices, so that a long one does not hold the loop.
+"""Converts protobuf responses to JSON in slices, so that a large one does not block the loop.
 
-Input and output both flow: a list is encoded while it is read, as fast as the client takes it.
+Both input and output are streamed: a list is encoded while it is read, at the client's pace.
 """
 
 import base64
@@ -20,17 +20,17 @@ from kvstore.wire.plain import Body
 from kvstore.wire.protobuf import WireType, decode_varint
 
 SLICE_BYTES: Final = 8 * KIB
-"""Protobuf that is converted in one call; at most about 500 keys, which take 10 ms."""
+"""How much protobuf is converted in one call: at most about 500 keys, or 10 ms."""
 _BASE64_BYTES: Final = 3 * 64 * KIB
-"""A multiple of three, so that the pieces need no padding."""
+"""A multiple of three, so that chunks need no base64 padding."""
 _FIELD_HEAD_BYTES_MAX: Final = 15
 _STEP_FIELDS: Final = 1000
 _STEP_BYTES: Final = 256 * KIB
 _DRAIN_MARK: Final = Limits().watch_unsent_bytes_max // 4
-"""The wire calls `drained` only for a body that had more unsent than this."""
+"""The wire layer calls `drained` only after a body has exceeded this many unsent bytes."""
 
 Pieces = Iterator[str | None]
-"""JSON text in pieces; None means that more input is needed."""
+"""Chunks of JSON text; None means that more input is needed."""
 
 
 class JsonWriter:
@@ -39,7 +39,7 @@ class JsonWriter:
     def __init__(
         self, body: Body, scheduler: Scheduler, drained: Callable[[], None], failed: Failed
     ) -> None:
-        """`drained` is called when `unsent_bytes` is low again, `failed` if a step raises."""
+        """`drained` is called when `unsent_bytes` is low again, and `failed` if a step raises."""
         self._body = body
         self._scheduler = scheduler
         self._drained = drained
@@ -53,47 +53,47 @@ class JsonWriter:
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes that wait here, and those of the body if it is what they wait for."""
+        """Bytes buffered here, plus the body's unsent bytes if they are blocking output."""
         in_body = self._body.unsent_bytes
         unsent = self._input.held_bytes + (in_body if in_body > _DRAIN_MARK else 0)
         self._was_full |= unsent > _DRAIN_MARK
         return unsent
 
     def text(self, text: str) -> None:
-        """Queue text as it is."""
+        """Queue literal text."""
         self._queue.append(iter((text,)))
         self.proceed()
 
     def message(self, kind: type[Message], size: int) -> None:
-        """Queue a message, whose `size` bytes follow by `write`."""
+        """Queue a message whose `size` bytes are then passed to `write`."""
         self._queue.append(_object(self._input, kind, size))
 
     def write(self, data: bytes) -> None:
-        """Take bytes of the queued messages, cut anywhere."""
+        """Accept the next bytes of the queued messages, split at any point."""
         if not self._is_closed:
             self._input.add(data)
             self.proceed()
 
     def end(self) -> None:
-        """End the body after everything queued."""
+        """Finish the body after all queued output."""
         self._is_ending = True
         self.proceed()
 
     def abort(self, text: str) -> None:
-        """End the body now with `text`; a message that has begun stays invalid JSON."""
+        """Finish the body immediately with `text`; a partial message stays invalid JSON."""
         if not self._is_closed:
             self.close()
             self._body.write(text.encode())
             self._body.end()
 
     def close(self) -> None:
-        """Drop everything: nothing can be sent any more."""
+        """Discard all queued output and stop writing."""
         self._is_closed = True
         self._queue.clear()
         self._input = _Input()
 
     def proceed(self) -> None:
-        """Continue in the next iteration of the loop; to be called when the body has drained."""
+        """Schedule a step for the next loop iteration; call this when the body has drained."""
         if not self._is_due and not self._is_closed:
             self._is_due = True
             step_soon(self._scheduler, self._step, self._failed)
@@ -127,13 +127,13 @@ class JsonWriter:
             if piece is None:
                 break
             pieces.append(piece)
-            fields += 1 + piece.count(",")  # time goes by fields, much more than by bytes
+            fields += 1 + piece.count(",")  # the cost depends on fields much more than on bytes
             size += len(piece)
         return "".join(pieces)
 
 
 class _Input:
-    """A queue of bytes that never copies more than is asked for."""
+    """A byte queue that copies only the bytes that are read from it."""
 
     def __init__(self) -> None:
         self.held_bytes = 0
@@ -166,14 +166,14 @@ class _Input:
 
 
 class _Members:
-    """The punctuation of one JSON object, whose lists may continue from slice to slice."""
+    """Generates the punctuation of one JSON object, whose lists may span several slices."""
 
     def __init__(self) -> None:
         self._last: str | None = None
         self._is_list = False
 
     def before(self, name: str, *, is_list: bool) -> str:
-        """Return what precedes a value of field `name`, or further items if it is a list."""
+        """Return the text that precedes a value of field `name`, or more items of its list."""
         if is_list and name == self._last:
             return ","
         separator = "{" if self._last is None else "]," if self._is_list else ","
@@ -223,7 +223,7 @@ def _base64(source: _Input, size: int) -> Pieces:
 
 
 def _whole_fields_bytes(window: bytes) -> int:
-    """Return the length of the whole fields at the start of a full window."""
+    """Return the total size of the complete fields at the start of `window`."""
     end = 0
     while end < SLICE_BYTES:
         key, position = decode_varint(window, end)

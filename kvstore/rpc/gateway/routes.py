@@ -1,4 +1,4 @@
-"""The paths of the JSON gateway, and their methods (the HTTP column of etcd's API)."""
+"""Maps the JSON gateway's HTTP paths to gRPC methods, as etcd does."""
 
 from typing import NamedTuple
 
@@ -73,11 +73,11 @@ _PATHS = {
 _OLD_PATHS = {
     f"/v3/kv/lease/{name}": f"/v3/lease/{name}" for name in ("revoke", "timetolive", "leases")
 }
-"""Kept for old clients."""
+"""Deprecated aliases that old clients still use."""
 
 
 class GatewayRoute(NamedTuple):
-    """The rpc behind a path."""
+    """The RPC that an HTTP path maps to."""
 
     method: str
     """The gRPC path."""

@@ -1,6 +1,6 @@
-"""The JSON gateway over a websocket: a message for each request, and for each line of output.
+"""The JSON gateway over a WebSocket: one message per request and per line of output.
 
-Tokens are found where etcd's gateway looks for them, since browsers cannot set headers here.
+Browsers cannot set WebSocket headers, so as in etcd the token comes in a cookie or a subprotocol.
 """
 
 from collections.abc import Callable, Mapping
@@ -13,7 +13,7 @@ _TOKEN_COOKIE = "token"  # noqa: S105 - the cookie's name
 
 
 def with_token(headers: Mapping[str, str]) -> Mapping[str, str]:
-    """Return a handshake's headers, with the token of a cookie or subprotocol as authorization."""
+    """Return `headers` with `authorization` set from the token cookie or subprotocol, if any."""
     for cookie in headers.get("cookie", "").split(";"):
         name, _, value = cookie.strip().partition("=")
         if name == _TOKEN_COOKIE:
@@ -23,24 +23,24 @@ def with_token(headers: Mapping[str, str]) -> Mapping[str, str]:
 
 
 class WebSocketExchange:
-    """A websocket as one HTTP exchange: a `Respond`, and the `Body` of its response."""
+    """Adapts a WebSocket to the `Respond` and `Body` interfaces of an HTTP exchange."""
 
     def __init__(self) -> None:
         self.is_open = False
         self.received: Callable[[bytes], None] = lambda _: None
-        """Gets each message of the client."""
+        """Called with each message from the client."""
         self.events: BodyEvents | None = None
         self._socket: WebSocket | None = None
         self._line: list[bytes] = []
 
     def accept(self, upgrade: Upgrade, headers: Mapping[str, str]) -> WebSocket | None:
-        """Complete the handshake that came with `headers`; None if it was refused."""
+        """Complete the handshake; return None if it was rejected."""
         has_token = headers.get("sec-websocket-protocol", "").startswith(_BEARER)
         self._socket = upgrade({"Sec-WebSocket-Protocol": _BEARER} if has_token else {}, self)
         self.is_open = self._socket is not None
         return self._socket
 
-    # --- the response; there is no place for its status and headers
+    # --- the response; a WebSocket cannot carry its status or headers
 
     def __call__(self, response: HttpResponse) -> None:
         """Send the body, and close."""
@@ -48,14 +48,14 @@ class WebSocketExchange:
         self.end()
 
     def begin(self, head: HttpResponse, events: BodyEvents) -> Body:
-        """Begin a body that follows in pieces."""
+        """Start a streamed body."""
         del head
         self.events = events
         return self
 
     @property
     def unsent_bytes(self) -> int:
-        """Bytes of whole lines that the socket has not taken yet."""
+        """Bytes of complete lines waiting to be written to the socket."""
         return 0 if self._socket is None else self._socket.unsent_bytes
 
     def write(self, data: bytes) -> None:
@@ -76,20 +76,20 @@ class WebSocketExchange:
             self._socket.close()
         self._release()
 
-    # --- events of the websocket
+    # --- `WebSocketEvents`
 
     def message_received(self, message: bytes) -> None:
-        """Pass on a message; blank ones hold no request."""
+        """Forward a message, unless it is blank."""
         if message.strip():
             self.received(message)
 
     def drained(self) -> None:
-        """Pass on that the client has caught up."""
+        """Notify the producer that the client has caught up."""
         if self.events is not None:
             self.events.drained()
 
     def closed(self) -> None:
-        """Pass on that the client has gone."""
+        """Notify the producer that the client has disconnected."""
         events = self.events
         self._release()
         if events is not None:

@@ -1,1 +1,6 @@
-"""The HTTP endpoints of the client port."""
+"""The HTTP endpoints of the client port.
+
+- `endpoints`: the route table, with `/health`, `/version`, `/metrics` and `/debug/vars`.
+- `health_checks`: the checks behind `/livez` and `/readyz`.
+- `cors`, `host_whitelist`: middleware for `--cors` and `--host-whitelist`.
+"""

@@ -1,4 +1,4 @@
-"""Lets pages of other origins use the HTTP side (`--cors`)."""
+"""Cross-origin resource sharing for the HTTP endpoints (`--cors`)."""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -13,23 +13,23 @@ from kvstore.wire.plain import Body, BodyEvents
 
 _EVERYBODY = "*"
 _FOREIGN_WEBSOCKET = HttpResponse(
-    status=403, body=b"This origin may not open a websocket. Name it in --cors.\n"
+    status=403, body=b"This origin may not open a WebSocket. Add it to --cors.\n"
 )
 
 
 class CrossOrigin:
-    """A handler in front of another one."""
+    """Middleware that adds CORS headers for the allowed origins."""
 
     def __init__(self, handle: HttpHandler, origins: Collection[str]) -> None:
-        """`origins`: as browsers name them; `*` for any."""
+        """`origins` are values of the Origin header; `*` allows any."""
         self._handle = handle
         self._origins = frozenset(origins)
 
     def __call__(self, request: HttpRequest, respond: Respond) -> None:
-        """Answer a browser's preflight (OPTIONS) here, and pass other requests on."""
+        """Handle a preflight (OPTIONS) request here, and forward all others."""
         origin = _EVERYBODY if _EVERYBODY in self._origins else request.headers.get("origin", "")
         if origin not in self._origins:
-            # Browsers do not apply CORS to websockets: the server has to refuse them.
+            # Browsers do not apply CORS to WebSockets, so the server must reject them.
             if request.upgrade is not None and _is_foreign(origin, request):
                 respond(_FOREIGN_WEBSOCKET)
             else:
@@ -43,13 +43,13 @@ class CrossOrigin:
 
 
 def _is_foreign(origin: str, request: HttpRequest) -> bool:
-    """Programs send no origin, or that of the server itself."""
+    """Whether the request is cross-origin; non-browser clients send no origin, or the server's."""
     host = request.headers.get("host", "")
     return bool(origin) and origin.partition("://")[2].lower() != host.lower()
 
 
 class _Allowing:
-    """A `Respond` that names in each answer the origin that may read it."""
+    """A `Respond` that adds the CORS headers to the response."""
 
     def __init__(self, respond: Respond, origin: str) -> None:
         self._respond = respond

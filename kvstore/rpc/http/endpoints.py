@@ -1,6 +1,6 @@
-"""The HTTP side of the client port: health, version, metrics, as probes expect them.
+"""The health, version and metrics endpoints of the client port.
 
-Texts, headers and the order of checks are etcd's: scripts look for them.
+Response bodies, headers and the order of checks match etcd's, because scripts depend on them.
 """
 
 import html
@@ -21,7 +21,7 @@ from kvstore.rpc.steps import run_step
 Route = Callable[[HttpRequest, Respond], None]
 
 VERSIONS = {"etcdserver": ETCD_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION}
-"""The document at `/version`."""
+"""The body of `/version`."""
 
 NOT_FOUND = HttpResponse(
     status=404, body=b"404 page not found\n", headers={"x-content-type-options": "nosniff"}
@@ -45,7 +45,7 @@ class HttpRoutes:
         variables: Callable[[], Mapping[str, object]],
         gateway: Route | None,
     ) -> None:
-        """`gateway` serves everything below `/v3/`; None: it is switched off."""
+        """`gateway` serves everything under `/v3/`; None disables it."""
         self._member = member
         self._checks = checks
         self._metrics = metrics
@@ -67,7 +67,7 @@ class HttpRoutes:
         }
 
     def handle(self, request: HttpRequest, respond: Respond) -> None:
-        """Answer one request of a client, now or later."""
+        """Route a request that arrived on the client port."""
         if (redirect := _redirect(request)) is not None:
             respond(redirect)
         elif self._gateway is not None and request.path.startswith(("/v3/", "/v3beta/")):
@@ -76,7 +76,7 @@ class HttpRoutes:
             self._dispatch(self._routes, request, respond)
 
     def handle_probe(self, request: HttpRequest, respond: Respond) -> None:
-        """Answer one request on a port that serves metrics and health only."""
+        """Route a request that arrived on a port for metrics and health only."""
         if (redirect := _redirect(request)) is not None:
             respond(redirect)
         else:
@@ -84,7 +84,7 @@ class HttpRoutes:
 
     @staticmethod
     def refuse(_: HttpRequest, respond: Respond) -> None:
-        """Answer a request on a port where only gRPC is spoken."""
+        """Respond with 404 on a port that serves only gRPC."""
         respond(NOT_FOUND)
 
     def _dispatch(
@@ -123,7 +123,7 @@ class HttpRoutes:
         self._member.read(confirmed)
 
     def _readiness(self, request: HttpRequest, respond: Respond) -> None:
-        """`/livez` and `/readyz`, whole or one check of them."""
+        """Serve `/livez` or `/readyz`, or one of their individual checks."""
         _, kind, *rest = request.path.split("/")
         parameters = parse_qs(request.query, keep_blank_values=True)
         names = rest or [
@@ -164,9 +164,9 @@ class HttpRoutes:
 
 
 def _redirect(request: HttpRequest) -> HttpResponse | None:
-    """Redirect a path with `//`, `.` or `..` to its clean form, as Go's router does.
+    """Redirect a path with `//`, `.` or `..` to its canonical form, as Go's router does.
 
-    A base URL that ends with a slash makes such paths. 307 keeps the method and the body.
+    A base URL with a trailing slash produces such paths. A 307 preserves the method and the body.
     """
     path = request.path
     if not path.startswith("/"):

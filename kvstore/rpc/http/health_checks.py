@@ -1,4 +1,4 @@
-"""The checks behind `/livez` and `/readyz`, and how often each has passed."""
+"""The checks behind `/livez` and `/readyz`, and counters of their results."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -15,21 +15,21 @@ _NAMES = {
 
 
 class Done(Protocol):
-    """Told a line for each check, in order, and whether one has failed."""
+    """Receives one result line per check, in order, and whether any check failed."""
 
     def __call__(self, lines: list[str], *, has_failed: bool) -> None: ...
 
 
 class HealthChecks:
-    """The checks of one member; those of a kind are run one after the other."""
+    """The health checks of one member; the checks of an endpoint run sequentially."""
 
     names = _NAMES
-    """The checks of each kind."""
+    """The check names of each kind (`livez` or `readyz`)."""
 
     def __init__(self, member: Member) -> None:
         self._member = member
         self.health_counts: Counter[bool] = Counter()
-        """Answers of `/health` by whether they were good."""
+        """Counts of healthy and unhealthy `/health` responses."""
         self.counts: Counter[tuple[str, str, str]] = Counter()
         """Results by kind, check and status."""
         self.last: dict[tuple[str, str], bool] = {}
@@ -42,7 +42,7 @@ class HealthChecks:
         }
 
     def count_health(self, *, is_healthy: bool) -> None:
-        """Note an answer of `/health`."""
+        """Count one `/health` response."""
         self.health_counts[is_healthy] += 1
 
     def run(self, kind: str, names: Sequence[str], done: Done) -> None:
@@ -68,7 +68,7 @@ class HealthChecks:
 
         next_check()
 
-    # Each check calls `tell` with the problem, or with nothing; now or later.
+    # Each check calls `report`, now or later, with an error message or an empty string.
 
     def _data_corruption(self, tell: Callable[[str], None]) -> None:
         raised = self._member.keyspace.tables.alarms.is_raised(CORRUPT)

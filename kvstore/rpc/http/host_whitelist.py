@@ -1,7 +1,7 @@
-"""The hosts that an HTTP request without TLS may name (`--host-whitelist`).
+"""Restricts the Host header of cleartext HTTP requests (`--host-whitelist`).
 
-A page of another site can make a browser send requests to any address (DNS rebinding), but it
-cannot forge the Host header. With TLS the certificate protects the name.
+This prevents DNS rebinding: a malicious site can make a browser send requests to any address, but
+cannot forge the Host header. With TLS, the certificate already binds the name.
 """
 
 from collections.abc import Collection
@@ -12,20 +12,20 @@ _ANY = "*"
 _STATUS = 421
 _TEXT = (
     "request to {host!r} not allowed by host-whitelist\n"
-    "Name the host in --host-whitelist, or use TLS.\n"
+    "Add the host to --host-whitelist, or use TLS.\n"
 )
 
 
 class HostWhitelist:
-    """A handler in front of another one, for ports without TLS."""
+    """Middleware that rejects cleartext requests for hosts that are not whitelisted."""
 
     def __init__(self, handle: HttpHandler, hosts: Collection[str]) -> None:
-        """`hosts`: names without ports; `*`, or none at all, for any."""
+        """`hosts` are names without ports; `*` or an empty collection allows any."""
         self._handle = handle
         self._hosts = frozenset(hosts)
 
     def __call__(self, request: HttpRequest, respond: Respond) -> None:
-        """Answer one request, or refuse it for its host."""
+        """Forward a request, or reject it because of its Host header."""
         if not self._hosts or _ANY in self._hosts or request.is_secure:
             self._handle(request, respond)
             return

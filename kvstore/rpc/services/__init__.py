@@ -1,1 +1,8 @@
-"""etcd's gRPC services."""
+"""etcd's gRPC services. Each service has a `methods()` that returns its routes.
+
+- `kv`, `range_stream`: reads, writes, transactions and compaction. `watch`: watch streams.
+- `lease`: the Lease service; `member_leases` connects it to the member.
+- `auth`, `cluster`, `maintenance`, `snapshot`, `health`: administration and monitoring.
+- `lock`, `election`: the concurrency services, built from the steps in `recipes`.
+- `revisions`: maps revisions to wall-clock times (an extension of etcd's API).
+"""

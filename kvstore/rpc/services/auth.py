@@ -1,8 +1,8 @@
-"""The Auth service (rpc.proto Auth): users, roles, permissions, and tokens for passwords.
+"""The Auth service (rpc.proto Auth): users, roles, permissions and password logins.
 
-Changes go through the log, reads wait for a ReadIndex round. A password is hashed or compared in a
-thread of its own, and never leaves this module: not into the log, nor into a log line. A password
-that was right before needs no thread, so clients that log in for each command cost little.
+Changes go through the log; reads wait for a ReadIndex round. Passwords are hashed and verified on a
+worker thread, and never reach the Raft log or a log message. Verified passwords are cached, so
+clients that log in for every command are cheap.
 """
 
 import logging
@@ -43,7 +43,7 @@ from kvstore.wire.protobuf import bytes_field
 logger = logging.getLogger(__name__)
 
 PASSWORDS_PENDING_MAX = 100
-"""Passwords that may wait for the thread that hashes: a few seconds' work."""
+"""How many passwords may be queued for the hashing thread: a few seconds of work."""
 _TOKEN_FIELD = 2
 
 _Result = TypeVar("_Result")
@@ -72,7 +72,7 @@ _CHANGES: dict[str, tuple[OperationKind, type[Message]]] = {
 class AuthService:
     """The handlers of `/etcdserverpb.Auth/*`."""
 
-    def __init__(  # noqa: PLR0913 - each is one of its collaborators
+    def __init__(  # noqa: PLR0913  # injected dependencies
         self,
         member: Member,
         headers: ResponseHeaders,
@@ -237,7 +237,7 @@ class AuthService:
     def _finish_login(
         self, call: UnaryCall, checked: Identity, password: str, outcome: Outcome
     ) -> None:
-        """Answer; or check again, if users or roles changed while the password was checked."""
+        """Respond, or verify the password again if users or roles changed in the meantime."""
         is_stale = isinstance(outcome, Reply) and self._access.store.revision != checked.revision
         if not is_stale and not isinstance(outcome, AuthRevisionOld):
             self._finish(call, outcome)
@@ -253,10 +253,10 @@ class AuthService:
         work: Callable[[], _Result],
         done: Callable[[_Result | BaseException], None],
     ) -> None:
-        """Run `work` on the thread for passwords, then `done`; an error in `done` fails the call.
+        """Run `work` on the password thread, then `done`; an error in `done` fails the call.
 
         Raises:
-            TooManyRequests: too many passwords wait for that thread.
+            TooManyRequests: the thread's queue is full.
         """
         if self._passwords_pending >= PASSWORDS_PENDING_MAX:
             raise TooManyRequests
@@ -277,7 +277,7 @@ class AuthService:
     def _reader(
         self, request: type[_Request], answer: Callable[[Identity, _Request], Message]
     ) -> Callable[[UnaryCall, bytes], None]:
-        """Return the handler of a read, which calls `answer` after a ReadIndex round."""
+        """Return the handler of a read, which calls `build` after a ReadIndex round."""
 
         def handle(call: UnaryCall, raw: bytes) -> None:
             self._member.read(partial(confirmed, call, _parse(request, raw)))
@@ -297,7 +297,7 @@ class AuthService:
         return handle
 
     def _status(self, _: Identity, __: rpc_pb2.AuthStatusRequest) -> rpc_pb2.AuthStatusResponse:
-        """Answer everybody: a client that cannot log in must be able to find out why."""
+        """Requires no permission: a client that cannot log in must be able to find out why."""
         store = self._access.store
         return rpc_pb2.AuthStatusResponse(enabled=store.is_enabled, authRevision=store.revision)
 
@@ -331,7 +331,7 @@ class AuthService:
 
 
 _NOBODY_ASKED = Identity("", 0)
-"""The caller of every read while authentication is off."""
+"""The identity used for reads while authentication is disabled."""
 
 
 def _parse(request: type[_Request], raw: bytes) -> _Request:

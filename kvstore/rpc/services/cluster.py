@@ -57,7 +57,7 @@ class ClusterService:
         request = decoded(rpc_pb2.MemberAddRequest, raw)
         peer_urls = _peer_urls(request.peerURLs)
         self._pipeline.require(call, Need.ROOT)  # after the URLs: etcd's order
-        # etcd derives the id of a member that is added from its URLs and the time, not the token.
+        # etcd derives a new member's id from its URLs and the time, without the cluster token.
         new = member_id(peer_urls, token="", added_unix_s=int(self._member.clock.unix()))
         change = Change(
             kind=ChangeKind.ADD, member=new, peer_urls=peer_urls, is_learner=request.isLearner
@@ -78,7 +78,7 @@ class ClusterService:
         request = decoded(rpc_pb2.MemberUpdateRequest, raw)
         member = MemberId(request.ID)
         if member not in self._member.roster.applied.members:
-            raise MemberNotFound  # whatever its URLs
+            raise MemberNotFound  # takes precedence over invalid URLs
         change = Change(
             kind=ChangeKind.UPDATE,
             member=member,
@@ -103,27 +103,27 @@ class ClusterService:
         if error is not None:
             call.fail(error.code, error.message)
             return
-        # Members are not stored in the keyspace, so the header names no revision.
+        # Members are not stored in the keyspace, so the header has no revision.
         header = self._headers.field(0, self._member.consensus.term)
         call.reply(header + body(members(self._member)))
 
 
 def _list_body(found: list[rpc_pb2.Member]) -> bytes:
-    """Return the body of every answer but MemberAdd's, without its header."""
+    """Encode the member list that is the body of every response except MemberAdd's."""
     return rpc_pb2.MemberListResponse(members=found).SerializeToString()
 
 
 def _peer_urls(texts: Sequence[str]) -> tuple[str, ...]:
     try:
         if not texts:
-            raise ValueError("no URLs")  # noqa: TRY301 - the same refusal as for a bad one
+            raise ValueError("no URLs")  # noqa: TRY301  # same error as for an invalid URL
         return url_texts(sorted(map(url, texts), key=str))
     except ValueError as problem:
         raise BadMemberUrls(str(problem)) from problem
 
 
 def members(member: Member) -> list[rpc_pb2.Member]:
-    """Return the members, by id; one that never started has no name or client URLs."""
+    """Return the members sorted by id; an unstarted member has no name or client URLs."""
     membership, attributes = member.roster.applied, member.keyspace.tables.attributes
     learners = shown_learners(membership)
     found = []

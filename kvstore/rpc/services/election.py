@@ -1,4 +1,4 @@
-"""The Election service (v3election.proto): etcd's election recipe, carried out by the member."""
+"""The Election service (v3election.proto): etcd's election recipe, run on the server."""
 
 from collections.abc import Callable
 from functools import partial
@@ -129,7 +129,7 @@ class ElectionService:
 
 
 class _Campaign:
-    """One candidate, until it leads."""
+    """One Campaign call, which waits until its candidate is the leader."""
 
     def __init__(
         self,
@@ -147,7 +147,7 @@ class _Campaign:
         self._revision = 0
 
     def begin(self) -> None:
-        """Put the key, or find the one that this lease has put before."""
+        """Create the candidate's key, or read it if this lease already has one."""
         request = rpc_pb2.TxnRequest(
             compare=[is_unchanged(self._key, 0)],
             success=[put_op(self._key, self._request.value, self._lease)],
@@ -206,7 +206,7 @@ class _Campaign:
 
 
 class _Observer:
-    """One stream of leaders: tells each leader's value, and every change of it."""
+    """One Observe stream: sends the leader's value whenever the leader or its value changes."""
 
     def __init__(self, call: StreamCall, recipes: Recipes, guard: StreamGuard) -> None:
         self._call = call
@@ -215,7 +215,7 @@ class _Observer:
         self._is_open = True
         self._stop_watch: Callable[[], None] | None = None
         self._resume: Callable[[], None] | None = None
-        """Continues where the stream stopped because its client was behind."""
+        """Set while back-pressure pauses the stream; resumes it where it stopped."""
         self._release: Callable[[], None] | None = None
         release = guard(call, self._finish)
         if self._is_open:
@@ -235,7 +235,7 @@ class _Observer:
         self._look()
 
     def half_closed(self) -> None:
-        """The client has asked; the stream stays open."""
+        """Do nothing: the stream stays open after the request."""
 
     def drained(self) -> None:
         resume, self._resume = self._resume, None
@@ -246,14 +246,14 @@ class _Observer:
         self._close()
 
     def _look(self) -> None:
-        """Find out who leads now."""
+        """Look up the current leader."""
         self._recipes.oldest(self._call, self._prefix, self._found)
 
     def _found(self, reply: rpc_pb2.RangeResponse | RpcError) -> None:
         if not self._is_open:
             return
         if isinstance(reply, RpcError):
-            self._finish(None)  # the observer of etcd's recipe just ends, too
+            self._finish(None)  # etcd's observer also closes without an error
         elif reply.kvs:
             self._tell(reply.header, reply.kvs[0])
             self._follow(reply.kvs[0].key, reply.header.revision + 1)
@@ -266,7 +266,7 @@ class _Observer:
             self._watch(create, self._candidate)
 
     def _candidate(self, response: rpc_pb2.WatchResponse) -> None:
-        """Tell of the first candidate: there was none before, so it leads."""
+        """Report the first candidate, which is the leader because there was none before."""
         puts = (event for event in response.events if event.type == kv_pb2.Event.PUT)
         first = next(puts, None)
         if first is not None:
@@ -275,14 +275,14 @@ class _Observer:
             self._follow(first.kv.key, first.kv.mod_revision + 1)
 
     def _follow(self, key: bytes, revision: int) -> None:
-        """Send the leader's proclamations, until its key is gone."""
+        """Watch the leader's key and send its proclamations until it is deleted."""
         create = rpc_pb2.WatchCreateRequest(key=key, start_revision=revision)
         self._watch(create, self._changed)
 
     def _changed(self, response: rpc_pb2.WatchResponse) -> None:
         for event in response.events:
             if self._call.unsent_bytes > UNSENT_BYTES_MAX:
-                # The rest stays in the history until the client has caught up.
+                # Stop watching; the remaining events are replayed when the client catches up.
                 self._unwatch()
                 self._resume = partial(self._follow, event.kv.key, event.kv.mod_revision)
                 return
@@ -332,7 +332,7 @@ class _Observer:
             self._release = None
 
 
-def _if_leader(  # noqa: PLR0913, PLR0917 - a transaction's parts
+def _if_leader(  # noqa: PLR0913, PLR0917  # the parts of a transaction
     recipes: Recipes,
     client: Client,
     key: bytes,

@@ -1,4 +1,4 @@
-"""The gRPC health service: SERVING for the empty service name, as etcd answers."""
+"""The gRPC health service. As in etcd, the empty service name is always SERVING."""
 
 from google.protobuf.message import DecodeError
 
@@ -43,7 +43,7 @@ def _list(call: UnaryCall, raw: bytes) -> None:
 
 
 class _HealthWatch:
-    """One stream of the health of one service; it never changes while the member serves."""
+    """One Health/Watch stream. The status never changes while the member is running."""
 
     def __init__(self, call: StreamCall) -> None:
         self._call = call
@@ -57,10 +57,10 @@ class _HealthWatch:
         self._call.send(_UNKNOWN if request.service else _SERVING)
 
     def half_closed(self) -> None:
-        """The client has asked; the stream stays open."""
+        """Do nothing: the stream stays open after the request."""
 
     def drained(self) -> None:
-        """Nothing waits to be sent."""
+        """Do nothing: this stream never pauses."""
 
     def closed(self) -> None:
-        """Nothing is held for the stream."""
+        """Do nothing: this stream holds no resources."""

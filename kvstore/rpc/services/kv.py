@@ -38,7 +38,7 @@ from kvstore.wire.pb import rpc_pb2
 class KvService:
     """The handlers of `/etcdserverpb.KV/*`."""
 
-    def __init__(  # noqa: PLR0913 - each is one of its collaborators
+    def __init__(  # noqa: PLR0913  # injected dependencies
         self,
         member: Member,
         headers: ResponseHeaders,
@@ -60,16 +60,16 @@ class KvService:
         self._read_times = member.meters.ranges
         self._monotonic = member.clock.monotonic
         self.queue = StepQueue(member)
-        """Shared by all requests for keys that take many steps."""
+        """Shared by all KV requests that take several steps."""
         self._lists = ListReplies(member, headers, self.queue)
         self._checking_bytes = 0
-        """The size of the long transactions that are being checked."""
+        """The total size of the large transactions that are being validated."""
 
     def methods(self) -> dict[str, Method]:
         """Return the routes of this service."""
         unary = self._pipeline.unary
         return {
-            # A learner serves serializable ranges only: `_range` looks for itself.
+            # A learner serves only serializable ranges; `_range` checks that itself.
             "/etcdserverpb.KV/Range": unary(self._range, on_learner=True),
             "/etcdserverpb.KV/Put": unary(self._put),
             "/etcdserverpb.KV/DeleteRange": unary(self._delete_range),
@@ -131,7 +131,7 @@ class KvService:
 
     def _txn(self, call: UnaryCall, raw: bytes) -> None:
         steps = self._take_txn(call, raw)
-        for _ in steps:  # only a transaction of hundreds of operations has a second step
+        for _ in steps:  # only a transaction with hundreds of operations needs a second step
             if self._checking_bytes > self._limits.forwarded_bytes_max:
                 raise TooManyRequests
             self._checking_bytes += len(raw)
@@ -155,7 +155,7 @@ class KvService:
         call.fail(error.code, error.message)
 
     def _take_txn(self, call: UnaryCall, raw: bytes) -> Sliced[None]:
-        """Check a transaction in slices; then propose it, or read."""
+        """Validate a transaction in slices, then propose it or serve it as a read."""
         request = kv_checks.parse_txn(raw, self._can_nest_deep)
         cost = yield from kv_checks.txn_cost(request)
         self._check_quota(cost)
@@ -234,5 +234,8 @@ class KvService:
 
 
 _PAGE_KEYS: Final = 1000
-"""A range with at most this limit is likely to be short. Others get fewer slices to prove short,
-since a long one has to read them again."""
+"""A range with at most this limit is probably short.
+
+Other ranges get fewer slices in the one-step attempt, because that work is repeated if the response
+turns out to be long.
+"""

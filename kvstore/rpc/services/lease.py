@@ -1,4 +1,4 @@
-"""The Lease service (rpc.proto Lease), and its port to the member."""
+"""The Lease service (rpc.proto Lease), and its interface to the member."""
 
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -25,23 +25,23 @@ from kvstore.wire.protobuf import message_field, varint_field
 
 _ID_BITS = 63
 _RENEWALS_PENDING_MAX = 4096
-"""Renewals of one stream that are in progress at once; later ones queue."""
+"""The most concurrent renewals per stream; further requests are queued."""
 _UNSENT_BYTES_MAX: Final = 4 * MIB
-"""With more unsent than this, a stream starts no renewal until its client has read."""
+"""A stream starts no new renewal while it has more than this many unsent bytes."""
 
 
 class LeaseLife(NamedTuple):
-    """TimeToLive's answer for a lease that exists."""
+    """The result of TimeToLive for an existing lease."""
 
     time: TimeToLive
     keys: Sequence[bytes]
-    """Empty unless asked for."""
+    """The attached keys; empty unless they were requested."""
 
 
 class LeaseOperations(Protocol):
-    """The operations of the member for one caller.
+    """The member's lease operations, bound to one caller.
 
-    Each `done` is called once, now or in a later turn.
+    Each `done` is called once, immediately or in a later loop iteration.
     """
 
     @property
@@ -50,34 +50,34 @@ class LeaseOperations(Protocol):
         ...
 
     def check_grant(self) -> None:
-        """Raise a refusal if the caller may have no lease at all."""
+        """Raise an error if the caller may not create a lease."""
         ...
 
     def propose_grant(
         self, lease_id: LeaseId, ttl_s: int, done: Callable[[int | RpcError], None]
     ) -> None:
-        """Grant through the log; the id and TTL are final. `done` gets the store revision."""
+        """Propose a grant with its final id and TTL. `done` receives the store revision."""
         ...
 
     def propose_revoke(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
-        """Revoke through the log. `done` gets the store revision, or e.g. LeaseNotFound."""
+        """Propose a revocation. `done` receives the store revision or, e.g., LeaseNotFound."""
         ...
 
     def renew(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
-        """Renew at the leader, wherever that is. `done` gets the TTL, 0 if the lease is gone."""
+        """Renew a lease on the leader. `done` receives the TTL, or 0 if the lease is gone."""
         ...
 
     def time_to_live(
         self, lease_id: LeaseId, done: Callable[[LeaseLife | RpcError | None], None], *, keys: bool
     ) -> None:
-        """Ask the leader. `done` gets None for a lease that is unknown or expired."""
+        """Query the leader. `done` receives None for an unknown or expired lease."""
         ...
 
     def leases(self) -> Sequence[LeaseId]:
-        """Return the leases known here, the next to expire first.
+        """Return the leases that this member has applied, in order of expiry.
 
         Raises:
-            RequestRefused: the caller may not see them.
+            RequestRefused: the caller may not list them.
         """
         ...
 
@@ -85,12 +85,12 @@ class LeaseOperations(Protocol):
 class LeaseService:
     """The handlers of `/etcdserverpb.Lease/*`.
 
-    `operations_for` returns the operations for a caller, `header` the header field of a response;
-    `ttl_min_s` is `lease.minimum_ttl_s` of the election timeout. Ids and TTLs are chosen here,
-    before the log, so that members agree on them.
+    `operations_for` binds the lease operations to a caller, and `header` encodes a response header.
+    `ttl_min_s` is `lease.minimum_ttl_s` of the election timeout. Ids and TTLs are chosen before the
+    proposal, so that applying it is deterministic.
     """
 
-    def __init__(  # noqa: PLR0913 - each is one of its collaborators
+    def __init__(  # noqa: PLR0913  # injected dependencies
         self,
         operations_for: Callable[[Caller], LeaseOperations],
         header: Callable[[int], bytes],
@@ -120,7 +120,7 @@ class LeaseService:
         }
 
     def _grant(self, call: UnaryCall, raw: bytes) -> None:
-        """Draw an id if none is asked for, and raise the TTL to the minimum."""
+        """Grant a lease, with a random id if none is given and at least the minimum TTL."""
         try:
             request = rpc_pb2.LeaseGrantRequest.FromString(raw)
         except DecodeError as error:
@@ -158,7 +158,7 @@ class LeaseService:
         return _KeepAliveHandler(call, self._operations_for(call), self._header, self._guard)
 
     def _time_to_live(self, call: UnaryCall, raw: bytes) -> None:
-        """An unknown or expired lease is no error: its TTL is -1."""
+        """Respond with a lease's TTL; for an unknown or expired lease it is -1, not an error."""
         try:
             request = rpc_pb2.LeaseTimeToLiveRequest.FromString(raw)
         except DecodeError as error:
@@ -184,7 +184,7 @@ class LeaseService:
         operations.time_to_live(LeaseId(request.ID), done, keys=request.keys)
 
     def _leases(self, call: UnaryCall, raw: bytes) -> None:
-        """Answer with the leases that this member has applied."""
+        """Respond with the leases that this member has applied."""
         try:
             rpc_pb2.LeaseLeasesRequest.FromString(raw)
         except DecodeError as error:
@@ -195,7 +195,7 @@ class LeaseService:
 
 
 class _Renewal:
-    """A request of a keep-alive stream; `response` is None until it is answered."""
+    """One request of a keep-alive stream; `response` is None until the renewal completes."""
 
     __slots__ = ("head", "response")
 
@@ -205,10 +205,10 @@ class _Renewal:
 
 
 class _KeepAliveHandler:
-    """One LeaseKeepAlive stream: renewals run side by side and are answered in request order.
+    """One LeaseKeepAlive stream. Renewals run concurrently; responses are in request order.
 
-    While requests queue, the stream is not read. Ending it instead would make the client send all
-    of them again, and its leases would expire meanwhile.
+    While requests are queued, reading is paused. Closing the stream instead would make the client
+    resend all of them, and its leases could expire in the meantime.
     """
 
     def __init__(
@@ -223,7 +223,7 @@ class _KeepAliveHandler:
         self._header = header
         self._pending: deque[_Renewal] = deque()
         self._queued: deque[LeaseId] = deque()
-        """Requests that have not started; at most what one flow-control window holds."""
+        """Requests that have not started; bounded by one flow-control window."""
         self._is_starting = False
         self._is_open = True
         self._is_half_closed = False
@@ -256,7 +256,7 @@ class _KeepAliveHandler:
         self._close()
 
     def _advance(self) -> None:
-        """Start the queued renewals that fit; end the stream after the last response."""
+        """Start as many queued renewals as the limits allow; finish after the last response."""
         if self._is_starting:
             return  # a renewal completed synchronously: the loop below continues
         self._is_starting = True
@@ -280,8 +280,8 @@ class _KeepAliveHandler:
             self._call.resume_reading()
 
     def _start(self, lease_id: LeaseId) -> None:
-        # The revision is that of before the renewal: a lease revoked at revision 3 must not be
-        # seen renewed at 4.
+        # Read the revision before renewing: a lease revoked at revision 3 must not appear to have
+        # been renewed at revision 4.
         renewal = _Renewal(self._header(self._operations.revision))
         self._pending.append(renewal)
 

@@ -1,4 +1,4 @@
-"""The Lock service (v3lock.proto): etcd's mutex recipe, carried out by the member."""
+"""The Lock service (v3lock.proto): etcd's mutex recipe, run on the server."""
 
 from google.protobuf.message import DecodeError
 
@@ -67,7 +67,7 @@ class LockService:
 
 
 class _Locking:
-    """One client that waits for a lock."""
+    """One Lock call, which waits until its client holds the lock."""
 
     def __init__(self, recipes: Recipes, call: UnaryCall, prefix: bytes, lease: int) -> None:
         self._recipes = recipes
@@ -77,7 +77,7 @@ class _Locking:
         self._lease = lease
 
     def begin(self) -> None:
-        """Put the key, or find the one that this lease has put before."""
+        """Create the waiter's key, or read it if this lease already has one."""
         request = rpc_pb2.TxnRequest(
             compare=[is_unchanged(self._key, 0)],
             success=[put_op(self._key, b"", self._lease), oldest_op(self._prefix)],
@@ -102,7 +102,7 @@ class _Locking:
         if error is not None:
             self._give_up(error)
         else:
-            # The lease may have ended while others held the lock: then the key is gone.
+            # The lease may have expired while waiting, which deletes the key.
             self._recipes.get(self._call, self._key, self._found)
 
     def _found(self, reply: rpc_pb2.RangeResponse | RpcError) -> None:
@@ -121,5 +121,5 @@ class _Locking:
         self._call.reply(answer.SerializeToString())
 
     def _give_up(self, error: RpcError) -> None:
-        """Leave the queue: an abandoned key would stop everybody behind it."""
+        """Delete the waiter's key, which would otherwise block all later waiters."""
         self._recipes.delete(self._call, self._key, lambda _: fail(self._call, error))

@@ -1,4 +1,4 @@
-"""The Maintenance service, without its backups: one member's own state (rpc.proto Maintenance)."""
+"""The Maintenance service (rpc.proto Maintenance), except for Snapshot (see `snapshot`)."""
 
 import re
 from collections.abc import Callable, Generator
@@ -35,15 +35,15 @@ from kvstore.wire.pb import rpc_pb2
 _Hash = TypeVar("_Hash")
 
 _TRANSFER_ELECTIONS = 3
-"""For how many election timeouts MoveLeader waits to see the new leader, as in etcd."""
+"""How many election timeouts MoveLeader waits for the new leader, as in etcd."""
 _TRANSFER_LOOK_S = 0.02
 _CIRCULATING_BYTES = MIB
-"""Free space that every keyspace needs for its next writes."""
+"""The free space that any keyspace needs for its next writes."""
 ALARM_NAMES = {NOSPACE: "NOSPACE", CORRUPT: "CORRUPT"}
 
 
 class MaintenanceService:
-    """The handlers of `/etcdserverpb.Maintenance/*`, but for Snapshot."""
+    """The handlers of `/etcdserverpb.Maintenance/*`, except Snapshot."""
 
     def __init__(
         self,
@@ -113,7 +113,7 @@ class MaintenanceService:
 
         def done(error: RpcError | None) -> None:
             if error is None:
-                call.reply(b"")  # without a header, as etcd's
+                call.reply(b"")  # no header, as in etcd
             else:
                 call.fail(error.code, error.message)
 
@@ -152,7 +152,7 @@ class MaintenanceService:
         if request.action != rpc_pb2.DowngradeRequest.CANCEL:
             _check_downgrade(request.version)
             if request.action == rpc_pb2.DowngradeRequest.ENABLE:
-                raise InvalidDowngradeTarget  # there is no older version of this server to run
+                raise InvalidDowngradeTarget  # there is no older version to downgrade to
 
         def ready(error: RpcError | None) -> None:
             if error is not None:
@@ -182,9 +182,9 @@ class MaintenanceService:
 
 
 class _Hashing(Generic[_Hash]):
-    """Hashes a keyspace that has all writes answered before the request.
+    """Hashes a view that includes every write acknowledged before the request.
 
-    It works in steps, and holds its view until the last one.
+    The work is done in steps; the view stays open until the last one.
     """
 
     def __init__(
@@ -194,7 +194,7 @@ class _Hashing(Generic[_Hash]):
         hash_: Callable[[ReadView], Generator[None, None, _Hash]],
         answered: Callable[[_Hash, float], None],
     ) -> None:
-        """`answered` gets the hash, and how many seconds it took."""
+        """`done` receives the hash and the elapsed seconds."""
         self._member = member
         self._call = call
         self._hash = hash_
@@ -204,7 +204,7 @@ class _Hashing(Generic[_Hash]):
         self._started = 0.0
 
     def begin(self) -> None:
-        """Wait for the writes that other members have answered, then hash step by step."""
+        """Catch up with the writes that other members have acknowledged, then start hashing."""
         self._member.read_anyway(partial(run_step, self._open, self._fail))
 
     def _open(self) -> None:
@@ -242,7 +242,7 @@ _VERSION_PART = re.compile(r"[0-9]{1,18}")
 
 
 def _check_downgrade(target: str) -> None:
-    """Refuse a target that is not the version before the cluster's."""
+    """Reject a target that is not the minor version before the cluster's."""
     parts = target.split(".")
     if len(parts) not in {2, 3} or not all(map(_VERSION_PART.fullmatch, parts)):
         raise WrongDowngradeFormat
@@ -252,17 +252,17 @@ def _check_downgrade(target: str) -> None:
 
 
 def _check_alarm(request: rpc_pb2.AlarmRequest) -> None:
-    """Refuse a request on which etcd would panic: it must never reach the log."""
+    """Reject an unknown action or alarm type, before it reaches the log (etcd would panic)."""
     known = request.action in rpc_pb2.AlarmRequest.AlarmAction.values()
     if not known or request.alarm not in rpc_pb2.AlarmType.values():
         raise malformed(ValueError("unknown alarm action or type"))
 
 
 def size_in_use(size_bytes: int, live_bytes: int) -> int:
-    """Return the size that a defragmentation would leave, with room for the next writes.
+    """Return the size that defragmentation would leave, plus headroom for the next writes.
 
-    Writes always go to free pages. If those counted as unused, a small store would seem nearly
-    empty, and be defragmented again and again.
+    Copy-on-write always needs free pages. If they counted as unused, a small store would look
+    nearly empty and would be defragmented over and over.
     """
     return min(size_bytes, live_bytes + _CIRCULATING_BYTES)
 

@@ -1,7 +1,7 @@
-"""The member's side of the Lease service: the log for changes, the keeper for deadlines.
+"""Implements `LeaseOperations`: changes go through the log, and TTLs come from the lease keeper.
 
-While authentication is on, the permissions of a lease's keys decide. A client that may not write
-them all can neither renew nor revoke the lease; one that may not read them all is not told of it.
+With authentication enabled, access to a lease follows access to its keys. Renewing or revoking it
+needs write permission on all of them, and listing it or its keys needs read permission.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,7 +21,7 @@ from kvstore.wire.pb import rpc_pb2
 
 
 class MemberLeases:
-    """`LeaseOperations` of one caller on one member."""
+    """The `LeaseOperations` of one caller on one member."""
 
     __slots__ = ("_access", "_caller", "_keeper", "_member", "_quota")
 
@@ -45,19 +45,19 @@ class MemberLeases:
         return self._member.keyspace.revision
 
     def check_grant(self) -> None:
-        """Raise a refusal if the caller may have no lease at all."""
+        """Check the quota, and that the caller is authenticated."""
         self._quota.check(LEASE_COST_BYTES)
         self._access.require(self._caller, Need.IDENTITY)
 
     def propose_grant(
         self, lease_id: LeaseId, ttl_s: int, done: Callable[[int | RpcError], None]
     ) -> None:
-        """Grant through the log."""
+        """Propose a grant."""
         request = rpc_pb2.LeaseGrantRequest(ID=lease_id, TTL=ttl_s)
         self._propose(OperationKind.LEASE_GRANT, request.SerializeToString(), done)
 
     def propose_revoke(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
-        """Revoke through the log, where the permissions of the keys are checked."""
+        """Propose a revocation; permissions on the keys are checked when it is applied."""
         try:
             self._access.require(self._caller, Need.IDENTITY)
         except RpcError as refusal:
@@ -67,7 +67,7 @@ class MemberLeases:
         self._propose(OperationKind.LEASE_REVOKE, request.SerializeToString(), done)
 
     def renew(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
-        """Renew at the leader."""
+        """Renew a lease on the leader."""
 
         def answered(answer: TimeToLive | RpcError) -> None:
             done(answer if isinstance(answer, RpcError) else answer.remaining_s)
@@ -82,7 +82,7 @@ class MemberLeases:
     def time_to_live(
         self, lease_id: LeaseId, done: Callable[[LeaseLife | RpcError | None], None], *, keys: bool
     ) -> None:
-        """Ask the leader for the time, and this member for the keys."""
+        """Get the remaining TTL from the leader, and the keys from this member."""
 
         def answered(answer: TimeToLive | RpcError) -> None:
             if isinstance(answer, RpcError):
@@ -104,13 +104,13 @@ class MemberLeases:
         self._keeper.time_to_live(lease_id, answered)
 
     def leases(self) -> Sequence[LeaseId]:
-        """Return the leases known here."""
+        """Return the leases that this member has applied."""
         leases = self._member.keyspace.tables.lessor.leases()
         self._access.check_leases(self._caller, Access.READ, *leases)
         return leases
 
     def _life(self, lease_id: LeaseId, time: TimeToLive) -> LeaseLife | RpcError:
-        try:  # again: more keys may be attached by now
+        try:  # check again: more keys may have been attached in the meantime
             self._access.check_leases(self._caller, Access.READ, lease_id)
         except RpcError as refusal:
             return refusal

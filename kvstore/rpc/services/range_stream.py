@@ -1,7 +1,7 @@
-"""KV/RangeStream: a range of any size in bounded messages, all at one revision (etcd 3.7).
+"""KV/RangeStream (etcd 3.7): streams a range of any size in bounded messages, at one revision.
 
-Messages hold keys only; the last one says header, count and whether there is more. A receiver that
-merges them has the answer that Range would have given.
+Only the last message has the header, `count` and `more`. Merging all messages gives the response
+that Range would have returned.
 """
 
 from kvstore.apply.reply import range_body, range_kvs
@@ -29,7 +29,7 @@ from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import message_field
 
 _FIRST_KEYS = 10
-"""How many keys the first message holds, so that it comes soon."""
+"""The first message is small, to reduce the time to the first key."""
 _UNSENT_BYTES_MAX = 2 * MIB
 _DRAIN_LOOK_S = 0.01
 
@@ -72,9 +72,9 @@ class RangeStreamService:
 
 
 class _RangeStream:
-    """One stream; it holds its view until its end."""
+    """One RangeStream call; its view stays open until the stream closes."""
 
-    def __init__(  # noqa: PLR0913 - the call, and the collaborators of its service
+    def __init__(  # noqa: PLR0913  # the call and injected dependencies
         self,
         call: StreamCall,
         member: Member,
@@ -101,7 +101,7 @@ class _RangeStream:
         self._chunk_bytes = member.config.limits.request_bytes_max // 2
 
     def message_received(self, message: bytes) -> None:
-        """Check the request, and begin the read once it is linearizable."""
+        """Validate the request and start reading, after a ReadIndex round unless serializable."""
         if self._query is not None or self._is_over:
             return
         try:
@@ -109,7 +109,7 @@ class _RangeStream:
             request = _parse(message)
             if request.sort_order and (request.sort_order != _ASCEND or request.sort_target):
                 raise Unimplemented("RangeStream does not support custom sort orders")
-            request.ClearField("sort_target")  # without an order it says nothing here
+            request.ClearField("sort_target")  # meaningless without a sort order
             self._query = query = range_query(request)
             if query.has_filters:
                 raise Unimplemented("RangeStream does not support revision filters")
@@ -122,13 +122,13 @@ class _RangeStream:
             self._member.read(self._begin)
 
     def half_closed(self) -> None:
-        """The request is whole: there is nothing more to come."""
+        """Do nothing: the stream stays open after the request."""
 
     def drained(self) -> None:
-        """Do nothing: the next step looks for room itself."""
+        """Do nothing: each step polls `unsent_bytes`."""
 
     def closed(self) -> None:
-        """The client is gone."""
+        """Release the view because the client has disconnected."""
         self._end()
 
     def _begin(self, error: RpcError | None) -> None:
@@ -158,7 +158,7 @@ class _RangeStream:
         self._queue.soon(self._step, self._fail)
 
     def _step(self) -> None:
-        """Read and send for one slice of time; the rest follows between other requests."""
+        """Read and send for one time slice, then yield to other requests."""
         if self._is_over:
             return
         member, call = self._member, self._call
@@ -172,7 +172,7 @@ class _RangeStream:
             return
         assert self._slices is not None
         deadline = member.clock.monotonic() + member.config.limits.slice_s / 2
-        while True:  # each step reads something, even if its time is over at once
+        while True:  # read at least one slice, even if the deadline has already passed
             try:
                 found = next(self._slices)
             except StopIteration as end:
@@ -192,7 +192,7 @@ class _RangeStream:
         self._waiting.append(key_value)
         self._waiting_bytes += len(key_value)
 
-    def _finish(self, count: int, more: bool) -> None:  # noqa: FBT001 - the fields of a tail
+    def _finish(self, count: int, more: bool) -> None:  # noqa: FBT001  # unpacked from a generator's result
         assert self._view is not None
         result = RangeResult(self._waiting, count, more, self._view.revision)
         header = self._headers.field(result.revision, self._member.consensus.term)

@@ -1,7 +1,7 @@
-"""The steps of locks and elections: clients queue with keys under a prefix, the oldest first.
+"""The building blocks of locks and elections: a queue of keys under a prefix, oldest first.
 
-A client that wants the lock puts `<name>/<lease in hex>`, on its lease, and waits until no key
-under the prefix is older than its own. (Source: the recipe that etcd's client library documents.)
+A client creates `<name>/<lease in hex>` attached to its lease, and waits until no key under the
+prefix is older than its own. (Source: the recipe that etcd's client library documents.)
 """
 
 from collections.abc import Callable
@@ -14,7 +14,7 @@ from kvstore.rpc.local_calls import Client, LocalCalls
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
 SESSION_TTL_S = 60
-"""The TTL of a lease for a client that brings none; nobody keeps it alive."""
+"""The TTL of the lease granted to a client that supplies none; it is never renewed."""
 
 _CREATE = rpc_pb2.RangeRequest.CREATE
 
@@ -24,7 +24,7 @@ Waited = Callable[[RpcError | None], None]
 
 
 class RecipeFailed(RequestRefused):
-    """Sent with code Unknown, as etcd sends all errors of its recipes."""
+    """A lock or election error; as in etcd, its code is Unknown."""
 
     code = Code.UNKNOWN
 
@@ -34,18 +34,18 @@ class RecipeFailed(RequestRefused):
 
 
 def fail(call: UnaryCall, error: RpcError) -> None:
-    """End a call with an error's text; the code is lost on its way through a recipe, as in etcd."""
-    is_fault = error.code is Code.INTERNAL  # the server's own, which etcd has no word for
+    """Fail a call with the error's message and, as in etcd, the code Unknown."""
+    is_fault = error.code is Code.INTERNAL  # a bug in this server: keep the code
     call.fail(error.code if is_fault else Code.UNKNOWN, error.message)
 
 
 def key_of(prefix: bytes, lease: int) -> bytes:
-    """Return the key with which a client queues."""
+    """Return the queue key for a lease."""
     return prefix + f"{lease:x}".encode()
 
 
 def is_unchanged(key: bytes, create_revision: int) -> rpc_pb2.Compare:
-    """Return the compare that holds while `key` is the one created at this revision; 0: absent."""
+    """Return a compare on the create revision of `key`; 0 means that the key does not exist."""
     return rpc_pb2.Compare(
         key=key,
         target=rpc_pb2.Compare.CREATE,
@@ -55,40 +55,40 @@ def is_unchanged(key: bytes, create_revision: int) -> rpc_pb2.Compare:
 
 
 def put_op(key: bytes, value: bytes, lease: int) -> rpc_pb2.RequestOp:
-    """Return a put within a transaction."""
+    """Return a put operation for a transaction."""
     return rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, value=value, lease=lease))
 
 
 def get_op(key: bytes) -> rpc_pb2.RequestOp:
-    """Return a read of one key within a transaction."""
+    """Return a transaction operation that reads one key."""
     return rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=key))
 
 
 def oldest_op(prefix: bytes) -> rpc_pb2.RequestOp:
-    """Return a read of the key under `prefix` that was created first, within a transaction."""
+    """Return a transaction operation that reads the oldest key under `prefix`."""
     return rpc_pb2.RequestOp(request_range=_edge_request(prefix, rpc_pb2.RangeRequest.ASCEND, 0))
 
 
 def delete_op(key: bytes) -> rpc_pb2.RequestOp:
-    """Return a delete of one key within a transaction."""
+    """Return a transaction operation that deletes one key."""
     return rpc_pb2.RequestOp(request_delete_range=rpc_pb2.DeleteRangeRequest(key=key))
 
 
 class Recipes:
-    """The steps that locks and elections share; each calls its last argument when it is done."""
+    """The asynchronous steps that locks and elections share; each takes a callback last."""
 
     def __init__(self, calls: LocalCalls) -> None:
         self._calls = calls
         self._waits: list[_Wait] = []
 
     def tick(self) -> None:
-        """Notice clients that have left while they waited; a few times a second."""
+        """Cancel the waits of disconnected clients; called a few times per second."""
         for wait in list(self._waits):
             if not wait.client.is_open:
                 wait.end(RecipeFailed("context canceled"))
 
     def session(self, client: Client, lease: int, then: Callable[[int | RpcError], None]) -> None:
-        """Call `then` with the lease to use: the client's own, or a new one for 0."""
+        """Call `then` with the lease to use: the client's own, or a new one if `lease` is 0."""
         if lease:
             then(lease)
             return
@@ -110,7 +110,7 @@ class Recipes:
         self._range(client, rpc_pb2.RangeRequest(key=key), then)
 
     def oldest(self, client: Client, prefix: bytes, then: Ranged) -> None:
-        """Read the key under a prefix that was created first."""
+        """Read the key under `prefix` that has the lowest create revision."""
         self._edge(client, prefix, rpc_pb2.RangeRequest.ASCEND, 0, then)
 
     def delete(
@@ -151,7 +151,7 @@ class Recipes:
         received: Callable[[rpc_pb2.WatchResponse], None],
         ended: Waited,
     ) -> Callable[[], None]:
-        """Watch, and return a function that stops it; `ended` also hears of a refused watch."""
+        """Start a watch and return its cancel function; `ended` is also called if it is rejected."""
 
         def take(message: bytes) -> None:
             response = rpc_pb2.WatchResponse.FromString(message)
@@ -169,11 +169,11 @@ class Recipes:
         )
 
     def began(self, wait: "_Wait") -> None:
-        """Remember a wait, which ends when its client leaves."""
+        """Track a wait, so that `tick` can cancel it if its client disconnects."""
         self._waits.append(wait)
 
     def ended(self, wait: "_Wait") -> None:
-        """Forget a wait."""
+        """Stop tracking a wait."""
         self._waits.remove(wait)
 
     def _range(self, client: Client, request: rpc_pb2.RangeRequest, then: Ranged) -> None:
@@ -222,7 +222,7 @@ class _Wait:
             self._close = close
 
     def end(self, error: RpcError | None) -> None:
-        """End the wait, with an error or None."""
+        """Complete the wait; `error` is None if the key was deleted."""
         then, self._then = self._then, None
         if then is None:
             return

@@ -1,4 +1,4 @@
-"""The Revisions service, which etcd has not: which revision was current when."""
+"""The Revisions service, an extension of etcd's API: maps revisions to times and back."""
 
 from kvstore.base.errors import TooManyTimes
 from kvstore.member import Member
@@ -11,7 +11,7 @@ from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.wire.pb import revisions_pb2
 
 _QUESTIONS_MAX = 1000
-"""In one request: some milliseconds' work. The refusal names this number."""
+"""The most lookups per request: a few milliseconds of work. The error message states it too."""
 
 
 class RevisionsService:

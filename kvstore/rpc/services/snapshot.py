@@ -1,4 +1,4 @@
-"""Maintenance/Snapshot: a backup of one pinned commit, streamed between requests."""
+"""Maintenance/Snapshot: streams a backup of one pinned commit, interleaved with other requests."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -20,14 +20,14 @@ from kvstore.rpc.steps import run_step, step_later
 from kvstore.wire.pb import rpc_pb2
 
 _BLOB_BYTES = 32 * KIB
-"""etcd's size of a blob."""
+"""The chunk size that etcd uses."""
 _FRAME_BYTES = 64
 _UNSENT_BYTES_MAX = 1 * MIB
 _SLICE_S = 0.002
 _PAUSE_S = 0.024
-"""Between two slices: requests have twelve thirteenths of the time to themselves."""
+"""The pause between slices, which limits a backup to about 8% of the loop's time."""
 _IDLE_PAUSE_S = 0.001
-"""The same while nothing is asked of the member."""
+"""The pause between slices while the member is otherwise idle."""
 _DRAIN_LOOK_S = 0.05
 
 
@@ -39,7 +39,7 @@ class SnapshotService:
         self._pipeline = pipeline
 
     def methods(self) -> dict[str, Method]:
-        """Return the routes of this service; a learner serves it, too."""
+        """Return the routes of this service; learners serve it too."""
         open_ = self._pipeline.stream(self._open, needs=Need.ROOT)
         return {"/etcdserverpb.Maintenance/Snapshot": open_}
 
@@ -48,7 +48,7 @@ class SnapshotService:
 
 
 class _Backup:
-    """One stream. It holds the commit that it began with until it ends."""
+    """One Snapshot stream; its read transaction stays open until the stream closes."""
 
     def __init__(self, member: Member, call: StreamCall) -> None:
         self._member = member
@@ -60,7 +60,7 @@ class _Backup:
         self._sent = 0
         self._expected = 0
         self._work_done = (0, 0)
-        """Entries and ranges of the member when the last slice ended."""
+        """The member's commit index and range count at the end of the last slice."""
 
     def message_received(self, message: bytes) -> None:
         """Begin the backup; the request has no fields, but must be valid."""
@@ -87,13 +87,13 @@ class _Backup:
         self._send_slice()
 
     def half_closed(self) -> None:
-        """The request is whole: there is nothing more to come."""
+        """Do nothing: the stream stays open after the request."""
 
     def drained(self) -> None:
-        """The next slice looks for itself."""
+        """Do nothing: each slice polls `unsent_bytes`."""
 
     def closed(self) -> None:
-        """The client is gone."""
+        """Release the read transaction because the client has disconnected."""
         self._end()
 
     def _send_slice(self) -> None:
@@ -115,7 +115,7 @@ class _Backup:
         for piece in self._pieces:
             self._sent += len(piece)
             is_digest = len(piece) == DIGEST_BYTES
-            # How much is left is known at the end only. Until then it is an estimate, and never 0.
+            # The exact size is unknown until the end, so estimate it; only the last chunk has 0.
             left = 0 if is_digest else max(self._expected - self._sent, _BLOB_BYTES)
             message = rpc_pb2.SnapshotResponse(
                 remaining_bytes=left, blob=piece, version=STORAGE_VERSION
@@ -128,7 +128,7 @@ class _Backup:
         call.finish()
 
     def _pause_s(self) -> float:
-        """Return how long to pause: longer if the member had other requests."""
+        """Return the pause before the next slice; longer if the member has served other requests."""
         member, before = self._member, self._work_done
         self._work_done = (member.consensus.commit_index, member.meters.counts.ranges)
         return _IDLE_PAUSE_S if self._work_done == before else _PAUSE_S

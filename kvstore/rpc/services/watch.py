@@ -1,4 +1,4 @@
-"""The Watch service (rpc.proto Watch): a client stream's requests, carried to its `WatchStream`."""
+"""The Watch service (rpc.proto Watch): passes each client stream's requests to a `WatchStream`."""
 
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -18,9 +18,9 @@ from kvstore.watch import WatchHub, WatchSpec
 from kvstore.wire.pb import rpc_pb2
 
 _FIRST_KEY: Final = b"\x00"
-"""An empty key means this one here; other services refuse it."""
+"""Substituted for an empty key, which other services reject."""
 _UNSENT_BYTES_MAX: Final = 16 * MIB
-"""With more unsent than this, requests are not read. Events alone stop well below it."""
+"""Reading pauses above this many unsent bytes. Events alone stop well below it."""
 
 
 _GO_CODES: Final = {
@@ -31,12 +31,12 @@ _GO_CODES: Final = {
 
 
 def _go_text(refusal: RpcError) -> str:
-    """Return how Go prints a status: clients of etcd look for it in the cancel reason."""
+    """Format a status as Go does; etcd's clients match this text in the cancel reason."""
     return f"rpc error: code = {_GO_CODES[refusal.code]} desc = {refusal.message}"
 
 
 class RangeAccess(Protocol):
-    """Checks who may read a range; see `access.AccessControl`."""
+    """Checks read permission on a key range; see `access.AccessControl`."""
 
     def check_range(self, caller: Caller, keys: KeyRange) -> None: ...
 
@@ -61,12 +61,12 @@ class WatchService:
         return {"/etcdserverpb.Watch/Watch": self._pipeline.stream(self.open)}
 
     def open(self, call: StreamCall) -> StreamHandler:
-        """Return the handler of a new stream; the guard may have ended it already."""
+        """Return the handler for a new stream, which may already have been rejected."""
         return _WatchHandler(call, self._hub, self._guard, self._access)
 
 
 class _WatchHandler:
-    """One client stream. Half-closing it changes nothing: its watchers go on (etcd does so)."""
+    """One Watch stream. As in etcd, its watchers continue after the client half-closes it."""
 
     def __init__(
         self,
@@ -102,10 +102,10 @@ class _WatchHandler:
             case "progress_request":
                 self._stream.progress()
             case None:
-                # A kind of request that a later etcd may know; etcd ignores it too.
+                # A request type from a newer etcd; etcd ignores unknown types too.
                 pass
         if self._call.unsent_bytes > _UNSENT_BYTES_MAX:
-            # Each request adds a response, which a client that does not read must not pile up.
+            # Every request adds a response, so a client that does not read must be paused.
             self._call.pause_reading()
 
     def half_closed(self) -> None:
@@ -121,7 +121,7 @@ class _WatchHandler:
     def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
         filters = request.filters
         keys = KeyRange.of(request.key or _FIRST_KEY, request.range_end)
-        # As in etcd, a negative start is refused before permissions are checked.
+        # As in etcd, a negative start revision is rejected before permissions are checked.
         if request.start_revision >= 0:
             try:
                 self._access.check_range(self._call, keys)
@@ -142,7 +142,7 @@ class _WatchHandler:
         )
 
     def _fail(self, cause: Exception) -> None:
-        """End after a fault of the hub: the client opens the stream again, and misses nothing."""
+        """Close the stream after a hub failure; the client reconnects without losing events."""
         self._end(request_failed(cause))
 
     def _end(self, error: RpcError) -> None:
