@@ -1,42 +1,27 @@
-"""Finds the etcd to compare with: the newest one on this machine."""
+"""Finds the etcd to compare with, and etcd's `benchmark` tool."""
 
 import os
-import re
 from pathlib import Path
 
-from kvstore.testing.program import Program, etcd
-
-_VERSION = re.compile(r"etcd-(\d+)\.(\d+)\.(\d+)")
+from kvstore.testing.program import Program, built_etcds, etcd
 
 
 def reference(path: str | None) -> Program:
-    """Return the etcd at `path`, or else the newest that `make interop` has built, or any other.
+    """Return the etcd at `path` or in `KVSTORE_ETCD`, else the newest built one, else any other.
 
     Raises:
-        FileNotFoundError: there is none.
+        FileNotFoundError: no etcd was found.
     """
-    return etcd(path or _newest_built(_interop_cache()))
+    if path or os.environ.get("KVSTORE_ETCD"):
+        return etcd(path)
+    return etcd(next(iter(built_etcds()), None))
 
 
 def benchmark_program() -> Path | None:
-    """Return etcd's own `benchmark` program: beside the newest etcd, or where a variable says."""
-    named = os.environ.get("KVSTORE_ETCD_BENCHMARK")
-    etcd_built = _newest_built(_interop_cache())
-    found = Path(named) if named else etcd_built and etcd_built.with_name("benchmark")
-    return found if found and found.exists() else None
-
-
-def _interop_cache() -> Path:
-    """The folder in which `tools/interop` keeps the programs that it builds."""
-    named = os.environ.get("KVSTORE_INTEROP_CACHE")
-    caches = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
-    return Path(named) if named else Path(caches, "kvstore-interop")
-
-
-def _newest_built(cache: Path) -> Path | None:
-    built = {
-        tuple(map(int, version.groups())): file
-        for file in cache.glob("etcd-*/etcd")
-        if (version := _VERSION.fullmatch(file.parent.name))
-    }
-    return built[max(built)] if built else None
+    """Return etcd's `benchmark` tool: `KVSTORE_ETCD_BENCHMARK`, or the one next to an etcd."""
+    candidates = [built.with_name("benchmark") for built in built_etcds()[:1]]
+    if directory := os.environ.get("KVSTORE_ETCD"):
+        candidates.insert(0, Path(directory, "benchmark"))
+    if override := os.environ.get("KVSTORE_ETCD_BENCHMARK"):
+        candidates = [Path(override)]
+    return next((path for path in candidates if path.exists()), None)

@@ -20,7 +20,6 @@ from tests.conformance.auth_world import (
 )
 from tests.support.any_rpc import METHODS, AnyRpc, Metadata
 from tests.support.cluster_process import ClusterProcess, Program
-from tests.support.etcd_process import etcd_version
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 
@@ -30,7 +29,6 @@ Table = dict[tuple[str, str, str], Decision]
 
 RECORDED = Path(__file__).parent / "recorded" / "auth_decisions_3_7_4.json"
 """What etcd 3.7.4 decided; `make interop` asks it again."""
-REFUSALS = frozenset(("PERMISSION_DENIED", "UNAUTHENTICATED"))
 IDENTITIES = ("nothing", "bad token", "nobody", "reader", "writer", "stranger", "both", "root")
 
 _put = rpc_pb2.PutRequest
@@ -293,15 +291,8 @@ def test_everybody_may_do_what_etcd_3_7_lets_them(candidate: Program) -> None:
 
 
 @pytest.mark.skipif("KVSTORE_FULL" not in os.environ, reason="half a minute; KVSTORE_FULL=1")
-def test_nobody_may_do_what_the_real_etcd_refuses(reference_etcd: Program) -> None:
-    """What is recorded still holds; and etcd 3.5.1, which refuses less, refuses nothing more."""
-    recorded = load(RECORDED)
-    real = decided_by(reference_etcd)
-    if not etcd_version(reference_etcd).startswith("3.5."):
-        assert real == recorded
-        return
-    refused = {question for question, (code, _) in real.items() if code in REFUSALS}
-    assert {question for question in refused if recorded[question][0] == "OK"} == set()
+def test_the_recorded_decisions_are_those_of_the_real_etcd(reference_etcd: Program) -> None:
+    assert decided_by(reference_etcd) == load(RECORDED)
 
 
 def decided_by(program: Program) -> Table:

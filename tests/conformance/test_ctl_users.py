@@ -1,11 +1,9 @@
 """Users, roles and locks by command line: etcdctl and kvstorectl, on the real etcd and on ours."""
 
 import os
-import shutil
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -14,6 +12,7 @@ from tests.conformance.etcdctl_script import Step, step
 from tests.conformance.etcdctl_session import run, transcript
 from tests.support.cluster_process import ClusterProcess, Program, wait_until
 from tests.support.ctl_zygote import CtlZygote
+from tests.support.etcd_process import etcd_tool
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 
@@ -70,11 +69,7 @@ SCRIPT: tuple[Step, ...] = (
 
 
 def etcdctl() -> tuple[str, ...]:
-    """The real one, beside this Python."""
-    beside = Path(sys.executable).parent / "etcdctl"
-    found = str(beside) if beside.exists() else shutil.which("etcdctl")
-    assert found is not None, "install the dev group: it brings etcdctl"
-    return ("env", "ETCDCTL_API=3", found)
+    return (etcd_tool("etcdctl"),)
 
 
 def test_kvstorectl_and_ours_print_what_etcdctl_and_etcd_print(

@@ -7,9 +7,8 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from kvstore.wire.pb import rpc_pb2
-from tests.conformance.differential.differences import Allowed
+from tests.conformance.differential.differences import COUNTED, Allowed
 from tests.conformance.differential.errors import (
-    ERRORS_OF_DIFFERENCES,
     OCCURRENCES_MIN,
     SERVED_ERRORS,
 )
@@ -66,19 +65,17 @@ def test_generated_operations_have_the_same_answers_and_hashes(
         finally:
             print(statistics.report())
         if operations >= FULL_OPERATIONS:
-            expected = [
-                *SERVED_ERRORS,
-                *(text for entry, text in ERRORS_OF_DIFFERENCES.items() if entry not in run.habits),
-            ]
             rare = {
-                text: n for text in expected if (n := statistics.errors[text]) < OCCURRENCES_MIN
+                text: n
+                for text in SERVED_ERRORS
+                if (n := statistics.errors[text]) < OCCURRENCES_MIN
             }
             assert statistics.fragmented_responses >= OCCURRENCES_MIN
             assert not rare, f"errors met fewer than {OCCURRENCES_MIN} times: {rare}"
             unmet = {
                 entry.name
                 for entry in run.differences
-                if not statistics.differences[entry] and entry.is_counted(members)
+                if not statistics.differences[entry] and entry in COUNTED
             }
             assert not unmet, f"entries of the table of differences that nothing exercised: {unmet}"
 

@@ -63,9 +63,6 @@ _MASKS = (
     (re.compile(r"127\.0\.0\.1:\d+"), "ENDPOINT"),
     (re.compile(r'"hash":\d+'), '"hash":0'),
     (re.compile(r'"token":"[^"]+"'), '"token":"T"'),
-    # etcd 3.5 says an error's text twice.
-    (re.compile(r'"error":"[^"]*", ?"code"'), '"code"'),
-    (re.compile(r'^\{"error":"(?:[^"\\]|\\.)*",'), "{"),
 )
 
 

@@ -124,7 +124,7 @@ def test_both_have_the_same_hash_after_the_same_history(both: Both, seed: int) -
             both.compact(rng.randint(oldest + 1, current), rng.randint(0, 4))
             compacted += 1
         elif max(oldest, 0) < current:
-            # At the compact revision itself 3.5.1 refuses; its successors and we do not.
+            # For the compact revision itself, etcd returns a hash cached before the compaction.
             both.compare(rng.randint(max(oldest, 0) + 1, current))
             compared += 1
     assert compared > 10

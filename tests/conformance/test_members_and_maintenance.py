@@ -38,8 +38,6 @@ def body(target: Target) -> Told:
     for urls in ([], ["127.0.0.1:1"], ["http://127.0.0.1"], ["ftp://a:1"], ["http://a:1/path"]):
         ask("MemberAdd", rpc_pb2.MemberAddRequest(peerURLs=urls))
     without_me("MemberRemove", rpc_pb2.MemberRemoveRequest(ID=me))
-    # In 3.5.1 a change after one that was refused while it was applied waits for its time-out: only
-    # what is refused before that can be compared.
 
     def learner_of(answer: Message) -> str:
         assert isinstance(answer, rpc_pb2.MemberAddResponse)

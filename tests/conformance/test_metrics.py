@@ -18,7 +18,6 @@ ABSENT = {
     "promhttp_": "of Go's metrics handler",
     "process_network_": "of the whole machine's network, where there are no containers",
     "process_virtual_memory_max_bytes": "a limit that nobody sets",
-    "etcd_debugging_mvcc_range_total": "of 3.5, which also has etcd_mvcc_range_total",
     "etcd_debugging_server_watch_send_loop_": "of 3.7: a loop that there is none of here",
     "etcd_server_request_duration_seconds": "of 3.7: requests are answered together",
 }

@@ -7,7 +7,6 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2
-from tests.conformance.differential.differences import Allowed
 from tests.support.cluster_process import ClusterProcess, Program
 from tests.support.target import Outcome, Target
 
@@ -92,8 +91,7 @@ def test_over_quota_writes_are_refused_and_all_else_is_served_alike(
                 )
             )
             read = target.call("Txn", READ_ONLY_TXN)
-            if not Allowed.READ_ONLY_TXN_OVER_QUOTA.remains(target.version()):
-                assert read.is_ok, read
+            assert read.is_ok, read
             target.close()
     assert seen[0][0] == ("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded")
     assert seen[1] == seen[0]

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from kvstore.client import Client, Compacted, prefix
-from tests.support.cluster_process import KVSTORED, ClusterProcess, MemberProcess, Program
+from tests.support.cluster_process import KVSTORED, ClusterProcess, MemberProcess
 from tests.support.commands import ctl
-from tests.support.etcd_process import etcd_program
+from tests.support.etcd_process import etcd_tool
 from tests.support.target import Target
 from tests.support.writing_load import WritingLoad
 
@@ -124,13 +124,8 @@ def test_a_damaged_backup_replaces_nothing(cluster: ClusterProcess, tmp_path: Pa
     assert "not empty" in said
 
 
-def test_etcdctl_saves_our_backups(
-    cluster: ClusterProcess, reference_etcd: Program, tmp_path: Path
-) -> None:
-    del reference_etcd
-    program = etcd_program()
-    assert program is not None
-    etcdctl = Path(program.command[0]).with_name("etcdctl")
+def test_etcdctl_saves_our_backups(cluster: ClusterProcess, tmp_path: Path) -> None:
+    etcdctl = etcd_tool("etcdctl")
     backup = tmp_path / "backup"
     subprocess.run(
         [etcdctl, "--endpoints", cluster.members[0].endpoint, "snapshot", "save", str(backup)],

@@ -36,12 +36,11 @@ from kvstore.client import (
     prefix,
 )
 from tests.support.cluster_process import ClusterProcess
-from tests.support.etcd_process import etcd_program, real_etcd
+from tests.support.etcd_process import real_etcd
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.etcd,
-    pytest.mark.skipif(etcd_program() is None, reason="the real etcd is not installed"),
 ]
 PATIENT = Timing(timeout_s=20)
 

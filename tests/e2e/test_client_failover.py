@@ -7,12 +7,11 @@ import pytest
 
 from kvstore.client import AsyncClient, Client, Event, OutcomeUnknown, Timing, Unavailable, prefix
 from tests.support.cluster_process import ClusterProcess
-from tests.support.etcd_process import etcd_program, real_etcd
+from tests.support.etcd_process import real_etcd
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.etcd,
-    pytest.mark.skipif(etcd_program() is None, reason="the real etcd is not installed"),
 ]
 TIMING = Timing(timeout_s=20, connect_timeout_s=1)
 

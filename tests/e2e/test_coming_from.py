@@ -11,11 +11,10 @@ import pytest
 
 from kvstore.client import Client, prefix
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
+from tests.support.etcd_process import search_path
 from tests.support.readme import ROOT, blocks
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
-
-PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 
 
 def test_data_moves_with_a_backup_and_with_a_mirror(
@@ -35,7 +34,7 @@ def test_data_moves_with_a_backup_and_with_a_mirror(
         subprocess.run(
             ["bash", "-euxc", here(saved) + restored],
             cwd=tmp_path,
-            env={**os.environ, "PATH": PATH},
+            env={**os.environ, "PATH": search_path()},
             check=True,
             timeout=120,
         )

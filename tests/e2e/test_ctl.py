@@ -1,39 +1,28 @@
-"""`kvstorectl` beside the real etcdctl, on the same real etcd: same output, same exit code.
-
-etcdctl 3.5 is at hand; where 3.6 differs from it, its form is asserted literally.
-"""
+"""`kvstorectl` beside the real etcdctl, on the same real etcd: same output, same exit code."""
 
 import re
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 
 import pytest
 
 from tests.support.cluster_process import ClusterProcess
-from tests.support.etcd_process import etcd_program, real_etcd
+from tests.support.etcd_process import etcd_tool, real_etcd
 from tests.support.readme import ROOT
 
-ETCDCTL = Path(sys.executable).parent / "etcdctl"
 OURS = (sys.executable, "-m", "kvstore.cli.control")
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.etcd,
-    pytest.mark.skipif(
-        etcd_program() is None or not ETCDCTL.exists(), reason="the real etcd is not installed"
-    ),
-]
+pytestmark = [pytest.mark.slow, pytest.mark.etcd]
 
 
 @pytest.fixture(scope="module")
 def etcd() -> Iterator[ClusterProcess]:
     with real_etcd() as cluster:
-        run((str(ETCDCTL),), cluster, ["put", "a", "1"])
-        run((str(ETCDCTL),), cluster, ["put", "a/b", 'x "é'])
-        run((str(ETCDCTL),), cluster, ["put", "raw", "\udcff\x01\n"])
-        run((str(ETCDCTL),), cluster, ["lease", "grant", "100000"])
+        run((etcd_tool("etcdctl"),), cluster, ["put", "a", "1"])
+        run((etcd_tool("etcdctl"),), cluster, ["put", "a/b", 'x "é'])
+        run((etcd_tool("etcdctl"),), cluster, ["put", "raw", "\udcff\x01\n"])
+        run((etcd_tool("etcdctl"),), cluster, ["lease", "grant", "100000"])
         yield cluster
 
 
@@ -53,10 +42,7 @@ def run(
     return done.stdout, complaints, done.returncode
 
 
-DRAWN = dict.fromkeys("┌┬┐├┼┤└┴┘", "+") | {"─": "-", "│": "|"}
-"""Lines of tables since 3.7, and before."""
 MASKS = [
-    (re.compile(rb',"CancelReason":""'), rb""),  # since 3.7
     (re.compile(rb'("(?:create_|mod_)?[rR]evision" ?: ?)\d+'), rb"\1R"),
     (re.compile(rb'("(?:Prev)?(?:Create|Mod)Revision" : )\d+'), rb"\1R"),
     (re.compile(rb'("(?:Prev)?[vV]ersion" ?: ?)\d+'), rb"\1V"),
@@ -69,8 +55,6 @@ MASKS = [
 def masked(result: tuple[bytes, list[bytes], int]) -> tuple[bytes, list[bytes], int]:
     """Blank what two runs of one command cannot share."""
     output, complaints, code = result
-    output = output.decode(errors="surrogateescape").translate(str.maketrans(DRAWN))
-    output = output.encode(errors="surrogateescape")
     for pattern, replacement in MASKS:
         output = pattern.sub(replacement, output)
     return output, complaints, code
@@ -101,16 +85,14 @@ READS = [
 @pytest.mark.parametrize("form", ["simple", "json", "fields", "table"])
 @pytest.mark.parametrize("command", READS)
 def test_reads_print_what_etcdctl_prints(command: str, form: str, etcd: ClusterProcess) -> None:
-    if command.startswith("endpoint hashkv") and form != "json":
-        pytest.skip("3.6 shows one number more")
-    if command in {"member list", "get raw --hex"} and form == "fields":
-        pytest.skip("3.6 leaves a revision of zero out, and shows ids in hex")
     if command == "endpoint health" and form == "table":
         pytest.skip("the width of a column follows the time it took")
     if "-value-only" in command and form != "simple":
         form = "simple"
     arguments = [*command.split(), *([] if " -w" in command else ["-w", form])]
-    assert masked(run(OURS, etcd, arguments)) == masked(run((str(ETCDCTL),), etcd, arguments))
+    assert masked(run(OURS, etcd, arguments)) == masked(
+        run((etcd_tool("etcdctl"),), etcd, arguments)
+    )
 
 
 @pytest.mark.parametrize("form", ["simple", "json", "fields"])
@@ -134,9 +116,9 @@ def test_reads_print_what_etcdctl_prints(command: str, form: str, etcd: ClusterP
 def test_writes_print_what_etcdctl_prints(
     command: str, stdin: bytes, form: str, etcd: ClusterProcess
 ) -> None:
-    run((str(ETCDCTL),), etcd, ["put", "k", "before"])
-    theirs = run((str(ETCDCTL),), etcd, ["-w", form, *command.split()], stdin)
-    run((str(ETCDCTL),), etcd, ["put", "k", "before"])
+    run((etcd_tool("etcdctl"),), etcd, ["put", "k", "before"])
+    theirs = run((etcd_tool("etcdctl"),), etcd, ["-w", form, *command.split()], stdin)
+    run((etcd_tool("etcdctl"),), etcd, ["put", "k", "before"])
     ours = run(OURS, etcd, ["-w", form, *command.split()], stdin)
     assert masked(ours) == masked(theirs)
 
@@ -180,7 +162,7 @@ def test_writes_print_what_etcdctl_prints(
 def test_refusals_are_etcdctls_word_for_word(command: str, etcd: ClusterProcess) -> None:
     arguments = command.split()
     environment = ("/usr/bin/env", "-u", "ETCDCTL_ENDPOINTS") if "--endpoints" in command else ()
-    theirs = run((*environment, str(ETCDCTL)), etcd, arguments)
+    theirs = run((*environment, etcd_tool("etcdctl")), etcd, arguments)
     assert run((*environment, *OURS), etcd, arguments) == theirs
 
 
@@ -191,7 +173,7 @@ def test_refusals_are_etcdctls_word_for_word(command: str, etcd: ClusterProcess)
 def test_malformed_comparisons_are_refused_alike(line: str, etcd: ClusterProcess) -> None:
     stdin = f"{line}\n\n\n\n".encode()
     ours = run(OURS, etcd, ["txn"], stdin)
-    assert ours == run((str(ETCDCTL),), etcd, ["txn"], stdin)
+    assert ours == run((etcd_tool("etcdctl"),), etcd, ["txn"], stdin)
 
 
 @pytest.mark.parametrize("rest", [b"get a", b"get a\n", b"get a\n\n", b""])
@@ -206,17 +188,17 @@ def test_a_transaction_may_end_with_its_file(rest: bytes, etcd: ClusterProcess) 
 def test_a_watch_prints_what_etcdctl_prints(form: str, etcd: ClusterProcess) -> None:
     """Both replay the same history; each is ended once it has printed as much as the other."""
     revision = re.search(
-        rb'"revision":(\d+)', run((str(ETCDCTL),), etcd, ["get", "a", "-w", "json"])[0]
+        rb'"revision":(\d+)', run((etcd_tool("etcdctl"),), etcd, ["get", "a", "-w", "json"])[0]
     )
     assert revision is not None
     since = str(int(revision[1]) + 1)
     for command in (["put", "w1", "a"], ["put", "w1", "b"], ["del", "w1"]):
-        run((str(ETCDCTL),), etcd, command)
+        run((etcd_tool("etcdctl"),), etcd, command)
     arguments = ["watch", "w", "--prefix", "--prev-kv", "--rev", since, "-w", form]
     lines = {"simple": 13, "json": 1, "fields": 37}[form]
     ours, theirs = (
         masked((b"".join(watched(command, etcd, arguments, lines)), [], 0))
-        for command in (OURS, (str(ETCDCTL),))
+        for command in (OURS, (etcd_tool("etcdctl"),))
     )
     assert ours == theirs
 
@@ -238,7 +220,7 @@ def watched(
 
 
 def test_a_watch_of_compacted_history_says_so_and_exits_with_5(etcd: ClusterProcess) -> None:
-    output = run((str(ETCDCTL),), etcd, ["put", "k", "v", "-w", "json"])[0]
+    output = run((etcd_tool("etcdctl"),), etcd, ["put", "k", "v", "-w", "json"])[0]
     revision = re.search(rb'"revision":(\d+)', output)
     assert revision is not None
     printed, _, code = run(OURS, etcd, ["compaction", revision[1].decode()])
@@ -251,13 +233,13 @@ def test_version_is_the_one_whose_behaviour_it_has(etcd: ClusterProcess) -> None
     assert run(OURS, etcd, ["version"])[0] == b"etcdctl version: 3.7.4\nAPI version: 3.7\n"
 
 
-def test_endpoint_status_has_the_columns_of_3_6(etcd: ClusterProcess) -> None:
+def test_endpoint_status_has_the_columns_of_3_7(etcd: ClusterProcess) -> None:
     (row,) = run(OURS, etcd, ["endpoint", "status"])[0].decode().splitlines()
     cells = row.split(", ")
     assert len(cells) == 16
-    assert (cells[0], cells[2], cells[8], cells[15]) == (
+    assert (cells[0], cells[2][:4], cells[8], cells[15]) == (
         etcd.endpoints[0],
-        "3.5.1",
+        "3.7.",
         "true",
         "false",
     )

@@ -32,14 +32,7 @@ TOKEN_S = 2
 LEASE_S = 30
 SERVERS = [
     pytest.param(KVSTORED, id="kvstored"),
-    pytest.param(
-        etcd_program(),
-        id="etcd",
-        marks=[
-            pytest.mark.etcd,
-            pytest.mark.skipif(etcd_program() is None, reason="the real etcd is not installed"),
-        ],
-    ),
+    pytest.param(etcd_program(), id="etcd", marks=pytest.mark.etcd),
 ]
 
 

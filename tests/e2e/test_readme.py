@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.etcd_process import search_path
 from tests.support.ports import free_base_port
 from tests.support.readme import ROOT, Block, blocks, editions
 
@@ -25,7 +26,6 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.etcd,  # one example uses etcdctl
     pytest.mark.skipif(not (BIN / "kvstorectl").exists(), reason="the project is not installed"),
-    pytest.mark.skipif(not (BIN / "etcdctl").exists(), reason="there is no etcdctl"),
 ]
 
 
@@ -71,7 +71,7 @@ def script(examples: list[Block], base_port: int) -> str:
 @pytest.mark.parametrize("examples", editions("README.md"))
 def test_the_examples_of_the_readme_run(examples: list[Block], tmp_path: Path) -> None:
     base_port = free_base_port()
-    environment = {**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}"}
+    environment = {**os.environ, "PATH": search_path()}
     with cluster(tmp_path, base_port):
         shell = subprocess.run(
             ["bash", "-c", script(examples, base_port)],
@@ -100,7 +100,7 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
     base_port = free_base_port()
     environment = {
         **os.environ,
-        "PATH": f"{BIN}:{os.environ['PATH']}",
+        "PATH": search_path(),
         "ETCDCTL_ENDPOINTS": f"127.0.0.1:{base_port}",
         "XDG_CONFIG_HOME": str(tmp_path),
     }

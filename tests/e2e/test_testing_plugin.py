@@ -71,7 +71,7 @@ def test_the_same_tests_run_on_a_real_etcd(pytester: pytest.Pytester) -> None:
         def test_version(cluster):
             assert cluster.program.name == "etcd"
             with cluster.client() as client:
-                assert client.status().version.startswith("3.5")
+                assert client.status().version.startswith("3.7")
         """
     )
     result = pytester.runpytest_subprocess("--kvstore-server", "etcd", timeout=120)

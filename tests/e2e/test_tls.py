@@ -19,7 +19,6 @@ from kvstore.wire.pb import rpc_pb2
 from tests.conformance.auth_world import build, enable, token
 from tests.support.any_rpc import AnyRpc
 from tests.support.cluster_process import KVSTORED, READY_LINE, MemberProcess, Place, Program
-from tests.support.etcd_process import etcd_program
 from tests.support.kube_process import KubeClient, api_server
 from tests.support.ports import free_base_port, free_ports
 from tests.support.tls_files import TlsFiles
@@ -136,9 +135,7 @@ def store(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Member]:
     """One member with mutual TLS, ours or a real etcd."""
-    program = KVSTORED if request.param == "kvstored" else etcd_program()
-    if program is None:
-        pytest.skip("the real etcd is not installed")
+    program = KVSTORED if request.param == "kvstored" else request.getfixturevalue("reference_etcd")
     files = TlsFiles(tmp_path_factory.mktemp("certificates"))
     member = Member(tmp_path_factory.mktemp("member"), files, program=program)
     yield member

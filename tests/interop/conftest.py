@@ -1,15 +1,12 @@
-"""etcd 3.7, which PyPI does not have: `tools/interop/etcd.sh` builds it and names it here."""
+"""Fixtures for the long comparisons with etcd 3.7, which `tools/interop/etcd.sh` runs."""
 
-import os
 from dataclasses import dataclass
-from pathlib import Path
 
 import pytest
 
 from tests.support.cluster_process import Program
-from tests.support.etcd_process import etcd_version
+from tests.support.etcd_process import etcd_tool
 
-DIRECTORY = "KVSTORE_ETCD"
 _ROWS = pytest.StashKey[list[str]]()
 
 
@@ -22,14 +19,11 @@ class RealEtcd:
 
 
 @pytest.fixture(scope="session")
-def real_etcd() -> RealEtcd:
-    """What the script built; skips where it did not run."""
-    directory = os.environ.get(DIRECTORY)
-    if directory is None:
-        pytest.skip(f"{DIRECTORY} is not set: `make interop` builds etcd 3.7 and sets it")
-    server = Program("etcd", (str(Path(directory) / "etcd"),))
-    assert etcd_version(server).startswith("3.7."), server
-    return RealEtcd(server, str(Path(directory) / "etcdctl"))
+def real_etcd(reference_etcd: Program, full: bool) -> RealEtcd:
+    """Return the reference server and client; skip unless the full suite is requested."""
+    if not full:
+        pytest.skip("run by tools/interop/etcd.sh, or with KVSTORE_FULL=1")
+    return RealEtcd(reference_etcd, etcd_tool("etcdctl"))
 
 
 class Table:

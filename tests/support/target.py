@@ -282,13 +282,6 @@ class Target:
             )
         )
 
-    def version(self) -> tuple[int, int]:
-        """Major and minor of the version that Status claims."""
-        outcome = self.call("Status", rpc_pb2.StatusRequest())
-        assert isinstance(outcome.response, rpc_pb2.StatusResponse), outcome
-        major, minor, _ = outcome.response.version.split(".", 2)
-        return int(major), int(minor)
-
     def wait_until_versions_are_decided(self, timeout_s: float = 20.0) -> None:
         """Wait until every member says the storage version of its release, if it says any.
 

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # A real etcd 3.7, server and client, beside ours.
 #
-# PyPI has 3.5.1 only, so both are built with Go from the module beside this script and kept in
-# KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory). Then:
+# tools/build_etcd.sh finds or builds both. The comparison covers:
 #   1. etcdctl 3.7 against each endpoint of a cluster of three, theirs and ours; kvstorectl beside it;
 #   2. who may do what, locks and elections, JSON and HTTP;
 #   3. generated operations into both, every answer compared (KVSTORE_DIFFERENTIAL_OPS, 20,000),
@@ -12,33 +11,9 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-module=tools/interop/etcd
 python=${PYTHON:-$PWD/.venv/bin/python}
-version=$(sed -n 's|.*go.etcd.io/etcd/server/v3 v\([0-9.]*\).*|\1|p' "$module/go.mod")
-cache=${KVSTORE_INTEROP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kvstore-interop}/etcd-$version
-
-missing() {
-  echo "missing: $1"
-  exit 77
-}
-
-# Into a name of its own first: an interrupted build leaves nothing that looks finished.
-build() {
-  local program=$1 package=$2
-  [[ -x $cache/$program ]] && return
-  command -v go >/dev/null || missing "go, to build $program $version"
-  echo "etcd: building $program $version, once" >&2
-  mkdir -p "$cache"
-  go build -C "$module" -o "$cache/$program.new" "$package" ||
-    missing "the Go module proxy, or a Go new enough for $module/go.mod"
-  mv "$cache/$program.new" "$cache/$program"
-}
-
-build etcd go.etcd.io/etcd/server/v3
-build etcdctl go.etcd.io/etcd/etcdctl/v3
-build benchmark go.etcd.io/etcd/v3/tools/benchmark # `make bench` finds it beside etcd
-
-export KVSTORE_ETCD=$cache KVSTORE_REFERENCE_ETCD=$cache/etcd KVSTORE_ETCDCTL=$cache/etcdctl
+KVSTORE_ETCD=$(tools/build_etcd.sh)
+export KVSTORE_ETCD
 export KVSTORE_FULL=1
 "$python" -m pytest -q -rsP -p no:cacheprovider "$@" \
   tests/interop \

@@ -72,8 +72,8 @@ until [[ -S $programs/control ]]; do sleep 0.1; done
 control="-ISs $PWD/$module/control_client.py $programs/control"
 launcher etcdutl "$control"
 if [[ ${KVSTORE_SUITES_ETCDCTL:-ours} == real ]]; then
-  [[ -x $cache/etcdctl ]] || missing "a real etcdctl: tools/interop/etcd.sh builds it"
-  ln -s "$cache/etcdctl" "$programs/etcdctl"
+  real=$(tools/build_etcd.sh etcdctl)
+  ln -s "$real/etcdctl" "$programs/etcdctl"
 else
   launcher etcdctl "$control"
 fi

@@ -91,8 +91,6 @@ class Normaliser:
                 leases = sorted(self._alias(lease.ID) for lease in response.leases)
                 del response.leases[:]
                 response.leases.extend(rpc_pb2.LeaseStatus(ID=lease) for lease in leases)
-            case rpc_pb2.HashKVRequest(), rpc_pb2.HashKVResponse():
-                self._mask_hash_revision(request, response)
             case _, rpc_pb2.StatusResponse():
                 self._mask_status(response)
             case _, rpc_pb2.MemberListResponse():
@@ -114,22 +112,9 @@ class Normaliser:
         del response.keys[:]
         response.keys.extend(keys)
 
-    def _mask_hash_revision(
-        self, request: rpc_pb2.HashKVRequest, response: rpc_pb2.HashKVResponse
-    ) -> None:
-        if Allowed.HASH_REVISION not in self._differences:
-            return
-        if response.hash_revision != (request.revision or response.header.revision):
-            raise Mismatch(f"hash_revision is not the revision hashed:\n{response}")
-        response.ClearField("hash_revision")
-
     def _mask_status(self, response: rpc_pb2.StatusResponse) -> None:
         if not (response.dbSize > 0 and response.dbSizeInUse > 0 and response.leader):
             raise Mismatch(f"sizes and the leader are never zero:\n{response}")
-        if Allowed.STATUS_FIELDS in self._differences:
-            if not (response.storageVersion and response.dbSizeQuota):
-                raise Mismatch(f"fields of 3.6 are absent:\n{response}")
-            _clear(response, "storageVersion", "dbSizeQuota", "downgradeInfo")
         _clear(
             response,
             *("version", "dbSize", "dbSizeInUse", "leader"),

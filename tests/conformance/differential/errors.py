@@ -4,8 +4,6 @@ Those that time, size of the disk or loss of quorum decide are not here: `test_q
 `test_without_quorum` compare them.
 """
 
-from tests.conformance.differential.differences import Allowed
-
 OCCURRENCES_MIN = 10
 
 _MVCC = "OUT_OF_RANGE etcdserver: mvcc: required revision"
@@ -29,11 +27,6 @@ SERVED_ERRORS = (
     "watch: mvcc: watcher range is empty",
     "watch: mvcc: duplicate watch ID provided on the WatchStream",
     "watch: compacted after created",
+    "INVALID_ARGUMENT etcdserver: invalid sort option",
+    "watch: etcdserver: mvcc: required revision has been compacted",
 )
-
-ERRORS_OF_DIFFERENCES = {
-    Allowed.SORT_OPTION: "INVALID_ARGUMENT etcdserver: invalid sort option",
-    Allowed.NEGATIVE_START_REVISION: (
-        "watch: etcdserver: mvcc: required revision has been compacted"
-    ),
-}

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 
 from kvstore.base.key_range import prefix_end
 from kvstore.wire.pb import rpc_pb2
-from tests.conformance.differential.differences import Allowed
 from tests.conformance.differential.operations import (
     AskProgress,
     CancelWatch,
@@ -20,7 +19,6 @@ from tests.conformance.differential.operations import (
     ReopenStream,
     Unary,
 )
-from tests.support.target import Outcome
 
 STREAMS = 3
 WATCHERS_PER_STREAM_MAX = 6
@@ -65,7 +63,6 @@ COMPARE_TARGETS = (
     rpc_pb2.Compare.LEASE,
 )
 NOPUT, NODELETE = rpc_pb2.WatchCreateRequest.NOPUT, rpc_pb2.WatchCreateRequest.NODELETE
-INVALID_SORT = Outcome("INVALID_ARGUMENT", "etcdserver: invalid sort option", None)
 
 
 @dataclass(slots=True)
@@ -214,18 +211,10 @@ class Generator:
 
     def _range(self) -> list[Operation]:
         request = self._range_request(sort_may_be_invalid=True)
-        invalid = request.key and (request.sort_order > 2 or request.sort_target > 4)
         if not request.key:
             request.ClearField("sort_order")
             request.ClearField("sort_target")
-        return [
-            Unary(
-                rpc="Range",
-                request=request,
-                member=self._member(),
-                instead=(Allowed.SORT_OPTION, INVALID_SORT) if invalid else None,
-            )
-        ]
+        return [Unary(rpc="Range", request=request, member=self._member())]
 
     def _put_request(self, key: bytes | None = None) -> rpc_pb2.PutRequest:
         request = rpc_pb2.PutRequest(
@@ -340,14 +329,7 @@ class Generator:
         read = request.success.add().request_range
         read.key = self._key()
         read.revision = known.revision + 1 if is_future else known.compact_revision - 1
-        text = "is a future revision" if is_future else "has been compacted"
-        refusal = Outcome("OUT_OF_RANGE", f"etcdserver: mvcc: required revision {text}", None)
-        return Unary(
-            rpc="Txn",
-            request=request,
-            member=self._member(),
-            instead=(Allowed.TXN_AT_UNREADABLE_REVISION, refusal),
-        )
+        return Unary(rpc="Txn", request=request, member=self._member())
 
     def _long_txn(self) -> rpc_pb2.TxnRequest:
         """Just at, or just over, the limit of operations, flat or nested."""

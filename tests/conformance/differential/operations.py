@@ -5,8 +5,6 @@ from dataclasses import dataclass
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2
-from tests.conformance.differential.differences import Allowed
-from tests.support.target import Outcome
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -16,8 +14,6 @@ class Unary:
     rpc: str
     request: Message
     member: int
-    instead: tuple[Allowed, Outcome] | None = None
-    """Set: where this difference applies only the candidate is asked, and must answer so."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

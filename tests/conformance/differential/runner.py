@@ -30,15 +30,6 @@ CONSENSUS = frozenset({"Put", "DeleteRange", "Txn", "Compact", "LeaseGrant", "Le
 
 COMPACTED = ("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
 COMPACTIONS_KEPT = 10
-REFUSALS_OF_TXN = frozenset(
-    {
-        COMPACTED,
-        ("OUT_OF_RANGE", "etcdserver: mvcc: required revision is a future revision"),
-        ("INVALID_ARGUMENT", "etcdserver: key not found"),
-        ("NOT_FOUND", "etcdserver: requested lease not found"),
-    }
-)
-"""What may stop a transaction once its shape was found to be right."""
 
 
 class Run:
@@ -60,14 +51,9 @@ class Run:
             statistics: what is counted in.
             is_compared_with_itself: whether both are the same program.
         """
-        version = reference.version()
-        remaining = frozenset(entry for entry in Allowed if entry.remains(version))
-        differences = frozenset[Allowed]() if is_compared_with_itself else remaining
+        differences = frozenset[Allowed]() if is_compared_with_itself else frozenset(Allowed)
         self._statistics = statistics
         self.differences = differences
-        self.habits = remaining - differences
-        """Entries of the table in which both sides do what the old reference does."""
-        self._remaining = remaining
         self._aliases: dict[int, int] = {}
         """The candidate's id of a lease that servers named themselves → the reference's."""
         self._targets = (reference, candidate)
@@ -77,13 +63,11 @@ class Run:
         )
         self.known = Known(member_count=len(reference.endpoints))
         self._sides = [
-            Side(target, normaliser.identity, habits, History(target))
-            for target, normaliser, habits in zip(
-                self._targets, self._normalisers, (remaining, self.habits), strict=True
-            )
+            Side(target, normaliser.identity, History(target))
+            for target, normaliser in zip(self._targets, self._normalisers, strict=True)
         ]
         self._compactions: list[int] = []
-        """Revisions of which etcd 3.6 may still know the hash from before their compaction."""
+        """Revisions of which etcd may still know the hash from before their compaction."""
         self._compared_revision = 0
         self._closed_fragments = 0
         self._streams = [self._new_stream(number) for number in range(STREAMS)]
@@ -129,9 +113,7 @@ class Run:
                 self._note_watch_ids(operation.stream)
             case AskProgress():
                 self._statistics.count_request("Watch.progress", rpc_pb2.WatchProgressRequest())
-                seen = self._streams[operation.stream].ask_progress(self.known.revision)
-                if seen is not None:
-                    self._statistics.differences[seen] += 1
+                self._streams[operation.stream].ask_progress(self.known.revision)
             case ReopenStream():
                 self._statistics.count_request("Watch.reopen", rpc_pb2.WatchRequest())
                 self._close_stream(operation.stream)
@@ -149,9 +131,6 @@ class Run:
 
     def _unary(self, operation: Unary) -> None:
         self._statistics.count_request(operation.rpc, operation.request)
-        if operation.instead is not None and operation.instead[0] in self._remaining:
-            self._expect_ours(operation, *operation.instead)
-            return
         if isinstance(operation.request, rpc_pb2.CompactionRequest):
             # A watcher still catching up would be cancelled on one side or on both.
             for target in self._targets:
@@ -162,7 +141,7 @@ class Run:
         reference, candidate = self._ask_both(operation)
         if self._is_hash_of_compaction(operation):
             self._expect_hash(operation.request, candidate)
-        elif not self._is_other_refusal_of_txn(operation, reference, candidate):
+        else:
             compare_outcomes(
                 self._normalisers[0].normalise(operation, reference),
                 self._normalisers[1].normalise(operation, candidate),
@@ -177,30 +156,6 @@ class Run:
         translated = self._translate(operation.request)
         other = candidate.start(operation.rpc, translated, operation.member)
         return pending.outcome(), other.outcome()
-
-    def _expect_ours(self, operation: Unary, difference: Allowed, expected: Outcome) -> None:
-        if difference not in self.differences:
-            return
-        outcome = self._targets[1].call(operation.rpc, operation.request, operation.member)
-        compare_outcomes(expected, outcome)
-        self._statistics.differences[difference] += 1
-        self._statistics.errors[f"{outcome.code} {outcome.text}"] += 1
-
-    def _is_other_refusal_of_txn(
-        self, operation: Unary, reference: Outcome, candidate: Outcome
-    ) -> bool:
-        difference = Allowed.FIRST_REFUSAL_OF_TXN
-        if (
-            difference not in self.differences
-            or operation.rpc != "Txn"
-            or reference == candidate
-            or not REFUSALS_OF_TXN.issuperset(
-                ((reference.code, reference.text), (candidate.code, candidate.text))
-            )
-        ):
-            return False
-        self._statistics.differences[difference] += 1
-        return True
 
     def _is_hash_of_compaction(self, operation: Unary) -> bool:
         return (
@@ -304,17 +259,15 @@ class Run:
 
     def _open_watch(self, operation: OpenWatch) -> None:
         self._statistics.count_request("Watch.create", operation.request)
-        refusal, seen = self._streams[operation.stream].open(
+        refusal = self._streams[operation.stream].open(
             operation.request, self.known.compact_revision
         )
         if refusal is not None:
             self._statistics.errors[f"watch: {refusal}"] += 1
-        if seen is not None:
-            self._statistics.differences[seen] += 1
         self._note_watch_ids(operation.stream)
 
     def _new_stream(self, number: int) -> StreamPair:
-        return StreamPair(self._sides, number % self.known.member_count)
+        return StreamPair(self._sides, number % self.known.member_count, self.differences)
 
     def _close_stream(self, number: int) -> None:
         stream = self._streams[number]

@@ -79,7 +79,6 @@ class Watcher:
     """Events up to this revision came from history, not live."""
     compact_revision: int
     """When it was created: older previous values are gone for what is replayed."""
-    misses_tombstone: bool
     keys: KeyRange = field(init=False)
     received: list[kv_pb2.Event] = field(default_factory=list)
     checked: int = 0
@@ -103,13 +102,7 @@ class Watcher:
             if event.type == kv_pb2.Event.DELETE
             else rpc_pb2.WatchCreateRequest.NOPUT
         )
-        if kind in self.request.filters or event.kv.key not in self.keys:
-            return False
-        return not (
-            self.misses_tombstone
-            and event.type == kv_pb2.Event.DELETE
-            and event.kv.mod_revision == self.compact_revision
-        )
+        return kind not in self.request.filters and event.kv.key in self.keys
 
     def _as_seen(self, event: kv_pb2.Event) -> kv_pb2.Event:
         seen = kv_pb2.Event()
@@ -265,20 +258,18 @@ class Side:
 
     target: Target
     identity: Identity
-    habits: frozenset[Allowed]
-    """Entries of the table in which this target does what is said of the reference."""
     history: History
 
 
 class StreamPair:
     """The watch stream of one number on both targets, with the same watchers."""
 
-    def __init__(self, sides: Sequence[Side], member: int) -> None:
+    def __init__(self, sides: Sequence[Side], member: int, differences: frozenset[Allowed]) -> None:
         self._sides = sides
         self._member = member
         self._streams = [SideStream(side.target, member, side.identity) for side in sides]
         self.has_unsynced = False
-        self._differences = sides[0].habits - sides[-1].habits
+        self._differences = differences
 
     @property
     def watch_ids(self) -> list[int]:
@@ -292,45 +283,18 @@ class StreamPair:
     def _pairs(self) -> Iterator[tuple[Side, SideStream]]:
         return zip(self._sides, self._streams, strict=True)
 
-    def open(
-        self, request: rpc_pb2.WatchCreateRequest, compact_revision: int
-    ) -> tuple[str | None, Allowed | None]:
-        """Create the watcher on both; return the refusal met and the difference seen."""
+    def open(self, request: rpc_pb2.WatchCreateRequest, compact_revision: int) -> str | None:
+        """Create the watcher on both; return the reason if it is refused."""
         for side in self._sides:
             side.target.barrier(self._member)
         answers: list[list[rpc_pb2.WatchResponse]] = []
-        is_lost = Allowed.NEGATIVE_START_REVISION in self._sides[0].habits
-        if request.start_revision < 0 and is_lost:
-            return self._open_at_negative(request)
         for side, stream in self._pairs():
             stream.send(rpc_pb2.WatchRequest(create_request=request))
             answers.append(self._answers(side, stream, request, compact_revision))
         if any(answer != answers[0] for answer in answers):
             raise Mismatch(f"reference: {answers[0]}\ncandidate: {answers[-1]}")
         last = answers[0][-1]
-        refusal = (last.cancel_reason or "compacted after created") if last.canceled else None
-        return refusal, None
-
-    def _open_at_negative(
-        self, request: rpc_pb2.WatchCreateRequest
-    ) -> tuple[str | None, Allowed | None]:
-        """The reference may lose events of such a watcher: only the candidate is asked."""
-        difference, text = Allowed.NEGATIVE_START_REVISION, "etcdserver: mvcc: required revision"
-        if difference not in self._differences:
-            return None, None
-        stream = self._streams[-1]
-        stream.send(rpc_pb2.WatchRequest(create_request=request))
-        created = stream.take_control("refusal")
-        expected = rpc_pb2.WatchResponse(
-            header=created.header,
-            watch_id=-1,
-            created=True,
-            canceled=True,
-            cancel_reason=f"{text} has been compacted",
-        )
-        if created != expected:
-            raise Mismatch(f"{stream.name}: negative start revision\n{shown(created)}")
-        return created.cancel_reason, difference
+        return (last.cancel_reason or "compacted after created") if last.canceled else None
 
     def _answers(
         self,
@@ -353,13 +317,12 @@ class StreamPair:
                 stream.send(rpc_pb2.WatchRequest(cancel_request=cancel))
                 stream.take_control("second canceled")
             return [created, compacted]
-        is_replay = start != 0 and start <= current  # 3.5 takes a negative one for the beginning
+        is_replay = start != 0 and start <= current
         watcher = Watcher(
             request=request,
             start=start or current + 1,
             replayed_until=current if is_replay else 0,
             compact_revision=compact_revision,
-            misses_tombstone=Allowed.TOMBSTONE_AT_COMPACT_REVISION in side.habits,
         )
         if is_replay:
             self.has_unsynced = True
@@ -380,28 +343,26 @@ class StreamPair:
         if answers and answers[0] != answers[-1]:
             raise Mismatch(f"reference: {answers[0]}\ncandidate: {answers[-1]}")
 
-    def ask_progress(self, revision: int) -> Allowed | None:
+    def ask_progress(self, revision: int) -> None:
         """Ask both, and compare; where no progress is due, who must be silent is checked to be."""
         watchers = self._streams[0].watchers.values()
         is_due = bool(watchers) and all(
             watcher.request.start_revision <= revision for watcher in watchers
         )
-        silent = Allowed.PROGRESS_WITHOUT_SYNCED_WATCHERS
-        if not is_due and silent not in self._sides[-1].habits:
-            for side, stream in self._pairs():
-                if silent not in side.habits and stream.answers_progress():
+        if not is_due:
+            for stream in self._streams:
+                if stream.answers_progress():
                     starts = sorted(watcher.request.start_revision for watcher in watchers)
                     raise Mismatch(
                         f"{stream.name}: progress at revision {revision}, watchers from {starts}"
                     )
-            return silent if silent in self._differences else None
+            return
         answers = []
         for side, stream in self._pairs():
             side.target.barrier(self._member)
             answers.append(stream.wait_for_progress())
         if answers[0] != answers[-1]:
             raise Mismatch(f"reference: {answers[0]}\ncandidate: {answers[-1]}")
-        return None
 
     def settle(self) -> int:
         """Wait for and check all events that history implies; return how many watchers have any."""

@@ -10,6 +10,7 @@ from kvstore.bench.reference import reference
 def test_the_newest_built_one_is_taken_unless_another_is_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.delenv("KVSTORE_ETCD", raising=False)
     monkeypatch.setenv("KVSTORE_INTEROP_CACHE", str(tmp_path))
     for version in ("etcd-3.7.4", "etcd-3.10.0", "etcd-half-built"):
         (tmp_path / version).mkdir()

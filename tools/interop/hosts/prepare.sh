@@ -29,7 +29,5 @@ build_programs() {
   nice go build -C tools/interop/hosts/driver -buildvcs=false -o "$driver" .
   etcd=${KVSTORE_REFERENCE_ETCD:-}
   [[ -z $etcd ]] || return 0
-  etcd=$cache/etcd-$(sed -n 's|.*go.etcd.io/etcd/server/v3 v\([0-9.]*\).*|\1|p' tools/interop/etcd/go.mod)/etcd
-  [[ -x $etcd ]] || nice go build -C tools/interop/etcd -o "$etcd" go.etcd.io/etcd/server/v3 ||
-    missing "the Go module proxy, or a Go new enough for tools/interop/etcd/go.mod"
+  etcd=$(nice tools/build_etcd.sh etcd)/etcd || exit
 }
