@@ -39,18 +39,16 @@ MODULES = {
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "plain_put plan recent_reads",
     "raft": "consensus following journal leading messages pre_vote raft read_index state transfer",
-    "rpc": "access guarded_stream header kv_checks list_reply pipeline quota step_queue"
-    " stream_gate txn_overlaps",
+    "rpc": "access header kv_checks list_reply pipeline quota step_queue streams txn_overlaps",
     "rpc/fast": "gathered kv requests",
     "rpc/services": "kv lease member_leases watch",
     "server": "runtime",
     "server/net": "listener",
     "transport": "connection link session transport",
     "wal": "directory disk jobs record recovery segment segment_reader write_ahead_log",
-    "watch": "encoding hub range_index stream watcher",
+    "watch": "encoding hub range_index stream",
     "wire": "protobuf",
-    "wire/grpc": "calls dispatch framing replies tallies",
-    "wire/grpc/fast": "dispatch replies",
+    "wire/grpc": "calls dispatch fast framing replies tallies",
     "wire/http2": "connection fast frames header_blocks header_decoder header_encoder"
     " request_head sender stream stream_ids",
 }

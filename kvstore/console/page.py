@@ -4,7 +4,7 @@ import hashlib
 from importlib.resources import files
 from typing import NamedTuple
 
-from kvstore.rpc.call import HttpHandler, HttpRequest, HttpResponse, Respond
+from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
 ROOT = "/ui/"
 _TYPES = {

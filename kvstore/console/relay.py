@@ -15,8 +15,8 @@ import h11
 from kvstore.base.errors import Code
 from kvstore.client.endpoints import Endpoint, Rotation
 from kvstore.member.guarded import request_failed
-from kvstore.rpc.call import HttpRequest, HttpResponse, Respond
 from kvstore.rpc.gateway.routes import ROUTES
+from kvstore.wire.http import HttpRequest, HttpResponse, Respond
 
 logger = logging.getLogger(__name__)
 

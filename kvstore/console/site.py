@@ -7,8 +7,8 @@ sites must not reach it: neither by another name for this machine nor by a reque
 from collections.abc import Collection
 
 from kvstore.console.page import ROOT, Page
-from kvstore.rpc.call import HttpHandler, HttpRequest, HttpResponse, Respond
 from kvstore.rpc.http.host_whitelist import HostWhitelist
+from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
 _TO_THE_PAGE = HttpResponse(status=302, headers={"location": ROOT})
 _FOREIGN = HttpResponse(status=403, body=b"This request comes from a page of another site.\n")

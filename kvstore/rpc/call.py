@@ -6,10 +6,10 @@ in one write per connection.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
-from kvstore.wire.plain import Body, BodyEvents, Upgrade
+from kvstore.wire.http import Body, BodyEvents
+from kvstore.wire.http import HttpHandler as HttpHandler  # noqa: PLC0414
 
 
 class UnaryCall(Protocol):
@@ -170,51 +170,3 @@ class StreamMethod(NamedTuple):
 
 
 Method = UnaryMethod | StreamMethod
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HttpRequest:
-    """A complete non-gRPC request; header names are lowercase."""
-
-    method: str
-    path: str
-    query: str
-    headers: Mapping[str, str]
-    body: bytes
-    client_name: str = ""
-    """The common name of the client's verified certificate; empty without one."""
-    is_secure: bool = False
-    """Whether the request arrived over TLS."""
-    upgrade: Upgrade | None = None
-    """Set for a WebSocket handshake; a handler may ignore it and respond as usual."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HttpResponse:
-    """A complete response; `content-length` is added when it is sent."""
-
-    status: int
-    body: bytes = b""
-    content_type: str = "text/plain; charset=utf-8"
-    headers: Mapping[str, str] = field(default_factory=dict)
-
-
-class Respond(Protocol):
-    """Answers a `HttpRequest` once, now or later."""
-
-    @property
-    def is_open(self) -> bool:
-        """Whether an answer can still reach the client."""
-        ...
-
-    def __call__(self, response: HttpResponse) -> None:
-        """Answer with a whole response."""
-        ...
-
-    def begin(self, head: HttpResponse, events: BodyEvents) -> Body:
-        """Answer with the status and headers of `head`; its body follows."""
-        ...
-
-
-HttpHandler = Callable[[HttpRequest, Respond], None]
-"""Called with the request and the `Respond` that answers it."""

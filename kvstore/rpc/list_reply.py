@@ -18,10 +18,10 @@ from kvstore.member import Member
 from kvstore.mvcc import ReadView
 from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.long_reads import LOOK_INTERVAL_S, NotRead, Patience
+from kvstore.rpc.slow_clients import LOOK_INTERVAL_S, NotRead, Patience
 from kvstore.rpc.step_queue import StepQueue
 from kvstore.rpc.steps import run_step, step_later
-from kvstore.wire.plain import Body
+from kvstore.wire.http import Body
 
 SHORT_BYTES_MAX: Final = 1 * MIB
 """The largest response that is read in one step."""

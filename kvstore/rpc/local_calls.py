@@ -14,7 +14,7 @@ from kvstore.base.errors import Code, RequestRefused, RpcError
 from kvstore.member.guarded import request_failed, tell_request
 from kvstore.member.ports import Scheduler
 from kvstore.rpc.call import Method, StreamHandler, StreamMethod, UnaryMethod, WholeReply
-from kvstore.wire.plain import Body, BodyEvents
+from kvstore.wire.http import Body, BodyEvents
 
 _Reply = TypeVar("_Reply", bound=Message)
 

@@ -30,7 +30,7 @@ from kvstore.rpc.services.recipes import Recipes
 from kvstore.rpc.services.revisions import RevisionsService
 from kvstore.rpc.services.snapshot import SnapshotService
 from kvstore.rpc.services.watch import WatchService
-from kvstore.rpc.stream_gate import StreamGate
+from kvstore.rpc.streams import StreamRegistry
 from kvstore.server.config.auth import AuthSettings, token_provider
 
 
@@ -58,7 +58,7 @@ class Services:
             member, self._tokens, trusts_certificates=auth.trusts_certificates
         )
         pipeline = Pipeline(member, access)
-        self.gate = StreamGate(member, pipeline, election_timeout_s=election_s)
+        self.gate = StreamRegistry(member, pipeline, election_timeout_s=election_s)
         quota = Quota(member)
         leases = LeaseService(
             partial(MemberLeases, member, node.keeper, quota, access),

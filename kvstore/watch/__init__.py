@@ -25,8 +25,7 @@ Reading order: `interfaces`, `encoding`, `range_index`, `stream`, `progress`, `c
 """
 
 from kvstore.watch.hub import WatchHub
-from kvstore.watch.ports import Change, History, Sink
-from kvstore.watch.stream import WatchStream
-from kvstore.watch.watcher import WatchSpec
+from kvstore.watch.interfaces import Change, History, Sink
+from kvstore.watch.stream import WatchSpec, WatchStream
 
 __all__ = ["Change", "History", "Sink", "WatchHub", "WatchSpec", "WatchStream"]

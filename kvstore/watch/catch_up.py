@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 from kvstore.base.key_range import KeyRange
 from kvstore.watch.encoding import EncodedEvent, event_fields, response_end, wanted
-from kvstore.watch.ports import Turn
+from kvstore.watch.interfaces import Turn
 from kvstore.watch.range_index import RangeIndex
-from kvstore.watch.watcher import Watcher
+from kvstore.watch.stream import Watcher
 
 _BATCH_MAX = 512
 

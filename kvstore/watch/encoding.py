@@ -7,7 +7,7 @@ between the watchers of one range, so a response is three concatenated byte stri
 from collections.abc import Sequence
 from typing import Final
 
-from kvstore.watch.ports import Change
+from kvstore.watch.interfaces import Change
 from kvstore.wire.protobuf import encode_varint, message_field, varint_field
 
 CREATED: Final = varint_field(3, 1)

@@ -1,22 +1,46 @@
 """The watch hub: publishes new changes to synced watchers, and replays history to the others."""
 
 from bisect import bisect_left, insort
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final, assert_never
 
 from kvstore.base.entropy import Entropy
 from kvstore.base.limits import Limits
 from kvstore.watch.catch_up import Backlog, Replay, covering
 from kvstore.watch.encoding import EncodedEvent, event_fields, fragments, response_end, wanted
-from kvstore.watch.ports import Changes, HeaderField, History, Sink
+from kvstore.watch.interfaces import Changes, HeaderField, History, Sink
+from kvstore.watch.progress import Reminders
 from kvstore.watch.range_index import RangeIndex
-from kvstore.watch.reminders import Reminders
-from kvstore.watch.stream import WatchStream
-from kvstore.watch.watcher import Audience, Place, Watcher
+from kvstore.watch.stream import Place, Watcher, WatchStream
 
 PROGRESS_INTERVAL_S: Final = 600.0
 _PROGRESS_JITTER: Final = 0.1
 _WATCH_ID_FIELD_BYTES_MAX: Final = 11
+
+
+class Audience:
+    """The synced watchers of one key range, grouped by style, and their pending events."""
+
+    __slots__ = ("by_style", "pending")
+
+    def __init__(self) -> None:
+        self.by_style: dict[int, dict[Watcher, None]] = {}
+        self.pending: list[EncodedEvent] = []
+
+    def __iter__(self) -> Iterator[Watcher]:
+        for watchers in self.by_style.values():
+            yield from watchers
+
+    def add(self, watcher: Watcher) -> None:
+        self.by_style.setdefault(watcher.style, {})[watcher] = None
+
+    def remove(self, watcher: Watcher) -> bool:
+        """Remove a watcher; return whether it was the last."""
+        watchers = self.by_style[watcher.style]
+        del watchers[watcher]
+        if not watchers:
+            del self.by_style[watcher.style]
+        return not self.by_style
 
 
 class WatchHub:

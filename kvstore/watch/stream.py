@@ -1,27 +1,100 @@
 """A client's watch stream and its watchers."""
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import Enum
 from typing import Final, Protocol
 
 from kvstore.base.errors import Compacted, TooManyRequests
 from kvstore.base.ids import WatchId
+from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import KIB, Limits
 from kvstore.watch.encoding import (
     CANCELED,
     CREATED,
+    NO_DELETE,
+    NO_PUT,
     NO_WATCHER,
+    WITH_PREVIOUS,
     compacted_fields,
     refusal_fields,
     watch_id_field,
 )
-from kvstore.watch.ports import Sink
-from kvstore.watch.watcher import Place, Watcher, WatchSpec
+from kvstore.watch.interfaces import Sink
 
 RANGE_EMPTY: Final = "mvcc: watcher range is empty"
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 _ROOM_BYTES: Final = 64 * KIB
 """How much may be sent before rechecking the sink, which other streams may have filled."""
 _NO_WATCHER_FIELD: Final = watch_id_field(NO_WATCHER)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WatchSpec:
+    """The parameters of a watch (rpc.proto WatchCreateRequest)."""
+
+    keys: KeyRange
+    start_revision: int = 0
+    """The first revision to deliver; 0 means the next one."""
+    prev_kv: bool = False
+    progress_notify: bool = False
+    fragment: bool = False
+    no_put: bool = False
+    no_delete: bool = False
+
+    @property
+    def style(self) -> int:
+        """A bit mask of the options that affect the filtering and encoding of events."""
+        return (
+            (WITH_PREVIOUS if self.prev_kv else 0)
+            | (NO_PUT if self.no_put else 0)
+            | (NO_DELETE if self.no_delete else 0)
+        )
+
+
+class Place(Enum):
+    """Determines where a watcher's next event comes from."""
+
+    SYNCED = "synced"
+    """Receives new events from `publish`."""
+    BEHIND = "behind"
+    """Replays history."""
+    FUTURE = "future"
+    """Waits for its start revision."""
+    GONE = "gone"
+
+
+class Watcher:
+    """One watch on a stream. While BEHIND, all its events below `next_revision` have been sent."""
+
+    __slots__ = (
+        "fragment",
+        "id_field",
+        "is_quiet",
+        "keys",
+        "next_revision",
+        "place",
+        "progress_notify",
+        "start_revision",
+        "stream",
+        "style",
+        "watch_id",
+    )
+
+    def __init__(self, stream: "WatchStream", watch_id: WatchId, spec: WatchSpec) -> None:
+        self.stream = stream
+        self.watch_id = watch_id
+        self.id_field = watch_id_field(watch_id)
+        self.keys = spec.keys
+        self.style = spec.style
+        self.start_revision = spec.start_revision
+        self.progress_notify = spec.progress_notify
+        self.fragment = spec.fragment
+        self.place = Place.GONE
+        self.next_revision = 0
+        """Only valid while BEHIND; a synced watcher is at the hub's revision plus one."""
+        self.is_quiet = True
+        """Whether no event was sent since the last periodic progress response."""
 
 
 class Watchers(Protocol):

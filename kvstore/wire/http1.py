@@ -11,12 +11,12 @@ from http import HTTPStatus
 
 import h11
 
-from kvstore.wire.plain import (
+from kvstore.wire.http import (
     TOO_LARGE,
     BodyEvents,
-    PlainRequest,
-    PlainResponse,
-    ServePlain,
+    HttpHandler,
+    HttpRequest,
+    HttpResponse,
     WebSocket,
     WebSocketEvents,
 )
@@ -47,7 +47,7 @@ class Http1Connection:
 
     def __init__(  # noqa: PLR0913  # all but the first are keyword-only
         self,
-        serve: ServePlain,
+        serve: HttpHandler,
         *,
         body_bytes_max: int,
         header_bytes_max: int,
@@ -221,14 +221,16 @@ class Http1Connection:
                 key = name.decode("latin-1")
                 headers[key] = f"{headers[key]},{text}" if key in headers else text
             method = self._request.method.decode("latin-1")
-            request = PlainRequest(
-                method,
-                self._request.target.decode("latin-1"),
-                headers,
-                bytes(self._body),
-                self._client_name,
-                self._is_secure,
-                partial(self._upgrade, method, headers) if is_handshake(headers) else None,
+            path, _, query = self._request.target.decode("latin-1").partition("?")
+            request = HttpRequest(
+                method=method,
+                path=path,
+                query=query,
+                headers=headers,
+                body=bytes(self._body),
+                client_name=self._client_name,
+                is_secure=self._is_secure,
+                upgrade=partial(self._upgrade, method, headers) if is_handshake(headers) else None,
             )
             self._body.clear()
             self._is_serving = True
@@ -259,17 +261,17 @@ class Http1Connection:
         )
         return self._websocket
 
-    def respond(self, response: PlainResponse) -> None:
+    def respond(self, response: HttpResponse) -> None:
         """Send a complete response to the current request."""
         if self.is_closing:
             return
         self._answer(response, must_close=self._is_draining)
         self._served()
 
-    def begin(self, status: int, headers: Mapping[str, str]) -> None:
+    def begin(self, head: HttpResponse) -> None:
         """Send the status and headers of a response with a chunked body."""
         if not self.is_closing:
-            self._send(_head(status, list(headers.items())))
+            self._send(_head(head.status, head.header_fields()))
 
     def write(self, data: bytes) -> None:
         """Send a chunk of the response body."""
@@ -297,8 +299,8 @@ class Http1Connection:
         else:
             self.close()
 
-    def _answer(self, response: PlainResponse, *, must_close: bool) -> None:
-        headers = [*response.headers.items(), ("content-length", str(len(response.body)))]
+    def _answer(self, response: HttpResponse, *, must_close: bool) -> None:
+        headers = [*response.header_fields(), ("content-length", str(len(response.body)))]
         if must_close:
             headers.append(("connection", "close"))
         self._send(_head(response.status, headers))
@@ -352,16 +354,16 @@ class _Exchange:
         """Whether a chunked body is being sent."""
         return self._events is not None
 
-    def __call__(self, response: PlainResponse) -> None:
+    def __call__(self, response: HttpResponse) -> None:
         if self.is_open:
             self._is_answered = True
             self._connection.respond(response)
 
-    def begin(self, status: int, headers: Mapping[str, str], events: BodyEvents) -> "_Exchange":
+    def begin(self, head: HttpResponse, events: BodyEvents) -> "_Exchange":
         assert not self._is_answered
         self._is_answered = True
         self._events = events
-        self._connection.begin(status, headers)
+        self._connection.begin(head)
         return self
 
     @property

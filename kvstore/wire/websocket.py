@@ -8,7 +8,7 @@ from wsproto.events import CloseConnection, Event, Message, Ping, TextMessage
 from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import generate_accept_token
 
-from kvstore.wire.plain import PlainResponse, WebSocketEvents
+from kvstore.wire.http import HttpResponse, WebSocketEvents
 
 _VERSION: Final = "13"
 _KEY_CHARACTERS: Final = 24
@@ -26,7 +26,7 @@ def is_handshake(headers: Mapping[str, str]) -> bool:
     )
 
 
-def handshake_refusal(method: str, headers: Mapping[str, str]) -> PlainResponse | None:
+def handshake_refusal(method: str, headers: Mapping[str, str]) -> HttpResponse | None:
     """Return the error response for an invalid handshake, or None for a valid one."""
     if method != "GET":
         status, text = 405, "a websocket handshake must use GET"
@@ -36,8 +36,8 @@ def handshake_refusal(method: str, headers: Mapping[str, str]) -> PlainResponse 
         status, text = 400, "Sec-WebSocket-Key must be 16 bytes in base64"
     else:
         return None
-    fields = {"content-type": "text/plain; charset=utf-8", "sec-websocket-version": _VERSION}
-    return PlainResponse(status, fields, f"{text}\n".encode())
+    fields = {"sec-websocket-version": _VERSION}
+    return HttpResponse(status=status, headers=fields, body=f"{text}\n".encode())
 
 
 def acceptance(headers: Mapping[str, str]) -> dict[str, str]:

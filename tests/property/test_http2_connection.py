@@ -26,8 +26,8 @@ from kvstore.wire.http2.frames import (
 from tests.support.http2_pair import (
     EchoService,
     grpc_headers,
+    http_headers,
     message,
-    plain_headers,
     server_connection,
 )
 
@@ -48,8 +48,8 @@ HEADER_LISTS = st.sampled_from(
         grpc_headers("/test.Echo/Unary", ("content-length", "8")),
         grpc_headers("/test.Echo/Stream"),
         grpc_headers("/no.Such/Method"),
-        plain_headers("/health"),
-        [*plain_headers("/x", "POST"), ("content-length", "3")],
+        http_headers("/health"),
+        [*http_headers("/x", "POST"), ("content-length", "3")],
         [("a", "trailer")],
         [(":path", "/")],
         grpc_headers("/test.Echo/Unary", ("big", "b" * 2500)),
@@ -141,7 +141,7 @@ def outcome(data: bytes, cuts: list[int]) -> tuple[object, ...]:
         server.is_closing,
         [request for _, request in service.calls],
         [(stream.messages, stream.heard) for stream in service.streams],
-        service.plain,
+        service.http_requests,
     )
 
 
@@ -194,7 +194,7 @@ def test_any_bytes_after_the_preface_never_crash_the_connection(data: bytes) -> 
 @given(steps=STEPS)
 def test_when_the_client_is_lost_nothing_stays_open(steps: list[Step]) -> None:
     service = EchoService()
-    service.answers_at_once = False
+    service.responds_immediately = False
     server = server_connection(service, LIMITS)
     server.receive(bytes_of(steps), 1.0)
     server.lost()

@@ -11,16 +11,10 @@ import uvloop
 
 from kvstore.base.clock import SystemClock
 from kvstore.base.limits import Limits
-from kvstore.rpc.call import (
-    HttpRequest,
-    HttpResponse,
-    StreamCall,
-    StreamMethod,
-    UnaryCall,
-    UnaryMethod,
-)
+from kvstore.rpc.call import StreamCall, StreamMethod, UnaryCall, UnaryMethod
 from kvstore.server.net.listener import Listener
 from kvstore.server.net.sockets import listening_sockets
+from kvstore.wire.http import HttpRequest, HttpResponse
 
 
 class _Echo:

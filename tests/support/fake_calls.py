@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from kvstore.rpc.call import WholeReply
-from kvstore.wire.plain import Body, BodyEvents
+from kvstore.wire.http import Body, BodyEvents
 
 
 class FakeUnaryCall:

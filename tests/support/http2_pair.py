@@ -10,16 +10,16 @@ from kvstore.base import fast_paths
 from kvstore.base.limits import Limits
 from kvstore.wire.grpc.calls import StreamCall, StreamRoute, UnaryCall, UnaryRoute
 from kvstore.wire.grpc.dispatch import Dispatcher, Routes
-from kvstore.wire.grpc.fast.dispatch import FastDispatcher
+from kvstore.wire.grpc.fast import FastDispatcher
 from kvstore.wire.grpc.framing import PREFIX
 from kvstore.wire.grpc.replies import FREQUENT
+from kvstore.wire.http import HttpRequest, HttpResponse, Respond
 from kvstore.wire.http2.connection import ServerConnection
+from kvstore.wire.http2.exchange import Http2Exchange
 from kvstore.wire.http2.fast import FastConnection
-from kvstore.wire.http2.plain import PlainConsumer
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Stream
-from kvstore.wire.plain import PlainRequest, PlainResponse, Respond
 
 MESSAGE_BYTES_MAX = 100_000
 BODY_BYTES_MAX = 200_000
@@ -39,7 +39,7 @@ def grpc_headers(path: str, *more: tuple[str, str]) -> list[tuple[str, str]]:
     return [(n, path if n == ":path" else v) for n, v in GRPC_HEADERS] + list(more)
 
 
-def plain_headers(path: str, method: str = "GET") -> list[tuple[str, str]]:
+def http_headers(path: str, method: str = "GET") -> list[tuple[str, str]]:
     """Return the header list of a request that is not gRPC."""
     return [(":method", method), (":scheme", "http"), (":path", path), (":authority", "test")]
 
@@ -78,9 +78,9 @@ class EchoService:
     def __init__(self) -> None:
         self.calls: list[tuple[UnaryCall, bytes]] = []
         self.streams: list[EchoStream] = []
-        self.plain: list[PlainRequest] = []
+        self.http_requests: list[HttpRequest] = []
         self.respond: list[Respond] = []
-        self.answers_at_once = True
+        self.responds_immediately = True
 
     def routes(self) -> Routes:
         return Routes(
@@ -94,7 +94,7 @@ class EchoService:
 
     def _unary(self, call: UnaryCall, request: bytes) -> None:
         self.calls.append((call, request))
-        if self.answers_at_once:
+        if self.responds_immediately:
             call.reply(request)
 
     def _stream(self, call: StreamCall) -> EchoStream:
@@ -102,33 +102,35 @@ class EchoService:
         self.streams.append(stream)
         return stream
 
-    def serve_plain(self, request: PlainRequest, respond: Respond) -> None:
-        self.plain.append(request)
+    def serve_http(self, request: HttpRequest, respond: Respond) -> None:
+        self.http_requests.append(request)
         self.respond.append(respond)
-        if self.answers_at_once:
-            respond(PlainResponse(200, {"content-type": "text/plain"}, b"plain:" + request.body))
+        if self.responds_immediately:
+            respond(
+                HttpResponse(status=200, content_type="text/plain", body=b"http:" + request.body)
+            )
 
-    def open_plain(self, sender: Sender, stream: Stream, head: RequestHead) -> PlainConsumer:
-        return PlainConsumer(sender, stream, head, self.serve_plain, body_bytes_max=BODY_BYTES_MAX)
+    def open_http(self, sender: Sender, stream: Stream, head: RequestHead) -> Http2Exchange:
+        return Http2Exchange(sender, stream, head, self.serve_http, body_bytes_max=BODY_BYTES_MAX)
 
 
 def server_connection(
     service: EchoService,
     limits: Limits | None = None,
     wake: Callable[[], None] = lambda: None,
-    rest: Callable[[], None] = lambda: None,
+    throttle: Callable[[], None] = lambda: None,
 ) -> ServerConnection:
     """Return a connection that serves `service`."""
     connection = FastConnection if fast_paths.ARE_ON else ServerConnection
     dispatcher = FastDispatcher if fast_paths.ARE_ON else Dispatcher
     return connection(
         lambda sender: dispatcher(
-            sender, service.routes(), service.open_plain, message_bytes_max=MESSAGE_BYTES_MAX
+            sender, service.routes(), service.open_http, message_bytes_max=MESSAGE_BYTES_MAX
         ),
         limits=limits or Limits(),
         frequent=FREQUENT,
         wake=wake,
-        rest=rest,
+        throttle=throttle,
         now=0.0,
     )
 
@@ -157,8 +159,8 @@ class Http2Pair:
         self.service = service or EchoService()
         self.now = 1.0
         self.wakes = 0
-        self.rests = 0
-        self.server = server_connection(self.service, limits, self._woken, self._rested)
+        self.throttles = 0
+        self.server = server_connection(self.service, limits, self._woken, self._throttled)
         self.client = h2.connection.H2Connection(
             h2.config.H2Configuration(client_side=True, header_encoding="utf-8")
         )
@@ -171,8 +173,8 @@ class Http2Pair:
     def _woken(self) -> None:
         self.wakes += 1
 
-    def _rested(self) -> None:
-        self.rests += 1
+    def _throttled(self) -> None:
+        self.throttles += 1
 
     def send(self, data: bytes) -> None:
         """Give the server raw bytes, then exchange."""

@@ -6,13 +6,13 @@ from typing import Final, NamedTuple
 
 from kvstore.base.errors import Code, RpcError
 from kvstore.member.ports import Scheduler
-from kvstore.rpc.call import HttpResponse, Respond, StreamHandler, StreamMethod, WholeReply
+from kvstore.rpc.call import StreamHandler, StreamMethod, WholeReply
 from kvstore.rpc.gateway.protojson import json_of, json_text
 from kvstore.rpc.gateway.responses import SLICE_BYTES, JsonWriter
 from kvstore.rpc.gateway.routes import GatewayRoute
 from kvstore.rpc.steps import step_soon
 from kvstore.wire.grpc.tallies import Tally
-from kvstore.wire.plain import Body, BodyEvents
+from kvstore.wire.http import Body, BodyEvents, HttpResponse, Respond
 
 _REQUESTS_PER_STEP: Final = 256
 _STATUS = {

@@ -11,7 +11,7 @@ from functools import partial
 from kvstore.base.errors import Code, RpcError
 from kvstore.member.ports import Scheduler
 from kvstore.rpc.access import AccessControl
-from kvstore.rpc.call import HttpRequest, HttpResponse, Method, Respond, UnaryMethod
+from kvstore.rpc.call import Method, UnaryMethod
 from kvstore.rpc.gateway.calls import (
     CallContext,
     JsonStreamCall,
@@ -22,7 +22,7 @@ from kvstore.rpc.gateway.requests import RequestParser
 from kvstore.rpc.gateway.routes import ROUTES, GatewayRoute
 from kvstore.rpc.gateway.websocket import WebSocketExchange, with_token
 from kvstore.wire.grpc.tallies import UNKNOWN, Tallies
-from kvstore.wire.plain import Upgrade
+from kvstore.wire.http import HttpRequest, HttpResponse, Respond, Upgrade
 
 _METADATA_PREFIX = "grpc-metadata-"
 _FROM_GATEWAY = "grpcgateway-accept"

@@ -16,7 +16,7 @@ from kvstore.base.limits import KIB, Limits
 from kvstore.member.ports import Scheduler
 from kvstore.rpc.gateway.protojson import dict_of, json_text
 from kvstore.rpc.steps import Failed, step_soon
-from kvstore.wire.plain import Body
+from kvstore.wire.http import Body
 from kvstore.wire.protobuf import WireType, decode_varint
 
 SLICE_BYTES: Final = 8 * KIB

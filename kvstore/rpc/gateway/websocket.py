@@ -5,8 +5,7 @@ Browsers cannot set WebSocket headers, so as in etcd the token comes in a cookie
 
 from collections.abc import Callable, Mapping
 
-from kvstore.rpc.call import HttpResponse
-from kvstore.wire.plain import Body, BodyEvents, Upgrade, WebSocket
+from kvstore.wire.http import Body, BodyEvents, HttpResponse, Upgrade, WebSocket
 
 _BEARER = "Bearer"
 _TOKEN_COOKIE = "token"  # noqa: S105 - the cookie's name

@@ -3,13 +3,7 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from kvstore.rpc.call import (
-    HttpHandler,
-    HttpRequest,
-    HttpResponse,
-    Respond,
-)
-from kvstore.wire.plain import Body, BodyEvents
+from kvstore.wire.http import Body, BodyEvents, HttpHandler, HttpRequest, HttpResponse, Respond
 
 _EVERYBODY = "*"
 _FOREIGN_WEBSOCKET = HttpResponse(

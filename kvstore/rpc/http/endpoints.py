@@ -13,12 +13,10 @@ from urllib.parse import parse_qs, quote
 from kvstore.base.errors import RpcError
 from kvstore.base.version import ETCD_VERSION, STORAGE_VERSION
 from kvstore.member import Member
-from kvstore.rpc.call import HttpRequest, HttpResponse, Respond
 from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.rpc.services.maintenance import ALARM_NAMES
 from kvstore.rpc.steps import run_step
-
-Route = Callable[[HttpRequest, Respond], None]
+from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
 VERSIONS = {"etcdserver": ETCD_VERSION, "etcdcluster": STORAGE_VERSION, "storage": STORAGE_VERSION}
 """The body of `/version`."""
@@ -43,7 +41,7 @@ class HttpRoutes:
         checks: HealthChecks,
         metrics: Callable[[], bytes],
         variables: Callable[[], Mapping[str, object]],
-        gateway: Route | None,
+        gateway: HttpHandler | None,
     ) -> None:
         """`gateway` serves everything under `/v3/`; None disables it."""
         self._member = member
@@ -51,7 +49,7 @@ class HttpRoutes:
         self._metrics = metrics
         self._variables = variables
         self._gateway = gateway
-        self._probes: dict[str, Route] = {
+        self._probes: dict[str, HttpHandler] = {
             "/health": self._health,
             "/metrics": self._serve_metrics,
             **{
@@ -60,7 +58,7 @@ class HttpRoutes:
                 for path in (f"/{kind}", *(f"/{kind}/{name}" for name in names))
             },
         }
-        self._routes: dict[str, Route] = {
+        self._routes: dict[str, HttpHandler] = {
             **self._probes,
             "/version": self._version,
             "/debug/vars": self._serve_variables,
@@ -88,7 +86,7 @@ class HttpRoutes:
         respond(NOT_FOUND)
 
     def _dispatch(
-        self, routes: Mapping[str, Route], request: HttpRequest, respond: Respond
+        self, routes: Mapping[str, HttpHandler], request: HttpRequest, respond: Respond
     ) -> None:
         route = routes.get(request.path)
         if route is None:

@@ -6,7 +6,7 @@ cannot forge the Host header. With TLS, the certificate already binds the name.
 
 from collections.abc import Collection
 
-from kvstore.rpc.call import HttpHandler, HttpRequest, HttpResponse, Respond
+from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
 _ANY = "*"
 _STATUS = 421

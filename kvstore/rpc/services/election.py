@@ -22,7 +22,7 @@ from kvstore.rpc.services.recipes import (
     key_of,
     put_op,
 )
-from kvstore.rpc.stream_guard import StreamGuard
+from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.wire.pb import kv_pb2, rpc_pb2, v3election_pb2
 
 _Request = TypeVar("_Request", bound=Message)
@@ -34,10 +34,10 @@ _NO_LEADER = "election: no leader"
 class ElectionService:
     """The handlers of `/v3electionpb.Election/*`."""
 
-    def __init__(self, recipes: Recipes, pipeline: Pipeline, guard: StreamGuard) -> None:
+    def __init__(self, recipes: Recipes, pipeline: Pipeline, register: RegisterStream) -> None:
         self._recipes = recipes
         self._pipeline = pipeline
-        self._guard = guard
+        self._register = register
 
     def methods(self) -> dict[str, Method]:
         """Return the routes of this service."""
@@ -125,7 +125,7 @@ class ElectionService:
             self._recipes.session(call, leader.lease, with_lease)
 
     def _observe(self, call: StreamCall) -> StreamHandler:
-        return _Observer(call, self._recipes, self._guard)
+        return _Observer(call, self._recipes, self._register)
 
 
 class _Campaign:
@@ -208,28 +208,22 @@ class _Campaign:
 class _Observer:
     """One Observe stream: sends the leader's value whenever the leader or its value changes."""
 
-    def __init__(self, call: StreamCall, recipes: Recipes, guard: StreamGuard) -> None:
+    def __init__(self, call: StreamCall, recipes: Recipes, register: RegisterStream) -> None:
         self._call = call
         self._recipes = recipes
         self._prefix = b""
-        self._is_open = True
         self._stop_watch: Callable[[], None] | None = None
         self._resume: Callable[[], None] | None = None
         """Set while back-pressure pauses the stream; resumes it where it stopped."""
-        self._release: Callable[[], None] | None = None
-        release = guard(call, self._finish)
-        if self._is_open:
-            self._release = release
-        else:
-            release()
+        self._lifecycle = StreamLifecycle(call, register, self._unwatch)
 
     def message_received(self, message: bytes) -> None:
-        if not self._is_open or self._prefix:
+        if not self._lifecycle.is_open or self._prefix:
             return
         try:
             request = v3election_pb2.LeaderRequest.FromString(message)
         except DecodeError as error:
-            self._finish(InvalidMessage(str(error)))
+            self._lifecycle.fail(InvalidMessage(str(error)))
             return
         self._prefix = request.name + b"/"
         self._look()
@@ -239,21 +233,21 @@ class _Observer:
 
     def drained(self) -> None:
         resume, self._resume = self._resume, None
-        if resume is not None and self._is_open:
+        if resume is not None and self._lifecycle.is_open:
             resume()
 
     def closed(self) -> None:
-        self._close()
+        self._lifecycle.close()
 
     def _look(self) -> None:
         """Look up the current leader."""
         self._recipes.oldest(self._call, self._prefix, self._found)
 
     def _found(self, reply: rpc_pb2.RangeResponse | RpcError) -> None:
-        if not self._is_open:
+        if not self._lifecycle.is_open:
             return
         if isinstance(reply, RpcError):
-            self._finish(None)  # etcd's observer also closes without an error
+            self._lifecycle.finish()  # etcd's observer also closes without an error
         elif reply.kvs:
             self._tell(reply.header, reply.kvs[0])
             self._follow(reply.kvs[0].key, reply.header.revision + 1)
@@ -298,10 +292,10 @@ class _Observer:
         received: Callable[[rpc_pb2.WatchResponse], None],
     ) -> None:
         self._unwatch()
-        if not self._is_open:
+        if not self._lifecycle.is_open:
             return
         self._stop_watch = self._recipes.watch(
-            self._call, create, received, lambda _: self._finish(None)
+            self._call, create, received, lambda _: self._lifecycle.finish()
         )
 
     def _unwatch(self) -> None:
@@ -310,26 +304,10 @@ class _Observer:
             self._stop_watch = None
 
     def _tell(self, header: rpc_pb2.ResponseHeader, kv: kv_pb2.KeyValue) -> None:
-        if not self._is_open:
+        if not self._lifecycle.is_open:
             return
         answer = v3election_pb2.LeaderResponse(header=header, kv=kv)
         self._call.send(answer.SerializeToString())
-
-    def _finish(self, error: RpcError | None) -> None:
-        if not self._is_open:
-            return
-        self._close()
-        if error is None:
-            self._call.finish()
-        else:
-            self._call.finish(error.code, error.message)
-
-    def _close(self) -> None:
-        self._is_open = False
-        self._unwatch()
-        if self._release is not None:
-            self._release()
-            self._release = None
 
 
 def _if_leader(  # noqa: PLR0913, PLR0917  # the parts of a transaction

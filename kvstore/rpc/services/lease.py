@@ -19,7 +19,7 @@ from kvstore.lease import TTL_MAX_S, TimeToLive
 from kvstore.rpc.access import Caller
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, UnaryCall
 from kvstore.rpc.pipeline import Pipeline, malformed
-from kvstore.rpc.stream_guard import StreamGuard
+from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import message_field, varint_field
 
@@ -95,7 +95,7 @@ class LeaseService:
         operations_for: Callable[[Caller], LeaseOperations],
         header: Callable[[int], bytes],
         pipeline: Pipeline,
-        guard: StreamGuard,
+        register: RegisterStream,
         entropy: Entropy,
         *,
         ttl_min_s: int,
@@ -103,7 +103,7 @@ class LeaseService:
         self._operations_for = operations_for
         self._header = header
         self._pipeline = pipeline
-        self._guard = guard
+        self._register = register
         self._entropy = entropy
         self._ttl_min_s = ttl_min_s
 
@@ -155,7 +155,7 @@ class LeaseService:
         self._operations_for(call).propose_revoke(LeaseId(request.ID), done)
 
     def _keep_alive(self, call: StreamCall) -> StreamHandler:
-        return _KeepAliveHandler(call, self._operations_for(call), self._header, self._guard)
+        return _KeepAliveHandler(call, self._operations_for(call), self._header, self._register)
 
     def _time_to_live(self, call: UnaryCall, raw: bytes) -> None:
         """Respond with a lease's TTL; for an unknown or expired lease it is -1, not an error."""
@@ -216,7 +216,7 @@ class _KeepAliveHandler:
         call: StreamCall,
         operations: LeaseOperations,
         header: Callable[[int], bytes],
-        guard: StreamGuard,
+        register: RegisterStream,
     ) -> None:
         self._call = call
         self._operations = operations
@@ -225,22 +225,16 @@ class _KeepAliveHandler:
         self._queued: deque[LeaseId] = deque()
         """Requests that have not started; bounded by one flow-control window."""
         self._is_starting = False
-        self._is_open = True
         self._is_half_closed = False
-        self._release: Callable[[], None] | None = None
-        release = guard(call, self._end)
-        if self._is_open:
-            self._release = release
-        else:
-            release()
+        self._lifecycle = StreamLifecycle(call, register, self._drop_renewals)
 
     def message_received(self, message: bytes) -> None:
-        if not self._is_open:
+        if not self._lifecycle.is_open:
             return
         try:
             request = rpc_pb2.LeaseKeepAliveRequest.FromString(message)
         except DecodeError as error:
-            self._end(InvalidMessage(str(error)))
+            self._lifecycle.fail(InvalidMessage(str(error)))
             return
         self._queued.append(LeaseId(request.ID))
         self._advance()
@@ -253,7 +247,7 @@ class _KeepAliveHandler:
         self._advance()
 
     def closed(self) -> None:
-        self._close()
+        self._lifecycle.close()
 
     def _advance(self) -> None:
         """Start as many queued renewals as the limits allow; finish after the last response."""
@@ -269,13 +263,12 @@ class _KeepAliveHandler:
                 self._start(self._queued.popleft())
         finally:
             self._is_starting = False
-        if not self._is_open:
+        if not self._lifecycle.is_open:
             return
         if self._queued:
             self._call.pause_reading()
         elif self._is_half_closed and not self._pending:
-            self._close()
-            self._call.finish()
+            self._lifecycle.finish()
         else:
             self._call.resume_reading()
 
@@ -289,7 +282,7 @@ class _KeepAliveHandler:
             if isinstance(outcome, LeaseNotFound):
                 outcome = 0
             if isinstance(outcome, RpcError):
-                self._end(outcome)
+                self._lifecycle.fail(outcome)
                 return
             renewal.response = renewal.head + _id_and_ttl(lease_id, outcome)
             self._send_answered()
@@ -297,7 +290,7 @@ class _KeepAliveHandler:
         self._operations.renew(lease_id, done)
 
     def _send_answered(self) -> None:
-        if not self._is_open:
+        if not self._lifecycle.is_open:
             return
         pending = self._pending
         while pending and (response := pending[0].response) is not None:
@@ -305,20 +298,9 @@ class _KeepAliveHandler:
             self._call.send(response)
         self._advance()
 
-    def _end(self, error: RpcError) -> None:
-        if self._is_open:
-            self._close()
-            self._call.finish(error.code, error.message)
-
-    def _close(self) -> None:
-        if not self._is_open:
-            return
-        self._is_open = False
+    def _drop_renewals(self) -> None:
         self._pending.clear()
         self._queued.clear()
-        if self._release is not None:
-            self._release()
-            self._release = None
 
 
 def _id_and_ttl(lease_id: int, ttl_s: int) -> bytes:

@@ -21,8 +21,8 @@ from kvstore.rpc import kv_checks
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method, StreamCall, StreamHandler
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.long_reads import NotRead, Patience
 from kvstore.rpc.pipeline import Pipeline
+from kvstore.rpc.slow_clients import NotRead, Patience
 from kvstore.rpc.step_queue import StepQueue
 from kvstore.rpc.steps import step_later
 from kvstore.wire.pb import rpc_pb2

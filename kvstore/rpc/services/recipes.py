@@ -151,7 +151,7 @@ class Recipes:
         received: Callable[[rpc_pb2.WatchResponse], None],
         ended: Waited,
     ) -> Callable[[], None]:
-        """Start a watch and return its cancel function; `ended` is also called if it is rejected."""
+        """Start a watch and return its cancel function; a rejection is reported to `ended`."""
 
         def take(message: bytes) -> None:
             response = rpc_pb2.WatchResponse.FromString(message)

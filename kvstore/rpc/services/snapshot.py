@@ -14,8 +14,8 @@ from kvstore.base.version import STORAGE_VERSION
 from kvstore.member import Member
 from kvstore.rpc.access import Need
 from kvstore.rpc.call import Method, StreamCall, StreamHandler
-from kvstore.rpc.long_reads import NotRead, Patience
 from kvstore.rpc.pipeline import Pipeline
+from kvstore.rpc.slow_clients import NotRead, Patience
 from kvstore.rpc.steps import run_step, step_later
 from kvstore.wire.pb import rpc_pb2
 
@@ -128,7 +128,7 @@ class _Backup:
         call.finish()
 
     def _pause_s(self) -> float:
-        """Return the pause before the next slice; longer if the member has served other requests."""
+        """Return the pause before the next slice; longer if other requests were served."""
         member, before = self._member, self._work_done
         self._work_done = (member.consensus.commit_index, member.meters.counts.ranges)
         return _IDLE_PAUSE_S if self._work_done == before else _PAUSE_S

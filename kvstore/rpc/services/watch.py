@@ -1,6 +1,5 @@
 """The Watch service (rpc.proto Watch): passes each client stream's requests to a `WatchStream`."""
 
-from collections.abc import Callable
 from typing import Final, Protocol
 
 from google.protobuf.message import DecodeError
@@ -13,7 +12,7 @@ from kvstore.member.guarded import request_failed
 from kvstore.rpc.access import Caller
 from kvstore.rpc.call import Method, StreamCall, StreamHandler
 from kvstore.rpc.pipeline import Pipeline
-from kvstore.rpc.stream_guard import StreamGuard
+from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.watch import WatchHub, WatchSpec
 from kvstore.wire.pb import rpc_pb2
 
@@ -47,12 +46,12 @@ class WatchService:
     def __init__(
         self,
         hub: WatchHub,
-        guard: StreamGuard,
+        register: RegisterStream,
         pipeline: Pipeline,
         access: RangeAccess,
     ) -> None:
         self._hub = hub
-        self._guard = guard
+        self._register = register
         self._pipeline = pipeline
         self._access = access
 
@@ -62,7 +61,7 @@ class WatchService:
 
     def open(self, call: StreamCall) -> StreamHandler:
         """Return the handler for a new stream, which may already have been rejected."""
-        return _WatchHandler(call, self._hub, self._guard, self._access)
+        return _WatchHandler(call, self._hub, self._register, self._access)
 
 
 class _WatchHandler:
@@ -72,27 +71,21 @@ class _WatchHandler:
         self,
         call: StreamCall,
         hub: WatchHub,
-        guard: StreamGuard,
+        register: RegisterStream,
         access: RangeAccess,
     ) -> None:
         self._call = call
         self._access = access
         self._stream = hub.open(call, self._fail)
-        self._is_open = True
-        self._release: Callable[[], None] | None = None
-        release = guard(call, self._end)
-        if self._is_open:
-            self._release = release
-        else:
-            release()
+        self._lifecycle = StreamLifecycle(call, register, self._stream.close)
 
     def message_received(self, message: bytes) -> None:
-        if not self._is_open:
+        if not self._lifecycle.is_open:
             return
         try:
             request = rpc_pb2.WatchRequest.FromString(message)
         except DecodeError as error:
-            self._end(InvalidMessage(str(error)))
+            self._lifecycle.fail(InvalidMessage(str(error)))
             return
         match request.WhichOneof("request_union"):
             case "create_request":
@@ -116,7 +109,7 @@ class _WatchHandler:
         self._stream.drained()
 
     def closed(self) -> None:
-        self._close()
+        self._lifecycle.close()
 
     def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
         filters = request.filters
@@ -143,18 +136,4 @@ class _WatchHandler:
 
     def _fail(self, cause: Exception) -> None:
         """Close the stream after a hub failure; the client reconnects without losing events."""
-        self._end(request_failed(cause))
-
-    def _end(self, error: RpcError) -> None:
-        if self._is_open:
-            self._close()
-            self._call.finish(error.code, error.message)
-
-    def _close(self) -> None:
-        if not self._is_open:
-            return
-        self._is_open = False
-        self._stream.close()
-        if self._release is not None:
-            self._release()
-            self._release = None
+        self._lifecycle.fail(request_failed(cause))

@@ -11,6 +11,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from email.utils import formatdate
 from enum import Enum
 from functools import partial
@@ -20,29 +21,23 @@ from typing import Final, cast
 from kvstore.base import fast_paths
 from kvstore.base.clock import Clock
 from kvstore.base.limits import Limits
-from kvstore.rpc.call import (
-    HttpHandler,
-    HttpRequest,
-    HttpResponse,
-    Method,
-    UnaryMethod,
-)
+from kvstore.rpc.call import Method, UnaryMethod
 from kvstore.server.net.acceptor import Port, log_rejected, unix_socket
 from kvstore.server.tls.contexts import name_of
 from kvstore.wire.grpc.calls import StreamRoute, UnaryRoute
-from kvstore.wire.grpc.dispatch import Dispatcher, OpenPlain, Routes
-from kvstore.wire.grpc.fast.dispatch import FastDispatcher
+from kvstore.wire.grpc.dispatch import Dispatcher, OpenHttp, Routes
+from kvstore.wire.grpc.fast import FastDispatcher
 from kvstore.wire.grpc.replies import FREQUENT
 from kvstore.wire.grpc.tallies import Tallies
+from kvstore.wire.http import Body, BodyEvents, HttpHandler, HttpRequest, HttpResponse, Respond
 from kvstore.wire.http1 import Http1Connection, starts_http1
 from kvstore.wire.http2.connection import ServerConnection
+from kvstore.wire.http2.exchange import Http2Exchange
 from kvstore.wire.http2.fast import FastConnection
 from kvstore.wire.http2.frames import PREFACE
-from kvstore.wire.http2.plain import PlainConsumer
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Consumer, Stream
-from kvstore.wire.plain import Body, BodyEvents, PlainRequest, PlainResponse, Respond
 
 logger = logging.getLogger(__name__)
 
@@ -212,34 +207,18 @@ class Listener:
         if self._is_closing and not self._connections:
             self._is_empty.set()
 
-    def requests_of(self, sender: Sender, open_plain: OpenPlain) -> Dispatcher:
+    def requests_of(self, sender: Sender, open_http: OpenHttp) -> Dispatcher:
         """Return the dispatcher of one HTTP/2 connection."""
-        return _DISPATCHER(
-            sender, self.routes, open_plain, message_bytes_max=self.message_bytes_max
-        )
+        return _DISPATCHER(sender, self.routes, open_http, message_bytes_max=self.message_bytes_max)
 
-    def serve_plain(self, request: PlainRequest, respond: Respond) -> None:
+    def serve_http(self, request: HttpRequest, respond: Respond) -> None:
         """Serve a request that is not gRPC."""
-        path, _, query = request.target.partition("?")
+        self._http(request, _DatedRespond(respond, self.clock))
 
-        self._http(
-            HttpRequest(
-                method=request.method,
-                path=path,
-                query=query,
-                headers=request.headers,
-                body=request.body,
-                client_name=request.client_name,
-                is_secure=request.is_secure,
-                upgrade=request.upgrade,
-            ),
-            _HttpExchange(respond, self.clock),
-        )
-
-    def open_plain(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
+    def open_http(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
         """Serve a request over HTTP/2 that is not gRPC."""
-        return PlainConsumer(
-            sender, stream, head, self.serve_plain, body_bytes_max=self.body_bytes_max
+        return Http2Exchange(
+            sender, stream, head, self.serve_http, body_bytes_max=self.body_bytes_max
         )
 
     @property
@@ -475,7 +454,7 @@ class Connection(asyncio.Protocol):
                 self.abort()
                 return
             self._http1 = Http1Connection(
-                self._listener.serve_plain,
+                self._listener.serve_http,
                 body_bytes_max=self._listener.body_bytes_max,
                 header_bytes_max=self._limits.header_list_bytes_max,
                 wake=self._wake,
@@ -488,11 +467,11 @@ class Connection(asyncio.Protocol):
     def _start_http2(self) -> None:
         self._speaks_grpc = True
         self._http2 = _CONNECTION(
-            lambda sender: self._listener.requests_of(sender, self._open_plain),
+            lambda sender: self._listener.requests_of(sender, self._open_http),
             limits=self._limits,
             frequent=FREQUENT,
             wake=self._wake,
-            rest=partial(self._pause_reading, Pause.GIVES_UP_TOO_MUCH),
+            throttle=partial(self._pause_reading, Pause.GIVES_UP_TOO_MUCH),
             now=self._clock.monotonic(),
         )
         self._http2.sender.client_name = self._client_name
@@ -500,9 +479,9 @@ class Connection(asyncio.Protocol):
         assert self._transport is not None
         self._http2.sender.client_address = _address(self._transport)
 
-    def _open_plain(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
+    def _open_http(self, sender: Sender, stream: Stream, head: RequestHead) -> Consumer:
         self._speaks_grpc = False
-        return self._listener.open_plain(sender, stream, head)
+        return self._listener.open_http(sender, stream, head)
 
     def _pace(self, http1: Http1Connection) -> None:
         """Read the socket only while `http1` keeps up; HTTP/1.1 has no other flow control."""
@@ -527,8 +506,8 @@ class Connection(asyncio.Protocol):
                 self._transport.resume_reading()
 
 
-class _HttpExchange:
-    """Turns the responses of HTTP handlers into those of the wire."""
+class _DatedRespond:
+    """A `Respond` that adds the Date header, which a server must send (RFC 9110, 6.6.1)."""
 
     def __init__(self, respond: Respond, clock: Clock) -> None:
         self._respond = respond
@@ -539,15 +518,14 @@ class _HttpExchange:
         return self._respond.is_open
 
     def __call__(self, response: HttpResponse) -> None:
-        self._respond(PlainResponse(response.status, self._headers(response), response.body))
+        self._respond(self._dated(response))
 
     def begin(self, head: HttpResponse, events: BodyEvents) -> Body:
-        return self._respond.begin(head.status, self._headers(head), events)
+        return self._respond.begin(self._dated(head), events)
 
-    def _headers(self, head: HttpResponse) -> dict[str, str]:
-        """Return the headers with the date, which a server must send (RFC 9110, 6.6.1)."""
+    def _dated(self, response: HttpResponse) -> HttpResponse:
         date = formatdate(self._clock.unix(), usegmt=True)
-        return {"content-type": head.content_type, "date": date, **head.headers}
+        return replace(response, headers={"date": date, **response.headers})
 
 
 class _Refused(asyncio.Protocol):

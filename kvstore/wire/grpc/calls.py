@@ -8,19 +8,19 @@ from typing import Final, NamedTuple, Protocol
 
 from kvstore.base import fast_paths
 from kvstore.base.errors import Code
-from kvstore.wire.grpc.fast.replies import send_replies
 from kvstore.wire.grpc.metadata import metadata_of, timeout_s
 from kvstore.wire.grpc.replies import (
     OK_TRAILERS,
     begin_message,
     send_messages,
+    send_replies,
     send_reply,
     send_status,
 )
 from kvstore.wire.grpc.tallies import UNCOUNTED, Tally
+from kvstore.wire.http import BodyEvents
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Stream
-from kvstore.wire.plain import BodyEvents
 
 _ARE_FAST: Final = fast_paths.ARE_ON
 

@@ -27,7 +27,7 @@ HELD_BYTES_MAX: Final = 64 << 20
 _HELD_MESSAGES_MIN: Final = 8
 """The limit is raised so that this many messages of the maximum size fit."""
 
-OpenPlain = Callable[[Sender, Stream, RequestHead], Consumer]
+OpenHttp = Callable[[Sender, Stream, RequestHead], Consumer]
 """Returns the consumer for a non-gRPC request."""
 
 
@@ -77,12 +77,12 @@ class Dispatcher:
     """Dispatches the requests of one connection (implements `http2.connection.Requests`)."""
 
     def __init__(
-        self, sender: Sender, routes: Routes, open_plain: OpenPlain, *, message_bytes_max: int
+        self, sender: Sender, routes: Routes, open_http: OpenHttp, *, message_bytes_max: int
     ) -> None:
         self.held_bytes = 0
         self.sender = sender
         self._routes = routes
-        self._open_plain = open_plain
+        self._open_http = open_http
         self.message_bytes_max = message_bytes_max
         self.held_bytes_max = max(HELD_BYTES_MAX, _HELD_MESSAGES_MIN * message_bytes_max)
 
@@ -102,7 +102,7 @@ class Dispatcher:
         """Return the consumer for the body of a new request."""
         rpc = head.route
         if type(rpc) is not Rpc:
-            return self._open_plain(self.sender, stream, head)
+            return self._open_http(self.sender, stream, head)
         route = rpc.route
         if isinstance(route, Refusal):
             return self._refuse(stream, route)

@@ -90,12 +90,12 @@ class ServerConnection:
         limits: Limits,
         frequent: tuple[RawField, ...],
         wake: Callable[[], None],
-        rest: Callable[[], None],
+        throttle: Callable[[], None],
         now: float,
     ) -> None:
         """`wake` is called when there is output to send.
 
-        `rest` is called when the client cancels too many calls; the caller should then stop reading
+        `throttle` is called when the client cancels too many calls; the caller should then stop reading
         from it for a second.
         """
         self.is_closing = False
@@ -110,7 +110,7 @@ class ServerConnection:
         self.accepts_streams = True
         self._unacknowledged_bytes = 0
         self._abandoned = RateLimit(limits.abandoned_streams_per_s_max)
-        self._rest = rest
+        self._throttle = throttle
         self._controls = RateLimit(CONTROL_FRAMES_PER_S_MAX)
         self._pings = PingPolicy(limits.ping_interval_min_s)
         self._last_received = now
@@ -505,4 +505,4 @@ class ServerConnection:
     def _count_abandoned(self) -> None:
         # Resets that the peer provokes count like its own: both waste the work of opening a stream.
         if self._abandoned.is_exceeded(self._now):
-            self._rest()
+            self._throttle()

@@ -45,11 +45,11 @@ class FastConnection(ServerConnection):
         limits: Limits,
         frequent: tuple[RawField, ...],
         wake: Callable[[], None],
-        rest: Callable[[], None],
+        throttle: Callable[[], None],
         now: float,
     ) -> None:
         super().__init__(
-            requests_of, limits=limits, frequent=frequent, wake=wake, rest=rest, now=now
+            requests_of, limits=limits, frequent=frequent, wake=wake, throttle=throttle, now=now
         )
         self._whole = WholeRequests(
             self.sender, self._ids, streams_max=limits.concurrent_streams_max

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from kvstore.base.errors import Code
 from kvstore.rpc.call import StreamMethod, UnaryMethod, WholeReply
-from kvstore.wire.plain import Body, BodyEvents
+from kvstore.wire.http import Body, BodyEvents
 from tests.simulation.members.machine import Machine
 from tests.support.world import World
 

@@ -7,8 +7,7 @@ import pytest
 
 from kvstore.console.page import Page
 from kvstore.console.site import Site
-from kvstore.rpc.call import HttpRequest, HttpResponse, Respond
-from kvstore.wire.plain import Body, BodyEvents
+from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse, Respond
 
 FILES = Path(__file__).resolve().parents[3] / "kvstore" / "console" / "page"
 

@@ -10,8 +10,7 @@ import pytest
 
 from kvstore.client.endpoints import Endpoint
 from kvstore.console.relay import Relay
-from kvstore.rpc.call import HttpRequest, HttpResponse
-from kvstore.wire.plain import BodyEvents
+from kvstore.wire.http import BodyEvents, HttpRequest, HttpResponse
 
 EVENT = b'{"result":{"created":true}}\n'
 

@@ -7,20 +7,12 @@ from types import SimpleNamespace
 import pytest
 
 from kvstore.base.errors import Code
-from kvstore.rpc.call import (
-    HttpRequest,
-    HttpResponse,
-    Method,
-    StreamCall,
-    StreamMethod,
-    UnaryCall,
-    UnaryMethod,
-)
+from kvstore.rpc.call import Method, StreamCall, StreamMethod, UnaryCall, UnaryMethod
 from kvstore.rpc.gateway.handler import Gateway
 from kvstore.rpc.gateway.protojson import json_of
 from kvstore.wire.grpc.tallies import SlowCalls, Tallies, Tally
+from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse
 from kvstore.wire.pb import kv_pb2, rpc_pb2
-from kvstore.wire.plain import Body, BodyEvents
 from tests.support.manual_scheduler import ManualScheduler
 
 RANGE = "/etcdserverpb.KV/Range"

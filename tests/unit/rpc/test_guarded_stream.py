@@ -2,7 +2,7 @@ import pytest
 
 from kvstore.base.errors import Code, NoLeader
 from kvstore.rpc.call import StreamCall, StreamHandler
-from kvstore.rpc.guarded_stream import GuardedStream
+from kvstore.rpc.pipeline import GuardedStream
 from tests.support.fake_calls import FakeStreamCall
 
 

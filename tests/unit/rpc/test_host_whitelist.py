@@ -1,8 +1,7 @@
 import pytest
 
-from kvstore.rpc.call import HttpRequest, HttpResponse, Respond
 from kvstore.rpc.http.host_whitelist import HostWhitelist
-from kvstore.wire.plain import Body, BodyEvents
+from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse, Respond
 
 
 class Answer:

@@ -16,7 +16,7 @@ from kvstore.lease import TimeToLive
 from kvstore.rpc.call import StreamCall, StreamHandler, StreamMethod, UnaryMethod
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.services.lease import LeaseLife, LeaseService
-from kvstore.rpc.stream_guard import EndStream
+from kvstore.rpc.streams import FailStream
 from kvstore.wire.pb import rpc_pb2
 from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
 from tests.support.watch_world import ManualEntropy, header
@@ -68,7 +68,7 @@ class Member:
 class World:
     def __init__(self) -> None:
         self.member = Member()
-        self.ends: list[EndStream] = []
+        self.ends: list[FailStream] = []
         self.released = 0
         self.service = LeaseService(
             lambda _: self.member,
@@ -79,7 +79,7 @@ class World:
             ttl_min_s=2,
         )
 
-    def guard(self, call: StreamCall, end: EndStream) -> Callable[[], None]:
+    def guard(self, call: StreamCall, end: FailStream) -> Callable[[], None]:
         self.ends.append(end)
 
         def release() -> None:

@@ -227,7 +227,7 @@ def test_a_client_that_has_stopped_reading_lets_go_of_the_view_in_the_end(
 
         sender.window = window
         answer = await member.round(window_update_frame(0, 1))
-        assert b"stopped reading this answer" in answer
+        assert b"stopped reading the response" in answer
 
     run(test)
 

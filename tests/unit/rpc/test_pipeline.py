@@ -3,7 +3,7 @@ import pytest
 from kvstore.base.errors import Code, KeyNotProvided
 from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.pipeline import Pipeline
-from kvstore.rpc.stream_gate import StreamGate
+from kvstore.rpc.streams import StreamRegistry
 from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
 
 
@@ -80,7 +80,7 @@ def test_a_client_version_that_is_no_text_is_refused(member: FakeMember) -> None
 
 class Streams:
     def __init__(self, member: FakeMember) -> None:
-        self.gate = StreamGate(member, Pipeline(member), election_timeout_s=1.0)
+        self.gate = StreamRegistry(member, Pipeline(member), election_timeout_s=1.0)
         self.ended: list[tuple[str, str]] = []
 
     def open(self, name: str, metadata: dict[str, str]) -> None:

@@ -5,7 +5,7 @@ from google.protobuf.message import Message
 
 from kvstore.base.errors import Code
 from kvstore.base.limits import Limits
-from kvstore.rpc.long_reads import NotRead
+from kvstore.rpc.slow_clients import NotRead
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status, StreamRequest
 from tests.support.sim_member_lab import MemberLab

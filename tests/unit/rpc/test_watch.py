@@ -9,7 +9,7 @@ from kvstore.rpc.access import Caller
 from kvstore.rpc.call import StreamCall, StreamHandler
 from kvstore.rpc.pipeline import Pipeline
 from kvstore.rpc.services.watch import WatchService
-from kvstore.rpc.stream_guard import EndStream
+from kvstore.rpc.streams import FailStream
 from kvstore.watch import WatchHub
 from kvstore.wire.pb import rpc_pb2
 from tests.support.fake_calls import FakeStreamCall
@@ -21,9 +21,9 @@ class Guard:
 
     def __init__(self) -> None:
         self.refusal: RpcError | None = None
-        self.open: list[EndStream] = []
+        self.open: list[FailStream] = []
 
-    def __call__(self, call: StreamCall, end: EndStream) -> Callable[[], None]:
+    def __call__(self, call: StreamCall, end: FailStream) -> Callable[[], None]:
         self.open.append(end)
         if self.refusal is not None:
             end(self.refusal)

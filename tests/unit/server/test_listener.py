@@ -16,18 +16,12 @@ import grpc.aio
 import pytest
 
 from kvstore.base.limits import Limits
-from kvstore.rpc.call import (
-    HttpRequest,
-    HttpResponse,
-    StreamCall,
-    StreamMethod,
-    UnaryCall,
-    UnaryMethod,
-)
+from kvstore.rpc.call import StreamCall, StreamMethod, UnaryCall, UnaryMethod
 from kvstore.server.metrics.rpc_counters import rpc_tallies
 from kvstore.server.net.listener import Connection, Listener
 from kvstore.server.net.open_files import RESERVED_FROM_CLIENTS
 from kvstore.server.net.sockets import listening_sockets
+from kvstore.wire.http import HttpRequest, HttpResponse
 from kvstore.wire.http2.errors import ErrorCode
 from kvstore.wire.http2.frames import (
     END_HEADERS,

@@ -4,7 +4,7 @@ import pytest
 
 from kvstore.wire.grpc import dispatch
 from kvstore.wire.http2.connection import STREAM_WINDOW
-from tests.support.http2_pair import Http2Pair, Response, grpc_headers, message, plain_headers
+from tests.support.http2_pair import Http2Pair, Response, grpc_headers, http_headers, message
 
 
 @pytest.fixture
@@ -48,12 +48,12 @@ def test_every_grpc_content_type_is_grpc(pair: Http2Pair, subtype: str) -> None:
 
 def test_other_content_types_are_plain_http(pair: Http2Pair) -> None:
     response = pair.request(
-        [*plain_headers("/v3/kv/put?x=1", "POST"), ("content-type", "application/json")], b"{}"
+        [*http_headers("/v3/kv/put?x=1", "POST"), ("content-type", "application/json")], b"{}"
     )
     assert response.headers[":status"] == "200"
-    assert response.body == b"plain:{}"
-    request = pair.service.plain[0]
-    assert (request.method, request.target) == ("POST", "/v3/kv/put?x=1")
+    assert response.body == b"http:{}"
+    request = pair.service.http_requests[0]
+    assert (request.method, request.path, request.query) == ("POST", "/v3/kv/put", "x=1")
     assert request.headers["host"] == "test"
 
 
@@ -172,7 +172,7 @@ def test_the_bound_on_unfinished_messages_rises_with_the_message_limit(pair: Htt
         return dispatch.Dispatcher(
             pair.server.sender,
             pair.service.routes(),
-            pair.service.open_plain,
+            pair.service.open_http,
             message_bytes_max=message_bytes_max,
         ).held_bytes_max
 

@@ -4,8 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvstore.wire.grpc.fast.replies import send_replies
-from kvstore.wire.grpc.replies import OK_TRAILERS, send_messages, send_status
+from kvstore.wire.grpc.replies import OK_TRAILERS, send_messages, send_replies, send_status
 from tests.support.http2_pair import Http2Pair, grpc_headers, message
 
 
@@ -15,7 +14,7 @@ def test_the_hot_reply_and_the_general_one_are_the_same_to_a_client(size: int) -
     body = b"r" * size
     hot.unary()  # from now on the peer's table holds our fields
     general.unary()
-    hot.service.answers_at_once = general.service.answers_at_once = False
+    hot.service.responds_immediately = general.service.responds_immediately = False
     by_hot, by_general = hot.unary(), general.unary()
     hot.service.calls[-1][0].reply(body)
     sender = general.server.sender
@@ -35,7 +34,7 @@ def test_the_hot_reply_and_the_general_one_are_the_same_to_a_client(size: int) -
 def test_a_hot_reply_spends_35_bytes_beside_its_message() -> None:
     pair = Http2Pair()
     pair.unary()
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     pair.unary()
     pair.server.sender.take()
     pair.service.calls[-1][0].reply(b"abc")
@@ -55,7 +54,7 @@ def test_replies_still_say_all_when_the_client_wants_no_table() -> None:
 
 def test_a_failure_before_any_message_is_trailers_only() -> None:
     pair = Http2Pair()
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     response = pair.unary()
     pair.service.calls[0][0].fail(9, "not ö now%")
     pair.exchange()
@@ -87,7 +86,7 @@ def test_a_stream_that_ends_without_a_message_is_ok_with_headers() -> None:
 
 def test_a_status_for_a_stream_that_is_gone_is_dropped() -> None:
     pair = Http2Pair()
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     pair.unary()
     sender = pair.server.sender
     stream = sender.streams[1]
@@ -129,7 +128,7 @@ def test_replies_sent_together_are_the_same_to_a_client_as_one_by_one(sizes: lis
     together, apart = Http2Pair(), Http2Pair()
     for pair in (together, apart):
         pair.unary()  # from now on the peer's table holds our fields
-        pair.service.answers_at_once = False
+        pair.service.responds_immediately = False
     asked = {pair: [pair.unary() for _ in sizes] for pair in (together, apart)}
     bodies = [b"r" * size for size in sizes]
     sender = together.server.sender
@@ -150,7 +149,7 @@ def test_replies_sent_together_are_the_same_to_a_client_as_one_by_one(sizes: lis
 def test_replies_sent_together_skip_who_has_left() -> None:
     pair = Http2Pair()
     pair.unary()
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     gone, there = pair.unary(), pair.unary()
     sender = pair.server.sender
     streams = list(sender.streams.values())

@@ -1,23 +1,23 @@
 import pytest
 
+from kvstore.wire.http import HttpRequest, HttpResponse, Respond
 from kvstore.wire.http1 import Http1Connection, starts_http1
-from kvstore.wire.plain import PlainRequest, PlainResponse, Respond
 
 
 class Server:
-    def __init__(self, *, answers_at_once: bool = True) -> None:
-        self.requests: list[PlainRequest] = []
+    def __init__(self, *, responds_immediately: bool = True) -> None:
+        self.requests: list[HttpRequest] = []
         self.responds: list[Respond] = []
-        self.answers_at_once = answers_at_once
+        self.responds_immediately = responds_immediately
         self.connection = Http1Connection(
             self.serve, body_bytes_max=1000, header_bytes_max=2000, wake=lambda: None
         )
 
-    def serve(self, request: PlainRequest, respond: Respond) -> None:
+    def serve(self, request: HttpRequest, respond: Respond) -> None:
         self.requests.append(request)
         self.responds.append(respond)
-        if self.answers_at_once:
-            respond(PlainResponse(200, {"content-type": "text/plain"}, request.target.encode()))
+        if self.responds_immediately:
+            respond(HttpResponse(status=200, content_type="text/plain", body=request.path.encode()))
 
     def send(self, data: bytes) -> bytes:
         self.connection.receive(data, 0.0)
@@ -36,7 +36,11 @@ def test_a_request_is_answered() -> None:
     assert answer.startswith(b"HTTP/1.1 200 ")
     assert answer.endswith(b"\r\n\r\n/health?x=1")
     assert b"content-length: 11\r\n" in answer.lower()
-    assert server.requests == [PlainRequest("GET", "/health?x=1", {"host": "a", "x": "1,2"}, b"")]
+    assert server.requests == [
+        HttpRequest(
+            method="GET", path="/health", query="x=1", headers={"host": "a", "x": "1,2"}, body=b""
+        )
+    ]
     assert not server.connection.is_closing
 
 
@@ -53,12 +57,12 @@ def test_bodies_arrive_whole_in_any_pieces_by_length_or_chunks() -> None:
 
 
 def test_pipelined_requests_are_served_one_after_the_other() -> None:
-    server = Server(answers_at_once=False)
+    server = Server(responds_immediately=False)
     server.send(GET + GET.replace(b"health", b"second"))
     assert len(server.requests) == 1
-    server.responds[0](PlainResponse(200, {}, b"1"))
+    server.responds[0](HttpResponse(status=200, body=b"1"))
     assert len(server.requests) == 2
-    server.responds[1](PlainResponse(204, {}, b""))
+    server.responds[1](HttpResponse(status=204, body=b""))
     answer = server.connection.take()
     assert answer.index(b" 200 ") < answer.index(b" 204 ")
     assert server.connection.is_idle
@@ -76,10 +80,10 @@ def test_head_has_no_body() -> None:
 
 
 def test_a_second_answer_is_dropped() -> None:
-    server = Server(answers_at_once=False)
+    server = Server(responds_immediately=False)
     server.send(GET)
     for text in (b"one", b"two"):
-        server.responds[0](PlainResponse(200, {}, text))
+        server.responds[0](HttpResponse(status=200, body=text))
     assert server.connection.take().endswith(b"one")
 
 
@@ -107,10 +111,10 @@ def test_what_cannot_be_served_is_refused_and_closed(data: bytes, status: bytes)
 
 
 def test_a_client_that_wants_to_close_is_closed_after_its_answer() -> None:
-    server = Server(answers_at_once=False)
+    server = Server(responds_immediately=False)
     server.send(b"GET / HTTP/1.0\r\n\r\n")
     assert not server.connection.is_closing
-    server.responds[0](PlainResponse(200, {}, b"x"))
+    server.responds[0](HttpResponse(status=200, body=b"x"))
     assert server.connection.is_closing
 
 
@@ -123,7 +127,7 @@ def test_an_unfinished_request_is_closed_after_the_timeout() -> None:
 
 
 def test_a_slow_answer_is_no_stall() -> None:
-    server = Server(answers_at_once=False)
+    server = Server(responds_immediately=False)
     server.send(GET)
     for now in (10.0, 100.0, 1000.0, 10_000.0):
         server.tick(now)
@@ -131,21 +135,21 @@ def test_a_slow_answer_is_no_stall() -> None:
 
 
 def test_a_client_that_asks_nothing_more_is_closed_after_an_hour() -> None:
-    server = Server(answers_at_once=False)
+    server = Server(responds_immediately=False)
     server.send(GET)
     server.tick(5000.0)
-    server.responds[0](PlainResponse(200, {}, b"x"))
+    server.responds[0](HttpResponse(status=200, body=b"x"))
     for now, is_closing in ((5001.0, False), (8600.0, False), (8601.0, True)):
         server.tick(now)
         assert server.connection.is_closing is is_closing
 
 
 def test_a_shutdown_finishes_the_request_in_progress() -> None:
-    server = Server(answers_at_once=False)
+    server = Server(responds_immediately=False)
     server.send(GET)
     server.connection.begin_shutdown()
     assert not server.connection.is_closing
-    server.responds[0](PlainResponse(200, {}, b"x"))
+    server.responds[0](HttpResponse(status=200, body=b"x"))
     assert b"connection: close" in server.connection.take().lower()
     assert server.connection.is_closing
 
@@ -180,14 +184,14 @@ class Teller:
 
 
 def streaming() -> tuple[Server, Teller]:
-    server, teller = Server(answers_at_once=False), Teller()
+    server, teller = Server(responds_immediately=False), Teller()
     server.send(GET)
     return server, teller
 
 
 def test_a_body_that_is_sent_bit_by_bit_goes_in_chunks_and_the_connection_lives_on() -> None:
     server, teller = streaming()
-    body = server.responds[0].begin(200, {"content-type": "text/plain"}, teller)
+    body = server.responds[0].begin(HttpResponse(status=200, content_type="text/plain"), teller)
     head = server.connection.take()
     body.write(b"one\n")
     first = server.connection.take()
@@ -203,7 +207,7 @@ def test_a_body_that_is_sent_bit_by_bit_goes_in_chunks_and_the_connection_lives_
 
 def test_what_the_socket_does_not_take_is_kept_and_told_when_it_drains() -> None:
     server, teller = streaming()
-    body = server.responds[0].begin(200, {}, teller)
+    body = server.responds[0].begin(HttpResponse(status=200), teller)
     server.connection.take()
     server.connection.set_writable(is_writable=False)
     body.write(b"x" * 100)
@@ -221,7 +225,7 @@ def test_what_the_socket_does_not_take_is_kept_and_told_when_it_drains() -> None
 
 def test_a_client_that_leaves_is_told_to_who_streams_and_nothing_more_is_sent() -> None:
     server, teller = streaming()
-    body = server.responds[0].begin(200, {}, teller)
+    body = server.responds[0].begin(HttpResponse(status=200), teller)
     server.connection.take()
 
     server.connection.lost()
@@ -234,7 +238,7 @@ def test_a_client_that_leaves_is_told_to_who_streams_and_nothing_more_is_sent() 
 
 def test_the_end_of_a_client_ends_what_is_streamed_to_it() -> None:
     server, teller = streaming()
-    server.responds[0].begin(200, {}, teller)
+    server.responds[0].begin(HttpResponse(status=200), teller)
 
     server.send(b"")
 
@@ -247,7 +251,7 @@ def test_a_client_that_asks_and_ends_still_gets_a_whole_answer() -> None:
     server, _ = streaming()
 
     server.send(b"")
-    server.responds[0](PlainResponse(200, {}, b"whole"))
+    server.responds[0](HttpResponse(status=200, body=b"whole"))
 
     assert server.connection.take().endswith(b"whole")
 
@@ -267,9 +271,9 @@ def test_the_status_line_has_its_reason_phrase() -> None:
 
 
 def test_a_connection_that_closes_behind_a_full_socket_loses_no_bytes() -> None:
-    server = Server(answers_at_once=False)
+    server = Server(responds_immediately=False)
     server.send(GET.replace(b"X: 1", b"Connection: close"))
-    body = server.responds[0].begin(200, {}, Teller())
+    body = server.responds[0].begin(HttpResponse(status=200), Teller())
     server.connection.set_writable(is_writable=False)
     body.write(b"last")
     body.end()
@@ -279,14 +283,14 @@ def test_a_connection_that_closes_behind_a_full_socket_loses_no_bytes() -> None:
 
 
 def test_pipelined_requests_get_back_pressure_from_a_client_that_does_not_read() -> None:
-    server = Server(answers_at_once=False)
+    server = Server(responds_immediately=False)
     server.connection.set_writable(is_writable=False)
     server.send(GET)
     server.send(GET * 100)
-    server.responds[0](PlainResponse(200, {}, bytes(2 << 20)))
+    server.responds[0](HttpResponse(status=200, body=bytes(2 << 20)))
     assert (len(server.requests), server.connection.wants_input) == (1, False)
 
-    server.answers_at_once = True
+    server.responds_immediately = True
     server.connection.set_writable(is_writable=True)
     server.connection.take()
     server.connection.flushed()

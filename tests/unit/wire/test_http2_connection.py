@@ -34,8 +34,8 @@ from tests.support.http2_pair import (
     EchoService,
     Http2Pair,
     grpc_headers,
+    http_headers,
     message,
-    plain_headers,
     server_connection,
 )
 
@@ -102,7 +102,7 @@ def test_reads_are_collected_beside_other_calls_which_keep_their_order(pair: Htt
 
 
 def test_a_call_may_outlive_its_turn(pair: Http2Pair) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     responses = [pair.unary(body) for body in (b"a", b"b", b"c")]
     for call, request in reversed(pair.service.calls):
         assert call.is_open
@@ -113,7 +113,7 @@ def test_a_call_may_outlive_its_turn(pair: Http2Pair) -> None:
 
 
 def test_answers_of_one_turn_wake_the_shell_once(pair: Http2Pair) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     for _ in range(10):
         pair.unary()
     wakes = pair.wakes
@@ -123,7 +123,7 @@ def test_answers_of_one_turn_wake_the_shell_once(pair: Http2Pair) -> None:
 
 
 def test_an_answer_after_the_client_has_cancelled_is_dropped(pair: Http2Pair) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     response = pair.unary()
     pair.client.reset_stream(1)
     pair.exchange()
@@ -137,7 +137,7 @@ def test_an_answer_after_the_client_has_cancelled_is_dropped(pair: Http2Pair) ->
 
 
 def test_the_second_answer_of_a_call_is_dropped(pair: Http2Pair) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     response = pair.unary()
     call, _ = pair.service.calls[0]
     call.reply(b"first")
@@ -150,7 +150,7 @@ def test_the_second_answer_of_a_call_is_dropped(pair: Http2Pair) -> None:
 
 def test_a_lost_connection_aborts_every_stream(pair: Http2Pair) -> None:
     pair.request(grpc_headers("/test.Echo/Stream"), message(b"a"), is_end=False)
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     pair.unary()
     pair.server.lost()
     assert pair.service.streams[0].heard == ["closed"]
@@ -162,7 +162,7 @@ def test_a_lost_connection_aborts_every_stream(pair: Http2Pair) -> None:
 
 
 def test_a_reply_waits_for_the_windows_and_then_arrives_whole(pair: Http2Pair) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     pair.acknowledges_data = False
     response = pair.unary()
     body = bytes(range(256)) * 1000
@@ -189,7 +189,7 @@ def test_a_short_reply_overtakes_one_that_waits_for_its_stream_window(pair: Http
 
 
 def test_waiting_streams_take_turns(pair: Http2Pair) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     pair.acknowledges_data = False
     first, second = pair.unary(), pair.unary()
     for call, _ in pair.service.calls:
@@ -199,7 +199,7 @@ def test_waiting_streams_take_turns(pair: Http2Pair) -> None:
 
 
 def test_a_window_that_shrank_below_zero_holds_data_back(pair: Http2Pair) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     pair.acknowledges_data = False
     response = pair.unary()
     pair.service.calls[0][0].reply(b"z" * 70_000)
@@ -215,8 +215,8 @@ def test_a_window_that_shrank_below_zero_holds_data_back(pair: Http2Pair) -> Non
 
 
 def test_large_bodies_are_acknowledged_so_that_they_keep_flowing(pair: Http2Pair) -> None:
-    response = pair.request(plain_headers("/up", "POST"), b"b" * 150_000)
-    assert response.body == b"plain:" + b"b" * 150_000
+    response = pair.request(http_headers("/up", "POST"), b"b" * 150_000)
+    assert response.body == b"http:" + b"b" * 150_000
     stream = pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
     for _ in range(40):
         pair.client.send_data(3, message(b"m" * 16_000))
@@ -240,7 +240,7 @@ def test_more_than_the_stream_window_unacknowledged_is_a_flow_control_error() ->
 
 @pytest.mark.parametrize("stream_id", [0, 1])
 def test_a_window_beyond_its_maximum_is_an_error(pair: Http2Pair, stream_id: int) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     response = pair.unary()
     pair.send(window_update_frame(stream_id, 2**31 - 1))
     if stream_id:
@@ -271,7 +271,7 @@ def test_a_stream_hears_once_that_it_has_drained() -> None:
 
 
 def test_headers_may_be_cut_into_continuations_and_padded(pair: Http2Pair) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     data = block(pair, grpc_headers("/test.Echo/Unary"))
     first = bytes([3]) + bytes([0, 0, 0, 0, 7]) + data[:5] + b"\0\0\0"
     pair.send(
@@ -404,7 +404,7 @@ def test_a_wrong_preface_ends_the_connection() -> None:
 
 
 def test_data_after_the_end_of_a_request_resets_the_stream(pair: Http2Pair) -> None:
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     response = pair.unary()
     pair.send(frame(DATA, 0, 1, b"x"))
     assert response.reset_code == ErrorCode.STREAM_CLOSED
@@ -441,11 +441,11 @@ def test_what_a_client_sent_before_it_saw_our_reset_is_no_error(pair: Http2Pair)
 def test_a_body_that_contradicts_content_length_resets_the_stream(
     pair: Http2Pair, body: bytes
 ) -> None:
-    headers = [*plain_headers("/", "POST"), ("content-length", "4")]
+    headers = [*http_headers("/", "POST"), ("content-length", "4")]
     data = block(pair, headers)
     answer = pair.raw(frame(HEADERS, END_HEADERS, 1, data) + frame(DATA, END_STREAM, 1, body))
     assert answer == rst_stream_frame(1, ErrorCode.PROTOCOL_ERROR)
-    assert pair.service.plain == []
+    assert pair.service.http_requests == []
 
 
 def test_a_known_call_with_a_wrong_content_length_resets_the_stream(pair: Http2Pair) -> None:
@@ -475,7 +475,7 @@ def test_trailers_without_a_body_end_a_request_without_a_message(pair: Http2Pair
 
 def test_streams_over_the_limit_are_refused_and_the_others_go_on() -> None:
     pair = Http2Pair(limits=Limits(concurrent_streams_max=2))
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     pair.unary()
     pair.unary()
     data = block(pair, grpc_headers("/test.Echo/Unary"))
@@ -486,7 +486,7 @@ def test_streams_over_the_limit_are_refused_and_the_others_go_on() -> None:
 
 def test_with_too_much_unsent_new_streams_are_refused_until_it_is_read() -> None:
     pair = Http2Pair(limits=Limits(connection_unsent_bytes_max=50_000))
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     pair.acknowledges_data = False
     response = pair.unary()
     pair.service.calls[0][0].reply(b"x" * 200_000)
@@ -551,7 +551,7 @@ def test_a_thousand_calls_that_end_together_disturb_no_watch(pair: Http2Pair) ->
     give_up(pair, 1000)
 
     assert pair.goaway is None
-    assert not pair.rests
+    assert not pair.throttles
     assert watch.call.is_open
     assert [stream.heard for stream in pair.service.streams[1:]] == [["closed"]] * 1000
 
@@ -559,9 +559,9 @@ def test_a_thousand_calls_that_end_together_disturb_no_watch(pair: Http2Pair) ->
 def test_who_gives_up_more_than_it_may_is_read_more_slowly() -> None:
     pair = Http2Pair(limits=Limits(abandoned_streams_per_s_max=10))
     give_up(pair, 10)
-    assert not pair.rests
+    assert not pair.throttles
     give_up(pair, 1)
-    assert pair.rests == 1
+    assert pair.throttles == 1
     assert pair.goaway is None
 
 
@@ -570,7 +570,7 @@ def test_calls_given_up_after_their_answer_are_free() -> None:
     for number in range(50):
         pair.unary()
         pair.server.receive(rst_stream_frame(2 * number + 1, ErrorCode.CANCEL), pair.now)
-    assert not pair.rests
+    assert not pair.throttles
 
 
 def test_calls_given_up_over_time_are_free() -> None:
@@ -578,7 +578,7 @@ def test_calls_given_up_over_time_are_free() -> None:
     for _ in range(50):
         pair.now += 0.2
         give_up(pair, 1)
-    assert not pair.rests
+    assert not pair.throttles
 
 
 @pytest.mark.parametrize("name", ["settings", "empty data"])
@@ -682,7 +682,7 @@ def test_a_silent_client_is_pinged_and_given_up_without_answer(pair: Http2Pair) 
 
 def test_a_shutdown_serves_open_streams_and_refuses_no_request_already_sent() -> None:
     pair = Http2Pair()
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     response = pair.unary()
     in_flight = frame(
         HEADERS, END_HEADERS, 3, block(pair, grpc_headers("/test.Echo/Unary"))

@@ -39,7 +39,7 @@ def test_the_window_gets_back_exactly_what_the_bodies_took(
     sizes: tuple[int, ...], are_headers_first: bool
 ) -> None:
     pair = Http2Pair()
-    pair.service.answers_at_once = False
+    pair.service.responds_immediately = False
     window, sent, size = pair.client.outbound_flow_control_window, 0, cycle(sizes)
     while sent < CONNECTION_WINDOW // 2 - 100_000:
         bodies = [message(bytes(next(size))) for _ in range(6)]

@@ -4,8 +4,8 @@ import pytest
 from wsproto.connection import Connection, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Event, Ping, Pong, TextMessage
 
+from kvstore.wire.http import HttpRequest, Respond, WebSocket
 from kvstore.wire.http1 import Http1Connection
-from kvstore.wire.plain import PlainRequest, Respond, WebSocket
 
 HANDSHAKE = (
     b"GET /v3/watch HTTP/1.1\r\nHost: a\r\nConnection: keep-alive, Upgrade\r\n"
@@ -27,7 +27,7 @@ class Pair:
             self.serve, body_bytes_max=1000, header_bytes_max=2000, wake=lambda: None
         )
 
-    def serve(self, request: PlainRequest, respond: Respond) -> None:
+    def serve(self, request: HttpRequest, respond: Respond) -> None:
         assert request.upgrade is not None
         if (socket := request.upgrade({}, self)) is not None:
             self.socket = socket

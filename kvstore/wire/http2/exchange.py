@@ -1,15 +1,13 @@
 """Non-gRPC requests over HTTP/2."""
 
-from collections.abc import Mapping
-
+from kvstore.wire.http import TOO_LARGE, BodyEvents, HttpHandler, HttpRequest, HttpResponse
 from kvstore.wire.http2.header_encoder import Fields
 from kvstore.wire.http2.request_head import RequestHead
 from kvstore.wire.http2.sender import Sender
 from kvstore.wire.http2.stream import Stream
-from kvstore.wire.plain import TOO_LARGE, BodyEvents, PlainRequest, PlainResponse, ServePlain
 
 
-class PlainConsumer:
+class Http2Exchange:
     """Collects a request's body and sends its response; implements `Respond` and `Body`."""
 
     __slots__ = (
@@ -28,7 +26,7 @@ class PlainConsumer:
         sender: Sender,
         stream: Stream,
         head: RequestHead,
-        serve: ServePlain,
+        serve: HttpHandler,
         *,
         body_bytes_max: int,
     ) -> None:
@@ -58,13 +56,15 @@ class PlainConsumer:
         headers = dict(head.headers)
         if head.authority:
             headers["host"] = head.authority
-        request = PlainRequest(
-            head.method,
-            head.path,
-            headers,
-            bytes(self._body),
-            self._sender.client_name,
-            self._sender.is_secure,
+        path, _, query = head.path.partition("?")
+        request = HttpRequest(
+            method=head.method,
+            path=path,
+            query=query,
+            headers=headers,
+            body=bytes(self._body),
+            client_name=self._sender.client_name,
+            is_secure=self._sender.is_secure,
         )
         self._serve(request, self)
 
@@ -86,20 +86,20 @@ class PlainConsumer:
         """Whether a response can still reach the client."""
         return self._stream.is_open and not self._stream.has_headers
 
-    def __call__(self, response: PlainResponse) -> None:
+    def __call__(self, response: HttpResponse) -> None:
         """Send a complete response."""
         if not self.is_open:
             return
         length = (b"content-length", str(len(response.body)).encode())
-        fields = (*_fields(response.status, response.headers), length)
+        fields = (*_fields(response), length)
         body = b"" if self._head.method == "HEAD" else response.body
         self._sender.respond(self._stream, fields, body)
 
-    def begin(self, status: int, headers: Mapping[str, str], events: BodyEvents) -> "PlainConsumer":
+    def begin(self, head: HttpResponse, events: BodyEvents) -> "Http2Exchange":
         """Start a response whose body is streamed."""
         assert not self._stream.has_headers
         self._events = events
-        self._sender.headers(self._stream, _fields(status, headers))
+        self._sender.headers(self._stream, _fields(head))
         return self
 
     @property
@@ -117,11 +117,11 @@ class PlainConsumer:
         self._sender.end(self._stream)
 
 
-def _fields(status: int, headers: Mapping[str, str]) -> Fields:
+def _fields(head: HttpResponse) -> Fields:
     return (
-        (b":status", str(status).encode()),
+        (b":status", str(head.status).encode()),
         *(
             (name.lower().encode("latin-1"), value.encode("latin-1"))
-            for name, value in headers.items()
+            for name, value in head.header_fields()
         ),
     )

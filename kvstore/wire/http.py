@@ -1,30 +1,39 @@
 """Request and response types for everything that is not gRPC, over HTTP/1.1 or HTTP/2."""
 
 from collections.abc import Callable, Mapping
-from typing import NamedTuple, Protocol
+from dataclasses import dataclass, field
+from typing import Protocol
 
 
-class PlainRequest(NamedTuple):
-    """A whole request; header names in lower case."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HttpRequest:
+    """A complete non-gRPC request; header names are lowercase."""
 
     method: str
-    target: str
+    path: str
+    query: str
     headers: Mapping[str, str]
     body: bytes
     client_name: str = ""
     """The common name of the client's verified certificate; empty without one."""
     is_secure: bool = False
-    """Whether it came over TLS."""
+    """Whether the request arrived over TLS."""
     upgrade: "Upgrade | None" = None
-    """Set if the request asks for a websocket; a handler may ignore that and respond as usual."""
+    """Set for a WebSocket handshake; a handler may ignore it and respond as usual."""
 
 
-class PlainResponse(NamedTuple):
-    """A whole response; `content-length` is added when it is sent."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HttpResponse:
+    """A complete response; `content-length` is added when it is sent."""
 
     status: int
-    headers: Mapping[str, str]
-    body: bytes
+    body: bytes = b""
+    content_type: str = "text/plain; charset=utf-8"
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+    def header_fields(self) -> list[tuple[str, str]]:
+        """Return the headers to send, including `content-type`."""
+        return list({"content-type": self.content_type, **self.headers}.items())
 
 
 class BodyEvents(Protocol):
@@ -104,18 +113,16 @@ class Respond(Protocol):
         """Whether a response can still reach the client."""
         ...
 
-    def __call__(self, response: PlainResponse) -> None:
+    def __call__(self, response: HttpResponse) -> None:
         """Send a complete response."""
         ...
 
-    def begin(self, status: int, headers: Mapping[str, str], events: BodyEvents) -> Body:
+    def begin(self, head: HttpResponse, events: BodyEvents) -> Body:
         """Send the status and headers of `head`; the body is streamed afterwards."""
         ...
 
 
-ServePlain = Callable[[PlainRequest, Respond], None]
+HttpHandler = Callable[[HttpRequest, Respond], None]
 """Handles a request and responds through `Respond`, now or later."""
 
-TOO_LARGE = PlainResponse(
-    413, {"content-type": "text/plain; charset=utf-8"}, b"Request Entity Too Large\n"
-)
+TOO_LARGE = HttpResponse(status=413, body=b"Request Entity Too Large\n")

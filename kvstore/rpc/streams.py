@@ -1,0 +1,101 @@
+"""Tracks long-lived streams, so that the member can close them when it cannot serve them."""
+
+from collections.abc import Callable
+
+from kvstore.base.errors import NoLeader, RpcError, Stopped
+from kvstore.member.guarded import tell_request
+from kvstore.rpc.call import StreamCall
+from kvstore.rpc.pipeline import Gatekeeper, Pipeline
+
+_ELECTIONS_WITHOUT_LEADER = 3
+
+FailStream = Callable[[RpcError], None]
+"""Closes a stream with the error's status; later calls do nothing."""
+
+RegisterStream = Callable[[StreamCall, FailStream], Callable[[], None]]
+"""Registers a new stream, and returns the function that unregisters it.
+
+It may fail the stream immediately (for example on a learner, or if the client requires a leader
+and there is none), or keep the `FailStream` to do so later.
+"""
+
+
+class StreamRegistry:
+    """The open streams of one member; implements `RegisterStream`."""
+
+    def __init__(
+        self, member: Gatekeeper, pipeline: Pipeline, *, election_timeout_s: float
+    ) -> None:
+        self._member = member
+        self._pipeline = pipeline
+        self._no_leader_timeout_s = _ELECTIONS_WITHOUT_LEADER * election_timeout_s
+        self._open: dict[FailStream, bool] = {}
+        """Every open stream, and whether it requires a leader."""
+
+    def __call__(self, call: StreamCall, fail: FailStream) -> Callable[[], None]:
+        """Register a new stream, or fail it if the pipeline's checks reject it."""
+        try:
+            self._pipeline.check(call.metadata)
+        except RpcError as refusal:
+            fail(refusal)
+            return _nothing
+        self._open[fail] = call.metadata.get("hasleader") == "true"
+        return lambda: self._unregister(fail)
+
+    def tick(self) -> None:
+        """Fail the streams that require a leader if there has been none for too long."""
+        if self._member.seconds_without_leader() >= self._no_leader_timeout_s:
+            for fail in [fail for fail, needs_leader in self._open.items() if needs_leader]:
+                tell_request(fail, NoLeader())
+
+    def stop(self) -> None:
+        """Fail every stream because this member is stopping."""
+        for fail in list(self._open):
+            tell_request(fail, Stopped())
+
+    def _unregister(self, fail: FailStream) -> None:
+        self._open.pop(fail, None)
+
+
+class StreamLifecycle:
+    """Keeps a stream registered while it is open, and runs its handler's cleanup exactly once."""
+
+    def __init__(
+        self, call: StreamCall, register: RegisterStream, cleanup: Callable[[], None]
+    ) -> None:
+        """If the stream is rejected, `cleanup` is called before this returns."""
+        self.is_open = True
+        self._call = call
+        self._cleanup: Callable[[], None] = cleanup
+        self._unregister: Callable[[], None] = _nothing
+        unregister = register(call, self.fail)
+        if self.is_open:
+            self._unregister = unregister
+        else:
+            unregister()
+
+    def finish(self) -> None:
+        """Close the stream with status OK."""
+        if self.is_open:
+            self.close()
+            self._call.finish()
+
+    def fail(self, error: RpcError) -> None:
+        """Close the stream with the error's status."""
+        if self.is_open:
+            self.close()
+            self._call.finish(error.code, error.message)
+
+    def close(self) -> None:
+        """Clean up and unregister without sending a status. Idempotent."""
+        if not self.is_open:
+            return
+        self.is_open = False
+        cleanup, unregister = self._cleanup, self._unregister
+        self._cleanup = self._unregister = _nothing  # break the reference cycles
+        cleanup()
+        unregister()
+
+
+def _nothing() -> None:
+    pass
