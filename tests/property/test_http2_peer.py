@@ -42,7 +42,7 @@ class AdversarialPeer(RuleBasedStateMachine):
         if self.pair.client.outbound_flow_control_window < size + 5 or self._is_slow(size):
             return
         stream_id = self._next_id()
-        self.pair.service.answers_at_once = at_once
+        self.pair.service.responds_immediately = at_once
         count = len(self.pair.service.calls)
         body = bytes([stream_id % 251]) * size
         self.pair.request(grpc_headers("/test.Echo/Unary", ("n", str(stream_id))), message(body))

@@ -34,8 +34,8 @@ def test_a_request_is_answered() -> None:
     server = Server()
     answer = server.send(GET)
     assert answer.startswith(b"HTTP/1.1 200 ")
-    assert answer.endswith(b"\r\n\r\n/health?x=1")
-    assert b"content-length: 11\r\n" in answer.lower()
+    assert answer.endswith(b"\r\n\r\n/health")
+    assert b"content-length: 7\r\n" in answer.lower()
     assert server.requests == [
         HttpRequest(
             method="GET", path="/health", query="x=1", headers={"host": "a", "x": "1,2"}, body=b""
@@ -76,7 +76,7 @@ def test_many_pipelined_requests_answered_at_once_do_not_nest() -> None:
 def test_head_has_no_body() -> None:
     answer = Server().send(GET.replace(b"GET", b"HEAD"))
     assert answer.endswith(b"\r\n\r\n")
-    assert b"content-length: 11" in answer.lower()
+    assert b"content-length: 7" in answer.lower()
 
 
 def test_a_second_answer_is_dropped() -> None:

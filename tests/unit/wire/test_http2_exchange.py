@@ -7,7 +7,7 @@ def test_a_request_gets_its_answer_with_a_length() -> None:
     assert response.headers == {
         ":status": "200",
         "content-type": "text/plain",
-        "content-length": "6",
+        "content-length": "5",
     }
     assert response.body == b"http:"
     assert response.is_ended
@@ -15,7 +15,7 @@ def test_a_request_gets_its_answer_with_a_length() -> None:
 
 def test_head_gets_the_length_without_the_body() -> None:
     response = Http2Pair().request(http_headers("/health", "HEAD"))
-    assert response.headers["content-length"] == "6"
+    assert response.headers["content-length"] == "5"
     assert response.body == b""
     assert response.is_ended
 
