@@ -1,7 +1,7 @@
-"""Reads certificates and keys as people save them: `ssl` takes one form, and explains little.
+"""Loads PEM certificates and keys more tolerantly than `ssl` does, and with better errors.
 
-Files may have comments, a byte-order mark, or be in UTF-16. An error names the unreadable part, and
-says how to mend it. Nobody is asked for a pass phrase.
+Files may contain comments or a byte-order mark, or be encoded in UTF-16. An error names the
+unreadable part and how to fix it. There is never a prompt for a passphrase.
 """
 
 import os
@@ -15,25 +15,25 @@ from pathlib import Path
 from kvstore.base.saved_text import encoding_of
 
 _BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----", re.DOTALL)
-_OF_OPENSSL_ALONE = b"TRUSTED CERTIFICATE"
+_OPENSSL_ONLY_LABEL = b"TRUSTED CERTIFICATE"
 _DER = b"\x30"
-"""The first byte of every certificate and key in binary form."""
+"""The first byte of every DER-encoded certificate and key."""
 
 
 def pem_blocks(content: bytes, source: str, *, kind: bytes) -> list[bytes]:
-    """Return the blocks of a PEM file whose titles end with `kind`: `CERTIFICATE`, `PRIVATE KEY`.
+    """Return the PEM blocks whose label ends with `kind`, such as `CERTIFICATE` or `PRIVATE KEY`.
 
     Raises:
-        ssl.SSLError: there are none; the text says why.
+        ssl.SSLError: there is no such block; the message says why.
     """
     if (encoding := encoding_of(content)) != "utf-8":
         content = content.decode(encoding, "replace").encode()
     if b"\n" not in content:
-        content = content.replace(b"\r", b"\n")  # OpenSSL knows no other end of a line
+        content = content.replace(b"\r", b"\n")  # OpenSSL does not accept bare CR line endings
     blocks = [
         match[0]
         for match in _BLOCK.finditer(content)
-        if match[1].endswith(kind) and match[1] != _OF_OPENSSL_ALONE
+        if match[1].endswith(kind) and match[1] != _OPENSSL_ONLY_LABEL
     ]
     if blocks:
         return blocks
@@ -42,7 +42,7 @@ def pem_blocks(content: bytes, source: str, *, kind: bytes) -> list[bytes]:
         tool = "pkey" if kind.endswith(b"KEY") else "x509"
         why = f"it is in DER form: openssl {tool} -inform der -in {source} -out {source}.pem"
     elif re.search(rb"-----BEGIN [A-Z0-9 ]*" + kind, content):
-        why = "it is cut off: its END line is missing"
+        why = "the file is truncated: the END line is missing"
     else:
         why = f"it holds no {what} in PEM form"
     raise _error(f"{source}: {why}")
@@ -51,19 +51,19 @@ def pem_blocks(content: bytes, source: str, *, kind: bytes) -> list[bytes]:
 def identify(
     context: ssl.SSLContext, *, certificate: bytes, key: bytes, sources: tuple[str, str]
 ) -> None:
-    """Let `context` show a certificate, and prove it by its key; `sources` names both in errors.
+    """Load a certificate chain and its key into `context`; `sources` names the two in errors.
 
     Raises:
-        ssl.SSLError: one cannot be read, or they do not belong together.
+        ssl.SSLError: either is unreadable, or the key does not match the certificate.
     """
     certificates = pem_blocks(certificate, sources[0], kind=b"CERTIFICATE")
     keys = pem_blocks(key, sources[1], kind=b"PRIVATE KEY")
     if b"ENCRYPTED" in keys[0]:
         raise _error(
-            f"{sources[1]}: the key is encrypted, and nobody is there to be asked for its pass "
-            f"phrase: openssl pkey -in {sources[1]} -out {sources[1]}.plain"
+            f"{sources[1]}: the key is encrypted, and passphrases are not supported; decrypt it "
+            f"first: openssl pkey -in {sources[1]} -out {sources[1]}.plain"
         )
-    with _file_of(b"\n".join((*certificates, keys[0], b""))) as path:  # it reads files only
+    with _file_of(b"\n".join((*certificates, keys[0], b""))) as path:  # `ssl` needs a path
         try:
             context.load_cert_chain(path)
         except ssl.SSLError as problem:
@@ -75,10 +75,10 @@ def identify(
 def identify_by_files(
     context: ssl.SSLContext, certificate: str | PathLike[str], key: str | PathLike[str] | None
 ) -> None:
-    """Do as `identify`, with files; without `key`, the certificate's file holds both.
+    """Load a certificate chain and its key from files; without `key`, one file holds both.
 
     Raises:
-        OSError: a file cannot be read, or as `identify`.
+        OSError: a file is unreadable or invalid.
     """
     key = key or certificate
     identify(
@@ -95,9 +95,9 @@ def _error(text: str) -> ssl.SSLError:
 
 @contextmanager
 def _file_of(content: bytes) -> Iterator[str]:
-    """Yield the path of a file that only we can read; in memory, where the system allows it."""
+    """Yield the path of a private temporary file, in memory if the system supports that."""
     if not hasattr(os, "memfd_create"):
-        from tempfile import NamedTemporaryFile  # noqa: PLC0415 - loaded where it is needed
+        from tempfile import NamedTemporaryFile  # noqa: PLC0415  # rarely needed
 
         with NamedTemporaryFile() as file:
             file.write(content)

@@ -1,24 +1,24 @@
-"""The door to time: code that needs it takes a `Clock`."""
+"""The `Clock` interface: code that needs the time takes one, so that tests can control it."""
 
 import time
 from typing import Protocol
 
 
 class Clock(Protocol):
-    """Where instants come from."""
+    """A source of monotonic and wall-clock time."""
 
     def monotonic(self) -> float:
-        """Return seconds since an arbitrary start; never goes back."""
+        """Return seconds since an arbitrary start; never decreases."""
         ...
 
     def unix(self) -> float:
-        """Return seconds since 1970; may jump."""
+        """Return seconds since the Unix epoch; may jump."""
         ...
 
 
 class SystemClock:
-    """The machine's own clocks."""
+    """The operating system's clocks."""
 
-    # The functions themselves, not methods around them: a request reads the clock several times.
+    # No wrapper methods, since every request reads the clock several times.
     monotonic = staticmethod(time.monotonic)
     unix = staticmethod(time.time)

@@ -1,4 +1,4 @@
-"""The door to chance: code that needs random numbers takes an `Entropy`, so that a seed replays."""
+"""The `Entropy` interface: code that needs random numbers takes one, so that tests can seed it."""
 
 import random
 import secrets
@@ -6,7 +6,7 @@ from typing import Protocol
 
 
 class Entropy(Protocol):
-    """Where random numbers come from."""
+    """A source of random numbers."""
 
     def fraction(self) -> float:
         """Return a number in [0, 1)."""
@@ -18,18 +18,18 @@ class Entropy(Protocol):
 
 
 class SystemEntropy:
-    """Random bits of the operating system, fit for secrets, and quick fractions for waiting times.
+    """Cryptographically secure bits from the operating system, and a cheap PRNG for jitter.
 
-    A follower draws a fraction for each append: a system call for each would cost too much.
+    A follower draws a fraction for every append, which is too often for a system call.
     """
 
     def __init__(self) -> None:
-        self._random = random.Random()  # noqa: S311 - seeded by the system, and no secret
+        self._random = random.Random()  # noqa: S311  # only for jitter, never for secrets
 
     def fraction(self) -> float:
         """Return a number in [0, 1)."""
         return self._random.random()
 
     def bits(self, count: int) -> int:
-        """Return an integer of `count` random bits, which nobody can foretell."""
+        """Return an integer of `count` cryptographically secure random bits."""
         return secrets.randbits(count)

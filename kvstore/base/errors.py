@@ -1,13 +1,13 @@
-"""All errors, in five kinds.
+"""The error hierarchy, which has five branches.
 
-KvstoreError
-├─ RequestRefused   definite: nothing changed; carries the gRPC code and etcd's exact text
-├─ Unavailable      definite: not now, try again
-├─ OutcomeUnknown   may or may not have happened: only the caller knows if a retry is safe
-├─ ProtocolError    a peer or client broke the protocol: its connection is closed
-└─ MemberFailed     this member must stop, with its evidence kept
+    KvstoreError
+    ├─ RequestRefused   nothing changed; carries the gRPC code and etcd's exact message
+    ├─ Unavailable      nothing changed; safe to retry
+    ├─ OutcomeUnknown   may have taken effect; only the caller knows if a retry is safe
+    ├─ ProtocolError    a peer or client violated the protocol; its connection is closed
+    └─ MemberFailed     this member must stop, and leaves its data as it is for diagnosis
 
-The texts are matched by clients (Go's rpctypes maps by description), so they are etcd's own.
+Clients match on the messages (Go's rpctypes maps errors by description), so they are etcd's own.
 """
 
 from enum import IntEnum
@@ -36,11 +36,11 @@ class Code(IntEnum):
 
 
 class KvstoreError(Exception):
-    """The root of everything raised on purpose."""
+    """Base class of all errors that kvstore raises deliberately."""
 
 
 class RpcError(KvstoreError):
-    """An error that reaches a client as a gRPC status: `code` and `message` are the contract."""
+    """An error that reaches the client as a gRPC status with `code` and `message`."""
 
     code: Code = Code.UNKNOWN
     message: str = "etcdserver: unknown error"
@@ -50,11 +50,11 @@ class RpcError(KvstoreError):
 
 
 class RequestRefused(RpcError):
-    """Definite: nothing changed, on any member."""
+    """The request was rejected, and changed nothing on any member."""
 
 
 class Unavailable(RpcError):
-    """Definite: nothing changed; the same request may succeed later."""
+    """The request changed nothing, and may succeed if it is retried."""
 
     code = Code.UNAVAILABLE
 
@@ -66,11 +66,11 @@ class OutcomeUnknown(RpcError):
 
 
 class ProtocolError(KvstoreError):
-    """A remote side broke a protocol."""
+    """The remote side violated a protocol."""
 
 
 class MemberFailed(KvstoreError):
-    """This member must stop: continuing could break a promise."""
+    """This member must stop, because continuing could violate a guarantee."""
 
 
 # --- RequestRefused: validation -------------------------------------------------------------------
@@ -142,14 +142,14 @@ class InvalidDowngradeTarget(RequestRefused):
 
 
 class InvalidRequest(RequestRefused):
-    """The message is not the protobuf that the rpc takes."""
+    """The request does not parse as the RPC's protobuf message."""
 
     code = Code.INTERNAL
     message = "grpc: error unmarshalling request"
 
 
 class InvalidMessage(InvalidRequest):
-    """The same for a message within a stream, in grpc-go's words."""
+    """A message within a stream does not parse; the text is grpc-go's."""
 
     message = "grpc: failed to unmarshal the received message"
 
@@ -158,7 +158,7 @@ class InvalidMessage(InvalidRequest):
 
 
 class Compacted(RequestRefused):
-    """The revision asked for is older than the last compaction."""
+    """The requested revision is older than the last compaction."""
 
     code = Code.OUT_OF_RANGE
     message = "etcdserver: mvcc: required revision has been compacted"
@@ -225,7 +225,7 @@ class UserExists(RequestRefused):
 
 
 class UserNameEmpty(RequestRefused):
-    """A request about a user has no name, or the sender of a request is not known."""
+    """A user management request has no user name, or the caller is not authenticated."""
 
     code = Code.INVALID_ARGUMENT
     message = "etcdserver: user name is empty"
@@ -257,7 +257,7 @@ class AuthenticationFailed(RequestRefused):
 
 
 class NoPasswordUser(RequestRefused):
-    """A password was given for a user that has none; etcd has no status for it."""
+    """A password was given for a passwordless user; etcd has no specific status code for this."""
 
     code = Code.UNKNOWN
     message = "auth: authentication failed, password was given for no password user"
@@ -299,21 +299,21 @@ class InvalidAuthManagement(RequestRefused):
 
 
 class AuthRevisionOld(RequestRefused):
-    """The caller was identified before users or roles changed; it should authenticate again."""
+    """The caller authenticated before users or roles changed, and should authenticate again."""
 
     code = Code.INVALID_ARGUMENT
     message = "etcdserver: revision of auth store is old"
 
 
 class TokensNotIssued(RequestRefused):
-    """This member can verify tokens and not make any: it was given a public key only."""
+    """This member has only a public key, so it can verify tokens but not issue them."""
 
     code = Code.UNKNOWN
     message = "auth: token signing attempted with verify-only key"
 
 
 class PasswordRefused(RequestRefused):
-    """bcrypt refuses this password; the text is its own."""
+    """bcrypt rejected the password; the message is bcrypt's."""
 
     code = Code.UNKNOWN
 
@@ -356,7 +356,7 @@ class BadMemberUrls(RequestRefused):
 
 
 class NotEnoughStartedMembers(RequestRefused):
-    """etcd sends it with code Unknown, and clients match the text."""
+    """etcd sends this error with code Unknown, and clients match on the message."""
 
     code = Code.UNKNOWN
     message = "etcdserver: re-configuration failed due to not enough started members"
@@ -383,14 +383,14 @@ class BadLeaderTransferee(RequestRefused):
 
 
 class TooManyRequests(RequestRefused):
-    """Backpressure; etcd sends it with code Unknown, and clients match the text."""
+    """Back-pressure. etcd sends this error with code Unknown, and clients match on the message."""
 
     code = Code.UNKNOWN
     message = "etcdserver: too many requests"
 
 
 class Unimplemented(RequestRefused):
-    """The rpc exists in etcd but not here, or nowhere."""
+    """The RPC is unknown, or kvstore does not implement it."""
 
     code = Code.UNIMPLEMENTED
 
@@ -407,7 +407,7 @@ class NoLeader(Unavailable):
 
 
 class Unhealthy(Unavailable):
-    """A change of the members now could cost the cluster its quorum."""
+    """A membership change now could cost the cluster its quorum."""
 
     message = "etcdserver: unhealthy cluster"
 
@@ -417,7 +417,7 @@ class Stopped(Unavailable):
 
 
 class ReadTimedOut(Unavailable):
-    """A read barrier did not complete in time; nothing was changed by it."""
+    """A linearizable read did not get its read index in time."""
 
     message = "etcdserver: request timed out"
 
@@ -446,14 +446,14 @@ class ProposalConnectionLost(OutcomeUnknown):
 
 
 class RequestFailed(OutcomeUnknown):
-    """This member failed while it served the request; its logs say why."""
+    """An internal error occurred while serving the request; the member's log has the details."""
 
     code = Code.INTERNAL
-    message = "etcdserver: this request failed in the server, whose log says why"
+    message = "etcdserver: internal error, see the server's log"
 
 
 class TransferTimedOut(OutcomeUnknown):
-    """etcd sends it with code Unknown."""
+    """Leadership transfer did not finish in time. etcd sends this error with code Unknown."""
 
     code = Code.UNKNOWN
     message = "etcdserver: request timed out, leader transfer took too long"
@@ -467,18 +467,18 @@ class WalFailed(MemberFailed):
 
 
 class RoomLost(MemberFailed):
-    """The disk had no room for a record, though there was room a moment before.
+    """The disk ran out of space for a WAL record, although a check had just found enough.
 
-    Nobody knows how much reached the disk: the member begins again at its last checkpoint.
+    It is unknown how much reached the disk, so the member restarts from its last checkpoint.
     """
 
 
 class CorruptWal(MemberFailed):
-    """The write-ahead log is damaged where it was durable."""
+    """The write-ahead log is damaged in a part that was already durable."""
 
 
 class CorruptKeyspace(MemberFailed):
-    """The keyspace on disk contradicts itself or the log."""
+    """The keyspace on disk is inconsistent with itself or with the log."""
 
 
 class Diverged(MemberFailed):
@@ -490,11 +490,11 @@ class WrongDataDirectory(MemberFailed):
 
 
 class MemberRemoved(MemberFailed):
-    """This member was removed from its cluster, for good: it stops, as it was asked to."""
+    """This member was permanently removed from its cluster, and stops."""
 
 
 class StorageFull(KvstoreError):
-    """The filesystem cannot give the space that the next write needs; nothing was written."""
+    """The filesystem does not have the space for the next write; nothing was written."""
 
 
 class CheckpointPending(StorageFull):

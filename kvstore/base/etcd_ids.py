@@ -1,7 +1,7 @@
-"""Ids of members and clusters, derived as etcd derives them.
+"""Member and cluster IDs, derived as etcd derives them.
 
-The ids of a bootstrapped cluster follow from its peer URLs and token alone, so every member
-computes the same ones without talking to the others.
+The IDs of a new cluster depend only on its peer URLs and token, so every member computes the same
+ones without contacting the others.
 """
 
 import hashlib
@@ -11,10 +11,9 @@ from kvstore.base.ids import ClusterId, MemberId
 
 
 def member_id(peer_urls: Sequence[str], *, token: str, added_unix_s: int | None = None) -> MemberId:
-    """Return the id of the member with `peer_urls`.
+    """Return the ID of the member with `peer_urls`, as etcd's `membership.NewMember` does.
 
-    `added_unix_s` is the time at which the member was added to a running cluster; None for the
-    members that a cluster starts with. (Source: etcd's membership.NewMember.)
+    `added_unix_s` is when the member was added to a running cluster, or None for an initial member.
     """
     text = "".join(sorted(peer_urls)) + token
     if added_unix_s is not None:
@@ -23,11 +22,11 @@ def member_id(peer_urls: Sequence[str], *, token: str, added_unix_s: int | None 
 
 
 def cluster_id(initial_members: Iterable[MemberId]) -> ClusterId:
-    """Return the id of the cluster that `initial_members` start."""
+    """Return the ID of the cluster with these initial members."""
     ids = b"".join(member.to_bytes(8, "big") for member in sorted(initial_members))
     return ClusterId(_first_8_bytes(ids))
 
 
 def _first_8_bytes(data: bytes) -> int:
-    # Not for security: any spread would do, but clients show these ids and etcd's use SHA-1.
+    # Not for security: SHA-1 only makes the IDs that clients display equal to etcd's.
     return int.from_bytes(hashlib.sha1(data, usedforsecurity=False).digest()[:8], "big")

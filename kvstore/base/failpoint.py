@@ -1,9 +1,9 @@
-"""Named points around each durable step at which a test can hold, fail or kill the process.
+"""Failpoints: named points around each durable step, where a test can block, fail or crash.
 
-Inert unless the environment variable `KVSTORE_FAILPOINTS` names a directory. Then a file
-`<directory>/<name>` arms the point; its text is the action: `hold` (wait until the file is gone),
-`error` (raise `OSError(EIO)`), `full` (raise `OSError(ENOSPC)`) or `exit` (end the process without
-clean-up). Simulations arm points in memory by `arm`.
+They are inactive unless the environment variable `KVSTORE_FAILPOINTS` names a directory. A file
+`<directory>/<name>` then arms a failpoint, and contains the action: `hold` (block until the file is
+removed), `error` (raise `OSError(EIO)`), `full` (raise `OSError(ENOSPC)`) or `exit` (exit without
+cleanup). Simulations arm failpoints in memory with `arm`.
 """
 
 import errno
@@ -19,29 +19,29 @@ _directory: Path | None = (
     Path(os.environ["KVSTORE_FAILPOINTS"]) if os.environ.get("KVSTORE_FAILPOINTS") else None
 )
 _never = threading.Event()
-"""Waited for in real time, whatever clock the member uses; `time.sleep` fails under libfaketime."""
+"""Never set: waiting on it replaces `time.sleep`, which fails under libfaketime."""
 _armed: dict[str, Callable[[], None]] = {}
 
 
 def arm(name: str, action: Callable[[], None]) -> None:
-    """Run `action` whenever the point `name` is hit in this process."""
+    """Run `action` whenever the failpoint `name` is hit in this process."""
     _armed[name] = action
 
 
 def disarm(name: str) -> None:
-    """Make the point `name` inert again."""
+    """Deactivate the failpoint `name`."""
     _armed.pop(name, None)
 
 
 def hit(name: str) -> None:
-    """Pass the point `name`: nothing happens unless a test armed it."""
+    """Run the action of the failpoint `name`, if a test has armed it."""
     if _armed and (action := _armed.get(name)) is not None:
         action()
     if _directory is not None:
-        _obey(_directory / name)
+        _run_action(_directory / name)
 
 
-def _obey(file: Path) -> None:
+def _run_action(file: Path) -> None:
     try:
         action = file.read_text().strip()
     except FileNotFoundError:

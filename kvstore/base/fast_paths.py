@@ -1,12 +1,12 @@
-"""The switch of the fast paths.
+"""The switch that disables the fast paths.
 
-Most requests have one of a few shapes: a put of a key and a value, a read of one key, a transaction
-that names its keys. A *fast path* serves such requests many at once, beside the plain way, which
-serves everything. Modules and packages named `fast` hold them, one in each layer that has any. To
-understand the store, skip them: the plain way is the model, and answers are the same.
+Most requests have one of a few shapes: a simple put, a read of one key, a transaction on single
+keys. A fast path serves such requests in batches; the slow path can serve every request. Fast paths
+live in modules and packages named `fast`. The slow path is the reference, and both must produce the
+same responses.
 
-The environment variable `KVSTORE_FAST_PATHS=off` turns all of them off. It is read once, and asked
-for where objects are made, never for a request.
+`KVSTORE_FAST_PATHS=off` in the environment disables them all. The switch is checked when objects
+are constructed, never per request.
 """
 
 import os

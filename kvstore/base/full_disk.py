@@ -1,4 +1,4 @@
-"""Tells a full disk from a failed one: once somebody makes space, everything goes on."""
+"""Distinguishes a full disk, which is recoverable once space is freed, from a failed one."""
 
 import errno
 from collections.abc import Iterator
@@ -8,21 +8,21 @@ from typing import Final
 from kvstore.base.errors import StorageFull
 
 FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
-"""No block is left; the quota of this user or project; the longest file that is allowed."""
+"""No free blocks, user or project quota exceeded, and file size limit exceeded."""
 
 MAKE_SPACE: Final = "make space on the disk"
 
 
 def is_full(error: OSError) -> bool:
-    """Whether there was no room; all other errors are failures of the disk."""
+    """Whether `error` means that the disk is out of space; any other error is a disk failure."""
     return error.errno in FULL
 
 
 @contextmanager
 def refusing_full(what: str = "") -> Iterator[None]:
-    """Raise `StorageFull` if there is no room. Only for steps that can be repeated as a whole.
+    """Translate out-of-space errors into `StorageFull`. Use only around steps that can be retried.
 
-    `what` stands in front of the system's text.
+    `what` is prefixed to the system's message.
     """
     try:
         yield

@@ -1,4 +1,4 @@
-"""Reads booleans, numbers and durations as Go does."""
+"""Parses booleans, integers and durations as Go does."""
 
 import re
 
@@ -9,7 +9,7 @@ _UNIT_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3, "s": 1,
 
 
 def duration_s(text: str) -> float:
-    """Read a duration as Go writes it (`1h30m`, `100ms`, `0`), in seconds.
+    """Parse a Go duration (`1h30m`, `100ms`, `0`) into seconds.
 
     Raises:
         ValueError: `text` is not a duration.
@@ -24,7 +24,7 @@ def duration_s(text: str) -> float:
 
 
 def boolean(text: str) -> bool:
-    """Read a boolean as Go's strconv.ParseBool does.
+    """Parse a boolean as Go's `strconv.ParseBool` does.
 
     Raises:
         ValueError: `text` is not a boolean.
@@ -37,11 +37,7 @@ def boolean(text: str) -> bool:
 
 
 def integer(text: str) -> int:
-    """Read a whole number.
-
-    Raises:
-        ValueError: `text` is not a whole number.
-    """
+    """Parse an integer, or raise ValueError."""
     try:
         return int(text, 0)
     except ValueError:
@@ -49,11 +45,7 @@ def integer(text: str) -> int:
 
 
 def natural(text: str) -> int:
-    """Read a whole number that is not negative.
-
-    Raises:
-        ValueError: `text` is not a whole number, or is negative.
-    """
+    """Parse a non-negative integer, or raise ValueError."""
     number = integer(text)
     if number < 0:
         raise ValueError("parse error")

@@ -1,4 +1,4 @@
-"""Durations and sizes, counted in buckets as they happen, read when somebody asks."""
+"""A minimal histogram for Prometheus metrics, and the bucket bounds that etcd uses."""
 
 from bisect import bisect_left
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ PAUSE_BOUNDS_MS: Final = tuple(float(2**power) for power in range(13))
 REMOVAL_BOUNDS_MS: Final = tuple(100.0 * 2**power for power in range(14))
 ROUND_TRIP_BOUNDS_S: Final = CALL_BOUNDS_S[:16]
 """0.1 ms to 3 s."""
-# As a tuple of fixed length, mypyc 2.5 would raise NameError wherever it is used.
+# Typed as a sequence: for a fixed-length tuple, mypyc 2.5 raises NameError at every use.
 RPC_BOUNDS_S: Final[Sequence[float]] = (
     0.005,
     0.01,
@@ -31,27 +31,27 @@ RPC_BOUNDS_S: Final[Sequence[float]] = (
     5.0,
     10.0,
 )
-"""Prometheus' own, which go-grpc-prometheus uses."""
+"""Prometheus's default buckets, which go-grpc-prometheus uses."""
 
 
 class Histogram:
-    """How many observations were at most each bound. Cheap: two calls an observation."""
+    """Counts observations in buckets with inclusive upper bounds."""
 
     __slots__ = ("bounds", "counts", "sum")
 
     def __init__(self, bounds: Sequence[float]) -> None:
         self.bounds = bounds
         self.counts = [0] * (len(bounds) + 1)
-        """By bucket, not cumulated; the last one counts values above every bound."""
+        """Per bucket, not cumulative; the last one counts values above every bound."""
         self.sum = 0.0
 
     def observe(self, value: float, count: int = 1) -> None:
-        """Count one observation, or `count` equal ones."""
+        """Record `value`, `count` times."""
         self.counts[bisect_left(self.bounds, value)] += count
         self.sum += value * count
 
     def cumulated(self) -> list[tuple[str, float]]:
-        """Return (bound as Prometheus writes it, observations up to it)."""
+        """Return the cumulative buckets as pairs of Prometheus `le` label and count."""
         total = 0
         found = []
         names = (*map(repr, self.bounds), "+Inf")

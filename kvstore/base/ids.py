@@ -1,4 +1,4 @@
-"""Ids and positions, each with a type of its own, so that they cannot be mixed up."""
+"""Distinct integer types for IDs and log positions, so that the type checker keeps them apart."""
 
 from typing import NewType
 
@@ -12,7 +12,7 @@ Term = NewType("Term", int)
 """Raft term; 0 before the first election."""
 
 LogIndex = NewType("LogIndex", int)
-"""Position in the replicated log; the first entry, which every new member creates alike, is 1."""
+"""Position in the Raft log. Every new member creates the same first entry, at index 1."""
 
 LeaseId = NewType("LeaseId", int)
 """int64; 0 means "no lease"."""

@@ -1,22 +1,22 @@
-"""Key ranges, with etcd's `range_end` conventions decoded once, at the edge."""
+"""Key ranges, with etcd's `range_end` conventions decoded once, at the API boundary."""
 
 from typing import NamedTuple
 
 ALL_KEYS_FROM = b"\x00"
-"""The `range_end` that means "no upper end"."""
+"""The `range_end` that means "no upper bound"."""
 
 
 class KeyRange(NamedTuple):
-    """The keys k with `start <= k`, and `k < end` unless `end` is None (no upper end)."""
+    """The half-open interval [`start`, `end`) of keys; `end` is None if there is no upper bound."""
 
     start: bytes
     end: bytes | None
 
     @classmethod
     def of(cls, key: bytes, range_end: bytes) -> "KeyRange":
-        """Decode a request's (key, range_end): empty end = one key, a zero byte = no end.
+        """Decode a request's `key` and `range_end`, as rpc.proto defines them for RangeRequest.
 
-        Source: rpc.proto RangeRequest.range_end.
+        An empty `range_end` selects one key, and a zero byte all keys from `key` on.
         """
         if not range_end:
             return cls(key, key + b"\x00")
@@ -45,7 +45,7 @@ class KeyRange(NamedTuple):
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    r"""Return the `range_end` under which exactly the keys with `prefix` lie (`\0`: no end)."""
+    """Return the `range_end` that selects exactly the keys that start with `prefix`."""
     stem = prefix.rstrip(b"\xff")
     if not stem:
         return ALL_KEYS_FROM

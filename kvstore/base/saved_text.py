@@ -1,10 +1,10 @@
-"""Text as people save it: with a byte-order mark, in UTF-16, or in UTF-8."""
+"""Decodes text files in UTF-8, UTF-16 or UTF-32, with or without a byte-order mark."""
 
 import codecs
 from typing import Final
 
 _MARKS: Final = (
-    # UTF-32 first: its mark begins with that of UTF-16.
+    # UTF-32 first, because its BOM starts with that of UTF-16.
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF8, "utf-8-sig"),
@@ -14,35 +14,34 @@ _MARKS: Final = (
 
 
 class NotText(ValueError):
-    """The bytes are not text in the encoding that they begin with; the message says what to do."""
+    """The bytes are not valid in the detected encoding; the message says how to fix the file."""
 
 
 def encoding_of(saved: bytes) -> str:
-    """Return the name of the encoding that the first bytes of a file tell; UTF-8 if none."""
+    """Detect a file's encoding from its first bytes; the default is UTF-8."""
     for mark, encoding in _MARKS:
         if saved.startswith(mark):
             return encoding
-    # Without a mark: our files begin with ASCII, which has a zero byte beside each letter in
-    # UTF-16.
+    # No BOM. These files start with ASCII, which in UTF-16 has a zero byte in each character.
     if len(saved) > 1 and len(saved) % 2 == 0 and 0 in saved[:2]:
         return "utf-16-le" if saved[1] == 0 else "utf-16-be"
     return "utf-8"
 
 
 def text_of(saved: bytes) -> str:
-    """Return the text of a file, without its byte-order mark.
+    """Decode a file, and strip its byte-order mark.
 
-    Where lines end with a carriage return alone, as on old Macs, they end with a newline.
+    Bare carriage returns as line endings, as on classic Mac OS, become newlines.
 
     Raises:
-        NotText: its encoding is unknown, or it is damaged.
+        NotText: the encoding is unknown, or the file is damaged.
     """
     encoding = encoding_of(saved)
     try:
         text = saved.decode(encoding)
     except UnicodeDecodeError as error:
         if encoding != "utf-8":
-            raise NotText(f"it begins as {encoding.upper()} text and is none further on") from error
+            raise NotText(f"the file is not valid {encoding.upper()}") from error
         line = saved.count(b"\n", 0, error.start) + 1
         raise NotText(
             f"line {line} is not UTF-8: save the file as UTF-8 (byte 0x{saved[error.start]:02x})"

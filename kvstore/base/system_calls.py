@@ -1,8 +1,8 @@
 """System calls that not every Python or platform offers, each with a fallback.
 
-Which functions `os` has is decided when Python is built: conda-forge builds against an old C
-library, and macOS has neither `fdatasync` nor `posix_fallocate`. So this module asks for the
-function itself, never for the platform's name.
+The functions of `os` depend on how Python was built: conda-forge builds against an old C library,
+and macOS has neither `fdatasync` nor `posix_fallocate`. So this module tests for each function, not
+for the platform.
 """
 
 import errno
@@ -12,7 +12,7 @@ from typing import Final
 
 _ZEROS_BYTES: Final = 64 * 1024
 _UNSUPPORTED: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
-"""How a filesystem says that it does not implement a request. Any other error is a failure."""
+"""Errors that mean that the filesystem does not support an operation."""
 
 
 def sync(descriptor: int) -> None:
@@ -32,7 +32,7 @@ def sync(descriptor: int) -> None:
 
 
 def sync_data(descriptor: int) -> None:
-    """Make a file's content and length durable; its timestamps may stay behind."""
+    """Make a file's content and length durable, but not necessarily its timestamps."""
     if hasattr(os, "fdatasync") and not hasattr(fcntl, "F_FULLFSYNC"):
         os.fdatasync(descriptor)
     else:
@@ -40,7 +40,7 @@ def sync_data(descriptor: int) -> None:
 
 
 def preallocate(descriptor: int, size: int) -> None:
-    """Make a file at least `size` bytes long, with blocks for what is added; its data stay."""
+    """Extend a file to at least `size` bytes and allocate the blocks; existing data is kept."""
     if hasattr(os, "posix_fallocate"):
         try:
             os.posix_fallocate(descriptor, 0, size)
@@ -61,7 +61,7 @@ def evict_from_cache(descriptor: int) -> None:
 
 
 def read_into_cache(descriptor: int, offset: int, size: int) -> None:
-    """Bring `size` bytes of a file into the page cache, and wait for them."""
+    """Load `size` bytes of a file into the page cache, and wait until they are there."""
     if hasattr(os, "posix_fadvise"):
         os.posix_fadvise(descriptor, offset, size, os.POSIX_FADV_WILLNEED)
         os.pread(descriptor, 1, offset + size - 1)  # waits for the last page
@@ -70,13 +70,13 @@ def read_into_cache(descriptor: int, offset: int, size: int) -> None:
 
 
 def usable_processors() -> int:
-    """Return how many processors this process may run on."""
+    """Return the number of CPUs that this process may run on."""
     if hasattr(os, "sched_getaffinity"):
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1
 
 
 def yield_processor() -> None:
-    """Let another process that is ready run first."""
+    """Yield the CPU to another runnable process."""
     if hasattr(os, "sched_yield"):
         os.sched_yield()

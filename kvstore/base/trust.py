@@ -1,7 +1,7 @@
-"""Decides which certificates a program trusts: one rule for servers and clients.
+"""Loads trusted CAs, by the same rules for servers and clients.
 
-An authority that is given is trusted as it is. An intermediate one needs no root above it, and a
-server's own certificate may vouch for itself. Go does the same; OpenSSL has to be told.
+Every configured certificate is a trust anchor: an intermediate CA does not need its root, and a
+server's own certificate can be trusted directly. This is Go's behavior, but not OpenSSL's default.
 """
 
 import ssl
@@ -14,10 +14,10 @@ from kvstore.base.certificate_files import pem_blocks
 def client_context(
     *, file: str | PathLike[str] | None = None, pem: bytes | None = None
 ) -> ssl.SSLContext:
-    """Return a context to connect with; `trust` explains the arguments.
+    """Return a client TLS context that trusts the given CAs; see `trust`.
 
     Raises:
-        OSError: as `trust`.
+        OSError: the CAs cannot be loaded.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     trust(context, file=file, pem=pem)
@@ -31,15 +31,15 @@ def trust(
     pem: bytes | None = None,
     purpose: ssl.Purpose = ssl.Purpose.SERVER_AUTH,
 ) -> None:
-    """Let `context` trust the authorities in a PEM file or in its content.
+    """Make `context` trust the CAs in a PEM bundle, given as `file` or as bytes.
 
-    Without either it trusts those that the machine trusts for `purpose`. Text between the
-    certificates is ignored: bundles have comments in any language.
+    With neither, it trusts the system's CAs for `purpose`. Text between certificates is ignored,
+    since bundles may contain non-ASCII comments.
 
     Raises:
-        OSError: the file cannot be read, or holds no certificate (ssl.SSLError).
+        OSError: the file is unreadable, or contains no certificate (ssl.SSLError).
     """
-    # Python 3.13 also asks for extensions that Go does without, and many authorities leave out.
+    # Python 3.13 requires extensions that Go does not, and that many CAs omit.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if file:
@@ -47,7 +47,7 @@ def trust(
     if pem is None:
         context.load_default_certs(purpose)
         return
-    source = str(file or "the trusted authorities")
+    source = str(file or "the CA bundle")
     certificates = b"\n".join(pem_blocks(pem, source, kind=b"CERTIFICATE"))
     try:
         context.load_verify_locations(cadata=certificates.decode("ascii", "ignore"))

@@ -1,4 +1,4 @@
-"""The URLs of a member: where it listens, and where it says it can be reached."""
+"""Parses the URLs that a member listens on and advertises."""
 
 import ipaddress
 from collections.abc import Sequence
@@ -9,11 +9,11 @@ SCHEMES = ("http", "https", "unix", "unixs")
 
 
 class Url(NamedTuple):
-    """An address as a flag names it; `str()` gives the text back."""
+    """A URL from a flag; `str()` formats it again."""
 
     scheme: str
     host: str
-    """A name, an IPv4 or an IPv6 address without brackets; a path for unix sockets."""
+    """A host name, an IP address without brackets, or the path of a Unix socket."""
     port: int
 
     def __str__(self) -> str:
@@ -24,7 +24,7 @@ class Url(NamedTuple):
 
     @property
     def has_bindable_host(self) -> bool:
-        """Whether a socket can be bound to the host as it stands: an IP address or `localhost`."""
+        """Whether the host is an IP address or `localhost`, as etcd requires for binding."""
         return self.host == "localhost" or _ip(self.host) is not None
 
     @property
@@ -35,10 +35,10 @@ class Url(NamedTuple):
 
 
 def url(text: str) -> Url:
-    """Read one URL.
+    """Parse one URL.
 
     Raises:
-        ValueError: with etcd's text (its client/pkg/types NewURLs).
+        ValueError: it is invalid; the message is that of etcd's `types.NewURLs`.
     """
     text = text.strip()
     parts = urlsplit(text)
@@ -58,24 +58,24 @@ def url(text: str) -> Url:
 
 
 def urls(text: str) -> tuple[Url, ...]:
-    """Read a comma-separated list, sorted, as etcd keeps it.
+    """Parse a comma-separated list of URLs, and sort it as etcd does.
 
     Raises:
-        ValueError: one of them is no URL, or the list is empty.
+        ValueError: a URL is invalid, or the list is empty.
     """
     return tuple(sorted(map(url, text.split(",")), key=str))
 
 
 def url_texts(addresses: Sequence[Url]) -> tuple[str, ...]:
-    """Return the addresses as the texts that travel in a member list."""
+    """Format URLs as they appear in a member list."""
     return tuple(map(str, addresses))
 
 
 def cluster_urls(text: str) -> dict[str, tuple[Url, ...]]:
-    """Read `name=url,name=url`, where a name may repeat; sorted by name.
+    """Parse `name=url,name=url`, where a name may repeat; the result is sorted by name.
 
     Raises:
-        ValueError: one of the URLs is none.
+        ValueError: a URL is invalid.
     """
     members: dict[str, list[Url]] = {}
     for part in filter(None, text.split(",")):

@@ -1,20 +1,20 @@
-"""The release of etcd that this program behaves like, and the form in which it runs."""
+"""The etcd version that kvstore emulates, and whether this installation is compiled."""
 
 from importlib.util import find_spec
 
 ETCD_VERSION = "3.7.4"
 """The version that `/version`, Status and the tools report."""
 ETCD_SERIES = ETCD_VERSION.rpartition(".")[0]
-"""The release without its patches: the cluster's version, and that of the API."""
+"""Major and minor version only: the cluster version and the API version."""
 STORAGE_VERSION = f"{ETCD_SERIES}.0"
 
 
 def is_compiled() -> bool:
-    """Whether the modules that requests pass through are compiled."""
+    """Whether the modules on the request path are compiled with mypyc."""
     found = find_spec("kvstore.wire.protobuf")
     return found is not None and not str(found.origin).endswith(".py")
 
 
 def form() -> str:
-    """Return the word for that in `--version`."""
+    """Describe the kind of build, for `--version`."""
     return "compiled" if is_compiled() else "plain Python"

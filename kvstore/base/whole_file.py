@@ -1,12 +1,12 @@
-"""Writes files that other processes may read at any moment."""
+"""Atomically replaces files that other processes may be reading."""
 
 from pathlib import Path
 
 
 def write_whole(path: Path, content: bytes, *, is_secret: bool = False) -> None:
-    """Write a file: a reader sees the old content or the new one, and never a part.
+    """Replace a file atomically: a reader sees either the old or the new content.
 
-    `is_secret`: only its owner can read it, from the first byte on.
+    With `is_secret`, the file is created readable only by its owner.
     """
     fresh = path.with_name(f"{path.name}.new")
     if is_secret:

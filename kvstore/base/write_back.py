@@ -1,4 +1,4 @@
-"""Writes a large file to the disk in small steps: other files' syncs wait for one step only."""
+"""Flushes a large file in small steps, so that fsyncs of other files wait for one step at most."""
 
 import ctypes
 import mmap
@@ -12,33 +12,36 @@ from kvstore.base.clock import Clock
 from kvstore.base.limits import KIB, MIB
 
 _PIECE_BYTES: Final = 128 * KIB
-"""A sync of the log waits for no more than that of each member."""
+"""A WAL fsync waits for at most one such piece per member on the same disk."""
 _PIECES_MAX: Final = 1000
-"""After each piece the thread takes the interpreter's lock from the loop."""
+"""Limits how often the flushing thread takes the GIL from the event loop."""
 _FIRST_PIECE_BYTES_MAX: Final = 2 * MIB
-"""Of a file that others change meanwhile. Its dirty pages lie apart, and each is a write."""
+"""For a file that is being modified: its dirty pages are scattered, and each costs a write."""
 _DOUBLING_S: Final = 4.0
-"""A slow sync takes larger and larger pieces. They hold up the log, and so those who change the
-file: otherwise there would be more to write at each sync."""
+"""The piece size doubles at this interval.
+
+Larger pieces delay the WAL and so throttle writers, which would otherwise leave more dirty pages
+for each successive sync.
+"""
 _WRITE_AND_WAIT: Final = 1 | 2 | 4
 """SYNC_FILE_RANGE_WAIT_BEFORE, _WRITE and _WAIT_AFTER."""
 _SYNCED_BYTES: Final = 16 * MIB
 _SYNCS_MAX: Final = 100
-"""Each sync makes the disk empty its cache, however little there was to write."""
+"""Each sync flushes the drive's cache, however little was written."""
 _MS_SYNC: Final = 4
 
 
 @cache
 def c_library() -> ctypes.CDLL:
-    """Return the C library. Each loading would make classes, which only the collector frees."""
+    """Return the C library. Cached, because each load creates classes that only the GC frees."""
     return ctypes.CDLL(None, use_errno=True)
 
 
 def write_back(descriptor: int, size: int, *, start: int = 0) -> None:
-    """Write the dirty pages of a file's bytes from `start` up to `size` to the disk.
+    """Write the dirty pages between `start` and `size` to disk, without making them durable.
 
-    They are not durable yet. A sync that finds them all at once keeps the disk busy for a third of
-    a second while the log's syncs wait; this way they wait for one piece.
+    One fsync of all these pages would stall the WAL's fsyncs for its whole duration. This way they
+    wait for one piece at most.
 
     Raises:
         OSError: the disk failed.
@@ -49,11 +52,11 @@ def write_back(descriptor: int, size: int, *, start: int = 0) -> None:
 
 
 def sync_in_steps(descriptor: int, size: int, clock: Clock) -> None:
-    """Make a file's first `size` bytes durable, as they are now, or all if it has less.
+    """Make the current content of a file durable, up to `size` bytes.
 
-    It is open for writing, and not empty. Others may write to it meanwhile: `fdatasync` would write
-    all of that at once, too. Each step is written in pieces and synced right away, so that its sync
-    finds next to nothing.
+    The file must be open for writing and not empty. Other threads may modify it meanwhile, and
+    `fdatasync` would flush all their changes in one burst. Here each step is written in pieces and
+    then synced immediately, so that little is left to sync.
 
     Raises:
         OSError: the disk failed.
@@ -65,7 +68,7 @@ def sync_in_steps(descriptor: int, size: int, clock: Clock) -> None:
     call.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int]
     size = min(size, os.fstat(descriptor).st_size)
     began = clock.monotonic()
-    # The call for part of a file wants an address; `mmap.flush` keeps the interpreter's lock.
+    # `msync` can sync part of a file, but needs an address; `mmap.flush` would hold the GIL.
     with mmap.mmap(descriptor, size) as pages:
         address = ctypes.addressof(ctypes.c_char.from_buffer(pages))
         step = _step(size, _SYNCED_BYTES, _SYNCS_MAX)
@@ -77,7 +80,7 @@ def sync_in_steps(descriptor: int, size: int, clock: Clock) -> None:
 
 
 def piece_bytes(size: int, taken_s: float) -> int:
-    """Return the length of the next pieces of a file whose sync has taken this long so far."""
+    """Return the piece size for a file whose sync has taken `taken_s` seconds so far."""
     piece = min(_step(size, _PIECE_BYTES, _PIECES_MAX), _FIRST_PIECE_BYTES_MAX)
     return min(size, piece << int(taken_s / _DOUBLING_S))
 
@@ -91,7 +94,7 @@ def _write_pieces(descriptor: int, start: int, end: int, piece: int) -> None:
 
 
 def _step(size: int, least: int, steps_max: int) -> int:
-    """Return the length of a step, in whole pages, so that there are not too many."""
+    """Return a page-aligned step size of at least `least` that needs at most `steps_max` steps."""
     return max(least, -(-size // steps_max // mmap.PAGESIZE) * mmap.PAGESIZE)
 
 

@@ -1,4 +1,4 @@
-"""The values that Raft and its member exchange, and what Raft asks of the member."""
+"""The types that Raft shares with its member, and the interface that the member implements."""
 
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
@@ -13,15 +13,15 @@ class EntryKind(IntEnum):
     """The kinds of log entries."""
 
     NOOP = 0
-    """The first entry of every log and of every leadership."""
+    """The first entry of every log, and of every leader's term."""
     COMMAND = 1
     MEMBERSHIP = 2
-    """A whole `Membership`, in force as soon as it is in the log (Raft thesis §4.1)."""
+    """A complete `Membership`, which takes effect as soon as it is appended (thesis §4.1)."""
 
 
-@dataclass(slots=True)  # frozen, it would take three times as long to make one
+@dataclass(slots=True)  # not frozen, which would make construction much slower
 class Entry:
-    """One position of the replicated log."""
+    """One entry of the Raft log."""
 
     index: LogIndex
     term: Term
@@ -30,7 +30,7 @@ class Entry:
 
 
 class Role(Enum):
-    """Raft §5.1."""
+    """The three server states of Raft (§5.1)."""
 
     FOLLOWER = "follower"
     CANDIDATE = "candidate"
@@ -39,13 +39,13 @@ class Role(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Membership:
-    """The voters and learners of a cluster. The newest membership in the log is in force."""
+    """A cluster configuration: its voters and learners. The latest one in the log is in effect."""
 
     voters: frozenset[MemberId] = frozenset()
     learners: frozenset[MemberId] = frozenset()
     peer_urls: Mapping[MemberId, tuple[str, ...]] = field(default_factory=dict)
     removed: frozenset[MemberId] = frozenset()
-    """Ids of members that left. They may never return."""
+    """IDs of removed members, which may never rejoin."""
     joining: frozenset[MemberId] = frozenset()
     """Learners that the leader promotes to voters as soon as they have caught up."""
 
@@ -60,32 +60,32 @@ class Membership:
 
 
 ReadIndexCallback = Callable[[LogIndex | RpcError], None]
-"""Called once, with the index to apply before reading, or with the reason why there is none."""
+"""Called once, with either the index to apply before reading or an error."""
 
 
 class ConsensusHost(Protocol):
-    """What `Raft` calls on the member that drives it, before the member's own call returns."""
+    """The callbacks from `Raft` to the member that drives it. All are synchronous."""
 
     def apply(self, entries: Sequence[Entry]) -> bool:
-        """Apply committed entries, which are durable here, in order and exactly once.
+        """Apply committed, locally durable entries, in order and exactly once.
 
-        False: the host did nothing, and a later turn offers the entries again. After True the host
-        may still be applying them. An exception stops the member.
+        Return False to decline; Raft then offers the entries again later. After returning True, the
+        host may still be applying them. An exception stops the member.
         """
         ...
 
     def send(self, member: MemberId, message: bytes) -> None:
-        """Hand a message of Raft to the peer transport; it may be lost."""
+        """Pass a Raft message to the peer transport, which may drop it."""
         ...
 
     def leader_changed(self, leader: MemberId | None, term: Term) -> None:
-        """The term, or the leader known here, has changed."""
+        """The term or the known leader has changed."""
         ...
 
     def membership_changed(self, membership: Membership) -> None:
-        """The membership in force has changed; the new one may not be committed yet."""
+        """The effective membership has changed; the new one may not be committed yet."""
         ...
 
     def snapshot_wanted(self, member: MemberId) -> None:
-        """The log lacks entries that `member` needs. Repeated until it has caught up."""
+        """`member` needs entries that were compacted. Called repeatedly until it has caught up."""
         ...

@@ -1,4 +1,4 @@
-"""Figure 2, AppendEntries: what a follower does with a leader's entries (§5.3)."""
+"""Figure 2, AppendEntries: how a follower handles the leader's entries (§5.3)."""
 
 from typing import NamedTuple
 
@@ -13,24 +13,24 @@ from kvstore.raft.state import State
 
 
 class Fits(NamedTuple):
-    """The log equals the leader's up to `verified`, once it has `entries`, which are new."""
+    """The check passed: with `entries`, the log matches the leader's up to `verified`."""
 
     verified: LogIndex
     entries: list[Entry]
-    """They replace all from the first of them on."""
+    """The new entries, which replace the log from the first one's index on."""
 
 
 class Misses(NamedTuple):
-    """The message does not fit; the leader is to send from `next_index` on."""
+    """The consistency check failed; the leader should retry from `next_index`."""
 
     next_index: LogIndex
 
 
 class Following:
-    """Takes a leader's messages, and acknowledges what its own disk has.
+    """Appends the leader's entries, and acknowledges those that are durable.
 
-    Invariant: what is acknowledged equals the log of this term's leader, and is durable here. It is
-    computed when it is due, so no answer waits for a sync.
+    Invariant: an acknowledged prefix matches the log of the current term's leader, and is durable
+    locally. The acknowledged index is computed at send time, so no response waits for an fsync.
     """
 
     def __init__(self, state: State, library: Library, pre_votes: PreVotes) -> None:
@@ -38,46 +38,47 @@ class Following:
         self._library = library
         self._pre_votes = pre_votes
         self._verified = (Term(0), LogIndex(0))
-        """(term, highest index known to equal the log of that term's leader)."""
+        """A term, and the highest index known to match the log of that term's leader."""
         self._acknowledged = (Term(0), LogIndex(0))
         self._acknowledged_at = -float("inf")
         self._is_asked = False
 
     def on_append(self, leader: MemberId, append: Append) -> None:
-        """Append the entries that fit and are new."""
+        """Handle AppendEntries: check consistency, then append the new entries."""
         state, journal = self._state, self._state.journal
-        # AppendEntries 1 (§5.1): `Raft` has refused a lower term.
+        # AppendEntries 1 (§5.1): `Raft` has already rejected a lower term.
         self._hear(leader)
         found = compare(journal, append, committed=state.committed)
-        # AppendEntries 2 (§5.3): refuse what follows on an entry that is not here.
+        # AppendEntries 2 (§5.3): reject if the log does not contain the previous entry.
         if isinstance(found, Misses):
             state.send(leader, Reject(state.term, append.sequence, found.next_index))
             return
         if found.entries:
-            # AppendEntries 3 (§5.3): remove entries that conflict, and all behind them.
+            # AppendEntries 3 (§5.3): delete a conflicting entry and all that follow it.
             if found.entries[0].index <= journal.last_index:
                 journal.truncate(found.entries[0].index)
-            # AppendEntries 4: append what is new.
+            # AppendEntries 4: append the new entries.
             for entry in found.entries:
                 journal.append(entry)
         self.verify(found.verified)
-        # AppendEntries 5: commit, but only what was verified against this very leader's log (F7).
+        # AppendEntries 5: advance the commit index, but only over verified entries (F7).
         state.commit(min(append.commit, found.verified))
 
     def on_contact(self, leader: MemberId) -> None:
-        """Answer a leader that has only a snapshot for this member.
+        """Respond to a leader whose log no longer reaches back to this member's.
 
-        The answer counts for the leader's quorum, and tells it when its log reaches far enough
-        again (F10). Committed entries are in every leader's log, so they may be acknowledged.
+        The response counts toward the leader's quorum, and shows the leader when it can resume
+        replication (F10). Committed entries are in every leader's log, so they are safe to
+        acknowledge.
         """
         self._hear(leader)
         self.verify(self._state.committed)
 
     def _hear(self, leader: MemberId) -> None:
-        """Follow the leader of this term, and wait an election timeout for its next message."""
+        """Follow the leader of the current term, and reset the election timer."""
         state = self._state
         if state.is_leader:
-            raise Diverged(f"member {leader:x} leads term {state.term}, as this one does")
+            raise Diverged(f"member {leader:x} and this one both lead term {state.term}")
         self._pre_votes.leader_heard()
         if leader == state.leader and not state.is_told_to_campaign:
             state.election_at = state.now + state.election_timeout()
@@ -87,17 +88,17 @@ class Following:
     # --- the result of AppendEntries ------------------------------------------------------------
 
     def verify(self, index: LogIndex) -> None:
-        """Note that the leader of this term has the same log up to `index`."""
+        """Record that the log matches that of the current term's leader up to `index`."""
         term, (verified_term, known) = self._state.term, self._verified
-        # All leaders have what is committed.
+        # Committed entries are in every leader's log.
         least = known if verified_term == term else self._state.committed
         self._verified = (term, max(index, least))
         self._is_asked = True
 
     def acknowledge(self) -> None:
-        """Tell the leader how far the verified log is durable here, if it does not know.
+        """Send the leader the highest index that is verified and durable, if it has advanced.
 
-        If it does, it is told again when it has sent something, but at most twice a heartbeat.
+        An unchanged index is resent in response to a message, at most twice per heartbeat interval.
         """
         state = self._state
         verified_term, verified = self._verified
@@ -117,10 +118,10 @@ class Following:
 
 
 def compare(journal: Journal, append: Append, *, committed: LogIndex) -> Fits | Misses:
-    """Return how `append`, from the leader of the current term, relates to the log here.
+    """Run the consistency check for an `append` from the leader of the current term.
 
-    A matching entry is never replaced: an older message must not remove entries that a newer one
-    brought. Nothing at or below `committed` is ever replaced.
+    A matching entry is never replaced, so that a delayed message cannot remove entries that a newer
+    one brought. Nothing at or below `committed` is ever replaced.
 
     Raises:
         Diverged: the leader contradicts a committed entry.
@@ -129,7 +130,7 @@ def compare(journal: Journal, append: Append, *, committed: LogIndex) -> Fits | 
     entries = list(append.entries)
     first = journal.first_index
     if previous < first:
-        # At and below the base all is committed, hence equal to any leader's.
+        # Entries up to the base are committed, so they match any leader's.
         skip = first - previous
         if len(entries) < skip:
             return Fits(first, [])
@@ -151,7 +152,7 @@ def compare(journal: Journal, append: Append, *, committed: LogIndex) -> Fits | 
 
 
 def _known_entries(journal: Journal, entries: list[Entry]) -> int:
-    """Return how many of `entries`, from the first on, the log already has."""
+    """Return how many leading `entries` the log already contains."""
     for position, entry in enumerate(entries):
         if journal.term_at(entry.index) != entry.term:
             return position
@@ -161,7 +162,7 @@ def _known_entries(journal: Journal, entries: list[Entry]) -> int:
 def _start_of_term(journal: Journal, index: LogIndex, *, above: LogIndex) -> LogIndex:
     """Return the first index after `above` that has the same term as `index`.
 
-    The leader has another term there, so it can step back over the whole term at once.
+    This conflict hint lets the leader back up over the whole term in one step.
     """
     term = journal.term_at(index)
     while index - 1 > above and journal.term_at(LogIndex(index - 1)) == term:

@@ -1,14 +1,14 @@
-"""What a member must remember: its log, its term and its vote (Raft figure 2, persistent state).
+"""Raft's persistent state (figure 2): the log, the current term and the vote.
 
-The entries are in memory, too; the write-ahead log keeps everything.
+Entries are kept in memory and in the write-ahead log.
 
 Invariants:
-* positions are contiguous: entry k of the list has index `first_index + k`, and the list is never
-  empty; the first entry is the base, which is applied and never replayed;
-* a power cut loses nothing up to `durable_index`; a truncation lowers that at once, so that an
-  acknowledgement never covers entries that are about to be replaced;
-* term and vote are durable when `save_term` returns, and so are all entries before;
-* the membership in force is the newest in the log, else the base's (Raft thesis §4.1).
+* indexes are contiguous: entry k of the list has index `first_index + k`. The list is never empty;
+  its first entry is the base, which is already applied and never replayed;
+* entries up to `durable_index` survive a power loss. A truncation lowers it immediately, so that an
+  acknowledgment never covers entries that are about to be replaced;
+* when `save_term` returns, term, vote and all earlier entries are durable;
+* the effective membership is the latest in the log, or else the base's (thesis §4.1).
 """
 
 from bisect import bisect_right
@@ -25,41 +25,41 @@ from kvstore.wal.write_ahead_log import Recovered, WriteAheadLog
 
 FIRST_INDEX: Final = LogIndex(1)
 _ENTRY_OVERHEAD: Final = 64
-"""Counted for each entry beside its data, so that a bound on bytes also bounds their number."""
+"""Added to each entry's size, so that a limit on bytes also limits the number of entries."""
 
 _STATE_BYTES: Final = 64
-"""The most that a record of the whole state takes, without the membership."""
+"""The maximum size of a WAL state record, excluding the membership."""
 
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """Where the keyspace stands when a member starts."""
+    """The applied position of the keyspace at startup."""
 
     index: LogIndex
     term: Term
     membership: Membership
-    """The one in force at `index`."""
+    """The membership in effect at `index`."""
     generation: int
 
 
 class Journal:
     _log: list[Entry]
     _sequences: list[int]
-    """For each entry, the number of its record in the write-ahead log; 0 if recovered."""
+    """For each entry, the sequence number of its WAL record; 0 for recovered entries."""
     _ends: list[int]
-    """For each entry, the bytes up to its end, counted from an arbitrary start."""
+    """For each entry, the cumulative size up to its end, from an arbitrary origin."""
     _memberships: list[tuple[LogIndex, Membership]]
-    """Memberships, and the entry that put each in force; for the first one, the base."""
-    # Read many times a turn, so kept instead of computed:
+    """Each membership with the index of its entry; the first one has the index of the base."""
+    # Cached, because they are read many times per loop iteration:
     first_index: LogIndex
-    """The base: its term is known, its content is not needed any more."""
+    """The index of the base entry, of which only the term is kept."""
     last_index: LogIndex
-    """The newest entry."""
+    """The index of the last entry."""
     membership: Membership
-    """The membership in force."""
+    """The membership in effect."""
 
     def __init__(self, wal: WriteAheadLog, recovered: Recovered) -> None:
-        """Take over a log that `begin_new` created and `recovered` describes."""
+        """Load the `recovered` state of a WAL that `begin_new` initialized."""
         self._wal = wal
         base = recovered.base
         self._begin(LogIndex(base.index), Term(base.term), decode_membership(base.membership))
@@ -67,21 +67,22 @@ class Journal:
             entry = Entry(LogIndex(index), Term(term), EntryKind(kind), data)
             self._remember(entry, sequence=0)
         self.term = Term(recovered.term)
-        """The newest term that was saved; entries may be of a newer one."""
+        """The last saved term; entries may have a later one."""
         self.vote = MemberId(recovered.vote) if recovered.vote else None
-        """Who got this member's vote in `term`."""
+        """The candidate that this member voted for in `term`."""
         self.durable_index: LogIndex = self.last_index
-        """The last index that a power cut cannot take back."""
+        """The last index that is guaranteed to survive a power loss."""
         self.is_stalled = False
-        """Whether a sync hangs. Changes that would wait for it on the loop are refused meanwhile,
-        as on a full disk."""
+        """Whether an fsync hangs.
+
+        Changes that would block the event loop on it are rejected meanwhile, as on a full disk.
+        """
 
     @staticmethod
     def begin_new(wal: WriteAheadLog, membership: Membership, *, generation: int) -> Recovered:
-        """Begin an empty log durably, with the entry 1 that every log begins with.
+        """Durably initialize an empty WAL with the base entry at index 1.
 
-        `membership` is the whole initial cluster; a member that joins a cluster knows nothing yet,
-        and starts with an empty one.
+        `membership` is the initial cluster, or empty for a member that joins an existing cluster.
         """
         encoded = encode_membership(membership)
         wal.append_reset(FIRST_INDEX, 0, encoded, generation)
@@ -89,30 +90,30 @@ class Journal:
         base = WalBase(FIRST_INDEX, 0, encoded, generation)
         return Recovered(base=base, entries=[], term=0, vote=0, is_new=True, failure="", notes=[])
 
-    # --- questions ------------------------------------------------------------------------------
+    # --- queries --------------------------------------------------------------------------------
 
     @property
     def first_term(self) -> Term:
-        """The base's term."""
+        """The term of the base entry."""
         return self._log[0].term
 
     @property
     def last_term(self) -> Term:
-        """The newest entry's term."""
+        """The term of the last entry."""
         return self._log[-1].term
 
     @property
     def membership_index(self) -> LogIndex:
-        """The entry that put the membership in force, or the base."""
+        """The index of the entry with the effective membership, or that of the base."""
         return self._memberships[-1][0]
 
     @property
     def is_alone(self) -> bool:
-        """Whether no other member may need entries: one that joins gets the whole keyspace."""
+        """Whether this is the only member, so that no entries need to be kept for others."""
         return len(self.membership.members) == 1
 
     def membership_at(self, index: LogIndex) -> Membership:
-        """Return the membership in force at `index`, which is not below the base."""
+        """Return the membership in effect at `index`, which must not be below the base."""
         found = self._memberships[0][1]
         for since, membership in self._memberships:
             if since > index:
@@ -128,14 +129,14 @@ class Journal:
         return None
 
     def bytes_between(self, after: LogIndex, upto: LogIndex) -> int:
-        """Return the bytes of the entries in (`after`, `upto`]."""
+        """Return the total size of the entries in (`after`, `upto`]."""
         first = self.first_index
         return self._ends[upto - first] - self._ends[max(after - first, 0)]
 
     def batch(self, since: LogIndex, bytes_max: int, *, upto: LogIndex) -> list[Entry]:
-        """Return entries from `since` on, up to `upto` and `bytes_max`, but at least one.
+        """Return the entries from `since` to `upto`, limited to `bytes_max` but at least one.
 
-        The cost does not grow with the rest of the log.
+        The cost is independent of the length of the remaining log.
         """
         first = self.first_index
         position = since - first
@@ -145,9 +146,9 @@ class Journal:
         return self._log[position : max(end, position + 1)]
 
     def tail_start(self, upto: LogIndex, limits: Limits) -> LogIndex:
-        """Return how far to compact once the durable keyspace holds all up to `upto`.
+        """Return the index to compact to, given that the keyspace is durable up to `upto`.
 
-        A tail stays for members that do not answer now.
+        Some entries are retained for members that are currently unreachable.
         """
         if self.is_alone:
             return max(upto, self.first_index)
@@ -156,7 +157,7 @@ class Journal:
         )
 
     def trim_point(self, upto: LogIndex, *, entries_max: int, bytes_max: int) -> LogIndex:
-        """Return how far to compact so that the entries kept up to `upto` are within the bounds."""
+        """Return the index to compact to, so that the entries kept up to `upto` fit the limits."""
         first = self.first_index
         position = upto - first
         if position <= 0:
@@ -168,13 +169,13 @@ class Journal:
     # --- changes --------------------------------------------------------------------------------
 
     def append(self, entry: Entry) -> None:
-        """Add the next entry; durable once the log has synced."""
+        """Append the next entry, which becomes durable with the next WAL sync."""
         assert entry.index == self.last_index + 1, "a gap in the log"
         sequence = self._wal.append_entry(entry.index, entry.term, entry.kind, entry.data)
         self._remember(entry, sequence)
 
     def truncate(self, index: LogIndex) -> None:
-        """Remove the entries from `index` on, if there are any: a leader contradicts them."""
+        """Delete the entries from `index` on, which conflict with the leader's log."""
         position = index - self.first_index
         if position >= len(self._log):
             return
@@ -190,10 +191,10 @@ class Journal:
         self.durable_index = min(self.durable_index, self.last_index)
 
     def save_term(self, term: Term, vote: MemberId | None) -> None:
-        """Make term and vote durable, with everything appended before.
+        """Make term and vote durable, along with all entries appended so far.
 
         Raises:
-            StorageFull: the log has no room for them. Do not act on them.
+            StorageFull: the WAL is out of space; the caller must not act on the new term or vote.
         """
         if (term, vote) == (self.term, self.vote):
             return
@@ -204,19 +205,19 @@ class Journal:
         self.note_durable()
 
     def note_durable(self) -> None:
-        """Move `durable_index` up to the last entry that is synced."""
+        """Advance `durable_index` to the last synced entry."""
         known = bisect_right(self._sequences, self._wal.durable_sequence)
         if known:
             self.durable_index = LogIndex(self.first_index + known - 1)
 
     def compact(self, upto: LogIndex) -> None:
-        """Forget the entries below `upto`, which becomes the base."""
+        """Discard the entries below `upto`, which becomes the base."""
         position = upto - self.first_index
         if not 0 < position < len(self._log):
             return
         base_membership = self.membership_at(upto)
         base = self._log[position]
-        # Its data are not needed any more, and may be large.
+        # The base's payload is no longer needed, and may be large.
         self._log[: position + 1] = [Entry(upto, base.term, base.kind, b"")]
         del self._sequences[:position]
         del self._ends[:position]
@@ -228,41 +229,41 @@ class Journal:
     def reset(
         self, index: LogIndex, term: Term, membership: Membership, *, generation: int
     ) -> None:
-        """Begin again at (index, term), durably: a snapshot replaced all that was before.
+        """Durably replace the whole log with a snapshot's base at (`index`, `term`).
 
         Raises:
-            StorageFull: the log has no room for that; nothing was changed.
+            StorageFull: the WAL is out of space; nothing was changed.
         """
         encoded = encode_membership(membership)
         self._make_room(_STATE_BYTES + len(encoded))
         self._wal.append_reset(index, term, encoded, generation)
         self._begin(index, term, membership)
-        self._sync_promise()
+        self._sync_reserved()
         self.durable_index = index
 
     def switch_generation(self, generation: int) -> None:
-        """Name another directory as the keyspace in force, durably; the log stays as it is.
+        """Durably record `generation` as the current keyspace directory; the log is unchanged.
 
         Raises:
-            StorageFull: the log has no room for that; nothing was changed.
+            StorageFull: the WAL is out of space; nothing was changed.
         """
         self._make_room(_STATE_BYTES + len(encode_membership(self._memberships[0][1])))
         self._wal.append_generation(generation)
-        self._sync_promise()
+        self._sync_reserved()
         self.note_durable()
 
     def agree_with(self, applied: Applied) -> None:
-        """Check at start that the log and the keyspace fit, or bring the log up to the keyspace.
+        """At startup, check the log against the keyspace, and reset it if the keyspace is ahead.
 
         Raises:
-            CorruptKeyspace: the log begins after `applied`: the entries between are lost.
+            CorruptKeyspace: the log begins after `applied`, so the entries in between are lost.
         """
         if applied.index < self.first_index:
             raise CorruptKeyspace(
                 f"applied up to {applied.index}, but the log begins at {self.first_index}"
             )
         if self.term_at(applied.index) != applied.term:
-            # A crash fell between two steps of installing a snapshot: the keyspace came first.
+            # A crash interrupted a snapshot installation after the keyspace was replaced.
             self.reset(
                 applied.index, applied.term, applied.membership, generation=applied.generation
             )
@@ -274,8 +275,8 @@ class Journal:
             raise StorageFull("the log cannot be written: an earlier sync has not returned")
         self._wal.make_room(data_bytes)
 
-    def _sync_promise(self) -> None:
-        """Sync records that cannot be taken back; there was room for them a moment ago."""
+    def _sync_reserved(self) -> None:
+        """Sync records that cannot be rolled back, and whose space has just been reserved."""
         try:
             self._wal.sync()
         except StorageFull as problem:

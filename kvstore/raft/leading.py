@@ -1,7 +1,6 @@
 """Figure 2, Rules for Servers: what a leader does (§5.3, §5.4)."""
 
 from collections.abc import Callable, Sequence
-from typing import Final
 
 from kvstore.base.errors import NotLeader, ProtocolError
 from kvstore.base.ids import LogIndex, MemberId, Term
@@ -11,15 +10,13 @@ from kvstore.raft.messages import HEARTBEAT_SEQUENCE, Ack, Append, Contact, Reje
 from kvstore.raft.state import State
 from kvstore.raft.transfer import Transfer
 
-_new: Final = tuple.__new__
-"""Makes a named tuple in a third of the time that calling its class takes."""
-
 
 class Leading:
-    """Sends entries to the other members, and commits what a majority has.
+    """Replicates entries to the other members, and commits those that a majority has.
 
-    Invariant: in one term, the bytes sent to a member beyond what it acknowledged, or beyond where
-    sending to it last began, stay below the window plus one message.
+    Flow control invariant: within a term, the bytes in flight to a member stay below the window
+    plus one message. They are counted from its match index, or from where replication to it last
+    restarted.
     """
 
     def __init__(self, state: State, transfer: Transfer, limits: Limits) -> None:
@@ -28,35 +25,35 @@ class Leading:
         self._window_bytes = limits.peer_window_bytes
         self._message_bytes = limits.peer_frame_bytes_max
         self.is_announcement_due = False
-        """Whether somebody waits for the commit index, which the next turn is to send."""
+        """Whether a follower is waiting for the commit index, which must be sent promptly."""
         self._term = Term(0)
-        """The term in which all that follows was sent."""
+        """The term that the following fields belong to."""
         self._sequence = 0
-        """Grows with each round of sending; a `Reject` echoes it."""
+        """Incremented for each round of sending; a `Reject` echoes it."""
         self._started_at: dict[MemberId, LogIndex] = {}
-        """For each member, the entry after which sending to it last began."""
+        """For each member, the index after which replication last restarted."""
         self._announced: dict[MemberId, LogIndex] = {}
-        """The commit index that each member was last sent."""
+        """The commit index last sent to each member."""
         self._rejected_at: dict[MemberId, int] = {}
-        """The newest round when each member's last reject was taken."""
+        """For each member, the sequence number at the time its last rejection was handled."""
 
-    # --- Leaders 1 (§5.2): send a heartbeat once elected, and again whenever it is due ------------
+    # --- Leaders 1 (§5.2): send heartbeats upon election, and then periodically -------------------
 
     def beat(self) -> None:
-        """Send something to every reachable member."""
+        """Send a heartbeat to every reachable member."""
         state = self._state
         state.heartbeat_at = state.now + state.timing.heartbeat_s
         for member in self.send(is_heartbeat=True, announces_commit=True):
             state.send(member, Contact(state.term))
             state.host.snapshot_wanted(member)
 
-    # --- Leaders 2 (§5.3): append what the member proposes; it answers once it has applied it -----
+    # --- Leaders 2 (§5.3): append proposals; the member responds after applying them --------------
 
     def append(self, kind: EntryKind, data: bytes) -> LogIndex:
-        """Append an entry; it leaves for the others with the next `send`.
+        """Append an entry, which the next `send` replicates.
 
         Raises:
-            NotLeader: this member does not lead, or is handing its leadership over.
+            NotLeader: this member is not the leader, or is transferring leadership.
         """
         state = self._state
         if not state.is_leader or self._transfer.is_under_way:
@@ -68,13 +65,13 @@ class Leading:
     # --- Leaders 3 (§5.3): send each member the entries from its next index on --------------------
 
     def send(self, *, is_heartbeat: bool, announces_commit: bool) -> list[MemberId]:
-        """Send each reachable member what it lacks, as far as its window allows.
+        """Send each reachable member its missing entries, as far as its window allows.
 
-        One that lacks nothing gets an empty append for a heartbeat, or if `announces_commit` and it
-        has not been sent the commit index. Members at the same position share the bytes. One with
-        entries in flight also gets a heartbeat that can overtake them.
+        A member that is up to date gets an empty append as a heartbeat, or if `announces_commit` is
+        set and its commit index is stale. Members at the same position share the encoded message. A
+        member with entries in flight also gets a heartbeat that may overtake them.
 
-        Returns the members that need a snapshot: the log does not reach back to where they are.
+        Returns the members that need a snapshot, because their next entry has been compacted.
         """
         state, journal = self._state, self._state.journal
         commit, next_index, announced = state.commit_index, state.next_index, self._announced
@@ -83,7 +80,7 @@ class Leading:
             self._started_at, self._rejected_at = {}, {}
             announced = self._announced = {}
         if not is_heartbeat and not self.is_due(announces_commit=announces_commit):
-            return []  # as in most turns
+            return []  # the common case
         first, last = journal.first_index, journal.last_index
         self._sequence += 1
         encoded: dict[LogIndex, tuple[bytes, LogIndex]] = {}
@@ -122,7 +119,7 @@ class Leading:
     def _send_heartbeat(self, member: MemberId) -> None:
         """Send a heartbeat that does not depend on the entries in flight.
 
-        It follows the last entry that `member` has acknowledged, and commits up to that at most.
+        Its previous index is the member's match index, so it commits no further than that.
         """
         state = self._state
         match = state.matches[member]
@@ -134,7 +131,7 @@ class Leading:
             state.send(member, heartbeat)
 
     def on_ack(self, sender: MemberId, ack: Ack) -> None:
-        """If successful: move the member's next index and match index up."""
+        """Handle a successful AppendEntries: advance the member's match index and next index."""
         state, acked = self._state, ack.match_index
         if not state.is_leader or sender not in state.matches:
             return
@@ -142,14 +139,14 @@ class Leading:
             raise ProtocolError(f"member {sender:x} acknowledges {acked}, which was never sent")
         state.heard_at[sender] = state.now
         state.matches[sender] = max(state.matches[sender], acked)
-        # Never back: entries under way beyond the acknowledged index are not sent again (F8).
+        # Never decrease it, so that entries in flight are not sent again (F8).
         state.next_index[sender] = max(state.next_index[sender], LogIndex(acked + 1))
 
     def on_reject(self, sender: MemberId, reject: Reject) -> None:
-        """If the entries did not fit: move the member's next index back, and send again.
+        """Handle a rejected AppendEntries: move the member's next index back, to retry from there.
 
-        One lost or conflicting message makes the member reject all that was in flight behind it:
-        only the first of these rejects may move the next index.
+        After one lost or conflicting message, the member also rejects all those in flight behind
+        it. Only the first of these rejections may move the next index.
         """
         state = self._state
         if not state.is_leader or sender not in state.matches:
@@ -164,11 +161,11 @@ class Leading:
         state.next_index[sender] = LogIndex(following)
 
     def begin_again(self, member: MemberId) -> None:
-        """Count nothing that was sent to `member` so far as in flight."""
+        """Reset flow control for `member`: nothing sent so far counts as in flight."""
         self._started_at.pop(member, None)
 
     def is_due(self, *, announces_commit: bool) -> bool:
-        """Whether a reachable member lacks entries, or the commit index, which it was not sent."""
+        """Whether a reachable member needs entries or, optionally, the commit index."""
         state = self._state
         last, commit, next_index = state.journal.last_index, state.commit_index, state.next_index
         for member in state.reachable:
@@ -179,14 +176,15 @@ class Leading:
         return False
 
     def _encode(self, following: LogIndex, entries: list[Entry]) -> bytes:
-        # Even without entries it names the position before, so that a lost message is noticed.
+        # Even an empty append carries the previous index, so that a lost message is detected.
         state, previous = self._state, LogIndex(following - 1)
         previous_term = state.journal.term_at(previous)
         assert previous_term is not None, "the member needs a snapshot"
-        position = (self._sequence, previous, previous_term)
-        return encode(_new(Append, (state.term, state.commit_index, *position, entries)))
+        return encode(
+            Append(state.term, state.commit_index, self._sequence, previous, previous_term, entries)
+        )
 
-    # --- Leaders 4 (§5.3, §5.4): commit what a majority has ---------------------------------------
+    # --- Leaders 4 (§5.3, §5.4): commit entries that a majority has -------------------------------
 
     def commit(self) -> None:
         """Commit the entries that are durable on a majority."""
@@ -201,16 +199,16 @@ class Leading:
             leader_commit(durable_on, known=known, term=state.term, term_at=journal.term_at)
         )
 
-    # --- the commit index, for followers ----------------------------------------------------------
+    # --- propagating the commit index -------------------------------------------------------------
 
     @property
     def announced_commit(self) -> LogIndex:
-        """The commit index that every reachable member was sent; 0 if there is none."""
+        """The lowest commit index sent to any reachable member; 0 if none is reachable."""
         sent = [self._announced.get(member, LogIndex(0)) for member in self._state.reachable]
         return min(sent, default=LogIndex(0))
 
     def announce_soon(self) -> None:
-        """Send the commit index in this turn, unless every reachable member has it."""
+        """Schedule sending the commit index, unless every reachable member already has it."""
         if self.announced_commit < self._state.commit_index:
             self.is_announcement_due = True
 
@@ -227,10 +225,10 @@ def leader_commit(
     term: Term,
     term_at: Callable[[LogIndex], Term | None],
 ) -> LogIndex:
-    """Return the new commit index, which is at least `known`; `term_at` is the log's.
+    """Return the new commit index, at least `known`; `term_at` looks up terms in the log.
 
-    An entry of an older term is committed only by a later one of the leader's own term (§5.4.2,
-    figure 8).
+    An entry of an earlier term is only committed indirectly, by a later entry of the leader's own
+    term (§5.4.2, figure 8).
     """
     if not durable_on:
         return known

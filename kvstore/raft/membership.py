@@ -1,8 +1,8 @@
-"""The bytes of a `Membership`, and which changes of it are safe.
+"""The encoding of a `Membership`, and the rules for safe membership changes.
 
-A membership entry holds the whole configuration, so that none needs the ones before it. It is in
-force as soon as it is in the log (Raft thesis §4.1); with one voter added or removed at a time, any
-majority of the old configuration meets any majority of the new one.
+A membership entry holds the whole configuration, not a delta. It takes effect as soon as it is
+appended (thesis §4.1). Voters are added or removed one at a time, so any majority of the old
+configuration overlaps any majority of the new one.
 """
 
 from struct import Struct, error
@@ -12,9 +12,9 @@ from kvstore.base.ids import MemberId
 from kvstore.raft.consensus import Membership
 
 _FORMAT = 2
-_HEAD = Struct("<BIIIII")
-_HEAD_1 = Struct("<BIIII")
-"""The head in format 1, which has no joining members."""
+_HEADER = Struct("<BIIIII")
+_HEADER_1 = Struct("<BIIII")
+"""The header of format 1, which has no joining members."""
 _ID = Struct("<Q")
 _URLS = Struct("<QI")
 _LENGTH = Struct("<I")
@@ -22,9 +22,9 @@ _VOTERS_CHANGED_MAX = 1
 
 
 def encode_membership(membership: Membership) -> bytes:
-    """Return the bytes of `membership`; equal memberships give equal bytes."""
+    """Encode `membership` deterministically."""
     parts = [
-        _HEAD.pack(
+        _HEADER.pack(
             _FORMAT,
             len(membership.voters),
             len(membership.learners),
@@ -57,7 +57,7 @@ def decode_membership(data: bytes) -> Membership:
 
 
 def problem_with_change(old: Membership, new: Membership) -> str | None:
-    """Return why going from `old` to `new` in one step is not safe, or None if it is."""
+    """Return why changing from `old` to `new` in one step is unsafe, or None if it is safe."""
     if not new.voters:
         return "no voter would be left"
     if new.voters & (new.learners | new.joining) or new.joining - new.learners:
@@ -72,7 +72,7 @@ def problem_with_change(old: Membership, new: Membership) -> str | None:
 
 
 class _Reader:
-    """Takes an encoded membership apart, front to back."""
+    """A sequential parser of an encoded membership."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -80,10 +80,10 @@ class _Reader:
 
     def membership(self) -> Membership:
         if self._data[:1] == b"\x01":
-            _, voters, learners, removed, with_urls = self._take(_HEAD_1)
+            _, voters, learners, removed, with_urls = self._take(_HEADER_1)
             joining = 0
         else:
-            file_format, voters, learners, removed, with_urls, joining = self._take(_HEAD)
+            file_format, voters, learners, removed, with_urls, joining = self._take(_HEADER)
             if file_format != _FORMAT:
                 raise ProtocolError(f"membership of unknown format {file_format}")
         result = Membership(

@@ -1,8 +1,8 @@
-"""The messages of Raft, and their bytes. Decoding never runs code (no pickle).
+"""Raft's messages and their wire format. Decoding never executes code (no pickle).
 
-A message is one byte of kind, then fixed little-endian fields; an `Append` ends with its entries.
-The sender is known from the link. `term` is always the sender's current term: a receiver follows a
-higher one, and does not act on messages of a lower one (Raft figure 2, rules for servers).
+A message is one kind byte followed by fixed little-endian fields; an `Append` ends with its
+entries. The link identifies the sender. `term` is always the sender's current term: the receiver
+adopts a higher term, and does not act on messages of a lower one (figure 2, Rules for Servers).
 """
 
 from collections.abc import Callable, Sequence
@@ -16,36 +16,36 @@ from kvstore.raft.consensus import Entry, EntryKind
 from kvstore.raft.membership import decode_membership
 
 HEARTBEAT_SEQUENCE: Final = 0
-"""Marks an empty append that follows an acknowledged entry, and so fits whenever it arrives."""
+"""Marks an empty append at the follower's match index, which is valid in any arrival order."""
 
 
 class Append(NamedTuple):
-    """Entries that follow (`previous_index`, `previous_term`), or none: a heartbeat (Raft §5.3)."""
+    """AppendEntries (§5.3): the entries after `previous_index`, or none for a heartbeat."""
 
     term: Term
     commit: LogIndex
     sequence: int
-    """Grows with each round of sending; a `Reject` echoes it. Or `HEARTBEAT_SEQUENCE`."""
+    """The leader's send round, which a `Reject` echoes, or `HEARTBEAT_SEQUENCE`."""
     previous_index: LogIndex
     previous_term: Term
     entries: Sequence[Entry]
 
 
 class Contact(NamedTuple):
-    """The leader is alive, but its log has no entry that the receiver is known to have."""
+    """A heartbeat without a log position, for a member whose match index was compacted."""
 
     term: Term
 
 
 class Ack(NamedTuple):
-    """The sender's log is durable up to `match_index`, and equals that of this term's leader."""
+    """AppendEntries succeeded: the log is durable and matches the leader's up to `match_index`."""
 
     term: Term
     match_index: LogIndex
 
 
 class Reject(NamedTuple):
-    """The append with `echo` does not fit; send from `next_index` on."""
+    """AppendEntries with sequence `echo` failed; the leader should retry from `next_index`."""
 
     term: Term
     echo: int
@@ -53,7 +53,7 @@ class Reject(NamedTuple):
 
 
 class VoteRequest(NamedTuple):
-    """Raft §5.2, §5.4.1."""
+    """RequestVote (§5.2, §5.4.1)."""
 
     term: Term
     last_index: LogIndex
@@ -61,13 +61,13 @@ class VoteRequest(NamedTuple):
 
 
 class Vote(NamedTuple):
-    """A granted vote; a refusal is not sent."""
+    """A granted vote. Rejections are not sent."""
 
     term: Term
 
 
 class PreVoteRequest(NamedTuple):
-    """Would you vote for me in the term after `term`? (Raft thesis §9.6)."""
+    """Asks whether the receiver would vote for the sender in the next term (thesis §9.6)."""
 
     term: Term
     last_index: LogIndex
@@ -75,48 +75,48 @@ class PreVoteRequest(NamedTuple):
 
 
 class PreVote(NamedTuple):
-    """The answer to a `PreVoteRequest` sent in term `asked`."""
+    """The response to a `PreVoteRequest` that was sent in `request_term`."""
 
     term: Term
-    asked: Term
+    request_term: Term
     granted: bool
 
 
 class StaleTerm(NamedTuple):
-    """Your message was of an older term than mine."""
+    """The response to a message of an earlier term, which carries the current term."""
 
     term: Term
 
 
 class TimeoutNow(NamedTuple):
-    """Campaign at once: leadership is handed to you (Raft thesis §3.10)."""
+    """Makes the target of a leadership transfer campaign immediately (thesis §3.10)."""
 
     term: Term
 
 
 class ReadPing(NamedTuple):
-    """Do you still follow me in this term? (Raft thesis §6.4)."""
+    """The leader's request to confirm its leadership for a ReadIndex round (thesis §6.4)."""
 
     term: Term
     round: int
 
 
 class ReadPong(NamedTuple):
-    """Yes: the sender is in `term` as well."""
+    """The response to a `ReadPing`: the sender is still in `term`."""
 
     term: Term
     round: int
 
 
 class ReadRequest(NamedTuple):
-    """A follower asks the leader for a read index."""
+    """A follower's request for a read index."""
 
     term: Term
     request: int
 
 
 class ReadReply(NamedTuple):
-    """Apply up to `read_index`, then read."""
+    """The response to a `ReadRequest`: the follower may read once it has applied `read_index`."""
 
     term: Term
     request: int
@@ -163,22 +163,22 @@ _FIXED: dict[type[PeerMessage], tuple[int, str]] = {
     ReadRequest: (13, "QQ"),
     ReadReply: (14, "QQQ"),
 }
-"""For each message, its kind and the format of its fields."""
+"""The kind byte and the struct format of each fixed-size message."""
 _PACK: Final[dict[type[PeerMessage], Callable[..., bytes]]] = {
     message_type: partial(Struct(f"<B{fields}").pack, kind)
     for message_type, (kind, fields) in _FIXED.items()
 }
-_UNPACK: Final[dict[int, tuple[type[PeerMessage], Callable[[bytes], tuple[object, ...]]]]] = {
+_UNPACK: Final[
+    dict[int, tuple[Callable[..., PeerMessage], Callable[[bytes], tuple[object, ...]]]]
+] = {
     kind: (message_type, Struct(f"<x{fields}").unpack)
     for message_type, (kind, fields) in _FIXED.items()
 }
-_new: Final = tuple.__new__
-"""Makes a message in a third of the time that calling its class takes."""
 _ENTRY_KINDS: Final = {int(kind): kind for kind in EntryKind}
 
 
 def encode(message: PeerMessage) -> bytes:
-    """Return the bytes of `message`."""
+    """Encode `message` for the wire."""
     if isinstance(message, Append):
         return _encode_append(message)
     return _PACK[type(message)](*message)
@@ -186,12 +186,12 @@ def encode(message: PeerMessage) -> bytes:
 
 def _encode_append(append: Append) -> bytes:
     term, commit, sequence, previous_index, previous_term, entries = append
-    head = _APPEND.pack(
+    header = _APPEND.pack(
         _APPEND_KIND, term, commit, sequence, previous_index, previous_term, len(entries)
     )
     if not entries:
-        return head
-    parts = [head]
+        return header
+    parts = [header]
     for entry in entries:
         data = entry.data
         parts.append(_ENTRY.pack(entry.index, entry.term, entry.kind, len(data)))
@@ -200,10 +200,10 @@ def _encode_append(append: Append) -> bytes:
 
 
 def may_overtake(data: bytes) -> bool:
-    """Whether an encoded message may arrive before entries that were sent earlier.
+    """Whether an encoded message may be delivered ahead of entries that were sent earlier.
 
-    Raft is safe in any order. But an append that arrives before its predecessor is rejected, and
-    all entries in flight are sent again.
+    Raft is safe under any reordering. But an append that arrives before its predecessor is
+    rejected, and all entries in flight must then be sent again.
     """
     return data[0] != _APPEND_KIND or data.startswith(_HEARTBEAT_SEQUENCE_BYTES, _SEQUENCE_OFFSET)
 
@@ -223,7 +223,7 @@ def decode(data: bytes) -> PeerMessage:
         if kind not in _UNPACK:
             raise ProtocolError(f"Raft message of unknown kind {kind}")
         message_type, unpack = _UNPACK[kind]
-        return _new(message_type, unpack(data))
+        return message_type(*unpack(data))
     except error as problem:
         raise ProtocolError(f"malformed Raft message of kind {kind}: {problem}") from problem
 
@@ -245,9 +245,9 @@ def _decode_append(data: bytes) -> Append:
         end = offset + length
         entry = Entry(entry_index, entry_term, _ENTRY_KINDS[kind], data[offset:end])
         if entry.kind is EntryKind.MEMBERSHIP:
-            decode_membership(entry.data)  # refused here: once in the log, it is in force
+            decode_membership(entry.data)  # validate now: it takes effect once appended
         entries.append(entry)
         offset = end
     if offset != len(data):
         raise ProtocolError("append of the wrong length")
-    return _new(Append, (term, commit, sequence, previous_index, previous_term, entries))
+    return Append(term, commit, sequence, previous_index, previous_term, entries)

@@ -1,7 +1,7 @@
-"""Pre-vote (thesis §9.6): a member that would not be elected leaves the term alone.
+"""Pre-Vote (thesis §9.6): a member that could not win an election does not increment its term.
 
-Before a member raises its term it asks the others whether they would vote for it. So a member that
-was cut off, or whose log is old, deposes nobody.
+Before campaigning, a member asks the voters whether they would vote for it. So a member that was
+partitioned, or whose log is behind, cannot disrupt the current leader.
 """
 
 from kvstore.base.ids import MemberId, Term
@@ -10,10 +10,10 @@ from kvstore.raft.state import State
 
 
 class PreVotes:
-    """Asks the voters, in rounds, whether they would vote for this member.
+    """Runs Pre-Vote rounds, and responds to those of other members.
 
-    A round belongs to the term in which it began. It is repeated until it is won or a leader is
-    heard.
+    A round belongs to the term in which it began. It is retried until it is won, or a leader makes
+    contact.
     """
 
     def __init__(self, state: State) -> None:
@@ -25,24 +25,24 @@ class PreVotes:
         self._retry_at = 0.0
 
     def leader_heard(self) -> None:
-        """End the round: a leader is alive."""
+        """Record a message from the leader, and cancel the current round."""
         self._leader_heard_at = self._state.now
         self.end()
 
     def end(self) -> None:
-        """Forget the round."""
+        """Cancel the current round."""
         self._term = None
         self._is_won = False
 
     def take_win(self) -> bool:
-        """Whether a round of this term is won. A win is used once."""
+        """Return whether a round was won in this term, and consume the result."""
         if not self._is_won or self._term != self._state.term:
             return False
         self.end()
         return True
 
     def advance(self) -> None:
-        """Ask the voters, or ask again, if it is time and a majority can be reached."""
+        """Start or retry a round, if one is due and a majority is reachable."""
         state = self._state
         term, journal = state.term, state.journal
         is_early = self._term == term and state.now < self._retry_at
@@ -56,7 +56,7 @@ class PreVotes:
             state.send(member, PreVoteRequest(term, journal.last_index, journal.last_term))
 
     def on_request(self, sender: MemberId, request: PreVoteRequest) -> None:
-        """Grant it if this member would vote for `sender`, and hears no other leader."""
+        """Grant the request if this member would vote for `sender` and has no other live leader."""
         state, journal = self._state, self._state.journal
         follows_another = (
             state.leader is not None
@@ -72,13 +72,13 @@ class PreVotes:
             and is_up_to_date
             and not state.is_leader
             and not follows_another
-            and not journal.is_stalled  # it could not save the vote
+            and not journal.is_stalled  # a real vote could not be saved
         )
         state.send(sender, PreVote(state.term, request.term, granted))
 
     def on_answer(self, sender: MemberId, answer: PreVote) -> None:
-        """Count it, if it answers the round under way."""
+        """Count a granted pre-vote, if it belongs to the current round."""
         state = self._state
-        if answer.granted and answer.asked == self._term:
+        if answer.granted and answer.request_term == self._term:
             self._granted.add(sender)
             self._is_won = state.journal.membership.has_majority(self._granted | {state.me})

@@ -1,12 +1,14 @@
-"""pysyncobj behind one door: it holds elections. The only module that knows the library's names.
+"""The adapter for pysyncobj, which runs the elections. No other module uses the library.
 
-The library campaigns, grants votes, makes leaders, follows them, and makes a leader without a
-quorum step down. It does so to a member's `State`, which properties show to it under its own names.
-It is asked by the methods of `Library`, and asks nothing back. Its log, commit index, transport,
-journals, serializer, compaction, membership changes, command queue and pickling are not used.
+The library campaigns, grants votes, switches to leader or follower, and makes a leader without a
+quorum step down. It operates on the member's `State`, which properties expose under the library's
+own attribute names. Raft calls it only through the methods of `Library`. Its log, commit index,
+transport, journals, serializer, compaction, membership changes, command queue and pickling are not
+used.
 
-Overriding works because mangling is textual: the library's `self.__name` is `self._SyncObj__name`,
-which a subclass may define. So any other version or source is refused at import.
+Private members can be overridden because name mangling is textual: the library's `self.__name` is
+`self._SyncObj__name`, which a subclass may define. That depends on the exact source, so any other
+version is rejected at import.
 """
 # ruff: noqa: N802 - the library's names
 
@@ -45,7 +47,7 @@ _PRIVATE_METHODS = (
 )
 _ROLES = (Role.FOLLOWER, Role.CANDIDATE, Role.LEADER)
 _ENORMOUS = 10**12
-"""For the library's settings that must never take effect."""
+"""A value for settings of the library that must never trigger."""
 
 
 class UnsupportedLibrary(RuntimeError):
@@ -67,27 +69,27 @@ check_library(library.VERSION, Path(library.__file__).read_bytes(), library.Sync
 
 
 class _Step:
-    """The instant of the step under way.
+    """The time of the current Raft step.
 
-    The library asks a module global for the time. Time stands still during a step, so any number
-    of members, each with a clock of its own, can share one thread.
+    The library reads the time through a module global. Time is frozen during a step, so any number
+    of members, each with its own clock, can share one thread.
     """
 
     now: ClassVar[float] = 0.0
 
 
 library.monotonicTime = lambda: _Step.now
-library.createJournal = lambda log: log  # ours comes ready-made through the settings
+library.createJournal = lambda log: log  # the settings already carry a journal object
 
 
 class _Peer(int, Node):
-    """A member's id as a node of the library; equal to the id, also as a key."""
+    """A member ID as a pysyncobj node; it compares and hashes like the ID."""
 
 
 class _Log:
-    """The journal, as the library's own journals look.
+    """Presents the `Journal` with the interface of pysyncobj's journals.
 
-    The library looks at the last entry alone, and adds the one with which a leadership begins.
+    The library only reads the last entry, and appends a new leader's no-op entry.
     """
 
     def __init__(self, journal: Journal) -> None:
@@ -102,7 +104,7 @@ class _Log:
         return None, self._journal.last_index, self._journal.last_term
 
     def add(self, _: bytes, index: LogIndex, term: Term) -> None:
-        """Append a leader's first entry."""
+        """Append a new leader's no-op entry."""
         self._journal.append(Entry(index, term, EntryKind.NOOP, b""))
 
     def setCurrentTerm(self, term: Term, vote: MemberId | None) -> None:
@@ -118,21 +120,21 @@ class _Log:
         return self._journal.last_index
 
     def setRaftCommitIndex(self, index: LogIndex) -> None:
-        """Keep nothing: see `Library._SyncObj__raftCommitIndex`."""
+        """Do nothing; see `Library._SyncObj__raftCommitIndex`."""
 
     def onOneSecondTimer(self) -> None:
-        """Do nothing: durability has no timer."""
+        """Do nothing: the journal is not flushed by a timer."""
 
 
-class _Outlet(Transport):
-    """Sends the two kinds of messages that the library sends itself."""
+class _VoteTransport(Transport):
+    """A pysyncobj transport for vote requests and votes, the only messages that it sends."""
 
     def __init__(self, state: State) -> None:
         super().__init__(None, None, [])
         self._state = state
 
     def send(self, node: Node, message: dict[str, object]) -> bool:
-        """Translate a message; term and vote are durable by now (F1)."""
+        """Translate and send a message; term and vote are already durable (F1)."""
         member = MemberId(node.id)
         match message:
             case {
@@ -151,11 +153,11 @@ class _Outlet(Transport):
 
 class _NoPoller:
     def poll(self, timeout: float) -> None:
-        """Do nothing: the member's loop waits for sockets."""
+        """Do nothing: the member's event loop polls the sockets."""
 
 
-def _kept(name: str) -> property:
-    """Return a property that keeps an attribute of the library in `State`."""
+def _state_property(name: str) -> property:
+    """Return a property that stores an attribute of the library in `State`."""
 
     def read(part: "Library") -> object:
         return getattr(part.state, name)
@@ -166,8 +168,8 @@ def _kept(name: str) -> property:
     return property(read, write)
 
 
-def _members(name: str) -> property:
-    """Return a property that shows members kept in `State` to the library, as its own nodes."""
+def _nodes_property(name: str) -> property:
+    """Return a property that exposes member IDs in `State` as pysyncobj nodes."""
 
     def read(part: "Library") -> dict[_Peer, None]:
         return dict.fromkeys(map(_Peer, getattr(part.state, name)))
@@ -179,10 +181,10 @@ def _members(name: str) -> property:
 
 
 class Library(library.SyncObj):
-    """One member's library, for as long as the member lives."""
+    """One member's pysyncobj instance, reduced to elections."""
 
     def __init__(self, state: State) -> None:
-        """Begin as a follower; the library's constructor asks `state` for an election timeout."""
+        """Start as a follower; the base class draws an election timeout from `state`."""
         self.state = state
         _Step.now = state.now
         super().__init__(
@@ -190,26 +192,26 @@ class Library(library.SyncObj):
             [],
             _settings(state.journal, state.timing),
             nodeClass=_Peer,
-            transport=_Outlet(state),
+            transport=_VoteTransport(state),
         )
         self._poller = _NoPoller()
 
     def __dir__(self) -> list[str]:
-        """Return nothing: the library would read each attribute to find replicated methods."""
+        """Return no names, or the library would read each attribute to find replicated methods."""
         return []
 
-    # --- what the rules ask for -----------------------------------------------------------------
+    # --- called by Raft -------------------------------------------------------------------------
 
     def campaign(self) -> None:
-        """Raise the term, vote for this member, and ask the others; one that is alone leads."""
+        """Increment the term and request votes; a sole voter wins immediately."""
         self._tick()
 
     def check_quorum(self) -> None:
-        """As the leader, step down if no majority has answered for an election timeout."""
+        """As the leader, step down if no majority has responded for an election timeout."""
         self._tick()
 
     def judge_vote_request(self, candidate: MemberId, request: VoteRequest) -> None:
-        """Vote for `candidate` if this member has not voted in the term, and its log is as new."""
+        """Vote for `candidate` if its log is up-to-date and this member's vote is still free."""
         self._receive(
             candidate,
             "request_vote",
@@ -219,16 +221,16 @@ class Library(library.SyncObj):
         )
 
     def lead(self) -> None:
-        """Become the leader of this term, with a first entry in the log."""
+        """Become the leader of the current term, and append a no-op entry."""
         _Step.now = self.state.now
         self._SyncObj__onBecomeLeader()
 
     def follow(self, leader: MemberId, term: Term) -> None:
-        """Follow the leader of `term`, and wait an election timeout for its next message."""
+        """Follow the leader of `term`, and reset the election timer."""
         self._receive(leader, "append_entries", term=term, commit_index=0)
 
     def take_over(self, leader: MemberId, term: Term) -> None:
-        """Campaign in the next turn, if it is this member's leader that asks for it."""
+        """Handle TimeoutNow: expire the election timer if the sender is the current leader."""
         self._receive(leader, "timeout_now", term=term)
 
     def _tick(self) -> None:
@@ -239,18 +241,18 @@ class Library(library.SyncObj):
         _Step.now = self.state.now
         self._SyncObj__onMessageReceived(_Peer(sender), {"type": kind, **fields})
 
-    # --- the state, kept in `State` --------------------------------------------------------------
+    # --- attributes stored in `State` -----------------------------------------------------------
 
-    _SyncObj__raftCurrentTerm = _kept("term")
-    _SyncObj__noopIDx = _kept("first_own_index")
-    _SyncObj__raftNextIndex = _kept("next_index")
-    _SyncObj__raftMatchIndex = _kept("matches")
-    _SyncObj__lastResponseTime = _kept("heard_at")
-    _SyncObj__raftElectionDeadline = _kept("election_at")
-    _SyncObj__transferInProgress = _kept("is_told_to_campaign")
-    _SyncObj__newAppendEntriesTime = _kept("heartbeat_at")
-    _SyncObj__otherNodes = _members("other_voters")
-    _SyncObj__readonlyNodes = _members("listeners")
+    _SyncObj__raftCurrentTerm = _state_property("term")
+    _SyncObj__noopIDx = _state_property("first_own_index")
+    _SyncObj__raftNextIndex = _state_property("next_index")
+    _SyncObj__raftMatchIndex = _state_property("matches")
+    _SyncObj__lastResponseTime = _state_property("heard_at")
+    _SyncObj__raftElectionDeadline = _state_property("election_at")
+    _SyncObj__transferInProgress = _state_property("is_told_to_campaign")
+    _SyncObj__newAppendEntriesTime = _state_property("heartbeat_at")
+    _SyncObj__otherNodes = _nodes_property("other_voters")
+    _SyncObj__readonlyNodes = _nodes_property("listeners")
 
     @property
     def _SyncObj__raftState(self) -> int:
@@ -274,31 +276,31 @@ class Library(library.SyncObj):
 
     @_SyncObj__votedForNodeId.setter
     def _SyncObj__votedForNodeId(self, vote: MemberId | None) -> None:
-        """Do nothing: the library gives the journal each vote right after it."""
+        """Do nothing: the library passes each vote to the journal right afterward."""
 
     @property
     def _SyncObj__raftCommitIndex(self) -> LogIndex:
-        """Say that all is committed, so that the library commits nothing.
+        """Report the whole log as committed, which disables the library's commit logic.
 
-        It would always count this member's own log, durable or not (F3), and a follower's tail that
-        no leader has verified (F7).
+        That logic would count this member's own entries before they are durable (F3), and commit a
+        follower's tail that no leader has verified (F7).
         """
         return self.state.journal.last_index
 
     @_SyncObj__raftCommitIndex.setter
     def _SyncObj__raftCommitIndex(self, index: LogIndex) -> None:
-        """Keep nothing."""
+        """Ignore the library's commit index."""
 
-    # --- left to the rules ----------------------------------------------------------------------
+    # --- handled by Raft instead ----------------------------------------------------------------
 
     def _SyncObj__generateRaftTimeout(self) -> float:
         return self.state.election_timeout()
 
     def _SyncObj__connectedToAnyone(self) -> bool:
-        return True  # `campaign` is called when it is time
+        return True  # Raft decides when to call `campaign`
 
     def _SyncObj__sendAppendEntries(self) -> None:
-        """Send nothing: the leader's rules do (F9, F20)."""
+        """Do nothing: `Leader` replicates the log (F9, F20)."""
 
     def _SyncObj__applyLogEntries(self) -> bool:
         return False
@@ -309,7 +311,7 @@ class Library(library.SyncObj):
         """Nothing is queued or forwarded inside the library (F16)."""
 
     def _SyncObj__tryLogCompaction(self) -> None:
-        """The member compacts."""
+        """Do nothing: the member compacts the log."""
 
     def _SyncObj__doApplyCommand(self, command: object) -> object:
         raise AssertionError("unreachable: entries are applied in batches")

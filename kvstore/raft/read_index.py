@@ -1,13 +1,13 @@
-"""A safe read point for reads that must see every write acknowledged before them.
+"""ReadIndex: linearizable reads without a log entry (thesis §6.4).
 
-Raft thesis §6.4: the leader notes its commit index, has a majority confirm that it still leads, and
-gives the reads that index. Any number of reads share a round; a read that arrives while one is open
-waits for the next, whose index is noted later. On a follower a "round" is one question to the
-leader, which needs no other answer if both are a majority.
+The leader records its commit index, confirms its leadership with a majority, and returns that index
+to the reads. Any number of reads share a round. A read that arrives during a round waits for the
+next one, whose index is recorded after its arrival. On a follower, a round is one request to the
+leader, which needs no further confirmation if the two are a majority.
 
-A round asks all voters, and ends with the quickest majority. If that was very quick, the next round
-asks only those members: between near members, waking a process up is most of what a round costs.
-If their responses are late, all voters are asked again.
+A round pings all voters, and ends with the fastest majority. If that was very fast, the next round
+pings only those members, because on a low-latency network waking the processes dominates the cost.
+If their responses are late, all voters are pinged again.
 """
 
 from typing import Final
@@ -20,14 +20,10 @@ from kvstore.raft.messages import ReadMessage, ReadPing, ReadPong, ReadReply, Re
 from kvstore.raft.state import State
 
 _SLOW_S: Final = 0.005
-"""After a slower round, the next one asks all voters."""
-_ASK_ALL_EVERY_ROUNDS: Final = 64
-"""So that a member that was the quickest by chance does not stay the only one asked."""
+"""After a round that took longer than this, the next one pings all voters."""
+_PING_ALL_EVERY_ROUNDS: Final = 64
+"""All voters are pinged periodically, in case a member was the fastest only by chance."""
 _REPEATS_PER_HEARTBEAT: Final = 2
-
-
-_new: Final = tuple.__new__
-"""Makes a named tuple in half the time that calling its class takes."""
 
 
 class _Read:
@@ -39,7 +35,7 @@ class _Read:
 
 
 class ReadIndex:
-    """The reads that wait for an index, on a leader or a follower.
+    """The reads that are waiting for a read index, on a leader or a follower.
 
     Invariant: each callback is called exactly once.
     """
@@ -54,20 +50,20 @@ class ReadIndex:
         """Sorted by deadline, as is `_open`."""
         self._open: list[_Read] = []
         self._index: LogIndex | None = None
-        """The index that the open round gives its reads; None if the leader is asked for it."""
+        """The read index of the open round; None if it was requested from the leader."""
         self._confirmed: set[MemberId] = set()
-        self._asked_at = 0.0
+        self._started_at = 0.0
         self._repeat_at = 0.0
         self._quickest: set[MemberId] = set()
         """The majority that confirmed the last round; empty if that round was slow."""
 
     @property
     def has_waiting(self) -> bool:
-        """Whether reads wait for the next round."""
+        """Whether any reads are waiting for the next round."""
         return bool(self._waiting)
 
     def join(self, callback: ReadIndexCallback) -> None:
-        """Take part in the next round, which begins now if none is open."""
+        """Add a read to the next round, which starts immediately if none is open."""
         state = self._state
         self._waiting.append(_Read(state.now + self._timeout_s, callback))
         if not self._open:
@@ -77,7 +73,7 @@ class ReadIndex:
                 self.ask()
 
     def receive(self, sender: MemberId, message: ReadMessage) -> None:
-        """Take another member's question or answer."""
+        """Dispatch a ReadIndex message from another member."""
         if isinstance(message, ReadPing):
             self.on_ping(sender, message)
         elif isinstance(message, ReadPong):
@@ -87,19 +83,19 @@ class ReadIndex:
         else:
             self.on_reply(sender, message)
 
-    # --- leading
+    # --- on the leader
 
     def lead(self) -> None:
-        """Open a round if reads wait, or repeat the question of the open one."""
+        """Start a round if reads are waiting, or resend the pings of the open one."""
         if not self._is_busy():
             return
         if not self._open:
             self._open_round()
         elif self._state.now >= self._repeat_at:
-            self._ask_for_pongs(list(self._state.other_voters))
+            self._ping(list(self._state.other_voters))
 
     def on_pong(self, sender: MemberId, pong: ReadPong) -> None:
-        """Count the confirmation of a voter."""
+        """Count a voter's confirmation."""
         state = self._state
         if state.is_leader and sender in state.matches:
             state.heard_at[sender] = state.now
@@ -109,10 +105,10 @@ class ReadIndex:
                 self._open_round()
 
     def on_request(self, sender: MemberId, request: ReadRequest) -> None:
-        """Answer a follower's reads, at once if it and this leader are a majority; else they join.
+        """Serve a follower's request: immediately if the two are a majority, or else after a round.
 
-        The follower was in this term after its reads had begun, and this member is still. So no
-        majority had elected another leader by then: the question says what a round would ask.
+        The follower was in this term after its reads began, and this member still is. So no
+        majority had elected another leader by then: the request itself is the confirmation.
         """
         state = self._state
         if not state.is_leader:
@@ -120,7 +116,7 @@ class ReadIndex:
         term = state.term
 
         def reply(outcome: LogIndex | RpcError) -> None:
-            # On a failure the follower learns of the new leader, or asks again.
+            # After a failure, the follower learns of the new leader or retries.
             if not isinstance(outcome, RpcError):
                 state.send(sender, ReadReply(term, request.request, outcome))
                 # Without the commit index the follower would wait for the next append.
@@ -132,10 +128,10 @@ class ReadIndex:
         else:
             self.join(reply)
 
-    # --- following
+    # --- on a follower
 
     def ask(self) -> None:
-        """Ask the leader on behalf of all that wait, or ask again."""
+        """Request a read index from the leader for all waiting reads, or retry that request."""
         state = self._state
         if not self._is_busy() or state.leader is None or state.leader == state.me:
             return
@@ -145,25 +141,25 @@ class ReadIndex:
             state.send(state.leader, ReadRequest(state.term, self._round))
 
     def on_reply(self, sender: MemberId, reply: ReadReply) -> None:
-        """The leader has answered."""
+        """Finish the open round with the leader's read index."""
         if sender == self._state.leader and reply.request == self._round:
             self._finish(reply.read_index)
 
     def on_ping(self, sender: MemberId, ping: ReadPing) -> None:
         """Confirm that this member is in the leader's term."""
-        self._state.send(sender, _new(ReadPong, (ping.term, ping.round)))
+        self._state.send(sender, ReadPong(ping.term, ping.round))
 
-    # --- either
+    # --- on both
 
     def leader_changed(self) -> None:
-        """Fail the open round's reads. Those that wait for the next one go on waiting."""
+        """Fail the reads of the open round. Reads that wait for the next round keep waiting."""
         self._index = None
         failed, self._open = self._open, []
         for read in failed:
             read.callback(ReadLeaderChanged())
 
     def _is_busy(self) -> bool:
-        """Fail the reads that have waited too long; return whether any are left."""
+        """Fail the reads that have timed out; return whether any remain."""
         reads = self._open or self._waiting
         if not reads:
             return False
@@ -178,19 +174,19 @@ class ReadIndex:
         return bool(self._open or self._waiting)
 
     def _open_round(self) -> None:
-        """Begin a round as the leader, unless no entry of this term is committed yet."""
+        """Start a round as the leader, once an entry of the current term is committed."""
         state = self._state
         if state.is_own_term_committed:
             self._begin()
             self._index = state.commit_index
             self._confirm(state.me)
             if self._open:
-                self._ask_for_pongs(self._first_asked())
+                self._ping(self._preferred_voters())
 
-    def _ask_for_pongs(self, members: list[MemberId]) -> None:
+    def _ping(self, members: list[MemberId]) -> None:
         state = self._state
         self._repeat_at = state.now + self._repeat_s
-        ping = _new(ReadPing, (state.term, self._round))
+        ping = ReadPing(state.term, self._round)
         for member in members:
             state.send(member, ping)
 
@@ -198,15 +194,15 @@ class ReadIndex:
         self._open += self._waiting
         self._waiting = []
         self._round += 1
-        self._asked_at = self._state.now
+        self._started_at = self._state.now
         self._confirmed = set()
 
-    def _first_asked(self) -> list[MemberId]:
-        """Return the voters of the last quick round if they still are a majority, or else all."""
+    def _preferred_voters(self) -> list[MemberId]:
+        """Return the voters of the last fast round if they are still a majority, or all."""
         state = self._state
         quick = [one for one in state.other_voters if one in self._quickest and one in state.linked]
         is_enough = len(quick) >= (len(state.other_voters) + 1) // 2
-        if is_enough and self._round % _ASK_ALL_EVERY_ROUNDS:
+        if is_enough and self._round % _PING_ALL_EVERY_ROUNDS:
             return quick
         return list(state.other_voters)
 
@@ -214,12 +210,12 @@ class ReadIndex:
         if self._index is None:
             return
         self._confirmed.add(member)
-        # Only today's voters count: an answer of one that has left since is worth nothing.
+        # Only current voters count, not members that have been removed since they responded.
         if self._state.journal.membership.has_majority(self._confirmed):
             self._finish(self._index)
 
     def _finish(self, index: LogIndex) -> None:
-        is_quick = self._state.now - self._asked_at <= _SLOW_S
+        is_quick = self._state.now - self._started_at <= _SLOW_S
         self._quickest = self._confirmed if is_quick else set()
         self._index = None
         done, self._open = self._open, []

@@ -1,9 +1,9 @@
-"""Figure 2, State: what one member of a cluster knows.
+"""Figure 2, State: the Raft state of one member.
 
 | the paper | here |
 |---|---|
-| currentTerm, votedFor, log[] | `journal` makes them durable; `term` is the same in memory |
-| commitIndex | `committed`; `commit_index` is how much of that this member's own disk has |
+| currentTerm, votedFor, log[] | `journal`; `term` is the in-memory copy of currentTerm |
+| commitIndex | `committed`; `commit_index` is the part of it that is durable locally |
 | lastApplied | `applied_index` |
 | nextIndex[], matchIndex[] | `next_index`, `matches` |
 """
@@ -17,9 +17,9 @@ from kvstore.raft.timing import RaftTiming
 
 
 class State:
-    """The state that the rules share. pysyncobj reads and changes it, too (`pysyncobj_library`)."""
+    """The state that all Raft rules share. pysyncobj also uses it, through `Library`."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - its parts, each of another kind
+    def __init__(  # noqa: PLR0913, PLR0917  # injected dependencies
         self,
         member_id: MemberId,
         journal: Journal,
@@ -28,13 +28,13 @@ class State:
         timing: RaftTiming,
         applied: Applied,
     ) -> None:
-        """Begin as a follower whose keyspace stands at `applied`; call `follow_membership` next."""
+        """Start as a follower at the `applied` position; call `follow_membership` next."""
         self.me = member_id
         self.host = host
         self.entropy = entropy
         self.timing = timing
         self.now = 0.0
-        """When the present step began; time stands still during a step."""
+        """The start of the current step; time is frozen during a step."""
 
         # Persistent state on all servers
         self.journal = journal
@@ -42,54 +42,54 @@ class State:
 
         # Volatile state on all servers
         self.committed = max(applied.index, journal.first_index)
-        """The highest index known to be committed; this member's disk may not have it yet."""
+        """The highest index known to be committed; it may not be durable locally yet."""
         self.commit_index = LogIndex(0)
-        """The highest index that is known to be committed and durable here."""
+        """The highest index that is both committed and durable locally."""
         self.applied_index = applied.index
-        """The last entry given to the host; those up to `commit_index` come next."""
+        """The last entry passed to the host for applying."""
         self.role = Role.FOLLOWER
         self.is_leader = False
         self.leader: MemberId | None = None
-        """The leader of the current term; None if unknown, or silent for too long."""
+        """The leader of the current term; None if it is unknown or has timed out."""
         self.election_at = 0.0
-        """When this member has waited long enough for a leader."""
+        """The deadline of the election timer."""
         self.is_told_to_campaign = False
-        """Whether the leader is handing its leadership over to this member."""
+        """Whether the leader is transferring leadership to this member."""
         self.votes: set[MemberId] = set()
-        """As a candidate: who votes for this member, itself included."""
+        """The votes that this member has as a candidate, including its own."""
 
-        # Volatile state on leaders; kept for each other member
+        # Volatile state on leaders, for each other member
         self.next_index: dict[MemberId, LogIndex] = {}
         self.matches: dict[MemberId, LogIndex] = {}
-        """The highest entry known to be durable there."""
+        """The highest index known to be durable on each member."""
         self.heard_at: dict[MemberId, float] = {}
         self.heartbeat_at = 0.0
         """When the next heartbeat is due."""
         self.first_own_index: LogIndex | None = None
-        """The entry with which this member's last leadership began."""
+        """The index of the no-op entry that began this member's latest term as leader."""
 
         # The other members (thesis §4)
         self.linked: frozenset[MemberId] = frozenset()
-        """Members to which a link is up."""
+        """The members whose link is up."""
         self.reachable: list[MemberId] = []
-        """The linked members to which a leader sends entries."""
+        """The connected members that a leader replicates to."""
         self.other_voters: tuple[MemberId, ...] = ()
         self.listeners: tuple[MemberId, ...] = ()
-        """Members that are sent entries but have no vote."""
+        """The members that receive entries but do not vote."""
         self._followed: Membership | None = None
         self._leaving: dict[MemberId, float] = {}
-        """Members that left, and until when they are sent entries, so that they learn of it."""
+        """Removed members, and until when they still receive entries to learn of their removal."""
 
-    # --- questions ------------------------------------------------------------------------------
+    # --- queries --------------------------------------------------------------------------------
 
     @property
     def is_own_term_committed(self) -> bool:
-        """Whether this leader has committed an entry; before, its commit index may be old."""
+        """Whether this leader has committed an entry of its own term (thesis §6.4)."""
         first = self.first_own_index
         return self.is_leader and first is not None and self.commit_index >= first
 
     def match_index(self, member: MemberId) -> LogIndex:
-        """Return the highest entry known to be durable on `member`; 0 unless leading."""
+        """Return the highest index known to be durable on `member`; 0 unless this member leads."""
         if not self.is_leader:
             return LogIndex(0)
         if member == self.me:
@@ -97,7 +97,7 @@ class State:
         return self.matches.get(member, LogIndex(0))
 
     def election_timeout(self) -> float:
-        """Draw how many seconds to wait for a leader (§5.2)."""
+        """Return a randomized election timeout in seconds (§5.2)."""
         return self.timing.election_s * (1 + self.entropy.fraction())
 
     # --- changes --------------------------------------------------------------------------------
@@ -108,27 +108,27 @@ class State:
         self.is_leader = role is Role.LEADER
 
     def step_down(self) -> None:
-        """Become a follower that knows no leader."""
+        """Become a follower with no known leader."""
         self.take_role(Role.FOLLOWER)
         self.leader = None
 
     def commit(self, index: LogIndex) -> None:
-        """Note that all entries up to `index` are committed."""
+        """Record that all entries up to `index` are committed."""
         self.committed = max(self.committed, index)
         self.settle_commit()
 
     def settle_commit(self) -> None:
-        """Recompute `commit_index`: `committed` or the durable index has changed."""
+        """Recompute `commit_index` after `committed` or the durable index has changed."""
         self.commit_index = min(self.committed, self.journal.durable_index)
 
     def send(self, member: MemberId, message: PeerMessage) -> None:
-        """Encode a message and hand it to the host."""
+        """Encode a message and pass it to the host."""
         self.host.send(member, encode(message))
 
     # --- the other members (thesis §4) ----------------------------------------------------------
 
     def follow_membership(self) -> None:
-        """Take over the membership that is in force in the log (F11)."""
+        """Update the per-member state to the effective membership in the log (F11)."""
         membership = self.journal.membership
         if membership is self._followed:
             return
@@ -138,7 +138,7 @@ class State:
         self._followed = membership
         for member in membership.members | {self.me}:
             self._leaving.pop(member, None)
-        # Sorted, so that a replayed run does not depend on the order of sets.
+        # Sorted, so that simulation runs are deterministic.
         self.other_voters = tuple(sorted(membership.voters - {self.me}))
         without_vote = membership.learners | set(self._leaving)
         self.listeners = tuple(sorted(without_vote - {self.me}))
@@ -154,7 +154,7 @@ class State:
         self.refresh_reachable()
 
     def let_go(self) -> None:
-        """Stop sending to members that left an election timeout ago."""
+        """Stop replicating to members that were removed more than an election timeout ago."""
         if not self._leaving:
             return
         gone = [member for member, until in self._leaving.items() if until <= self.now]
@@ -165,6 +165,6 @@ class State:
             self.follow_membership()
 
     def refresh_reachable(self) -> None:
-        """Recompute `reachable`: the links or the membership have changed."""
+        """Recompute `reachable` after the links or the membership have changed."""
         members = (self.journal.membership.members | set(self._leaving)) - {self.me}
         self.reachable = sorted(members & self.linked)

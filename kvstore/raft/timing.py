@@ -10,8 +10,8 @@ _ELECTION_S_MAX = 50.0
 class RaftTiming:
     """etcd's --heartbeat-interval and --election-timeout, in seconds.
 
-    A follower campaigns after a random time of one to two election timeouts without its leader; a
-    leader that hears from no majority for one election timeout steps down.
+    A follower campaigns after one to two election timeouts, chosen at random, without contact from
+    its leader. A leader steps down after one election timeout without responses from a majority.
     """
 
     heartbeat_s: float = 0.1
@@ -23,16 +23,16 @@ class RaftTiming:
 
     @property
     def read_retry_s(self) -> float:
-        """After this long a follower asks again for a read index (etcd: 500 ms)."""
+        """How long a follower waits before it retries a read index request (etcd: 500 ms)."""
         return 5 * self.heartbeat_s
 
     @property
     def read_timeout_s(self) -> float:
-        """After this long a read without an index fails (etcd: 5 s + 2 election timeouts)."""
+        """How long a read waits for its read index (etcd: 5 s plus two election timeouts)."""
         return 5.0 + 2 * self.election_s
 
     def problem(self) -> str | None:
-        """Return why a member cannot run with this, in etcd's words, or None."""
+        """Return etcd's error message if these values are invalid, or None."""
         heartbeat_ms, election_ms = self.heartbeat_s * 1000, self.election_s * 1000
         if heartbeat_ms <= 0:
             return f"--heartbeat-interval must be >0 (set to {heartbeat_ms:.0f}ms)"

@@ -1,7 +1,7 @@
-"""Handing leadership over (Raft thesis §3.10).
+"""Leadership transfer (thesis §3.10).
 
-The leader refuses proposals, waits until the target has the whole log, and tells it to campaign. If
-that takes longer than an election timeout, it goes on leading.
+The leader rejects proposals, waits until the target's log is up to date, and sends it TimeoutNow.
+If that takes longer than an election timeout, the transfer is aborted.
 """
 
 from typing import NamedTuple
@@ -12,26 +12,26 @@ from kvstore.raft.messages import TimeoutNow
 from kvstore.raft.state import State
 
 
-class _Handover(NamedTuple):
+class _Attempt(NamedTuple):
     target: MemberId
     term: Term
     deadline: float
 
 
 class Transfer:
-    """At most one handover at a time."""
+    """Runs at most one leadership transfer at a time."""
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self._handover: _Handover | None = None
+        self._attempt: _Attempt | None = None
 
     @property
     def is_under_way(self) -> bool:
-        """Whether leadership is being handed over, and proposals are refused."""
-        return self._handover is not None
+        """Whether a transfer is in progress, during which proposals are rejected."""
+        return self._attempt is not None
 
     def begin(self, target: MemberId | None) -> None:
-        """Start handing over to `target`, or to the reachable voter with the longest log.
+        """Start a transfer to `target`, or else to the reachable voter with the longest log.
 
         Raises:
             BadLeaderTransferee: `target` is not another voter, or none is reachable.
@@ -43,19 +43,19 @@ class Transfer:
         if target not in state.other_voters:
             raise BadLeaderTransferee(f"{target=}")
         assert target is not None
-        self._handover = _Handover(target, state.term, state.now + state.timing.election_s)
+        self._attempt = _Attempt(target, state.term, state.now + state.timing.election_s)
 
     def advance(self) -> None:
-        """Tell the target to campaign as soon as it has the whole log."""
-        state, handover = self._state, self._handover
-        if handover is None:
+        """Send the target TimeoutNow as soon as its log is up to date."""
+        state, attempt = self._state, self._attempt
+        if attempt is None:
             return
-        is_possible = handover.term == state.term and handover.target in state.other_voters
-        if not is_possible or state.now >= handover.deadline:
-            self._handover = None
-        elif state.match_index(handover.target) == state.journal.last_index:
-            state.send(handover.target, TimeoutNow(state.term))
+        is_possible = attempt.term == state.term and attempt.target in state.other_voters
+        if not is_possible or state.now >= attempt.deadline:
+            self._attempt = None
+        elif state.match_index(attempt.target) == state.journal.last_index:
+            state.send(attempt.target, TimeoutNow(state.term))
 
     def end(self) -> None:
-        """Forget the handover: the leader has changed."""
-        self._handover = None
+        """Clear the transfer, because the leader has changed."""
+        self._attempt = None

@@ -1,1 +1,13 @@
-"""The peer transport: connections between members, which carry Raft's messages."""
+"""The peer transport: the connections between members, which carry Raft and all other messages.
+
+From the bytes up:
+
+* `session`: the protocol of one connection, sans-I/O: frames, handshake, queues and pings.
+* `address`, `dialing` and `sockets`: peer URLs, and how to connect and listen, with or without TLS.
+* `connection`: one socket and its session.
+* `link`: the connections between this member and one other.
+* `transport`: the links to all other members; dials and reconnects.
+
+The peer port also serves two requests without a handshake: `discovery` describes the cluster to a
+joining member, and `http` serves etcd's `/version` and `/members`.
+"""

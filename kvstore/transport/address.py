@@ -1,4 +1,4 @@
-"""The addresses at which members listen for each other: etcd's peer URLs."""
+"""Parses peer URLs: the addresses on which members listen for each other."""
 
 from ipaddress import ip_address
 from typing import NamedTuple
@@ -8,20 +8,20 @@ _SCHEMES = {"http": False, "https": True}
 
 
 class PeerAddress(NamedTuple):
-    """A host and port, with or without TLS; or a unix socket, without."""
+    """A TCP host and port, with or without TLS, or a Unix socket without TLS."""
 
     host: str
-    """For a unix socket, its path."""
+    """The host, or the path of a Unix socket."""
     port: int
     """0 for a unix socket."""
     is_tls: bool
 
     @classmethod
     def of(cls, url: str) -> "PeerAddress":
-        """Decode `http://host:port`, `https://host:port` or `unix://path`.
+        """Parse `http://host:port`, `https://host:port` or `unix://path`.
 
         Raises:
-            ValueError: it is none of these.
+            ValueError: the URL has none of these forms.
         """
         parts = urlsplit(url)
         if parts.scheme == "unix" and (path := parts.netloc + parts.path):
@@ -32,12 +32,12 @@ class PeerAddress(NamedTuple):
 
     @property
     def is_unix(self) -> bool:
-        """Whether it is a unix socket."""
+        """Whether the address is a Unix socket."""
         return self.port == 0
 
     @property
     def is_loopback(self) -> bool:
-        """Whether only this machine can reach it; a name other than localhost counts as no."""
+        """Whether the address is local to this machine; host names other than localhost are not."""
         if self.is_unix or self.host == "localhost":
             return True
         try:

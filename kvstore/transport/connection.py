@@ -25,48 +25,48 @@ from kvstore.transport.sockets import Certificate
 logger = logging.getLogger(__name__)
 
 _UNSENT_BYTES_MAX: Final = 512 * KIB
-"""The most that a TLS connection buffers; the rest waits in the session, which has priorities."""
+"""The write buffer of a TLS connection. More data waits in the session's priority queues."""
 
 News = Greeted | RoundTrip | Refused | BothWays
-"""What a connection hears beside messages."""
+"""The events of a session other than messages."""
 
 
 class PeerInbox(Protocol):
-    """Takes messages for the member. Called on the loop, never from within `send`.
+    """Receives peer events for the member. Called on the event loop, never from within `send`.
 
-    Only a `ProtocolError` may come out of it: a member that fails stops itself.
+    Its methods may only raise `ProtocolError`; a member that fails stops itself.
     """
 
     def peer_connected(self, member: MemberId) -> None:
-        """The link to `member` is up, both ways."""
+        """The link to `member` is up in both directions."""
         ...
 
     def peer_disconnected(self, member: MemberId) -> None:
-        """The link to `member` is down; messages under way may be lost."""
+        """The link to `member` is down; messages in flight may be lost."""
         ...
 
     def peer_message(self, member: MemberId, channel: Channel, payload: bytes) -> None:
-        """A message; a `ProtocolError` closes the link."""
+        """Handle a message from `member`; raising `ProtocolError` closes the link."""
         ...
 
     def peer_refused(self, member: MemberId, reason: Refusal) -> None:
-        """`member` refuses this one. After `Refusal.REMOVED` this member has to stop."""
+        """`member` refused the connection. After `Refusal.REMOVED` this member must stop."""
         ...
 
 
 class ConnectionOwner(Protocol):
-    """Hears what becomes of a connection."""
+    """Receives the lifecycle events of connections."""
 
     def opened(self, connection: "Connection") -> None:
-        """It has a socket."""
+        """The connection's socket is established."""
         ...
 
     def judge(self, connection: "Connection", certificate: Certificate | None, ip: str) -> None:
-        """Admit an accepted connection, or abort it."""
+        """Verify the certificate of an accepted connection, then admit or abort the connection."""
         ...
 
     def happened(self, connection: "Connection", news: News) -> None:
-        """The other side has sent something that is no message."""
+        """Handle a control event from the peer."""
         ...
 
     def http_exchange(self) -> HttpExchange:
@@ -74,15 +74,15 @@ class ConnectionOwner(Protocol):
         ...
 
     def flush(self) -> None:
-        """Write what was queued on other connections meanwhile."""
+        """Write the messages that were queued on any connection."""
         ...
 
     def broke_off(self, member: MemberId) -> None:
-        """`member` fell silent or broke the protocol: the connection closes."""
+        """`member` timed out or violated the protocol, so its connection is being closed."""
         ...
 
     def closed(self, connection: "Connection") -> None:
-        """Its socket is gone."""
+        """The connection's socket is closed."""
         ...
 
 
@@ -98,7 +98,7 @@ class Connection(asyncio.Protocol):
         *,
         dialled: MemberId | None,
     ) -> None:
-        """Wait for a socket: one that is dialled to a member, or one that was accepted (None)."""
+        """`dialed` is the member to connect to, or None for an accepted connection."""
         self.session = session
         self.dialled = dialled
         self.is_outgoing = dialled is not None
@@ -106,25 +106,25 @@ class Connection(asyncio.Protocol):
         self._inbox = inbox
         self._monotonic = clock.monotonic
         self.is_over = False
-        """Whether anything that still arrives is dropped."""
+        """Whether the connection is closed; data that still arrives is dropped."""
         self.ended = asyncio.Event()
-        """Set together with `is_over`; others can wait for it."""
+        """Set together with `is_closed`, for tasks to wait on."""
         self.greeted = asyncio.Event()
-        """Set by the owner, once it has accepted the other side's hello."""
+        """Set by the owner once it has accepted the peer's hello."""
         self.partner: Connection | None = None
-        """A link's half has its priority connection here, and vice versa. They end together."""
+        """Pairs a main connection with its priority connection. The two close together."""
         self.end_reason = ""
-        """Why it is over, for the log."""
+        """Why the connection was closed, for the log."""
         self._http: HttpExchange | None = None
         self.bytes_received = 0
         self.bytes_sent = 0
         self._transport: asyncio.Transport | None = None
         self._is_paused = False
         self._is_admitted = True
-        """Whether its certificate was accepted; nothing is read or written before."""
+        """Whether the peer's certificate was accepted; nothing is read or written until then."""
         self._early: list[bytes] = []
         self._is_named = False
-        """Whether the other side showed a certificate, or there is no TLS."""
+        """Whether the peer presented a certificate, or TLS is not in use."""
 
     # --- asyncio.Protocol -----------------------------------------------------------------------
 
@@ -133,7 +133,7 @@ class Connection(asyncio.Protocol):
         transport = cast("asyncio.Transport", transport)
         self._transport = transport
         is_plain = transport.get_extra_info("ssl_object") is None
-        # With a limit of 0, uvloop writes to the socket at once, not at the end of the iteration.
+        # With a limit of 0, uvloop writes immediately, not at the end of the loop iteration.
         transport.set_write_buffer_limits(high=0 if is_plain else _UNSENT_BYTES_MAX)
         self._owner.opened(self)
         certificate = transport.get_extra_info("peercert")
@@ -169,7 +169,7 @@ class Connection(asyncio.Protocol):
             return
         if session.control:
             self.flush()
-        self._owner.flush()  # the answers, which go the other way
+        self._owner.flush()  # responses travel on the outgoing connection
 
     def pause_writing(self) -> None:
         self._is_paused = True
@@ -180,13 +180,13 @@ class Connection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._transport is None:
-            return  # never connected, or told before
+            return  # never connected, or already closed
         self._transport = None
         self._end(str(exc or "") or "the peer closed the connection")
         self._owner.closed(self)
 
     def admitted(self) -> None:
-        """Begin to talk: the other side's certificate is accepted."""
+        """Start exchanging data, now that the peer's certificate has been accepted."""
         if self._transport is None or self.is_over:
             return
         self._is_admitted = True
@@ -196,10 +196,10 @@ class Connection(asyncio.Protocol):
         if early:
             self.data_received(early)
 
-    # --- for its owner --------------------------------------------------------------------------
+    # --- called by the owner --------------------------------------------------------------------
 
     def flush(self) -> None:
-        """Write all that waits, in one call, unless the socket is full."""
+        """Write all queued data, until the socket is full."""
         if self._transport is None or not self._is_admitted:
             return
         while not self._is_paused and (data := self.session.data_to_send()):
@@ -207,7 +207,7 @@ class Connection(asyncio.Protocol):
             self._transport.write(data)
 
     def tick(self, now: float) -> None:
-        """Ping the peer, or close the connection if it is silent."""
+        """Ping the peer, or close the connection if the peer has timed out."""
         if now < self.session.next_deadline():
             return
         try:
@@ -219,27 +219,28 @@ class Connection(asyncio.Protocol):
 
     @property
     def is_proven(self) -> bool:
-        """Whether the other side has proved which member it is.
+        """Whether the peer has proved which member it is.
 
-        With TLS it has shown a certificate, or knows the birth that its member has published.
+        With TLS, it must have presented a certificate, or know the birth ID that the member
+        published.
         """
         return self._is_named or self.session.knows_birth
 
     async def until_over(self) -> None:
-        """Wait for its end; a cancelled wait ends it, too."""
+        """Wait until the connection is closed; canceling the wait closes it."""
         try:
             await self.ended.wait()
         finally:
             self.abort()
 
     def waits_for(self, member: MemberId) -> bool:
-        """Whether it was dialled to `member` for a new link, and the hello is still missing."""
+        """Whether this is a main connection to `member` that still waits for the peer's hello."""
         session = self.session
         is_waiting = session.peer is None and not session.is_priority and not self.is_over
         return self.dialled == member and is_waiting
 
     def pair_with(self, priority: "Connection") -> bool:
-        """Adopt a greeted priority connection; False if it does not belong to this one."""
+        """Attach a priority connection after its handshake; return False if it does not match."""
         if (
             self.is_over
             or self.partner is not None
@@ -252,7 +253,7 @@ class Connection(asyncio.Protocol):
         return True
 
     def abort(self, reason: str = "this member closed the connection") -> None:
-        """Close at once; nothing more is delivered."""
+        """Close the connection immediately, and deliver no further messages."""
         self._end(reason)
         if self._transport is not None:
             self._transport.abort()
@@ -267,9 +268,9 @@ class Connection(asyncio.Protocol):
             self.partner.abort(reason)
 
     def _serve_http(self, data: bytes) -> bool:
-        """Return whether the other side speaks HTTP; respond once its request is complete."""
+        """Return whether the peer speaks HTTP; if so, respond once its request is complete."""
         if self._http is None:
-            # A member's first byte is the length of a hello or a question, which is no letter.
+            # A member's first byte is the length of its first frame, which is never a letter.
             if self.is_outgoing or self.bytes_received > len(data) or not data[:1].isupper():
                 return False
             self._http = self._owner.http_exchange()
@@ -281,11 +282,11 @@ class Connection(asyncio.Protocol):
         return True
 
     def _give_up(self, problem: ProtocolError) -> None:
-        """Send the session's last messages, and close."""
+        """Send the session's last messages, and close the connection."""
         peer = self.session.peer or self.dialled
         if peer is not None:
             self._owner.broke_off(peer)
-        # A silent member is logged by its link: once, not at each attempt to reach it.
+        # The link logs a timed-out member once, rather than at each attempt to reconnect.
         if peer is None or not isinstance(problem, PeerSilent):
             logger.warning(
                 "closing peer connection",

@@ -1,10 +1,11 @@
-"""Connects to a peer by name: its addresses are tried side by side, as in RFC 8305.
+"""Connects to a peer by name, trying its addresses concurrently (Happy Eyeballs, RFC 8305).
 
 An address that drops packets must not hide one that works. The name is also resolved again while
-the attempts hang, since a member that has moved leaves an address behind that never responds.
+attempts are pending, because the old address of a member that has moved may never respond.
 
-uvloop has no `happy_eyeballs_delay`. Libraries for it return a connected socket, whose descriptor
-is closed twice if uvloop is cancelled while it adopts the socket. So whole connections race here.
+uvloop has no `happy_eyeballs_delay`. Libraries that implement it return a connected socket, whose
+descriptor is closed twice if uvloop is canceled while adopting it. So this module races whole
+connections.
 """
 
 import asyncio
@@ -42,7 +43,7 @@ async def connect(
 
 
 class _Race(asyncio.Protocol):
-    """The protocol of all attempts, which hands the first connection over and closes the others."""
+    """The protocol of all attempts: passes the first connection on, and closes the others."""
 
     def __init__(
         self, address: PeerAddress, context: ssl.SSLContext | None, protocol: asyncio.Protocol
@@ -54,7 +55,7 @@ class _Race(asyncio.Protocol):
         self._is_decided = False
         self._problems: list[Exception] = []
         self._ips: list[str] = []
-        """All addresses that the name has had so far, in the order in which they are tried."""
+        """All addresses that the name has resolved to so far, in the order of attempts."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports have the methods, but not the base class.
@@ -67,13 +68,13 @@ class _Race(asyncio.Protocol):
         self._protocol.connection_made(transport)
 
     def abandon(self) -> None:
-        """Close the connection, if one was made, and any that is still made."""
+        """Close the winning connection, if any, and every connection that is established later."""
         self._is_decided = True
         if self._winner is not None:
             self._winner.abort()
 
     async def run(self) -> asyncio.Transport:
-        """Start an attempt whenever the one before has failed or is slow, until one succeeds."""
+        """Start a new attempt whenever the previous one fails or is slow, until one succeeds."""
         await self._resolve()
         attempts: set[asyncio.Task[asyncio.Transport | None]] = set()
         started = 0
@@ -92,7 +93,8 @@ class _Race(asyncio.Protocol):
                 task.cancel()
         if self._winner is not None:
             return self._winner
-        # A TLS error says more than the refusal at an address on which the peer does not listen.
+        # A TLS error is more informative than a refusal at an address where the peer is not
+        # listening.
         raise max(self._problems, key=lambda problem: isinstance(problem, ssl.SSLError))
 
     async def _attempt(self, ip: str) -> asyncio.Transport | None:
@@ -126,6 +128,6 @@ class _Race(asyncio.Protocol):
             await asyncio.sleep(_RESOLVE_AGAIN_S)
             try:
                 await self._resolve()
-            except OSError as problem:  # the attempts under way may still succeed
+            except OSError as problem:  # pending attempts may still succeed
                 fields = {"host": self._address.host, "error": str(problem)}
-                logger.debug("cannot resolve a peer's name again", extra=fields)
+                logger.debug("failed to re-resolve peer host name", extra=fields)

@@ -1,11 +1,10 @@
-"""Lets a member that joins ask for its cluster: one question on a peer port, before any hello.
+"""Lets a joining member fetch the cluster's description from a peer port, without a handshake.
 
-    question := kind 5 (u8) magic (8 bytes) version (u16)
-    answer   := kind 6 (u8) cluster id (u64) membership     (kvstore.raft.membership)
+    request  := kind 5 (u8) magic (8 bytes) version (u16)
+    response := kind 6 (u8) cluster id (u64) membership     (kvstore.raft.membership)
 
-Both are control messages in the frames of `peer_session`. The asked member answers with the
-membership that it has applied, which is therefore committed. The joining member is in it if it was
-added before.
+Both are control messages in the frames of `session`. A member responds with the membership that it
+has applied, which is therefore committed. It includes the joining member if that has been added.
 """
 
 import asyncio
@@ -32,7 +31,7 @@ from kvstore.transport.session import (
 _CLUSTER = Struct("<Q")
 _ANSWER_BYTES_MAX = 256 * 1024
 _END_OF_HTTP_HEAD = b"\r\n\r\n"
-"""Makes an HTTP server reject the question at once. A member waits for the rest of a frame."""
+"""Makes an HTTP server reject the request immediately; a member waits for the rest of a frame."""
 _IS_ETCD = (
     "this is an HTTP server, probably etcd. kvstore cannot join an etcd cluster, since their "
     "members speak different protocols: take a snapshot there, and start a new cluster with "
@@ -42,30 +41,30 @@ _IS_ETCD = (
 
 
 class ClusterDescription(NamedTuple):
-    """The id and the membership of a cluster."""
+    """The ID and the membership of a cluster."""
 
     cluster_id: ClusterId
     membership: Membership
 
     def encode(self) -> bytes:
-        """Return the bytes of the answer that follow its kind."""
+        """Encode the response, without its kind byte."""
         return _CLUSTER.pack(self.cluster_id) + encode_membership(self.membership)
 
     @classmethod
     def decode(cls, data: bytes) -> "ClusterDescription":
-        """Decode an answer.
+        """Decode a response.
 
         Raises:
             ProtocolError: `data` is malformed.
         """
         if len(data) < _CLUSTER.size:
-            raise ProtocolError("malformed description of a cluster")
+            raise ProtocolError("malformed cluster description")
         (cluster_id,) = _CLUSTER.unpack_from(data)
         return cls(ClusterId(cluster_id), decode_membership(data[_CLUSTER.size :]))
 
 
 class CannotDescribe(Exception):
-    """No member answered; the text says why, for each."""
+    """No member responded; the message gives the reason for each."""
 
 
 async def describe_cluster(
@@ -74,10 +73,10 @@ async def describe_cluster(
     *,
     timeout_s: float,
 ) -> ClusterDescription:
-    """Ask the members at `urls`, one after the other; `timeout_s` is for each.
+    """Query the members at `urls` one by one, with a timeout of `timeout_s` for each.
 
     Raises:
-        CannotDescribe: none of them answers.
+        CannotDescribe: none of them responds.
     """
     problems = []
     for url in urls:
@@ -88,7 +87,7 @@ async def describe_cluster(
             problems.append(f"{url}: no response within {timeout_s:g} s")
         except (OSError, EOFError, ProtocolError, ValueError) as problem:
             problems.append(f"{url}: {str(problem) or type(problem).__name__}")
-    raise CannotDescribe("; ".join(problems) or "there is no other member to ask")
+    raise CannotDescribe("; ".join(problems) or "no other member is listed")
 
 
 async def _ask(
@@ -106,7 +105,7 @@ async def _ask(
             raise ProtocolError(f"description of {length} bytes")
         channel, payload = frame_payload(head, await reader.readexactly(length))
         if channel != Channel.CONTROL or payload[:1] != bytes([DESCRIPTION_KIND]):
-            raise ProtocolError("it does not describe its cluster")
+            raise ProtocolError("the response is not a cluster description")
         return ClusterDescription.decode(payload[1:])
     finally:
         transport.abort()

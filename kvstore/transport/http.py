@@ -1,8 +1,8 @@
-"""HTTP on the peer port, without I/O: one GET of a JSON document for each connection.
+"""HTTP on the peer port, sans-I/O: each connection can GET one JSON document.
 
-Members do not speak HTTP, but etcd's do, and so probes and scripts ask this port for `/version` and
-`/members`. The header `X-Etcd-Cluster-ID` is left out on purpose: without it an etcd that tries to
-join fails at once, and does not start as a member that nobody can talk to.
+kvstore's members do not speak HTTP, but etcd's do, so probes and scripts request `/version` and
+`/members` from this port. The `X-Etcd-Cluster-ID` header is omitted on purpose: without it, an etcd
+that tries to join fails immediately instead of starting as an unreachable member.
 """
 
 import json
@@ -28,7 +28,7 @@ class HttpExchange:
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEAD_BYTES_MAX)
 
     def receive(self, data: bytes) -> bytes:
-        """Take bytes of the request; return the whole response, or b"" if more are needed."""
+        """Feed request bytes; return the response, or b"" if the request is incomplete."""
         self._http.receive_data(data)
         try:
             request = self._http.next_event()

@@ -1,10 +1,10 @@
-"""The link between this member and another: a pair of connections, one each way.
+"""The link between this member and one peer: a pair of connections, one in each direction.
 
-It is up while both are. When one ends the other is closed, so that nothing of an old link can
-arrive during the next one (F17). If one side cannot dial the other, the connection that the other
-dialled is a link alone. Each of the two may have a priority connection, which ends with it.
+The link is up while both connections are. When one closes, so does the other, so that no message of
+an old link arrives during the next one (F17). If only one side can dial, its connection carries
+both directions. Each connection may have a priority connection, which closes with it.
 
-An outage is logged when it begins and when it ends, however many attempts to connect it takes.
+An outage is logged once when it begins and once when it ends, regardless of the number of retries.
 """
 
 import logging
@@ -25,11 +25,14 @@ class Link:
         self.incoming: Connection | None = None
         self.is_up = False
         self.url = ""
-        """The URL that was dialled last; empty if this member does not want the link."""
+        """The URL that was dialed last; empty if the link is not wanted."""
         self._is_outage_logged = False
 
     def take(self, connection: Connection) -> None:
-        """Add a half. It replaces an older one of its direction, whose link is over."""
+        """Add a connection.
+
+        It replaces an older one in the same direction, which ends the old link.
+        """
         if connection.is_outgoing:
             older, self.outgoing = self.outgoing, connection
         else:
@@ -38,20 +41,20 @@ class Link:
             other = self.incoming if connection.is_outgoing else self.outgoing
             older.abort()
             if self.is_up and other is not None:
-                self._end(other, "the peer has connected again")
+                self._end(other, "the peer reconnected")
         if self.outgoing is not None and self.incoming is not None:
             self._begin()
 
     def take_priority(self, connection: Connection) -> None:
-        """Add a priority connection to the half of its direction, or close it."""
+        """Pair a priority connection with the main one of the same direction, or close it."""
         half = self.outgoing if connection.is_outgoing else self.incoming
         if half is None or not half.pair_with(connection):
             connection.abort()
 
     def go_both_ways(self) -> Connection | None:
-        """Use the half that `member` dialled in both directions, since it cannot be dialled.
+        """Use the incoming connection in both directions, because the peer cannot be dialed.
 
-        Returns that half, or None if there is none, or none that can be used so.
+        Returns that connection, or None if there is no suitable one.
         """
         connection = self.incoming
         if connection is None or not (connection.is_proven and connection.session.go_both_ways()):
@@ -62,15 +65,15 @@ class Link:
         return connection
 
     def take_both_ways(self, connection: Connection) -> None:
-        """Use the half that was dialled here in both directions: the other side cannot dial."""
+        """Use the outgoing connection in both directions, because the peer cannot dial us."""
         older, self.incoming = self.incoming, connection
         if older is not None:
-            older.abort()  # the other side gave it up before it was greeted: nothing came on it
+            older.abort()  # the peer abandoned it during the handshake, so it carried nothing
         if not self.is_up:
             self._begin()
 
     def lose(self, connection: Connection) -> None:
-        """Forget a half that is gone, and end the other one with it."""
+        """Remove a closed connection, and close the one in the other direction."""
         if connection is self.outgoing:
             self.outgoing, other = None, self.incoming
         elif connection is self.incoming:
@@ -81,11 +84,11 @@ class Link:
             self._end(other, connection.end_reason)
 
     def dial_failed(self, reason: str, *, is_news: bool) -> None:
-        """Log a failed attempt to connect, if it is the first of this outage or `is_news`."""
+        """Log a failed dial: as a warning if it starts an outage or `is_new_error`."""
         self._log_outage("cannot reach peer", reason, is_news=is_news)
 
     def close(self) -> None:
-        """End both halves, on purpose: that is no outage."""
+        """Close both connections deliberately, without logging an outage."""
         self.url = ""
         for connection in (self.outgoing, self.incoming):
             if connection is not None:

@@ -1,20 +1,20 @@
 """One connection between two members, sans-I/O: bytes in, events out; messages in, bytes out.
 
-A connection carries messages one way, from the member that dialled to the one that accepted; only
-greetings, pongs and refusals go back. A member that cannot dial the other says so on the connection
-that it accepted: from then on messages go both ways there. Each side says hello first. A message is
-cut into frames:
+A connection carries messages in one direction, from the member that dialed to the one that
+accepted; only the hello, pongs and refusals go back. A member that cannot dial its peer announces
+that on the connection that it accepted, which then becomes bidirectional. Each side starts with a
+hello. Messages are split into frames:
 
     0        4         8        9       10
     | length | crc32c  | channel| flags | payload, `length` bytes ...   (little-endian)
 
-The CRC covers channel, flags and payload. Flag 1: the message goes on in the channel's next frame.
-Frames of different channels may alternate, so a long message does not hold up the other channels.
+The CRC covers channel, flags and payload. Flag 1 means that the message continues in the channel's
+next frame. Channels are interleaved, so a long message does not block the other channels.
 
-Bytes in a socket cannot be overtaken, though, and on a slow network that can take seconds. So the
-member that dialled opens a second, *priority* connection for the messages that `has_priority`
-selects. It begins with a hello of another kind, and can carry messages both ways. Flag 1 on the
-first connection's hello says that a member supports this; older members ignore the flag.
+Data that is already in the socket still causes head-of-line blocking, for seconds on a slow
+network. So the dialing member opens a second, bidirectional *priority* connection for the messages
+that `has_priority` selects. It starts with a different kind of hello. Flag 1 on the main
+connection's hello advertises support for this; older members ignore the flag.
 """
 
 from collections import deque
@@ -48,10 +48,10 @@ class Channel(IntEnum):
 
 
 def has_priority(channel: Channel, payload: bytes) -> bool:
-    """Whether a message must not wait for entries, forwarded batches or snapshots.
+    """Whether a message must not queue behind entries, forwarded batches or snapshots.
 
-    These are heartbeats, acknowledgements, votes, read index rounds and lease renewals. All are
-    short, and none relies on the order of messages.
+    That applies to heartbeats, acknowledgments, votes, ReadIndex rounds and lease renewals. All are
+    short, and none depends on message order.
     """
     return may_overtake(payload) if channel is Channel.RAFT else channel is Channel.LEASE
 
@@ -64,13 +64,14 @@ class Refusal(IntEnum):
     WRONG_MEMBER = 3
     REMOVED = 4
     ALREADY_BOOTSTRAPPED = 5
-    """The member is known with another data directory: it has lost its promises."""
+    """The member ID is known with another data directory, so its votes and log are lost."""
 
 
 class PeerIdentity(NamedTuple):
     """The identity of a member.
 
-    `incarnation` is drawn at each start, `birth` with the data directory. Both have 63 bits.
+    `incarnation` is chosen at random at each start, and `birth` when the data directory is created.
+    Both have 63 bits.
     """
 
     cluster_id: ClusterId
@@ -80,43 +81,40 @@ class PeerIdentity(NamedTuple):
 
 
 class Greeted(NamedTuple):
-    """The other side's hello was right."""
+    """The peer's hello was valid, which completes the handshake."""
 
     member: MemberId
     incarnation: int
 
 
 class Message(NamedTuple):
-    """A whole message."""
+    """A complete message, reassembled from its frames."""
 
     channel: Channel
     payload: bytes
 
 
 class Refused(NamedTuple):
-    """The other side will not talk to this member."""
+    """The peer refused the connection."""
 
     reason: Refusal
 
 
 class RoundTrip(NamedTuple):
-    """The other side has answered a ping."""
+    """The peer responded to a ping."""
 
     took_s: float
 
 
 class BothWays(NamedTuple):
-    """The other side cannot dial this one: its messages come on this connection, too."""
+    """The peer cannot dial this member, and will send its messages on this connection."""
 
 
 Event = Greeted | Message | Refused | RoundTrip | BothWays
 
-_new: Final = tuple.__new__
-"""Makes an event in half the time that calling its class takes."""
-
 
 class PeerRefused(ProtocolError):
-    """This side refuses the other; the bytes still to be sent tell it why."""
+    """This member refuses the peer; the session has queued a message with the reason."""
 
     def __init__(self, reason: Refusal, text: str) -> None:
         super().__init__(text)
@@ -124,7 +122,7 @@ class PeerRefused(ProtocolError):
 
 
 class PeerSilent(ProtocolError):
-    """Nothing was heard for too long."""
+    """Nothing was received from the peer within the timeout."""
 
 
 FRAME: Final = Struct("<IIBB")
@@ -140,21 +138,21 @@ _HELLO_KIND, _PING_KIND, _PONG_KIND, _REFUSE_KIND = 1, 2, 3, 4
 _PING, _PONG = bytes([_PING_KIND]), bytes([_PONG_KIND])
 _QUESTION_KIND, DESCRIPTION_KIND = 5, 6
 QUESTION: Final = Struct("<B8sH").pack(_QUESTION_KIND, _MAGIC, PROTOCOL_VERSION)
-"""Asks, in place of a hello, which cluster this is: see `peer_discovery`."""
+"""Sent instead of a hello to request the cluster's description; see `discovery`."""
 _BOTH_WAYS: Final = bytes([7])
 _KNOWS_BOTH_WAYS: Final = 1 << 63
-"""Set in the hello's incarnation, which leaves this bit free: the member knows `_BOTH_WAYS`."""
+"""A spare bit in the hello's incarnation: the member supports bidirectional connections."""
 _PRIORITY_HELLO_KIND: Final = 8
 _KNOWS_PRIORITY: Final = _MORE
 """The flag of a hello's frame: the member accepts a priority connection.
 
-It also knows the messages about disk space, which came with the same release.
+It also implies support for the disk space messages, which came with the same release.
 """
 
 _MESSAGE_BYTES_MAX: Final = 64 * MIB
-"""A peer cannot make us hold more per channel, except on those that carry requests."""
+"""The largest message accepted on channels that do not carry client requests."""
 _ENTRY_MESSAGE_BYTES_MAX: Final = 512 * MIB
-"""For those, as in etcd: another member's --max-request-bytes may be higher than this one's."""
+"""The limit for the other channels, as in etcd: a peer's --max-request-bytes may exceed ours."""
 _PING_INTERVAL_S: Final = 1.0
 _SILENCE_S: Final = 5.0
 _WRITE_BYTES: Final = 512 * KIB
@@ -163,12 +161,12 @@ _HEADS: Final = {
     for channel in Channel
     for flags in (0, _MORE)
 }
-"""By channel and flags: the channel, and the CRC of the two, which the payload continues."""
+"""Maps channel and flags to the channel and to the CRC of those two bytes, the payload's seed."""
 
 
 @dataclass(slots=True)
 class _Queue:
-    """Frames to be written, a bounded amount."""
+    """A bounded queue of frames to write."""
 
     bytes_max: int
     frames: deque[bytes] = field(default_factory=deque)
@@ -176,12 +174,12 @@ class _Queue:
 
 
 class PeerSession:
-    """One connection.
+    """The protocol state of one connection.
 
-    Invariant: no message is accepted before the other side's hello was found right.
+    Invariant: no message is accepted before the peer's hello has been validated.
     """
 
-    def __init__(  # noqa: PLR0913 - facts of the connection, by name
+    def __init__(  # noqa: PLR0913  # keyword-only settings
         self,
         identity: PeerIdentity,
         *,
@@ -193,10 +191,10 @@ class PeerSession:
         limits: Limits,
         now: float,
     ) -> None:
-        """Begin a connection to `dialled`, or one that was accepted (None).
+        """Start a session with the member `dialed`, or for an accepted connection if that is None.
 
-        `birth_of` returns the birth that a member has published, or 0. `describe` returns the
-        answer to a member that wants to join, or b"".
+        `birth_of` returns the birth ID that a member has published, or 0. `describe` returns the
+        cluster description for a joining member, or b"".
         """
         self._describe = describe
         self._birth_of = birth_of
@@ -207,8 +205,8 @@ class PeerSession:
         self._entry_message_bytes_max = max(
             _ENTRY_MESSAGE_BYTES_MAX, limits.request_bytes_max + limits.entry_bytes_max + MIB
         )
-        # A raft message that finds no room is dropped: Raft notices, and sends it again. The other
-        # channels refuse, and their senders handle that.
+        # If its queue is full, a Raft message is dropped, and Raft retransmits it. On the other
+        # channels the sender handles the failure.
         self._queues = {
             Channel.RAFT: _Queue(4 * limits.peer_window_bytes),
             Channel.FORWARD: _Queue(limits.forwarded_bytes_max),
@@ -217,39 +215,39 @@ class PeerSession:
             Channel.HASH: _Queue(MIB),
             Channel.SNAPSHOT: _Queue(4 * limits.peer_frame_bytes_max),
         }
-        """In the order in which they are written."""
+        """One queue per channel, in order of priority."""
         self._frames_queued = 0
         self.control: list[bytes] = []
-        """Frames of the connection itself, which go before all messages."""
+        """Control frames, which are written before all messages."""
         self.peer: MemberId | None = None
-        """The other side, once greeted."""
+        """The peer's member ID, once the handshake is complete."""
         self._sends = dialled is not None
         """Whether this side sends messages."""
         self._takes = dialled is None or is_priority
-        """Whether the other side does."""
+        """Whether the peer sends messages."""
         self.is_priority = is_priority
         """Whether this is a priority connection; an accepted one learns that from the hello."""
         self.peer_incarnation = 0
         self.peer_knows_priority = False
         self._peer_knows_both_ways = False
         self._received = bytearray()
-        """The beginning of a frame."""
+        """An incomplete frame."""
         self._missing = 0
-        """How many bytes must follow it before it is worth another look."""
+        """How many more bytes are needed before parsing can continue."""
         self._partial: dict[Channel, list[bytes]] = {}
         self._heard_at = now
         self._pinged_at = now
         self._ponged_at = now
         self._unanswered: deque[float] = deque()
-        """When each ping that is not answered yet was sent."""
+        """The send times of pings that still wait for a pong."""
         if dialled is not None:
             self._say_hello(dialled)
 
     def receive_data(self, data: bytes, now: float) -> list[Event]:
-        """Take bytes from the connection.
+        """Feed bytes from the socket, and return the resulting events.
 
         Raises:
-            ProtocolError: close the connection, after writing `data_to_send`.
+            ProtocolError: the caller must write `data_to_send` and close the connection.
         """
         self._heard_at = now
         if self._missing:
@@ -289,7 +287,7 @@ class PeerSession:
         return events
 
     def send(self, channel: Channel, payload: bytes) -> bool:
-        """Queue a message; False: there is no room, and it is dropped."""
+        """Queue a message; return False if the queue is full and the message was dropped."""
         queue, size = self._queues[channel], len(payload)
         if queue.bytes_queued and queue.bytes_queued + size > queue.bytes_max:
             return False
@@ -301,7 +299,7 @@ class PeerSession:
         return True
 
     def go_both_ways(self) -> bool:
-        """Send on an accepted connection, too; False: the other side is too old for that."""
+        """Start sending on an accepted connection; return False if the peer is too old for that."""
         if not self._peer_knows_both_ways:
             return False
         self._sends = True
@@ -310,19 +308,19 @@ class PeerSession:
 
     @property
     def knows_birth(self) -> bool:
-        """Whether the other side knew the birth that its member has published."""
+        """Whether the peer presented the birth ID that its member has published."""
         return self.peer is not None and self._birth_of(self.peer) != 0
 
     def has_room(self, channel: Channel) -> bool:
-        """Whether there is room for a frame of any size."""
+        """Whether the channel's queue can take a frame of maximum size."""
         queue = self._queues[channel]
         return not queue.frames or queue.bytes_queued + self._frame_bytes_max <= queue.bytes_max
 
     def data_to_send(self) -> bytes:
-        """Return the next bytes to write, a bounded amount; b"" if nothing waits.
+        """Return a bounded amount of bytes to write, or b"" if nothing is queued.
 
-        Control and the small channels go first. Of a snapshot one frame goes, so that a heartbeat
-        never waits for more than that.
+        Control frames and higher-priority channels go first. At most one snapshot frame is
+        included, so that a heartbeat never waits for more than that.
         """
         if not self._frames_queued and not self.control:
             return b""
@@ -341,17 +339,17 @@ class PeerSession:
         return b"".join(frames)
 
     def next_deadline(self) -> float:
-        """When `handle_deadline` is due."""
+        """Return the time at which `handle_deadline` must be called."""
         return min(self._heard_at + _SILENCE_S, self._ping_due_at())
 
     def handle_deadline(self, now: float) -> None:
-        """Ping a peer, or give it up.
+        """Send a ping if one is due.
 
         Raises:
-            PeerSilent: nothing was heard for too long; close the connection.
+            PeerTimedOut: nothing was received for too long; the caller must close the connection.
         """
         if now - self._heard_at >= _SILENCE_S:
-            raise PeerSilent(f"nothing heard for {_SILENCE_S:.0f} s")
+            raise PeerSilent(f"nothing received for {_SILENCE_S:.0f} s")
         if now >= self._ping_due_at():
             self._pinged_at = now
             self._unanswered.append(now)
@@ -360,8 +358,8 @@ class PeerSession:
     def _ping_due_at(self) -> float:
         if self._sends:
             return self._pinged_at + _PING_INTERVAL_S
-        # Bytes arrive, but no ping: it is queued behind a long message. Without a sign of life from
-        # this side, the sender would close a connection that is only slow.
+        # Data arrives but no ping does, because it is queued behind a long message. Without a ping
+        # from this side, the sender would close a connection that is only slow.
         last_sent_at = max(self._pinged_at, self._ponged_at)
         if self.peer is not None and self._heard_at > last_sent_at:
             return last_sent_at + 2 * _PING_INTERVAL_S
@@ -384,10 +382,10 @@ class PeerSession:
         if self.peer is None:
             raise ProtocolError("a message before the hello")
         if not self._takes:
-            raise ProtocolError("a message from the side that was dialled")
+            raise ProtocolError("unexpected message on an outgoing connection")
         partial = self._partial.get(channel)
         if partial is None and flags != _MORE:
-            return _new(Message, (channel, payload))
+            return Message(channel, payload)
         if partial is None:
             partial = self._partial[channel] = []
         partial.append(payload)
@@ -444,7 +442,7 @@ class PeerSession:
         if self.peer is not None:
             raise ProtocolError("a second hello")
         if magic != _MAGIC:
-            raise ProtocolError("not a peer of ours: bad magic")
+            raise ProtocolError("not a kvstore peer: bad magic")
         mine, peer = self._identity, MemberId(member_id)
         if version != PROTOCOL_VERSION:
             text = f"peer {peer:x} speaks version {version}, this member {PROTOCOL_VERSION}"
@@ -455,13 +453,15 @@ class PeerSession:
         if peer in self._removed:
             self._refuse(Refusal.REMOVED, f"peer {peer:x} was removed from the cluster")
         if wanted != mine.member_id or peer in {0, mine.member_id}:
-            text = f"peer {peer:x} looks for {wanted:x}, this is member {mine.member_id:x}"
+            text = (
+                f"peer {peer:x} expected member {wanted:x}, but this is member {mine.member_id:x}"
+            )
             self._refuse(Refusal.WRONG_MEMBER, text)
         if self._birth_of(peer) not in {0, birth}:
-            text = f"peer {peer:x} has lost its data: it was born anew"
+            text = f"peer {peer:x} has lost its data: its data directory was recreated"
             self._refuse(Refusal.ALREADY_BOOTSTRAPPED, text)
         if self._dialled not in {None, peer}:
-            text = f"peer {peer:x} answers in place of {self._dialled:x}"
+            text = f"peer {peer:x} responded instead of {self._dialled:x}"
             self._refuse(Refusal.WRONG_MEMBER, text)
         self.peer = peer
         self._peer_knows_both_ways = bool(incarnation & _KNOWS_BOTH_WAYS)

@@ -1,4 +1,4 @@
-"""Opens the sockets between members, with TLS or without: one listens, the other dials."""
+"""Opens the sockets between members, with or without TLS."""
 
 import asyncio
 import socket
@@ -11,27 +11,27 @@ from kvstore.transport.address import PeerAddress
 from kvstore.transport.dialing import connect
 
 Certificate = Mapping[str, object]
-"""A verified certificate, as `ssl` describes it."""
+"""A verified certificate, in the format of `ssl.SSLSocket.getpeercert`."""
 
 
 class ListeningPort(Protocol):
     """Accepts connections until it is closed."""
 
     def close(self) -> None:
-        """Accept nothing any more."""
+        """Stop accepting connections."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class PeerTls:
-    """TLS between peers: its contexts, and the checks of certificates."""
+    """The TLS contexts and certificate checks for peer connections."""
 
     listen: Callable[[list[socket.socket], Callable[[], asyncio.Protocol]], ListeningPort]
-    """Accepts connections on listening sockets, which it takes over."""
+    """Takes ownership of listening sockets, and accepts TLS connections on them."""
     client: Callable[[], ssl.SSLContext]
-    """Returns a context for dialling, with the newest certificates."""
+    """Returns a client context with the current certificates."""
     objection: Callable[[Certificate | None, str], Awaitable[str]]
-    """Returns why the owner of a certificate may not connect from an address; empty if it may."""
+    """Returns why a certificate is not allowed from an IP address, or "" if it is allowed."""
 
 
 async def listen(
@@ -43,11 +43,11 @@ async def listen(
 ) -> None:
     """Accept connections at `address`; `sockets_at` returns a port's listening sockets.
 
-    What listens is added to `ports`, which the caller closes, also after a failure.
+    The listeners are appended to `ports`, which the caller must close, even after a failure.
 
     Raises:
-        OSError: the address cannot be listened on.
-        ValueError: it is one with TLS, and there are no certificates.
+        OSError: the address cannot be bound.
+        ValueError: the address requires TLS, and no certificates are configured.
     """
     loop = asyncio.get_running_loop()
     if address.is_unix:
@@ -62,18 +62,18 @@ async def listen(
 
 
 async def dial(address: PeerAddress, tls: PeerTls | None, connection: asyncio.Protocol) -> None:
-    """Connect `connection` with `address`.
+    """Connect `connection` to `address`.
 
     Raises:
-        OSError: nobody answers there.
-        ValueError: the address is one with TLS, and there are no certificates.
+        OSError: the connection failed.
+        ValueError: the address requires TLS, and no certificates are configured.
     """
     try:
         context = _tls_for(address, tls).client() if address.is_tls else None
         await connect(address, context, connection)
     except BaseException:
-        # Timed out or cancelled. If the socket was connected at that very moment, uvloop closes
-        # it without telling the connection, which would go on to write.
+        # Timed out or canceled. If the socket connected at that very moment, uvloop closes it
+        # without notifying the protocol, which would keep writing.
         connection.connection_lost(None)
         raise
 

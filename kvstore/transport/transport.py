@@ -1,11 +1,11 @@
-"""The peer network of one member: it keeps a link to each of the others.
+"""The peer network of one member, which keeps a link to each other member.
 
-Each member dials every other, and sends on the connection that it dialled. If this member has wrong
-URLs of another, that one can still dial this one. Messages then go both ways on its connection, so
-that the cluster keeps its quorum, and can correct the URLs.
+Each member dials every other, and sends on the connection that it dialed. If this member has wrong
+URLs for a peer, that peer can still dial this member. Its connection then carries both directions,
+so that the cluster keeps its quorum and the URLs can be corrected.
 
-Heartbeats and other short messages use a priority connection beside that one (`peer_session`).
-While there is none, as with a member of an older version, all messages share one connection.
+Heartbeats and other short messages use a second, priority connection (see `session`). Without one,
+as with a peer of an older version, all messages share the main connection.
 """
 
 import asyncio
@@ -43,19 +43,19 @@ _RETRY_MIN_S: Final = 0.05
 _RETRY_MAX_S: Final = 1.0
 _DIAL_TIMEOUT_S: Final = 5.0
 _DIAL_TIMEOUT_REACHED_S: Final = 2.0
-"""For a member that has a connection to this one, which will do if the dial fails."""
+"""The shorter timeout for a peer whose incoming connection can serve as a fallback."""
 _TICK_S: Final = 0.5
 _FLUSHED: Final = (Channel.RAFT, Channel.FORWARD)
-"""Channels whose senders call `flush`: at a turn's end, or after a peer's message.
+"""Channels whose senders call `flush`, after a loop iteration or after handling a peer's message.
 
-For the others `send` schedules a flush, which costs an iteration of the loop.
+For the other channels `send` schedules a flush, which costs an extra loop iteration.
 """
 
 
 class PeerTransport:
     """All links of one member."""
 
-    def __init__(  # noqa: PLR0913 - its parts, each named once
+    def __init__(  # noqa: PLR0913  # injected dependencies
         self,
         identity: PeerIdentity,
         inbox: PeerInbox,
@@ -65,19 +65,19 @@ class PeerTransport:
         limits: Limits,
         tls: PeerTls | None = None,
     ) -> None:
-        """Prepare; `run` listens and dials."""
+        """Create the transport; it does not listen or dial until `run` is called."""
         self._identity = identity
         self._inbox = inbox
         self._clock = clock
         self._limits = limits
         self._removed: frozenset[MemberId] = frozenset()
-        """Members that are refused, for good."""
+        """Removed members, whose connections are refused."""
         self.birth_of: Callable[[MemberId], int] = lambda member: 0
-        """Returns the birth that a member has published; with another one it is refused."""
+        """Returns the birth ID that a member has published; a peer with another one is refused."""
         self.describe: Callable[[], bytes] = bytes
-        """Returns the answer to a member that wants to join (`peer_discovery`)."""
+        """Returns the cluster description for a joining member; see `discovery`."""
         self.documents: Documents = {}
-        """What HTTP clients can get from the peer port."""
+        """The JSON documents that the peer port serves over HTTP."""
         self._entropy = entropy
         self._tls = tls
         self._links: dict[MemberId, Link] = {}
@@ -88,9 +88,9 @@ class PeerTransport:
         self._closed_bytes: Counter[tuple[str, MemberId]] = Counter()
         """Bytes of closed connections, by direction and member."""
         self.round_trips: dict[MemberId, Histogram] = {}
-        """How long members took to answer pings."""
+        """Ping round-trip times, by member."""
         self.broken_links: Counter[MemberId] = Counter()
-        """How often a member fell silent or broke the protocol."""
+        """How often each member timed out or violated the protocol."""
         self.failed_dials: Counter[MemberId] = Counter()
         """How many attempts to connect to a member have failed."""
         self._unwritten: list[Connection] = []
@@ -103,10 +103,10 @@ class PeerTransport:
         *,
         ready: asyncio.Event | None = None,
     ) -> None:
-        """Listen and dial until cancelled; `sockets_at` returns a port's listening sockets.
+        """Listen and dial until canceled; `sockets_at` returns a port's listening sockets.
 
         Raises:
-            OSError: an address cannot be listened on.
+            OSError: an address cannot be bound.
         """
         servers: list[ListeningPort] = []
         try:
@@ -129,9 +129,9 @@ class PeerTransport:
                 connection.abort()
 
     def set_peers(self, peer_urls: Mapping[MemberId, tuple[str, ...]]) -> None:
-        """Keep a link to exactly these members, at these URLs (the own id is ignored).
+        """Keep links to exactly these members, at these URLs; this member's own ID is ignored.
 
-        A link that is up stays when its member's URLs change: the new ones count from the next
+        A link that is up survives a change of its member's URLs, which takes effect at the next
         dial.
         """
         before = self._addresses
@@ -148,11 +148,11 @@ class PeerTransport:
                 self._dial_now(member)
 
     def refuse(self, members: frozenset[MemberId]) -> None:
-        """Tell these members that they were removed, whenever they ask for a link."""
+        """Refuse future connections from these members, with the reason that they were removed."""
         self._removed = members
 
     def send(self, member: MemberId, channel: Channel, payload: bytes) -> bool:
-        """Queue a message for the next `flush`; False: dropped, or no link."""
+        """Queue a message for the next `flush`; return False if it was dropped."""
         link = self._links.get(member)
         outgoing = link.outgoing if link is not None else None
         if outgoing is None:
@@ -166,7 +166,7 @@ class PeerTransport:
         return outgoing.session.send(channel, payload)
 
     def has_room(self, member: MemberId, channel: Channel) -> bool:
-        """Whether bulk may be queued now; ask again after a moment if not."""
+        """Whether bulk data may be queued now; if not, the caller should retry shortly."""
         link = self._links.get(member)
         outgoing = link.outgoing if link is not None else None
         return outgoing is not None and outgoing.session.has_room(channel)
@@ -176,7 +176,7 @@ class PeerTransport:
         return member in self._links and self._links[member].is_up
 
     def knows_disk_space(self, member: MemberId) -> bool:
-        """Whether `member` is linked, and of a version that knows the messages about disk space."""
+        """Whether `member` is connected, and its version supports the disk space messages."""
         link = self._links.get(member)
         if link is None or not link.is_up or link.outgoing is None:
             return False
@@ -190,18 +190,18 @@ class PeerTransport:
                 connection.flush()
 
     def judge(self, connection: Connection, certificate: Certificate | None, ip: str) -> None:
-        """Check the certificate of an accepted connection; then admit it, or abort it."""
+        """Verify the certificate of an accepted connection, then admit or abort the connection."""
         if self._tasks is not None and self._tls is not None:
             self._tasks.create_task(self._judge(connection, self._tls, certificate, ip))
 
-    # --- for the connections --------------------------------------------------------------------
+    # --- called by connections ------------------------------------------------------------------
 
     def opened(self, connection: Connection) -> None:
-        """Remember a connection, so that the end of `run` closes it."""
+        """Track a connection, so that `run` closes it on exit."""
         self._connections.add(connection)
 
     def happened(self, connection: Connection, news: News) -> None:
-        """Bring the links up to date with what a connection has heard."""
+        """Update the links after a control event on a connection."""
         match news:
             case Greeted() if connection.session.is_priority:
                 self._link(news.member).take_priority(connection)
@@ -210,30 +210,30 @@ class PeerTransport:
                 link.take(connection)
                 connection.greeted.set()
                 if link.outgoing is None and not self._is_greeting(news.member):
-                    self._dial_now(news.member)  # it runs: no need to wait for the next attempt
+                    self._dial_now(news.member)  # the peer is up, so skip the backoff
             case BothWays():
                 assert connection.dialled is not None
                 self._link(connection.dialled).take_both_ways(connection)
             case RoundTrip():
                 assert connection.session.peer is not None
-                # Beside a priority connection, the pings of the other one measure its queue.
+                # If there is a priority connection, the main one's pings only measure its queue.
                 if connection.session.is_priority or connection.partner is None:
                     self._round_trips_of(connection.session.peer).observe(news.took_s)
             case Refused():
                 if connection.dialled is not None:
                     self._inbox.peer_refused(connection.dialled, news.reason)
-                connection.abort(f"the peer refuses this member: {news.reason.name}")
+                connection.abort(f"the peer refused the connection: {news.reason.name}")
 
     def http_exchange(self) -> HttpExchange:
         """Return the handler for an accepted connection that speaks HTTP."""
         return HttpExchange(self.documents)
 
     def broke_off(self, member: MemberId) -> None:
-        """Count that `member` fell silent or broke the protocol."""
+        """Count a timeout or protocol violation of `member`."""
         self.broken_links[member] += 1
 
     def closed(self, connection: Connection) -> None:
-        """Forget a connection, and with it its link."""
+        """Forget a closed connection, and take its link down."""
         self._connections.discard(connection)
         member = connection.session.peer
         if member is not None:
@@ -283,11 +283,11 @@ class PeerTransport:
         return link
 
     def _is_greeting(self, member: MemberId) -> bool:
-        """Whether a connection was dialled to `member`, and waits for its hello."""
+        """Whether a connection to `member` has been dialed and waits for the peer's hello."""
         return any(one.waits_for(member) for one in self._connections)
 
     def _dial_now(self, member: MemberId) -> None:
-        """Dial `member` at once, even if a pause after a failure is under way."""
+        """Dial `member` immediately, cutting short any backoff."""
         if self._tasks is None or member not in self._addresses:
             return
         if member in self._dialling:
@@ -310,13 +310,13 @@ class PeerTransport:
             if connection.session.peer is None:
                 before, reason = reason, str(problem or connection.end_reason)
                 self.failed_dials[member] += 1
-                # A problem with certificates needs an operator, whatever began the outage.
+                # A certificate error needs an operator, so log it even in the middle of an outage.
                 is_news = isinstance(problem, ssl.SSLError) and reason != before
                 link.dial_failed(reason, is_news=is_news)
                 if (accepted := link.go_both_ways()) is not None:
                     logger.warning(
-                        "cannot reach a peer that reaches this member: are its peer URLs right? "
-                        "The connection that it has made is used both ways",
+                        "cannot dial a peer that is connected to this member; check its peer URLs. "
+                        "Using its connection in both directions",
                         extra={"peer": f"{member:x}", "urls": list(urls), "error": reason},
                     )
                     connection = accepted
@@ -326,7 +326,7 @@ class PeerTransport:
             wait_s = await self._back_off(wait_s)
 
     async def _connect(self, connection: Connection, url: str, limit_s: float) -> Exception | None:
-        """Give `connection` a socket to `url`; return why that failed, or None."""
+        """Connect `connection` to `url`; return the error, or None on success."""
         try:
             async with asyncio.timeout(limit_s):
                 await dial(PeerAddress.of(url), self._tls, connection)
@@ -337,7 +337,7 @@ class PeerTransport:
         return None
 
     async def _keep(self, connection: Connection, url: str) -> None:
-        """Wait for the end of a dialled connection; meanwhile give it a priority connection."""
+        """Maintain the priority connection of an outgoing connection until that closes."""
         assert self._tasks is not None
         dialling = self._tasks.create_task(self._dial_priority(connection, url))
         try:
@@ -355,7 +355,7 @@ class PeerTransport:
             wait_s = await self._back_off(wait_s)
 
     async def _back_off(self, wait_s: float) -> float:
-        """Sleep for about `wait_s`; return how long to sleep after the next failure."""
+        """Sleep for `wait_s` with jitter; return the backoff for the next failure."""
         await asyncio.sleep(wait_s * (0.5 + self._entropy.fraction()))
         return min(2 * wait_s, _RETRY_MAX_S)
 
