@@ -198,7 +198,7 @@ class Journal:
         """
         if (term, vote) == (self.term, self.vote):
             return
-        self._make_room(0)
+        self._reserve(0)
         self._wal.append_hard_state(term, vote or 0)
         self._wal.sync()
         self.term, self.vote = term, vote
@@ -235,7 +235,7 @@ class Journal:
             StorageFull: the WAL is out of space; nothing was changed.
         """
         encoded = encode_membership(membership)
-        self._make_room(_STATE_BYTES + len(encoded))
+        self._reserve(_STATE_BYTES + len(encoded))
         self._wal.append_reset(index, term, encoded, generation)
         self._begin(index, term, membership)
         self._sync_reserved()
@@ -247,7 +247,7 @@ class Journal:
         Raises:
             StorageFull: the WAL is out of space; nothing was changed.
         """
-        self._make_room(_STATE_BYTES + len(encode_membership(self._memberships[0][1])))
+        self._reserve(_STATE_BYTES + len(encode_membership(self._memberships[0][1])))
         self._wal.append_generation(generation)
         self._sync_reserved()
         self.note_durable()
@@ -270,7 +270,7 @@ class Journal:
 
     # --- state ----------------------------------------------------------------------------------
 
-    def _make_room(self, data_bytes: int) -> None:
+    def _reserve(self, data_bytes: int) -> None:
         if self.is_stalled:
             raise StorageFull("the log cannot be written: an earlier sync has not returned")
         self._wal.make_room(data_bytes)

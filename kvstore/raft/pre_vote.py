@@ -18,15 +18,15 @@ class PreVotes:
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self._leader_heard_at = -float("inf")
+        self._leader_contact_at = -float("inf")
         self._term: Term | None = None
         self._granted: set[MemberId] = set()
         self._is_won = False
         self._retry_at = 0.0
 
-    def leader_heard(self) -> None:
+    def on_leader_contact(self) -> None:
         """Record a message from the leader, and cancel the current round."""
-        self._leader_heard_at = self._state.now
+        self._leader_contact_at = self._state.now
         self.end()
 
     def end(self) -> None:
@@ -61,7 +61,7 @@ class PreVotes:
         follows_another = (
             state.leader is not None
             and state.leader != sender
-            and state.now - self._leader_heard_at < state.timing.election_s
+            and state.now - self._leader_contact_at < state.timing.election_s
         )
         is_up_to_date = (request.last_term, request.last_index) >= (
             journal.last_term,
@@ -76,9 +76,9 @@ class PreVotes:
         )
         state.send(sender, PreVote(state.term, request.term, granted))
 
-    def on_answer(self, sender: MemberId, answer: PreVote) -> None:
+    def on_response(self, sender: MemberId, response: PreVote) -> None:
         """Count a granted pre-vote, if it belongs to the current round."""
         state = self._state
-        if answer.granted and answer.request_term == self._term:
+        if response.granted and response.request_term == self._term:
             self._granted.add(sender)
             self._is_won = state.journal.membership.has_majority(self._granted | {state.me})

@@ -210,7 +210,7 @@ class Library(library.SyncObj):
         """As the leader, step down if no majority has responded for an election timeout."""
         self._tick()
 
-    def judge_vote_request(self, candidate: MemberId, request: VoteRequest) -> None:
+    def on_vote_request(self, candidate: MemberId, request: VoteRequest) -> None:
         """Vote for `candidate` if its log is up-to-date and this member's vote is still free."""
         self._receive(
             candidate,
@@ -229,7 +229,7 @@ class Library(library.SyncObj):
         """Follow the leader of `term`, and reset the election timer."""
         self._receive(leader, "append_entries", term=term, commit_index=0)
 
-    def take_over(self, leader: MemberId, term: Term) -> None:
+    def on_timeout_now(self, leader: MemberId, term: Term) -> None:
         """Handle TimeoutNow: expire the election timer if the sender is the current leader."""
         self._receive(leader, "timeout_now", term=term)
 
@@ -247,12 +247,12 @@ class Library(library.SyncObj):
     _SyncObj__noopIDx = _state_property("first_own_index")
     _SyncObj__raftNextIndex = _state_property("next_index")
     _SyncObj__raftMatchIndex = _state_property("matches")
-    _SyncObj__lastResponseTime = _state_property("heard_at")
+    _SyncObj__lastResponseTime = _state_property("last_contact_at")
     _SyncObj__raftElectionDeadline = _state_property("election_at")
-    _SyncObj__transferInProgress = _state_property("is_told_to_campaign")
+    _SyncObj__transferInProgress = _state_property("is_transfer_target")
     _SyncObj__newAppendEntriesTime = _state_property("heartbeat_at")
     _SyncObj__otherNodes = _nodes_property("other_voters")
-    _SyncObj__readonlyNodes = _nodes_property("listeners")
+    _SyncObj__readonlyNodes = _nodes_property("non_voters")
 
     @property
     def _SyncObj__raftState(self) -> int:
@@ -260,7 +260,7 @@ class Library(library.SyncObj):
 
     @_SyncObj__raftState.setter
     def _SyncObj__raftState(self, state: int) -> None:
-        self.state.take_role(_ROLES[state])
+        self.state.set_role(_ROLES[state])
 
     @property
     def _SyncObj__raftLeader(self) -> MemberId | None:

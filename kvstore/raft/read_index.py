@@ -15,7 +15,7 @@ from typing import Final
 from kvstore.base.errors import ReadLeaderChanged, ReadTimedOut, RpcError
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.raft.consensus import ReadIndexCallback
-from kvstore.raft.leading import Leading
+from kvstore.raft.leader import Leader
 from kvstore.raft.messages import ReadMessage, ReadPing, ReadPong, ReadReply, ReadRequest
 from kvstore.raft.state import State
 
@@ -40,9 +40,9 @@ class ReadIndex:
     Invariant: each callback is called exactly once.
     """
 
-    def __init__(self, state: State, leading: Leading, *, first_round: int) -> None:
+    def __init__(self, state: State, leader: Leader, *, first_round: int) -> None:
         self._state = state
-        self._leading = leading
+        self._leader_rules = leader
         self._timeout_s = state.timing.read_timeout_s
         self._repeat_s = state.timing.heartbeat_s / _REPEATS_PER_HEARTBEAT
         self._round = first_round
@@ -54,7 +54,7 @@ class ReadIndex:
         self._confirmed: set[MemberId] = set()
         self._started_at = 0.0
         self._repeat_at = 0.0
-        self._quickest: set[MemberId] = set()
+        self._fastest: set[MemberId] = set()
         """The majority that confirmed the last round; empty if that round was slow."""
 
     @property
@@ -70,7 +70,7 @@ class ReadIndex:
             if state.is_leader:
                 self._open_round()
             else:
-                self.ask()
+                self.request_index()
 
     def receive(self, sender: MemberId, message: ReadMessage) -> None:
         """Dispatch a ReadIndex message from another member."""
@@ -98,7 +98,7 @@ class ReadIndex:
         """Count a voter's confirmation."""
         state = self._state
         if state.is_leader and sender in state.matches:
-            state.heard_at[sender] = state.now
+            state.last_contact_at[sender] = state.now
             if pong.round == self._round:
                 self._confirm(sender)
             if self._waiting and not self._open:
@@ -120,7 +120,7 @@ class ReadIndex:
             if not isinstance(outcome, RpcError):
                 state.send(sender, ReadReply(term, request.request, outcome))
                 # Without the commit index the follower would wait for the next append.
-                self._leading.announce_soon()
+                self._leader_rules.announce_soon()
 
         is_confirmed = state.journal.membership.has_majority({state.me, sender})
         if is_confirmed and state.is_own_term_committed:
@@ -130,7 +130,7 @@ class ReadIndex:
 
     # --- on a follower
 
-    def ask(self) -> None:
+    def request_index(self) -> None:
         """Request a read index from the leader for all waiting reads, or retry that request."""
         state = self._state
         if not self._is_busy() or state.leader is None or state.leader == state.me:
@@ -200,7 +200,7 @@ class ReadIndex:
     def _preferred_voters(self) -> list[MemberId]:
         """Return the voters of the last fast round if they are still a majority, or all."""
         state = self._state
-        quick = [one for one in state.other_voters if one in self._quickest and one in state.linked]
+        quick = [one for one in state.other_voters if one in self._fastest and one in state.linked]
         is_enough = len(quick) >= (len(state.other_voters) + 1) // 2
         if is_enough and self._round % _PING_ALL_EVERY_ROUNDS:
             return quick
@@ -216,7 +216,7 @@ class ReadIndex:
 
     def _finish(self, index: LogIndex) -> None:
         is_quick = self._state.now - self._started_at <= _SLOW_S
-        self._quickest = self._confirmed if is_quick else set()
+        self._fastest = self._confirmed if is_quick else set()
         self._index = None
         done, self._open = self._open, []
         for read in done:

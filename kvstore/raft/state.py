@@ -28,7 +28,7 @@ class State:
         timing: RaftTiming,
         applied: Applied,
     ) -> None:
-        """Start as a follower at the `applied` position; call `follow_membership` next."""
+        """Start as a follower at the `applied` position; call `sync_membership` next."""
         self.me = member_id
         self.host = host
         self.entropy = entropy
@@ -53,7 +53,7 @@ class State:
         """The leader of the current term; None if it is unknown or has timed out."""
         self.election_at = 0.0
         """The deadline of the election timer."""
-        self.is_told_to_campaign = False
+        self.is_transfer_target = False
         """Whether the leader is transferring leadership to this member."""
         self.votes: set[MemberId] = set()
         """The votes that this member has as a candidate, including its own."""
@@ -62,7 +62,7 @@ class State:
         self.next_index: dict[MemberId, LogIndex] = {}
         self.matches: dict[MemberId, LogIndex] = {}
         """The highest index known to be durable on each member."""
-        self.heard_at: dict[MemberId, float] = {}
+        self.last_contact_at: dict[MemberId, float] = {}
         self.heartbeat_at = 0.0
         """When the next heartbeat is due."""
         self.first_own_index: LogIndex | None = None
@@ -74,7 +74,7 @@ class State:
         self.reachable: list[MemberId] = []
         """The connected members that a leader replicates to."""
         self.other_voters: tuple[MemberId, ...] = ()
-        self.listeners: tuple[MemberId, ...] = ()
+        self.non_voters: tuple[MemberId, ...] = ()
         """The members that receive entries but do not vote."""
         self._followed: Membership | None = None
         self._leaving: dict[MemberId, float] = {}
@@ -102,14 +102,14 @@ class State:
 
     # --- changes --------------------------------------------------------------------------------
 
-    def take_role(self, role: Role) -> None:
+    def set_role(self, role: Role) -> None:
         """Become a follower, a candidate or a leader."""
         self.role = role
         self.is_leader = role is Role.LEADER
 
     def step_down(self) -> None:
         """Become a follower with no known leader."""
-        self.take_role(Role.FOLLOWER)
+        self.set_role(Role.FOLLOWER)
         self.leader = None
 
     def commit(self, index: LogIndex) -> None:
@@ -127,7 +127,7 @@ class State:
 
     # --- the other members (thesis §4) ----------------------------------------------------------
 
-    def follow_membership(self) -> None:
+    def sync_membership(self) -> None:
         """Update the per-member state to the effective membership in the log (F11)."""
         membership = self.journal.membership
         if membership is self._followed:
@@ -141,19 +141,19 @@ class State:
         # Sorted, so that simulation runs are deterministic.
         self.other_voters = tuple(sorted(membership.voters - {self.me}))
         without_vote = membership.learners | set(self._leaving)
-        self.listeners = tuple(sorted(without_vote - {self.me}))
-        present = (*self.other_voters, *self.listeners)
+        self.non_voters = tuple(sorted(without_vote - {self.me}))
+        present = (*self.other_voters, *self.non_voters)
         for member in present:
             self.next_index.setdefault(member, LogIndex(self.journal.last_index + 1))
             self.matches.setdefault(member, LogIndex(0))
-            self.heard_at.setdefault(member, self.now)
+            self.last_contact_at.setdefault(member, self.now)
         for gone in self.matches.keys() - set(present):
             self.next_index.pop(gone)
             self.matches.pop(gone)
-            self.heard_at.pop(gone, None)
+            self.last_contact_at.pop(gone, None)
         self.refresh_reachable()
 
-    def let_go(self) -> None:
+    def expire_removed(self) -> None:
         """Stop replicating to members that were removed more than an election timeout ago."""
         if not self._leaving:
             return
@@ -162,7 +162,7 @@ class State:
             del self._leaving[member]
         if gone:
             self._followed = None
-            self.follow_membership()
+            self.sync_membership()
 
     def refresh_reachable(self) -> None:
         """Recompute `reachable` after the links or the membership have changed."""

@@ -107,7 +107,7 @@ async def make_tls(listening: Listening, data_dir: Path, clock: Clock) -> Member
         peers = PeerTls(
             listen=partial(_listen_to_peers, accepting.context),
             client=accepting.dialling_context,
-            objection=lambda certificate, ip: objection_to_peer(peer_files, certificate, ip),
+            rejection_reason=lambda certificate, ip: objection_to_peer(peer_files, certificate, ip),
         )
     return MemberTls(clock, client_files, clients, accepting, peers)
 

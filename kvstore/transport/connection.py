@@ -10,14 +10,14 @@ from kvstore.base.ids import MemberId
 from kvstore.base.limits import KIB
 from kvstore.transport.http import HttpExchange
 from kvstore.transport.session import (
-    BothWays,
+    Bidirectional,
     Channel,
-    Greeted,
+    HelloReceived,
     Message,
     PeerSession,
-    PeerSilent,
+    PeerTimedOut,
     Refusal,
-    Refused,
+    RefusalReceived,
     RoundTrip,
 )
 from kvstore.transport.sockets import Certificate
@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 _UNSENT_BYTES_MAX: Final = 512 * KIB
 """The write buffer of a TLS connection. More data waits in the session's priority queues."""
 
-News = Greeted | RoundTrip | Refused | BothWays
+ControlEvent = HelloReceived | RoundTrip | RefusalReceived | Bidirectional
 """The events of a session other than messages."""
 
 
@@ -61,11 +61,11 @@ class ConnectionOwner(Protocol):
         """The connection's socket is established."""
         ...
 
-    def judge(self, connection: "Connection", certificate: Certificate | None, ip: str) -> None:
+    def verify(self, connection: "Connection", certificate: Certificate | None, ip: str) -> None:
         """Verify the certificate of an accepted connection, then admit or abort the connection."""
         ...
 
-    def happened(self, connection: "Connection", news: News) -> None:
+    def on_control_event(self, connection: "Connection", event: ControlEvent) -> None:
         """Handle a control event from the peer."""
         ...
 
@@ -77,7 +77,7 @@ class ConnectionOwner(Protocol):
         """Write the messages that were queued on any connection."""
         ...
 
-    def broke_off(self, member: MemberId) -> None:
+    def on_link_error(self, member: MemberId) -> None:
         """`member` timed out or violated the protocol, so its connection is being closed."""
         ...
 
@@ -96,20 +96,20 @@ class Connection(asyncio.Protocol):
         inbox: PeerInbox,
         clock: Clock,
         *,
-        dialled: MemberId | None,
+        dialed: MemberId | None,
     ) -> None:
         """`dialed` is the member to connect to, or None for an accepted connection."""
         self.session = session
-        self.dialled = dialled
-        self.is_outgoing = dialled is not None
+        self.dialed = dialed
+        self.is_outgoing = dialed is not None
         self._owner = owner
         self._inbox = inbox
         self._monotonic = clock.monotonic
-        self.is_over = False
+        self.is_closed = False
         """Whether the connection is closed; data that still arrives is dropped."""
         self.ended = asyncio.Event()
         """Set together with `is_closed`, for tasks to wait on."""
-        self.greeted = asyncio.Event()
+        self.hello_received = asyncio.Event()
         """Set by the owner once it has accepted the peer's hello."""
         self.partner: Connection | None = None
         """Pairs a main connection with its priority connection. The two close together."""
@@ -123,7 +123,7 @@ class Connection(asyncio.Protocol):
         self._is_admitted = True
         """Whether the peer's certificate was accepted; nothing is read or written until then."""
         self._early: list[bytes] = []
-        self._is_named = False
+        self._has_certificate = False
         """Whether the peer presented a certificate, or TLS is not in use."""
 
     # --- asyncio.Protocol -----------------------------------------------------------------------
@@ -132,22 +132,22 @@ class Connection(asyncio.Protocol):
         # uvloop's transports have the methods, but not the base class.
         transport = cast("asyncio.Transport", transport)
         self._transport = transport
-        is_plain = transport.get_extra_info("ssl_object") is None
+        is_cleartext = transport.get_extra_info("ssl_object") is None
         # With a limit of 0, uvloop writes immediately, not at the end of the loop iteration.
-        transport.set_write_buffer_limits(high=0 if is_plain else _UNSENT_BYTES_MAX)
+        transport.set_write_buffer_limits(high=0 if is_cleartext else _UNSENT_BYTES_MAX)
         self._owner.opened(self)
         certificate = transport.get_extra_info("peercert")
-        self._is_named = is_plain or bool(certificate)
-        if self.is_outgoing or is_plain:
+        self._has_certificate = is_cleartext or bool(certificate)
+        if self.is_outgoing or is_cleartext:
             self.flush()
             return
         self._is_admitted = False
         transport.pause_reading()
-        self._owner.judge(self, certificate, transport.get_extra_info("peername")[0])
+        self._owner.verify(self, certificate, transport.get_extra_info("peername")[0])
 
     def data_received(self, data: bytes) -> None:
         self.bytes_received += len(data)
-        if self.is_over:
+        if self.is_closed:
             return
         if not self._is_admitted:
             self._early.append(data)  # decrypted together with the end of the handshake
@@ -161,11 +161,11 @@ class Connection(asyncio.Protocol):
                     assert session.peer is not None
                     self._inbox.peer_message(session.peer, event.channel, event.payload)
                 else:
-                    self._owner.happened(self, event)
-                if self.is_over:
+                    self._owner.on_control_event(self, event)
+                if self.is_closed:
                     return
         except ProtocolError as problem:
-            self._give_up(problem)
+            self._fail(problem)
             return
         if session.control:
             self.flush()
@@ -187,7 +187,7 @@ class Connection(asyncio.Protocol):
 
     def admitted(self) -> None:
         """Start exchanging data, now that the peer's certificate has been accepted."""
-        if self._transport is None or self.is_over:
+        if self._transport is None or self.is_closed:
             return
         self._is_admitted = True
         self._transport.resume_reading()
@@ -213,20 +213,20 @@ class Connection(asyncio.Protocol):
         try:
             self.session.handle_deadline(now)
         except ProtocolError as problem:
-            self._give_up(problem)
+            self._fail(problem)
         else:
             self.flush()
 
     @property
-    def is_proven(self) -> bool:
+    def is_authenticated(self) -> bool:
         """Whether the peer has proved which member it is.
 
         With TLS, it must have presented a certificate, or know the birth ID that the member
         published.
         """
-        return self._is_named or self.session.knows_birth
+        return self._has_certificate or self.session.knows_birth
 
-    async def until_over(self) -> None:
+    async def wait_closed(self) -> None:
         """Wait until the connection is closed; canceling the wait closes it."""
         try:
             await self.ended.wait()
@@ -236,17 +236,17 @@ class Connection(asyncio.Protocol):
     def waits_for(self, member: MemberId) -> bool:
         """Whether this is a main connection to `member` that still waits for the peer's hello."""
         session = self.session
-        is_waiting = session.peer is None and not session.is_priority and not self.is_over
-        return self.dialled == member and is_waiting
+        is_waiting = session.peer is None and not session.is_priority and not self.is_closed
+        return self.dialed == member and is_waiting
 
     def pair_with(self, priority: "Connection") -> bool:
         """Attach a priority connection after its handshake; return False if it does not match."""
         if (
-            self.is_over
+            self.is_closed
             or self.partner is not None
             or self.is_outgoing != priority.is_outgoing
             or self.session.peer_incarnation != priority.session.peer_incarnation
-            or (self.is_proven and not priority.is_proven)
+            or (self.is_authenticated and not priority.is_authenticated)
         ):
             return False
         self.partner, priority.partner = priority, self
@@ -259,9 +259,9 @@ class Connection(asyncio.Protocol):
             self._transport.abort()
 
     def _end(self, reason: str) -> None:
-        if self.is_over:
+        if self.is_closed:
             return
-        self.is_over = True
+        self.is_closed = True
         self.end_reason = reason
         self.ended.set()
         if self.partner is not None:
@@ -281,13 +281,13 @@ class Connection(asyncio.Protocol):
             self._transport.close()
         return True
 
-    def _give_up(self, problem: ProtocolError) -> None:
+    def _fail(self, problem: ProtocolError) -> None:
         """Send the session's last messages, and close the connection."""
-        peer = self.session.peer or self.dialled
+        peer = self.session.peer or self.dialed
         if peer is not None:
-            self._owner.broke_off(peer)
+            self._owner.on_link_error(peer)
         # The link logs a timed-out member once, rather than at each attempt to reconnect.
-        if peer is None or not isinstance(problem, PeerSilent):
+        if peer is None or not isinstance(problem, PeerTimedOut):
             logger.warning(
                 "closing peer connection",
                 extra={"peer": peer and f"{peer:x}", "reason": str(problem)},

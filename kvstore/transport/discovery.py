@@ -20,17 +20,17 @@ from kvstore.raft.membership import decode_membership, encode_membership
 from kvstore.transport.address import PeerAddress
 from kvstore.transport.dialing import connect
 from kvstore.transport.session import (
+    DESCRIBE_REQUEST,
     DESCRIPTION_KIND,
     FRAME,
-    QUESTION,
     Channel,
     control_frame,
     frame_payload,
 )
 
 _CLUSTER = Struct("<Q")
-_ANSWER_BYTES_MAX = 256 * 1024
-_END_OF_HTTP_HEAD = b"\r\n\r\n"
+_RESPONSE_BYTES_MAX = 256 * 1024
+_END_OF_HTTP_HEADERS = b"\r\n\r\n"
 """Makes an HTTP server reject the request immediately; a member waits for the rest of a frame."""
 _IS_ETCD = (
     "this is an HTTP server, probably etcd. kvstore cannot join an etcd cluster, since their "
@@ -82,7 +82,7 @@ async def describe_cluster(
     for url in urls:
         try:
             async with asyncio.timeout(timeout_s):
-                return await _ask(PeerAddress.of(url), context_for)
+                return await _request_description(PeerAddress.of(url), context_for)
         except TimeoutError:
             problems.append(f"{url}: no response within {timeout_s:g} s")
         except (OSError, EOFError, ProtocolError, ValueError) as problem:
@@ -90,20 +90,20 @@ async def describe_cluster(
     raise CannotDescribe("; ".join(problems) or "no other member is listed")
 
 
-async def _ask(
+async def _request_description(
     address: PeerAddress, context_for: Callable[[PeerAddress], ssl.SSLContext | None]
 ) -> ClusterDescription:
     reader = asyncio.StreamReader()
     transport = await connect(address, context_for(address), asyncio.StreamReaderProtocol(reader))
     try:
-        transport.write(control_frame(QUESTION) + _END_OF_HTTP_HEAD)
-        head = await reader.readexactly(FRAME.size)
-        if head.startswith(b"HTTP/"):
+        transport.write(control_frame(DESCRIBE_REQUEST) + _END_OF_HTTP_HEADERS)
+        header = await reader.readexactly(FRAME.size)
+        if header.startswith(b"HTTP/"):
             raise ProtocolError(_IS_ETCD)
-        length = FRAME.unpack(head)[0]
-        if length > _ANSWER_BYTES_MAX:
+        length = FRAME.unpack(header)[0]
+        if length > _RESPONSE_BYTES_MAX:
             raise ProtocolError(f"description of {length} bytes")
-        channel, payload = frame_payload(head, await reader.readexactly(length))
+        channel, payload = frame_payload(header, await reader.readexactly(length))
         if channel != Channel.CONTROL or payload[:1] != bytes([DESCRIPTION_KIND]):
             raise ProtocolError("the response is not a cluster description")
         return ClusterDescription.decode(payload[1:])

@@ -17,7 +17,7 @@ from kvstore.base.limits import KIB
 Documents = Mapping[str, Callable[[], object]]
 """For each path, a function that returns the current value of its JSON document."""
 
-_HEAD_BYTES_MAX: Final = 16 * KIB
+_HEADER_BYTES_MAX: Final = 16 * KIB
 
 
 class HttpExchange:
@@ -25,7 +25,7 @@ class HttpExchange:
 
     def __init__(self, documents: Documents) -> None:
         self._documents = documents
-        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEAD_BYTES_MAX)
+        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEADER_BYTES_MAX)
 
     def receive(self, data: bytes) -> bytes:
         """Feed request bytes; return the response, or b"" if the request is incomplete."""

@@ -28,7 +28,7 @@ class Link:
         """The URL that was dialed last; empty if the link is not wanted."""
         self._is_outage_logged = False
 
-    def take(self, connection: Connection) -> None:
+    def add(self, connection: Connection) -> None:
         """Add a connection.
 
         It replaces an older one in the same direction, which ends the old link.
@@ -45,26 +45,28 @@ class Link:
         if self.outgoing is not None and self.incoming is not None:
             self._begin()
 
-    def take_priority(self, connection: Connection) -> None:
+    def add_priority(self, connection: Connection) -> None:
         """Pair a priority connection with the main one of the same direction, or close it."""
         half = self.outgoing if connection.is_outgoing else self.incoming
         if half is None or not half.pair_with(connection):
             connection.abort()
 
-    def go_both_ways(self) -> Connection | None:
+    def make_bidirectional(self) -> Connection | None:
         """Use the incoming connection in both directions, because the peer cannot be dialed.
 
         Returns that connection, or None if there is no suitable one.
         """
         connection = self.incoming
-        if connection is None or not (connection.is_proven and connection.session.go_both_ways()):
+        if connection is None or not (
+            connection.is_authenticated and connection.session.make_bidirectional()
+        ):
             return None
         connection.flush()
         self.outgoing = connection
         self._begin()
         return connection
 
-    def take_both_ways(self, connection: Connection) -> None:
+    def accept_bidirectional(self, connection: Connection) -> None:
         """Use the outgoing connection in both directions, because the peer cannot dial us."""
         older, self.incoming = self.incoming, connection
         if older is not None:
@@ -72,7 +74,7 @@ class Link:
         if not self.is_up:
             self._begin()
 
-    def lose(self, connection: Connection) -> None:
+    def remove(self, connection: Connection) -> None:
         """Remove a closed connection, and close the one in the other direction."""
         if connection is self.outgoing:
             self.outgoing, other = None, self.incoming
@@ -83,9 +85,9 @@ class Link:
         if self.is_up and other is not None:
             self._end(other, connection.end_reason)
 
-    def dial_failed(self, reason: str, *, is_news: bool) -> None:
+    def dial_failed(self, reason: str, *, is_new_error: bool) -> None:
         """Log a failed dial: as a warning if it starts an outage or `is_new_error`."""
-        self._log_outage("cannot reach peer", reason, is_news=is_news)
+        self._log_outage("cannot reach peer", reason, is_new_error=is_new_error)
 
     def close(self) -> None:
         """Close both connections deliberately, without logging an outage."""
@@ -101,10 +103,10 @@ class Link:
             logger.info("connected to peer", extra={"peer": f"{self._member:x}", "url": self.url})
         self._inbox.peer_connected(self._member)
 
-    def _log_outage(self, message: str, reason: str, *, is_news: bool = False) -> None:
+    def _log_outage(self, message: str, reason: str, *, is_new_error: bool = False) -> None:
         if not self.url:
             return
-        level = logging.WARNING if is_news or not self._is_outage_logged else logging.DEBUG
+        level = logging.WARNING if is_new_error or not self._is_outage_logged else logging.DEBUG
         self._is_outage_logged = True
         fields = {"peer": f"{self._member:x}", "url": self.url, "error": reason}
         logger.log(level, message, extra=fields)

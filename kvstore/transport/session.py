@@ -80,7 +80,7 @@ class PeerIdentity(NamedTuple):
     birth: int = 0
 
 
-class Greeted(NamedTuple):
+class HelloReceived(NamedTuple):
     """The peer's hello was valid, which completes the handshake."""
 
     member: MemberId
@@ -94,7 +94,7 @@ class Message(NamedTuple):
     payload: bytes
 
 
-class Refused(NamedTuple):
+class RefusalReceived(NamedTuple):
     """The peer refused the connection."""
 
     reason: Refusal
@@ -106,11 +106,11 @@ class RoundTrip(NamedTuple):
     took_s: float
 
 
-class BothWays(NamedTuple):
+class Bidirectional(NamedTuple):
     """The peer cannot dial this member, and will send its messages on this connection."""
 
 
-Event = Greeted | Message | Refused | RoundTrip | BothWays
+Event = HelloReceived | Message | RefusalReceived | RoundTrip | Bidirectional
 
 
 class PeerRefused(ProtocolError):
@@ -121,7 +121,7 @@ class PeerRefused(ProtocolError):
         self.reason = reason
 
 
-class PeerSilent(ProtocolError):
+class PeerTimedOut(ProtocolError):
     """Nothing was received from the peer within the timeout."""
 
 
@@ -136,14 +136,14 @@ _MAGIC: Final = b"kvs-peer"
 _REFUSE: Final = Struct("<BB")
 _HELLO_KIND, _PING_KIND, _PONG_KIND, _REFUSE_KIND = 1, 2, 3, 4
 _PING, _PONG = bytes([_PING_KIND]), bytes([_PONG_KIND])
-_QUESTION_KIND, DESCRIPTION_KIND = 5, 6
-QUESTION: Final = Struct("<B8sH").pack(_QUESTION_KIND, _MAGIC, PROTOCOL_VERSION)
+_DESCRIBE_KIND, DESCRIPTION_KIND = 5, 6
+DESCRIBE_REQUEST: Final = Struct("<B8sH").pack(_DESCRIBE_KIND, _MAGIC, PROTOCOL_VERSION)
 """Sent instead of a hello to request the cluster's description; see `discovery`."""
-_BOTH_WAYS: Final = bytes([7])
-_KNOWS_BOTH_WAYS: Final = 1 << 63
+_BIDIRECTIONAL: Final = bytes([7])
+_SUPPORTS_BIDIRECTIONAL: Final = 1 << 63
 """A spare bit in the hello's incarnation: the member supports bidirectional connections."""
 _PRIORITY_HELLO_KIND: Final = 8
-_KNOWS_PRIORITY: Final = _MORE
+_SUPPORTS_PRIORITY: Final = _MORE
 """The flag of a hello's frame: the member accepts a priority connection.
 
 It also implies support for the disk space messages, which came with the same release.
@@ -154,9 +154,9 @@ _MESSAGE_BYTES_MAX: Final = 64 * MIB
 _ENTRY_MESSAGE_BYTES_MAX: Final = 512 * MIB
 """The limit for the other channels, as in etcd: a peer's --max-request-bytes may exceed ours."""
 _PING_INTERVAL_S: Final = 1.0
-_SILENCE_S: Final = 5.0
+_READ_TIMEOUT_S: Final = 5.0
 _WRITE_BYTES: Final = 512 * KIB
-_HEADS: Final = {
+_CRC_SEEDS: Final = {
     channel << 8 | flags: (channel, google_crc32c.value(bytes((channel, flags))))
     for channel in Channel
     for flags in (0, _MORE)
@@ -183,7 +183,7 @@ class PeerSession:
         self,
         identity: PeerIdentity,
         *,
-        dialled: MemberId | None,
+        dialed: MemberId | None,
         is_priority: bool = False,
         removed: frozenset[MemberId] = frozenset(),
         birth_of: Callable[[MemberId], int] = lambda member: 0,
@@ -199,7 +199,7 @@ class PeerSession:
         self._describe = describe
         self._birth_of = birth_of
         self._identity = identity
-        self._dialled = dialled
+        self._dialed = dialed
         self._removed = removed
         self._frame_bytes_max = limits.peer_frame_bytes_max
         self._entry_message_bytes_max = max(
@@ -221,27 +221,27 @@ class PeerSession:
         """Control frames, which are written before all messages."""
         self.peer: MemberId | None = None
         """The peer's member ID, once the handshake is complete."""
-        self._sends = dialled is not None
+        self._sends = dialed is not None
         """Whether this side sends messages."""
-        self._takes = dialled is None or is_priority
+        self._receives = dialed is None or is_priority
         """Whether the peer sends messages."""
         self.is_priority = is_priority
         """Whether this is a priority connection; an accepted one learns that from the hello."""
         self.peer_incarnation = 0
-        self.peer_knows_priority = False
-        self._peer_knows_both_ways = False
+        self.peer_supports_priority = False
+        self._peer_supports_bidirectional = False
         self._received = bytearray()
         """An incomplete frame."""
         self._missing = 0
         """How many more bytes are needed before parsing can continue."""
         self._partial: dict[Channel, list[bytes]] = {}
-        self._heard_at = now
+        self._received_at = now
         self._pinged_at = now
         self._ponged_at = now
-        self._unanswered: deque[float] = deque()
+        self._pending_pings: deque[float] = deque()
         """The send times of pings that still wait for a pong."""
-        if dialled is not None:
-            self._say_hello(dialled)
+        if dialed is not None:
+            self._send_hello(dialed)
 
     def receive_data(self, data: bytes, now: float) -> list[Event]:
         """Feed bytes from the socket, and return the resulting events.
@@ -249,7 +249,7 @@ class PeerSession:
         Raises:
             ProtocolError: the caller must write `data_to_send` and close the connection.
         """
-        self._heard_at = now
+        self._received_at = now
         if self._missing:
             # `data` continues a frame. Most frames arrive whole, and are not copied here.
             if len(data) < self._missing:
@@ -273,15 +273,15 @@ class PeerSession:
             if size < end:
                 self._keep(data[offset:], missing=end - size)
                 break
-            head = _HEADS.get(channel_id << 8 | flags)
-            if head is None:
+            header = _CRC_SEEDS.get(channel_id << 8 | flags)
+            if header is None:
                 raise ProtocolError(f"frame on channel {channel_id} with flags {flags}")
-            channel, seed = head
+            channel, seed = header
             payload = data[start:end]
             if _extend_crc(seed, payload) != crc:
                 raise ProtocolError("frame with a wrong checksum")
             offset = end
-            event = self._take_frame(channel, payload, flags)
+            event = self._on_frame(channel, payload, flags)
             if event is not None:
                 events.append(event)
         return events
@@ -298,12 +298,12 @@ class PeerSession:
         self._put(queue, _frame(channel, 0, payload[start:] if start else payload))
         return True
 
-    def go_both_ways(self) -> bool:
+    def make_bidirectional(self) -> bool:
         """Start sending on an accepted connection; return False if the peer is too old for that."""
-        if not self._peer_knows_both_ways:
+        if not self._peer_supports_bidirectional:
             return False
         self._sends = True
-        self._send_control(_BOTH_WAYS)
+        self._send_control(_BIDIRECTIONAL)
         return True
 
     @property
@@ -326,21 +326,21 @@ class PeerSession:
             return b""
         frames, self.control = self.control, []
         if self._frames_queued and self.peer is not None:
-            room = _WRITE_BYTES
+            budget = _WRITE_BYTES
             for channel, queue in self._queues.items():
-                while queue.bytes_queued and room > 0:
+                while queue.bytes_queued and budget > 0:
                     frame = queue.frames.popleft()
                     frames.append(frame)
                     queue.bytes_queued -= len(frame)
                     self._frames_queued -= 1
-                    room = 0 if channel is Channel.SNAPSHOT else room - len(frame)
+                    budget = 0 if channel is Channel.SNAPSHOT else budget - len(frame)
                 if not self._frames_queued:
                     break
         return b"".join(frames)
 
     def next_deadline(self) -> float:
         """Return the time at which `handle_deadline` must be called."""
-        return min(self._heard_at + _SILENCE_S, self._ping_due_at())
+        return min(self._received_at + _READ_TIMEOUT_S, self._ping_due_at())
 
     def handle_deadline(self, now: float) -> None:
         """Send a ping if one is due.
@@ -348,11 +348,11 @@ class PeerSession:
         Raises:
             PeerTimedOut: nothing was received for too long; the caller must close the connection.
         """
-        if now - self._heard_at >= _SILENCE_S:
-            raise PeerSilent(f"nothing received for {_SILENCE_S:.0f} s")
+        if now - self._received_at >= _READ_TIMEOUT_S:
+            raise PeerTimedOut(f"nothing received for {_READ_TIMEOUT_S:.0f} s")
         if now >= self._ping_due_at():
             self._pinged_at = now
-            self._unanswered.append(now)
+            self._pending_pings.append(now)
             self._send_control(_PING)
 
     def _ping_due_at(self) -> float:
@@ -361,7 +361,7 @@ class PeerSession:
         # Data arrives but no ping does, because it is queued behind a long message. Without a ping
         # from this side, the sender would close a connection that is only slow.
         last_sent_at = max(self._pinged_at, self._ponged_at)
-        if self.peer is not None and self._heard_at > last_sent_at:
+        if self.peer is not None and self._received_at > last_sent_at:
             return last_sent_at + 2 * _PING_INTERVAL_S
         return inf
 
@@ -376,12 +376,12 @@ class PeerSession:
         queue.bytes_queued += len(frame)
         self._frames_queued += 1
 
-    def _take_frame(self, channel: Channel, payload: bytes, flags: int) -> Event | None:
+    def _on_frame(self, channel: Channel, payload: bytes, flags: int) -> Event | None:
         if channel is Channel.CONTROL:
-            return self._take_control(payload, flags)
+            return self._on_control(payload, flags)
         if self.peer is None:
             raise ProtocolError("a message before the hello")
-        if not self._takes:
+        if not self._receives:
             raise ProtocolError("unexpected message on an outgoing connection")
         partial = self._partial.get(channel)
         if partial is None and flags != _MORE:
@@ -400,35 +400,35 @@ class PeerSession:
 
     # --- control --------------------------------------------------------------------------------
 
-    def _take_control(self, payload: bytes, flags: int) -> Event | None:
+    def _on_control(self, payload: bytes, flags: int) -> Event | None:
         kind = payload[0] if payload else 0
         try:
             if kind in {_HELLO_KIND, _PRIORITY_HELLO_KIND}:
-                self.peer_knows_priority = flags == _KNOWS_PRIORITY
-                return self._take_hello(*_HELLO.unpack(payload))
+                self.peer_supports_priority = flags == _SUPPORTS_PRIORITY
+                return self._on_hello(*_HELLO.unpack(payload))
             if kind == _REFUSE_KIND:
-                return Refused(Refusal(_REFUSE.unpack(payload)[1]))
+                return RefusalReceived(Refusal(_REFUSE.unpack(payload)[1]))
         except (error, ValueError) as problem:
             raise ProtocolError(f"malformed control message: {problem}") from problem
-        if payload == QUESTION and self._dialled is None and self.peer is None:
+        if payload == DESCRIBE_REQUEST and self._dialed is None and self.peer is None:
             self._send_control(bytes([DESCRIPTION_KIND]) + self._describe())
             return None
         if self.peer is None:
             raise ProtocolError("control before the hello")
         if payload == _PING:
-            self._ponged_at = self._heard_at
+            self._ponged_at = self._received_at
             self._send_control(_PONG)
             return None
         if payload == _PONG:
-            if not self._unanswered:
+            if not self._pending_pings:
                 raise ProtocolError("a pong without a ping")
-            return RoundTrip(self._heard_at - self._unanswered.popleft())
-        if payload == _BOTH_WAYS and not self._takes:
-            self._takes = True
-            return BothWays()
+            return RoundTrip(self._received_at - self._pending_pings.popleft())
+        if payload == _BIDIRECTIONAL and not self._receives:
+            self._receives = True
+            return Bidirectional()
         raise ProtocolError(f"control message of unknown kind {kind}")
 
-    def _take_hello(  # noqa: PLR0913, PLR0917 - the fields of the message
+    def _on_hello(  # noqa: PLR0913, PLR0917 - the fields of the message
         self,
         kind: int,
         magic: bytes,
@@ -438,7 +438,7 @@ class PeerSession:
         incarnation: int,
         birth: int,
         wanted: int,
-    ) -> Greeted:
+    ) -> HelloReceived:
         if self.peer is not None:
             raise ProtocolError("a second hello")
         if magic != _MAGIC:
@@ -460,18 +460,18 @@ class PeerSession:
         if self._birth_of(peer) not in {0, birth}:
             text = f"peer {peer:x} has lost its data: its data directory was recreated"
             self._refuse(Refusal.ALREADY_BOOTSTRAPPED, text)
-        if self._dialled not in {None, peer}:
-            text = f"peer {peer:x} responded instead of {self._dialled:x}"
+        if self._dialed not in {None, peer}:
+            text = f"peer {peer:x} responded instead of {self._dialed:x}"
             self._refuse(Refusal.WRONG_MEMBER, text)
         self.peer = peer
-        self._peer_knows_both_ways = bool(incarnation & _KNOWS_BOTH_WAYS)
-        self.peer_incarnation = incarnation & ~_KNOWS_BOTH_WAYS
-        if self._dialled is None:
+        self._peer_supports_bidirectional = bool(incarnation & _SUPPORTS_BIDIRECTIONAL)
+        self.peer_incarnation = incarnation & ~_SUPPORTS_BIDIRECTIONAL
+        if self._dialed is None:
             self.is_priority = kind == _PRIORITY_HELLO_KIND
-            self._say_hello(peer)
-        return Greeted(peer, self.peer_incarnation)
+            self._send_hello(peer)
+        return HelloReceived(peer, self.peer_incarnation)
 
-    def _say_hello(self, peer: MemberId) -> None:
+    def _send_hello(self, peer: MemberId) -> None:
         mine = self._identity
         hello = _HELLO.pack(
             _PRIORITY_HELLO_KIND if self.is_priority else _HELLO_KIND,
@@ -479,11 +479,11 @@ class PeerSession:
             PROTOCOL_VERSION,
             mine.cluster_id,
             mine.member_id,
-            mine.incarnation | _KNOWS_BOTH_WAYS,
+            mine.incarnation | _SUPPORTS_BIDIRECTIONAL,
             mine.birth,
             peer,
         )
-        self.control.append(_frame(Channel.CONTROL, _KNOWS_PRIORITY, hello))
+        self.control.append(_frame(Channel.CONTROL, _SUPPORTS_PRIORITY, hello))
 
     def _refuse(self, reason: Refusal, text: str) -> None:
         self._send_control(_REFUSE.pack(_REFUSE_KIND, reason))
@@ -498,18 +498,18 @@ def control_frame(payload: bytes) -> bytes:
     return _frame(Channel.CONTROL, 0, payload)
 
 
-def frame_payload(head: bytes, payload: bytes) -> tuple[int, bytes]:
+def frame_payload(header: bytes, payload: bytes) -> tuple[int, bytes]:
     """Return the channel and the payload of a whole frame.
 
     Raises:
         ProtocolError: its checksum is wrong.
     """
-    _, crc, channel, flags = FRAME.unpack(head)
+    _, crc, channel, flags = FRAME.unpack(header)
     if google_crc32c.value(bytes((channel, flags)) + payload) != crc:
         raise ProtocolError("frame with a wrong checksum")
     return channel, payload
 
 
 def _frame(channel: Channel, flags: int, payload: bytes) -> bytes:
-    _, seed = _HEADS[int(channel) << 8 | flags]
+    _, seed = _CRC_SEEDS[int(channel) << 8 | flags]
     return _pack_frame(len(payload), _extend_crc(seed, payload), channel, flags) + payload

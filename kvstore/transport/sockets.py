@@ -30,7 +30,7 @@ class PeerTls:
     """Takes ownership of listening sockets, and accepts TLS connections on them."""
     client: Callable[[], ssl.SSLContext]
     """Returns a client context with the current certificates."""
-    objection: Callable[[Certificate | None, str], Awaitable[str]]
+    rejection_reason: Callable[[Certificate | None, str], Awaitable[str]]
     """Returns why a certificate is not allowed from an IP address, or "" if it is allowed."""
 
 

@@ -22,16 +22,16 @@ from kvstore.base.histogram import ROUND_TRIP_BOUNDS_S, Histogram
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.transport.address import PeerAddress
-from kvstore.transport.connection import Connection, News, PeerInbox
+from kvstore.transport.connection import Connection, ControlEvent, PeerInbox
 from kvstore.transport.http import Documents, HttpExchange
 from kvstore.transport.link import Link
 from kvstore.transport.session import (
-    BothWays,
+    Bidirectional,
     Channel,
-    Greeted,
+    HelloReceived,
     PeerIdentity,
     PeerSession,
-    Refused,
+    RefusalReceived,
     RoundTrip,
     has_priority,
 )
@@ -82,7 +82,7 @@ class PeerTransport:
         self._tls = tls
         self._links: dict[MemberId, Link] = {}
         self._addresses: dict[MemberId, tuple[str, ...]] = {}
-        self._dialling: dict[MemberId, asyncio.Task[None]] = {}
+        self._dialing: dict[MemberId, asyncio.Task[None]] = {}
         self._tasks: asyncio.TaskGroup | None = None
         self._connections: set[Connection] = set()
         self._closed_bytes: Counter[tuple[str, MemberId]] = Counter()
@@ -138,11 +138,11 @@ class PeerTransport:
         self._addresses = {
             member: urls for member, urls in peer_urls.items() if member != self._identity.member_id
         }
-        for member in self._dialling.keys() - self._addresses.keys():
-            self._dialling.pop(member).cancel()
+        for member in self._dialing.keys() - self._addresses.keys():
+            self._dialing.pop(member).cancel()
             self._link(member).close()
         for member, urls in sorted(self._addresses.items()):
-            if member not in self._dialling or (
+            if member not in self._dialing or (
                 urls != before.get(member) and self._link(member).outgoing is None
             ):
                 self._dial_now(member)
@@ -180,7 +180,7 @@ class PeerTransport:
         link = self._links.get(member)
         if link is None or not link.is_up or link.outgoing is None:
             return False
-        return link.outgoing.session.peer_knows_priority
+        return link.outgoing.session.peer_supports_priority
 
     def flush(self) -> None:
         """Write the queued messages now."""
@@ -189,10 +189,10 @@ class PeerTransport:
             for connection in unwritten:
                 connection.flush()
 
-    def judge(self, connection: Connection, certificate: Certificate | None, ip: str) -> None:
+    def verify(self, connection: Connection, certificate: Certificate | None, ip: str) -> None:
         """Verify the certificate of an accepted connection, then admit or abort the connection."""
         if self._tasks is not None and self._tls is not None:
-            self._tasks.create_task(self._judge(connection, self._tls, certificate, ip))
+            self._tasks.create_task(self._verify(connection, self._tls, certificate, ip))
 
     # --- called by connections ------------------------------------------------------------------
 
@@ -200,35 +200,35 @@ class PeerTransport:
         """Track a connection, so that `run` closes it on exit."""
         self._connections.add(connection)
 
-    def happened(self, connection: Connection, news: News) -> None:
+    def on_control_event(self, connection: Connection, event: ControlEvent) -> None:
         """Update the links after a control event on a connection."""
-        match news:
-            case Greeted() if connection.session.is_priority:
-                self._link(news.member).take_priority(connection)
-            case Greeted():
-                link = self._link(news.member)
-                link.take(connection)
-                connection.greeted.set()
-                if link.outgoing is None and not self._is_greeting(news.member):
-                    self._dial_now(news.member)  # the peer is up, so skip the backoff
-            case BothWays():
-                assert connection.dialled is not None
-                self._link(connection.dialled).take_both_ways(connection)
+        match event:
+            case HelloReceived() if connection.session.is_priority:
+                self._link(event.member).add_priority(connection)
+            case HelloReceived():
+                link = self._link(event.member)
+                link.add(connection)
+                connection.hello_received.set()
+                if link.outgoing is None and not self._is_handshaking(event.member):
+                    self._dial_now(event.member)  # the peer is up, so skip the backoff
+            case Bidirectional():
+                assert connection.dialed is not None
+                self._link(connection.dialed).accept_bidirectional(connection)
             case RoundTrip():
                 assert connection.session.peer is not None
                 # If there is a priority connection, the main one's pings only measure its queue.
                 if connection.session.is_priority or connection.partner is None:
-                    self._round_trips_of(connection.session.peer).observe(news.took_s)
-            case Refused():
-                if connection.dialled is not None:
-                    self._inbox.peer_refused(connection.dialled, news.reason)
-                connection.abort(f"the peer refused the connection: {news.reason.name}")
+                    self._round_trips_of(connection.session.peer).observe(event.took_s)
+            case RefusalReceived():
+                if connection.dialed is not None:
+                    self._inbox.peer_refused(connection.dialed, event.reason)
+                connection.abort(f"the peer refused the connection: {event.reason.name}")
 
     def http_exchange(self) -> HttpExchange:
         """Return the handler for an accepted connection that speaks HTTP."""
         return HttpExchange(self.documents)
 
-    def broke_off(self, member: MemberId) -> None:
+    def on_link_error(self, member: MemberId) -> None:
         """Count a timeout or protocol violation of `member`."""
         self.broken_links[member] += 1
 
@@ -240,7 +240,7 @@ class PeerTransport:
             self._closed_bytes["received", member] += connection.bytes_received
             self._closed_bytes["sent", member] += connection.bytes_sent
         if member is not None and member in self._links:
-            self._links[member].lose(connection)
+            self._links[member].remove(connection)
 
     def _round_trips_of(self, member: MemberId) -> Histogram:
         return self.round_trips.setdefault(member, Histogram(ROUND_TRIP_BOUNDS_S))
@@ -259,11 +259,11 @@ class PeerTransport:
 
     # --- links ----------------------------------------------------------------------------------
 
-    def _connection(self, *, dialled: MemberId | None, is_priority: bool = False) -> Connection:
+    def _connection(self, *, dialed: MemberId | None, is_priority: bool = False) -> Connection:
         now = self._clock.monotonic()
         session = PeerSession(
             self._identity,
-            dialled=dialled,
+            dialed=dialed,
             is_priority=is_priority,
             removed=self._removed,
             birth_of=self.birth_of,
@@ -271,10 +271,10 @@ class PeerTransport:
             limits=self._limits,
             now=now,
         )
-        return Connection(self, session, self._inbox, self._clock, dialled=dialled)
+        return Connection(self, session, self._inbox, self._clock, dialed=dialed)
 
     def _accepted(self) -> Connection:
-        return self._connection(dialled=None)
+        return self._connection(dialed=None)
 
     def _link(self, member: MemberId) -> Link:
         link = self._links.get(member)
@@ -282,7 +282,7 @@ class PeerTransport:
             link = self._links[member] = Link(self._inbox, member)
         return link
 
-    def _is_greeting(self, member: MemberId) -> bool:
+    def _is_handshaking(self, member: MemberId) -> bool:
         """Whether a connection to `member` has been dialed and waits for the peer's hello."""
         return any(one.waits_for(member) for one in self._connections)
 
@@ -290,9 +290,9 @@ class PeerTransport:
         """Dial `member` immediately, cutting short any backoff."""
         if self._tasks is None or member not in self._addresses:
             return
-        if member in self._dialling:
-            self._dialling[member].cancel()
-        self._dialling[member] = self._tasks.create_task(self._dial(member))
+        if member in self._dialing:
+            self._dialing[member].cancel()
+        self._dialing[member] = self._tasks.create_task(self._dial(member))
 
     async def _dial(self, member: MemberId) -> None:
         """Keep a connection to `member`, trying its current URLs one by one."""
@@ -302,7 +302,7 @@ class PeerTransport:
         while urls := self._addresses[member]:
             url = link.url = urls[attempt % len(urls)]
             attempt += 1
-            connection = self._connection(dialled=member)
+            connection = self._connection(dialed=member)
             limit_s = _DIAL_TIMEOUT_S if link.incoming is None else _DIAL_TIMEOUT_REACHED_S
             problem = await self._connect(connection, url, limit_s)
             if problem is None:
@@ -311,16 +311,16 @@ class PeerTransport:
                 before, reason = reason, str(problem or connection.end_reason)
                 self.failed_dials[member] += 1
                 # A certificate error needs an operator, so log it even in the middle of an outage.
-                is_news = isinstance(problem, ssl.SSLError) and reason != before
-                link.dial_failed(reason, is_news=is_news)
-                if (accepted := link.go_both_ways()) is not None:
+                is_new_error = isinstance(problem, ssl.SSLError) and reason != before
+                link.dial_failed(reason, is_new_error=is_new_error)
+                if (accepted := link.make_bidirectional()) is not None:
                     logger.warning(
                         "cannot dial a peer that is connected to this member; check its peer URLs. "
                         "Using its connection in both directions",
                         extra={"peer": f"{member:x}", "urls": list(urls), "error": reason},
                     )
                     connection = accepted
-                    await connection.until_over()
+                    await connection.wait_closed()
             if connection.session.peer is not None:
                 wait_s = _RETRY_MIN_S
             wait_s = await self._back_off(wait_s)
@@ -339,19 +339,19 @@ class PeerTransport:
     async def _keep(self, connection: Connection, url: str) -> None:
         """Maintain the priority connection of an outgoing connection until that closes."""
         assert self._tasks is not None
-        dialling = self._tasks.create_task(self._dial_priority(connection, url))
+        dialing = self._tasks.create_task(self._dial_priority(connection, url))
         try:
-            await connection.until_over()
+            await connection.wait_closed()
         finally:
-            dialling.cancel()
+            dialing.cancel()
 
     async def _dial_priority(self, first: Connection, url: str) -> None:
-        await first.greeted.wait()
+        await first.hello_received.wait()
         wait_s = _RETRY_MIN_S
-        while first.session.peer_knows_priority and not first.is_over:
-            connection = self._connection(dialled=first.dialled, is_priority=True)
+        while first.session.peer_supports_priority and not first.is_closed:
+            connection = self._connection(dialed=first.dialed, is_priority=True)
             if await self._connect(connection, url, _DIAL_TIMEOUT_S) is None:
-                await connection.until_over()
+                await connection.wait_closed()
             wait_s = await self._back_off(wait_s)
 
     async def _back_off(self, wait_s: float) -> float:
@@ -359,10 +359,10 @@ class PeerTransport:
         await asyncio.sleep(wait_s * (0.5 + self._entropy.fraction()))
         return min(2 * wait_s, _RETRY_MAX_S)
 
-    async def _judge(
+    async def _verify(
         self, connection: Connection, tls: PeerTls, certificate: Certificate | None, ip: str
     ) -> None:
-        why = await tls.objection(certificate, ip)
+        why = await tls.rejection_reason(certificate, ip)
         if not why:
             connection.admitted()
             return

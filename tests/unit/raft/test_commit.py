@@ -1,9 +1,9 @@
-"""kvstore.raft.leading: what a leader may call committed."""
+"""kvstore.raft.leader: what a leader may call committed."""
 
 import pytest
 
 from kvstore.base.ids import LogIndex, Term
-from kvstore.raft.leading import leader_commit, majority_index
+from kvstore.raft.leader import leader_commit, majority_index
 
 
 @pytest.mark.parametrize(

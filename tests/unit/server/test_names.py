@@ -106,9 +106,9 @@ async def test_a_peer_may_have_a_name_below_a_wildcard(monkeypatch: pytest.Monke
         for name in ("*.ETCD.test", "m1.etcd.test", "*.td.test"):
             certificate = {"subject": (), "subjectAltName": (("DNS", name),)}
             monkeypatch.setattr("socket.getaddrinfo", _knows_nobody)
-            objection = await objection_to_peer(TlsFiles(), certificate, "192.0.2.1")
-            assert bool(objection) is (name == "*.td.test")
-        assert objection == 'tls: "192.0.2.1" does not match any of DNSNames ["*.td.test"]'
+            rejection_reason = await objection_to_peer(TlsFiles(), certificate, "192.0.2.1")
+            assert bool(rejection_reason) is (name == "*.td.test")
+        assert rejection_reason == 'tls: "192.0.2.1" does not match any of DNSNames ["*.td.test"]'
 
 
 def _knows_nobody(*_: object, **__: object) -> None:

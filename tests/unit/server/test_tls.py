@@ -131,9 +131,9 @@ async def test_a_peer_dials_from_where_its_certificate_says(
 ) -> None:
     certificate = {"subject": (), "subjectAltName": names}
 
-    objection = await objection_to_peer(TlsFiles(), certificate, address)
-    assert bool(objection) is not admitted
-    assert admitted or address in objection
+    rejection_reason = await objection_to_peer(TlsFiles(), certificate, address)
+    assert bool(rejection_reason) is not admitted
+    assert admitted or address in rejection_reason
     assert not await objection_to_peer(TlsFiles(skips_client_hosts=True), certificate, address)
 
 

@@ -12,9 +12,9 @@ def exchange() -> HttpExchange:
 def test_a_document_is_served_once_the_request_is_complete() -> None:
     http = exchange()
     assert http.receive(b"GET /version?x HTTP/1.1\r\nHo") == b""
-    head, body = http.receive(b"st: x\r\n\r\n").split(b"\r\n\r\n")
-    assert head.startswith(b"HTTP/1.1 200 OK\r\n")
-    assert head.endswith(b"Content-Length: %d" % len(body))
+    header, body = http.receive(b"st: x\r\n\r\n").split(b"\r\n\r\n")
+    assert header.startswith(b"HTTP/1.1 200 OK\r\n")
+    assert header.endswith(b"Content-Length: %d" % len(body))
     assert body == b'{"name":"\\u2603"}'
 
 

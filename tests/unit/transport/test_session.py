@@ -9,17 +9,17 @@ from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.limits import MIB, Limits
 from kvstore.transport.session import (
     FRAME,
-    BothWays,
+    Bidirectional,
     Channel,
     Event,
-    Greeted,
+    HelloReceived,
     Message,
     PeerIdentity,
     PeerRefused,
     PeerSession,
-    PeerSilent,
+    PeerTimedOut,
     Refusal,
-    Refused,
+    RefusalReceived,
     RoundTrip,
     control_frame,
 )
@@ -33,11 +33,11 @@ def identity(member: int, cluster: int = 7) -> PeerIdentity:
 
 
 def dialler(**changes: int) -> PeerSession:
-    return PeerSession(identity(1, **changes), dialled=TWO, limits=LIMITS, now=0.0)
+    return PeerSession(identity(1, **changes), dialed=TWO, limits=LIMITS, now=0.0)
 
 
 def acceptor(member: int = 2, removed: frozenset[MemberId] = frozenset()) -> PeerSession:
-    return PeerSession(identity(member), dialled=None, removed=removed, limits=LIMITS, now=0.0)
+    return PeerSession(identity(member), dialed=None, removed=removed, limits=LIMITS, now=0.0)
 
 
 def pump(sender: PeerSession, receiver: PeerSession, chunk: int = 1 << 20) -> list[Event]:
@@ -50,8 +50,8 @@ def pump(sender: PeerSession, receiver: PeerSession, chunk: int = 1 << 20) -> li
 
 def connected() -> tuple[PeerSession, PeerSession]:
     one, two = dialler(), acceptor()
-    assert pump(one, two) == [Greeted(ONE, 101)]
-    assert pump(two, one) == [Greeted(TWO, 102)]
+    assert pump(one, two) == [HelloReceived(ONE, 101)]
+    assert pump(two, one) == [HelloReceived(TWO, 102)]
     return one, two
 
 
@@ -82,10 +82,10 @@ def test_who_was_dialled_sends_messages_only_after_saying_so() -> None:
     with pytest.raises(ProtocolError, match="the side that was dialled"):
         pump(two, one)
     one, two = connected()
-    assert two.go_both_ways()
+    assert two.make_bidirectional()
     two.send(Channel.RAFT, b"back")
     one.send(Channel.RAFT, b"forth")
-    assert pump(two, one) == [BothWays(), Message(Channel.RAFT, b"back")]
+    assert pump(two, one) == [Bidirectional(), Message(Channel.RAFT, b"back")]
     assert pump(one, two) == [Message(Channel.RAFT, b"forth")]
     two.handle_deadline(1.0)
     one.receive_data(two.data_to_send(), 1.0)
@@ -100,9 +100,9 @@ def test_a_member_of_the_first_version_is_not_told_of_both_ways() -> None:
     at = struct.calcsize("<B8sHQQ")
     assert payload[at + 7] == 0x80
     payload[at + 7] = 0
-    assert two.receive_data(control_frame(bytes(payload)), now=0.0) == [Greeted(ONE, 101)]
+    assert two.receive_data(control_frame(bytes(payload)), now=0.0) == [HelloReceived(ONE, 101)]
     two.data_to_send()
-    assert not two.go_both_ways()
+    assert not two.make_bidirectional()
     assert two.data_to_send() == b""
 
 
@@ -119,7 +119,7 @@ def test_a_raft_message_overtakes_a_snapshot_after_one_frame() -> None:
 def test_nothing_is_sent_before_the_peer_is_known() -> None:
     one, two = dialler(), acceptor()
     one.send(Channel.RAFT, b"early")
-    assert pump(one, two) == [Greeted(ONE, 101)]
+    assert pump(one, two) == [HelloReceived(ONE, 101)]
     pump(two, one)
     assert pump(one, two) == [Message(Channel.RAFT, b"early")]
 
@@ -165,12 +165,12 @@ def test_a_wrong_peer_is_refused_and_told_why(
     with pytest.raises(PeerRefused) as caught:
         pump(one, two)
     assert caught.value.reason is reason
-    assert one.receive_data(two.data_to_send(), now=0.0) == [Refused(reason)]
+    assert one.receive_data(two.data_to_send(), now=0.0) == [RefusalReceived(reason)]
 
 
 def test_another_member_at_the_dialled_address_is_not_taken_for_the_right_one() -> None:
     one = dialler()
-    impostor = PeerSession(identity(3), dialled=ONE, limits=LIMITS, now=0.0)
+    impostor = PeerSession(identity(3), dialed=ONE, limits=LIMITS, now=0.0)
     with pytest.raises(PeerRefused):
         pump(impostor, one)
 
@@ -240,33 +240,33 @@ def test_a_silent_peer_is_given_up() -> None:
     for session in (one, two):
         while (deadline := session.next_deadline()) < 5.0:
             session.handle_deadline(deadline)
-        with pytest.raises(PeerSilent):
+        with pytest.raises(PeerTimedOut):
             session.handle_deadline(5.0)
 
 
 def test_a_member_that_was_born_anew_is_refused_by_who_knows_its_former_birth() -> None:
     """It has lost what it promised: its votes and acknowledgements must not count again."""
-    reborn = PeerSession(identity(1)._replace(birth=11), dialled=TWO, limits=LIMITS, now=0.0)
+    reborn = PeerSession(identity(1)._replace(birth=11), dialed=TWO, limits=LIMITS, now=0.0)
     knowing = PeerSession(
-        identity(2), dialled=None, birth_of={ONE: 10}.__getitem__, limits=LIMITS, now=0.0
+        identity(2), dialed=None, birth_of={ONE: 10}.__getitem__, limits=LIMITS, now=0.0
     )
 
     with pytest.raises(PeerRefused, match="lost its data"):
         pump(reborn, knowing)
 
-    assert pump(knowing, reborn) == [Refused(Refusal.ALREADY_BOOTSTRAPPED)]
+    assert pump(knowing, reborn) == [RefusalReceived(Refusal.ALREADY_BOOTSTRAPPED)]
 
 
 @pytest.mark.parametrize("published", [0, 10])
 def test_a_member_whose_birth_is_the_published_one_or_not_known_yet_is_greeted(
     published: int,
 ) -> None:
-    coming = PeerSession(identity(1)._replace(birth=10), dialled=TWO, limits=LIMITS, now=0.0)
+    coming = PeerSession(identity(1)._replace(birth=10), dialed=TWO, limits=LIMITS, now=0.0)
     knowing = PeerSession(
-        identity(2), dialled=None, birth_of=lambda _: published, limits=LIMITS, now=0.0
+        identity(2), dialed=None, birth_of=lambda _: published, limits=LIMITS, now=0.0
     )
 
-    assert pump(coming, knowing) == [Greeted(ONE, 101)]
+    assert pump(coming, knowing) == [HelloReceived(ONE, 101)]
 
 
 def test_a_connection_is_kept_while_its_pings_wait_behind_a_long_message() -> None:
@@ -287,14 +287,16 @@ def test_a_connection_is_kept_while_its_pings_wait_behind_a_long_message() -> No
 def test_only_a_flag_that_older_members_ignore_offers_a_priority_connection() -> None:
     hello = dialler().data_to_send()
     new, old = acceptor(), acceptor()
-    assert new.receive_data(hello, now=0.0) == [Greeted(ONE, 101)]
-    assert old.receive_data(control_frame(hello[FRAME.size :]), now=0.0) == [Greeted(ONE, 101)]
-    assert (new.peer_knows_priority, old.peer_knows_priority) == (True, False)
+    assert new.receive_data(hello, now=0.0) == [HelloReceived(ONE, 101)]
+    assert old.receive_data(control_frame(hello[FRAME.size :]), now=0.0) == [
+        HelloReceived(ONE, 101)
+    ]
+    assert (new.peer_supports_priority, old.peer_supports_priority) == (True, False)
 
 
 def test_a_priority_connection_is_checked_like_any_other() -> None:
     foreign = PeerSession(
-        identity(1, cluster=8), dialled=TWO, is_priority=True, limits=LIMITS, now=0.0
+        identity(1, cluster=8), dialed=TWO, is_priority=True, limits=LIMITS, now=0.0
     )
     with pytest.raises(PeerRefused, match="belongs to cluster 8"):
         pump(foreign, acceptor())
@@ -308,9 +310,9 @@ def test_the_longest_message_has_space_for_the_largest_request(
     channel: Channel, request_mib: int, limit_mib: int
 ) -> None:
     """The receiver counts each frame as a full one, so short frames are enough to try it."""
-    one = PeerSession(identity(1), dialled=TWO, limits=Limits(peer_frame_bytes_max=1), now=0.0)
+    one = PeerSession(identity(1), dialed=TWO, limits=Limits(peer_frame_bytes_max=1), now=0.0)
     limits = Limits(peer_frame_bytes_max=MIB, request_bytes_max=request_mib * MIB)
-    two = PeerSession(identity(2), dialled=None, limits=limits, now=0.0)
+    two = PeerSession(identity(2), dialed=None, limits=limits, now=0.0)
     pump(one, two)
     two.data_to_send()
     one.peer = TWO

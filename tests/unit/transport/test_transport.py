@@ -22,8 +22,8 @@ from kvstore.server.config.settings import ListenConfig
 from kvstore.server.net.sockets import listening_sockets
 from kvstore.server.tls.contexts import TlsFiles
 from kvstore.server.tls_setup import make_tls
-from kvstore.transport.connection import Connection, News
-from kvstore.transport.session import Channel, Greeted, PeerIdentity, Refusal
+from kvstore.transport.connection import Connection, ControlEvent
+from kvstore.transport.session import Channel, HelloReceived, PeerIdentity, Refusal
 from kvstore.transport.sockets import PeerTls
 from kvstore.transport.transport import PeerTransport
 from tests.support.ports import free_base_port
@@ -285,21 +285,21 @@ async def test_who_shows_no_certificate_is_sent_nothing_before_its_birth_is_know
     two.transport.set_peers({ONE: (one.url,)})
     births: dict[MemberId, int] = {}
     one.transport.birth_of = lambda member: births.get(member, 0)
-    greeted = asyncio.Event()
-    taken = one.transport.happened
+    hello_received = asyncio.Event()
+    taken = one.transport.on_control_event
 
-    def happened(connection: Connection, news: News) -> None:
-        taken(connection, news)
-        if isinstance(news, Greeted):
-            greeted.set()
+    def on_control_event(connection: Connection, event: ControlEvent) -> None:
+        taken(connection, event)
+        if isinstance(event, HelloReceived):
+            hello_received.set()
 
-    one.transport.happened = happened  # type: ignore[method-assign]
+    one.transport.on_control_event = on_control_event  # type: ignore[method-assign]
     async with one.running(), two.running():
-        await asyncio.wait_for(greeted.wait(), 5)
+        await asyncio.wait_for(hello_received.wait(), 5)
         link = one.transport._links[TWO]
-        assert link.go_both_ways() is None
+        assert link.make_bidirectional() is None
         births[TWO] = 7
-        assert link.go_both_ways() is link.incoming
+        assert link.make_bidirectional() is link.incoming
 
 
 async def test_when_half_a_link_breaks_the_other_half_ends() -> None:
@@ -313,7 +313,7 @@ async def test_when_half_a_link_breaks_the_other_half_ends() -> None:
         assert outgoing is not None
         incoming.abort()
         assert await two.next() == ("down", ONE)
-        assert outgoing.is_over, "nothing of it may arrive during the next link"
+        assert outgoing.is_closed, "nothing of it may arrive during the next link"
         assert await two.next() == ("up", ONE)
 
 
@@ -322,13 +322,13 @@ def test_a_dial_that_is_cut_short_leaves_no_connection_behind(
 ) -> None:
     """uvloop closes the socket of such a dial, and does not tell the connection."""
     one, two = pair()
-    know, dialled = one.transport.opened, []
+    know, dialed = one.transport.opened, []
 
     def opened(connection: Connection) -> None:
         know(connection)
         if connection.is_outgoing:
-            dialled.append(connection)
-            if len(dialled) == 1:
+            dialed.append(connection)
+            if len(dialed) == 1:
                 one.transport._dial_now(TWO)  # as when the other side says hello at this moment
 
     monkeypatch.setattr(one.transport, "opened", opened)
@@ -336,8 +336,8 @@ def test_a_dial_that_is_cut_short_leaves_no_connection_behind(
     async def link() -> None:
         async with one.running(), two.running():
             assert await one.next() == ("up", TWO)
-            first = dialled[0]
-            assert first.is_over
+            first = dialed[0]
+            assert first.is_closed
             assert first not in one.transport._connections
             first.tick(one.transport._clock.monotonic() + 1000)  # a write would raise
 
@@ -403,7 +403,7 @@ async def test_a_link_and_its_priority_connections_end_together(*, is_priority: 
         assert len(connections) == 4
         next(each for each in connections if each.session.is_priority == is_priority).abort()
         assert await two.next() == ("down", ONE)
-        assert all(each.is_over for each in connections)
+        assert all(each.is_closed for each in connections)
         assert await two.next() == ("up", ONE)
 
 

@@ -11,7 +11,7 @@ from kvstore.raft.state import State
 from kvstore.raft.transfer import Transfer
 
 
-class Leading:
+class Leader:
     """Replicates entries to the other members, and commits those that a majority has.
 
     Flow control invariant: within a term, the bytes in flight to a member stay below the window
@@ -39,7 +39,7 @@ class Leading:
 
     # --- Leaders 1 (§5.2): send heartbeats upon election, and then periodically -------------------
 
-    def beat(self) -> None:
+    def broadcast_heartbeat(self) -> None:
         """Send a heartbeat to every reachable member."""
         state = self._state
         state.heartbeat_at = state.now + state.timing.heartbeat_s
@@ -86,33 +86,33 @@ class Leading:
         encoded: dict[LogIndex, tuple[bytes, LogIndex]] = {}
         behind: list[MemberId] = []
         for member in state.reachable:
-            following = next_index[member]
-            if following <= first:
+            next_to_send = next_index[member]
+            if next_to_send <= first:
                 behind.append(member)
                 continue
             is_due = is_heartbeat or (announces_commit and announced.get(member) != commit)
-            if following > last and not is_due:
+            if next_to_send > last and not is_due:
                 continue
             base = max(
                 state.matches[member],
-                self._started_at.setdefault(member, LogIndex(following - 1)),
+                self._started_at.setdefault(member, LogIndex(next_to_send - 1)),
             )
-            if is_heartbeat and (base < following - 1 or state.matches[member] == last):
+            if is_heartbeat and (base < next_to_send - 1 or state.matches[member] == last):
                 self._send_heartbeat(member)
                 is_due = state.matches[member] < last
-            while following <= last and (
-                journal.bytes_between(base, LogIndex(following - 1)) < self._window_bytes
+            while next_to_send <= last and (
+                journal.bytes_between(base, LogIndex(next_to_send - 1)) < self._window_bytes
             ):
-                if following not in encoded:
-                    entries = journal.batch(following, self._message_bytes, upto=last)
-                    message = self._encode(following, entries)
-                    encoded[following] = message, LogIndex(entries[-1].index + 1)
-                message, following = encoded[following]
+                if next_to_send not in encoded:
+                    entries = journal.batch(next_to_send, self._message_bytes, upto=last)
+                    message = self._encode(next_to_send, entries)
+                    encoded[next_to_send] = message, LogIndex(entries[-1].index + 1)
+                message, next_to_send = encoded[next_to_send]
                 state.host.send(member, message)
                 is_due = False
-            next_index[member] = following
+            next_index[member] = next_to_send
             if is_due:
-                state.host.send(member, self._encode(following, []))
+                state.host.send(member, self._encode(next_to_send, []))
             announced[member] = commit
         return behind
 
@@ -137,7 +137,7 @@ class Leading:
             return
         if acked > state.journal.last_index:
             raise ProtocolError(f"member {sender:x} acknowledges {acked}, which was never sent")
-        state.heard_at[sender] = state.now
+        state.last_contact_at[sender] = state.now
         state.matches[sender] = max(state.matches[sender], acked)
         # Never decrease it, so that entries in flight are not sent again (F8).
         state.next_index[sender] = max(state.next_index[sender], LogIndex(acked + 1))
@@ -151,16 +151,16 @@ class Leading:
         state = self._state
         if not state.is_leader or sender not in state.matches:
             return
-        state.heard_at[sender] = state.now
+        state.last_contact_at[sender] = state.now
         if reject.echo <= self._rejected_at.get(sender, 0):
             return
         self._rejected_at[sender] = self._sequence
-        self.begin_again(sender)
+        self.reset_inflight(sender)
         least = state.matches[sender] + 1
-        following = min(max(reject.next_index, least), state.journal.last_index + 1)
-        state.next_index[sender] = LogIndex(following)
+        next_to_send = min(max(reject.next_index, least), state.journal.last_index + 1)
+        state.next_index[sender] = LogIndex(next_to_send)
 
-    def begin_again(self, member: MemberId) -> None:
+    def reset_inflight(self, member: MemberId) -> None:
         """Reset flow control for `member`: nothing sent so far counts as in flight."""
         self._started_at.pop(member, None)
 
@@ -175,9 +175,9 @@ class Leading:
                 return True
         return False
 
-    def _encode(self, following: LogIndex, entries: list[Entry]) -> bytes:
+    def _encode(self, next_to_send: LogIndex, entries: list[Entry]) -> bytes:
         # Even an empty append carries the previous index, so that a lost message is detected.
-        state, previous = self._state, LogIndex(following - 1)
+        state, previous = self._state, LogIndex(next_to_send - 1)
         previous_term = state.journal.term_at(previous)
         assert previous_term is not None, "the member needs a snapshot"
         return encode(

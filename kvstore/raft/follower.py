@@ -12,7 +12,7 @@ from kvstore.raft.pysyncobj_library import Library
 from kvstore.raft.state import State
 
 
-class Fits(NamedTuple):
+class Match(NamedTuple):
     """The check passed: with `entries`, the log matches the leader's up to `verified`."""
 
     verified: LogIndex
@@ -20,13 +20,13 @@ class Fits(NamedTuple):
     """The new entries, which replace the log from the first one's index on."""
 
 
-class Misses(NamedTuple):
+class Mismatch(NamedTuple):
     """The consistency check failed; the leader should retry from `next_index`."""
 
     next_index: LogIndex
 
 
-class Following:
+class Follower:
     """Appends the leader's entries, and acknowledges those that are durable.
 
     Invariant: an acknowledged prefix matches the log of the current term's leader, and is durable
@@ -41,16 +41,16 @@ class Following:
         """A term, and the highest index known to match the log of that term's leader."""
         self._acknowledged = (Term(0), LogIndex(0))
         self._acknowledged_at = -float("inf")
-        self._is_asked = False
+        self._is_ack_requested = False
 
     def on_append(self, leader: MemberId, append: Append) -> None:
         """Handle AppendEntries: check consistency, then append the new entries."""
         state, journal = self._state, self._state.journal
         # AppendEntries 1 (§5.1): `Raft` has already rejected a lower term.
-        self._hear(leader)
+        self._follow(leader)
         found = compare(journal, append, committed=state.committed)
         # AppendEntries 2 (§5.3): reject if the log does not contain the previous entry.
-        if isinstance(found, Misses):
+        if isinstance(found, Mismatch):
             state.send(leader, Reject(state.term, append.sequence, found.next_index))
             return
         if found.entries:
@@ -71,16 +71,16 @@ class Following:
         replication (F10). Committed entries are in every leader's log, so they are safe to
         acknowledge.
         """
-        self._hear(leader)
+        self._follow(leader)
         self.verify(self._state.committed)
 
-    def _hear(self, leader: MemberId) -> None:
+    def _follow(self, leader: MemberId) -> None:
         """Follow the leader of the current term, and reset the election timer."""
         state = self._state
         if state.is_leader:
             raise Diverged(f"member {leader:x} and this one both lead term {state.term}")
-        self._pre_votes.leader_heard()
-        if leader == state.leader and not state.is_told_to_campaign:
+        self._pre_votes.on_leader_contact()
+        if leader == state.leader and not state.is_transfer_target:
             state.election_at = state.now + state.election_timeout()
         else:
             self._library.follow(leader, state.term)
@@ -93,7 +93,7 @@ class Following:
         # Committed entries are in every leader's log.
         least = known if verified_term == term else self._state.committed
         self._verified = (term, max(index, least))
-        self._is_asked = True
+        self._is_ack_requested = True
 
     def acknowledge(self) -> None:
         """Send the leader the highest index that is verified and durable, if it has advanced.
@@ -107,17 +107,17 @@ class Following:
         index = min(verified, state.journal.durable_index)
         known_term, known = self._acknowledged
         is_new = known_term != state.term or index > known
-        is_late = self._is_asked and (
+        is_late = self._is_ack_requested and (
             state.now - self._acknowledged_at >= state.timing.heartbeat_s / 2
         )
-        self._is_asked = False
+        self._is_ack_requested = False
         if is_new or is_late:
             self._acknowledged = (state.term, index)
             self._acknowledged_at = state.now
             state.send(state.leader, Ack(state.term, index))
 
 
-def compare(journal: Journal, append: Append, *, committed: LogIndex) -> Fits | Misses:
+def compare(journal: Journal, append: Append, *, committed: LogIndex) -> Match | Mismatch:
     """Run the consistency check for an `append` from the leader of the current term.
 
     A matching entry is never replaced, so that a delayed message cannot remove entries that a newer
@@ -133,22 +133,22 @@ def compare(journal: Journal, append: Append, *, committed: LogIndex) -> Fits | 
         # Entries up to the base are committed, so they match any leader's.
         skip = first - previous
         if len(entries) < skip:
-            return Fits(first, [])
+            return Match(first, [])
         entries = entries[skip:]
         previous, previous_term = first, journal.first_term
     if previous > journal.last_index:
-        return Misses(LogIndex(journal.last_index + 1))
+        return Mismatch(LogIndex(journal.last_index + 1))
     here = journal.term_at(previous)
     if here != previous_term:
         if previous <= committed:
             raise Diverged(f"leader's term {previous_term} at {previous}, committed with {here}")
-        return Misses(_start_of_term(journal, previous, above=committed))
+        return Mismatch(_start_of_term(journal, previous, above=committed))
     known = _known_entries(journal, entries)
     if known == len(entries):
-        return Fits(LogIndex(previous + known), [])
+        return Match(LogIndex(previous + known), [])
     if entries[known].index <= committed:
         raise Diverged(f"leader overwrites the committed entry {entries[known].index}")
-    return Fits(entries[-1].index, entries[known:])
+    return Match(entries[-1].index, entries[known:])
 
 
 def _known_entries(journal: Journal, entries: list[Entry]) -> int:
