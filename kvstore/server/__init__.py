@@ -1,17 +1,16 @@
-"""The composition root: the only place that builds objects, and knows sockets, threads and signals.
+"""The server process: configuration, sockets, threads and signals around one member.
 
-Below this package nobody reads flags or the environment. Reading order: `config`, `server`, then
-the rest.
+This is the composition root: no package below it reads flags. Start with `config.settings`, then
+read `server`.
 
-* **Settings:** `flags` reads flags and variables, `config_file` with `go_yaml` a file. `config`
-  makes one frozen value of them, or says everything that is wrong; `auth_settings`,
-  `discovery_settings`, `log_settings` and `feature_gates` are parts of it.
-* **A member:** `server` builds it and runs it, `services` makes its rpcs, `runtime` gives it the
-  loop and threads; `interpreter`, `staying_awake`, `open_files` and `service_manager` deal with the
-  system. `discovery`, `discovery_by_dns`, `joining` and `names` find the other members.
-* **Ports:** `listening` binds them, `port` accepts, `listener` serves clients. `tls_setup`, `tls`,
-  `verification` with `openssl`, `certificates` and `revocations` protect them.
-* **For operators:** `logs`; `metrics` with the other `metric*` modules; `rpc_tallies`; `variables`.
-* **Backups:** `restore`, and `etcd_backup` with `bolt_file` for those of etcd. `data_directory`
-  keeps a member from starting on etcd's data, or on an unfinished restore.
+* `config`: flags, environment variables and the configuration file.
+* `server` builds a member and runs it. `services` assembles its RPC services, and `runtime` adapts
+  the event loop and the worker threads.
+* `net`: listening sockets and client connections. `peer_documents` is HTTP on the peer port.
+* `tls`: certificates and TLS contexts, which `tls_setup` applies to a member's ports.
+* `discovery`: finding the initial members, or joining a running cluster.
+* `metrics` and `logs`: observability.
+* `restore`: data directories from backups. `data_directory` keeps a member from starting on etcd's
+  data or on an unfinished restore.
+* `interpreter`, `busy_poll` and `systemd`: process tuning and service manager integration.
 """

@@ -1,21 +1,21 @@
-"""Recognizes directories that a member must not start on, before it writes anything to them."""
+"""Detects directories that a member must not start on, before anything is written to them."""
 
 from pathlib import Path
 
 RESTORE_STAGING = "restore.incomplete"
-"""Inside a data directory: where `snapshot restore` builds the member's data."""
+"""The subdirectory of a data directory in which `snapshot restore` stages the new data."""
 _ETCD_WAL_FILES = f"{'[0-9a-f]' * 16}-{'[0-9a-f]' * 16}.wal"
 
 
 def unusable_because(data_dir: Path, wal_dir: Path) -> str:
-    """Return why no member can start on these directories, and what to do; empty if one can.
+    """Return why a member cannot use these directories and how to fix that, or "" if it can.
 
     Raises:
-        OSError: they cannot be read.
+        OSError: the directories are unreadable.
     """
     member = data_dir / "member"
     etcd_database = member / "snap" / "db"
-    # identity.json proves nothing: earlier releases left one in etcd's directory as they failed.
+    # identity.json proves nothing: 0.1.x left one behind when it failed on etcd's directory.
     has_keyspace = any(path.is_dir() for path in member.glob("keyspace.*"))
     if etcd_database.exists() and not has_keyspace:
         return (

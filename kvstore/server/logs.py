@@ -1,7 +1,6 @@
-"""The member's log: one JSON object a line, or words for people, as etcd's zap writes them.
+"""Log output in the JSON and console formats of etcd's zap logger.
 
-Lines are written by a thread of their own: a terminal or pipe that is read slowly must not hold up
-the event loop.
+A background thread writes the lines, so that a slow terminal or pipe cannot block the event loop.
 """
 
 import gzip
@@ -21,7 +20,7 @@ from kvstore.base.log_fields import fields_of
 from kvstore.server.config.log import LogConfig, Rotation
 
 WAITING_LINES_MAX = 10_000
-"""Lines that may wait for a slow output; further ones are counted and dropped."""
+"""The number of lines queued for a slow output; further lines are counted and dropped."""
 
 _LEVELS = {
     "debug": logging.DEBUG,
@@ -40,15 +39,15 @@ _NAMES = {
     logging.CRITICAL: "fatal",
 }
 _TIME = r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}"
-"""The time in the names of rotated files."""
+"""The timestamp in the names of rotated files."""
 
 
 class JsonFormatter(logging.Formatter):
-    """Lines such as `{"level":"info","ts":"...","caller":"server/server.py:74","msg":"..."}`."""
+    """Formats records as `{"level":"info","ts":"...","caller":"server/server.py:74",...}`."""
 
     def format(self, record: logging.LogRecord) -> str:
         """Return one line: level, time, caller, message, then the fields given as `extra`."""
-        return _json(_head(record) | self._fields(record))
+        return _json(_standard_fields(record) | self._fields(record))
 
     def _fields(self, record: logging.LogRecord) -> dict[str, object]:
         fields = fields_of(record)
@@ -59,16 +58,16 @@ class JsonFormatter(logging.Formatter):
 
 
 class ConsoleFormatter(JsonFormatter):
-    """Formats records for people who read along: with tabs, and JSON for the fields only."""
+    """Formats records for humans: tab-separated, with only the extra fields in JSON."""
 
     def format(self, record: logging.LogRecord) -> str:
         """Return one line: time, level, caller, message and, if there are any, the fields."""
-        head, fields = _head(record), self._fields(record)
-        texts = [str(head[name]) for name in ("ts", "level", "caller", "msg")]
+        standard, fields = _standard_fields(record), self._fields(record)
+        texts = [str(standard[name]) for name in ("ts", "level", "caller", "msg")]
         return "\t".join(texts + [_json(fields)] * bool(fields))
 
 
-def _head(record: logging.LogRecord) -> dict[str, object]:
+def _standard_fields(record: logging.LogRecord) -> dict[str, object]:
     time = datetime.fromtimestamp(record.created, UTC)
     path = PurePath(record.pathname)
     return {
@@ -84,7 +83,7 @@ def _json(content: dict[str, object]) -> str:
 
 
 class _BoundedQueueHandler(QueueHandler):
-    """Hands records to the writing thread. If it is behind, drops them, and says so later."""
+    """Queues records for the writer thread. If the queue is full, drops them and logs a count."""
 
     def __init__(self, waiting: queue.Queue[object]) -> None:
         super().__init__(waiting)
@@ -92,7 +91,7 @@ class _BoundedQueueHandler(QueueHandler):
         self._dropped = 0
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
-        """Return the record as it is: the formatter needs its exception, and nothing is pickled."""
+        """Return the record unchanged: the formatter needs its exception, and nothing is pickled."""
         return record
 
     def enqueue(self, record: logging.LogRecord) -> None:
@@ -108,7 +107,7 @@ class _BoundedQueueHandler(QueueHandler):
 
 @contextmanager
 def logging_to(config: LogConfig) -> Iterator[None]:
-    """Send all that is logged in this process to the outputs of `config`, until the block ends.
+    """Send all of this process's logging to the outputs of `config` within the block.
 
     Raises:
         OSError: a log file cannot be opened.
@@ -136,10 +135,10 @@ def logging_to(config: LogConfig) -> Iterator[None]:
 
 
 class _RotatedFile(logging.FileHandler):
-    """A log file that is renamed when it is full, with the time in its name, as in etcd.
+    """A log file that is renamed with a timestamp when it is full, as in etcd.
 
-    Its folder is made if there is none. Called by the writing thread alone: nothing waits while a
-    file is compressed but later lines.
+    Its directory is created if necessary. Only the writer thread uses it, so compressing a file
+    delays nothing but later log lines.
     """
 
     def __init__(self, path: str, rotation: Rotation) -> None:
@@ -149,7 +148,7 @@ class _RotatedFile(logging.FileHandler):
         self._rotation = rotation
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Write a line; then look whether it was the last one for this file."""
+        """Write a line, then rotate the file if it is full."""
         super().emit(record)
         try:
             if self._path.stat().st_size >= self._rotation.bytes_max:
@@ -187,7 +186,7 @@ class _RotatedFile(logging.FileHandler):
 def _handler(output: str, rotation: Rotation | None) -> logging.Handler:
     handler: logging.Handler
     match output:
-        case "default" | "stderr" | "systemd/journal":  # systemd takes stderr there
+        case "default" | "stderr" | "systemd/journal":  # systemd captures stderr
             handler = logging.StreamHandler(sys.stderr)
         case "stdout":
             handler = logging.StreamHandler(sys.stdout)

@@ -1,4 +1,4 @@
-"""`/version` and `/members` of the peer port, in etcd's JSON."""
+"""`/version` and `/members` on the peer port, in etcd's JSON format."""
 
 from functools import partial
 
@@ -9,7 +9,7 @@ from kvstore.transport.http import Documents
 
 
 def peer_documents(member: Member) -> Documents:
-    """Return what `member` serves by HTTP on its peer port."""
+    """Return the documents that `member` serves over HTTP on its peer port."""
     return {"/version": lambda: VERSIONS, "/members": partial(_members, member)}
 
 

@@ -1,4 +1,4 @@
-"""The asyncio side of a member's ports: its scheduler and its disk threads."""
+"""The asyncio implementations of a member's `Scheduler` and `Worker` interfaces."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,13 +10,13 @@ _Result = TypeVar("_Result")
 
 
 class LoopScheduler:
-    """`Scheduler` on a running event loop."""
+    """A `Scheduler` on a running event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
 
     def soon(self, action: Callable[[], None]) -> None:
-        """Run `action` in the next iteration."""
+        """Run `action` in the next loop iteration."""
         self._loop.call_soon(action)
 
     def later(self, delay_s: float, action: Callable[[], None]) -> None:
@@ -25,9 +25,9 @@ class LoopScheduler:
 
 
 class ThreadWorker:
-    """`Worker` with one thread: jobs run in order, their results come back to the loop.
+    """A `Worker` with one thread: jobs run in order, and their callbacks run on the event loop.
 
-    Not an executor: its futures would cost more than many of the jobs.
+    This is not an executor, because a future would cost more than many of the jobs.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, name: str) -> None:
@@ -45,14 +45,14 @@ class ThreadWorker:
             result: _Result | BaseException
             try:
                 result = work()
-            except BaseException as failure:  # not handled here: `done` gets it
+            except BaseException as failure:  # passed to `done`
                 result = failure
             self._loop.call_soon_threadsafe(done, result)
 
         self._jobs.put(job)
 
     def close(self) -> None:
-        """Wait for the jobs that were submitted."""
+        """Wait for all submitted jobs, and stop the thread."""
         self._jobs.put(None)
         self._thread.join()
 

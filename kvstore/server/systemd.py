@@ -1,7 +1,4 @@
-"""Tells systemd how this process is doing (`Type=notify`, as in etcd's unit).
-
-Source: sd_notify(3).
-"""
+"""Reports this process's state to systemd (`Type=notify`, as in etcd's unit); see sd_notify(3)."""
 
 import logging
 import os
@@ -11,15 +8,15 @@ logger = logging.getLogger(__name__)
 
 
 def tell_service_manager(state: str) -> None:
-    """Send a line such as `READY=1` to the service manager, if there is one."""
+    """Send a state such as `READY=1` to systemd, if it supervises this process."""
     address = os.environ.get("NOTIFY_SOCKET")
     if not address:
         return
     if address.startswith("@"):
-        address = "\0" + address[1:]  # not a file, but a name that the kernel keeps
+        address = "\0" + address[1:]  # the abstract socket namespace
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
             manager.settimeout(0)
             manager.sendto(state.encode(), address)
     except OSError as problem:
-        logger.warning("cannot tell the service manager", extra={"error": str(problem)})
+        logger.warning("failed to notify systemd", extra={"error": str(problem)})

@@ -1,4 +1,4 @@
-"""The TLS of one member: its certificates, and the checks of those who connect."""
+"""Sets up TLS for one member: loads or generates its certificates, and verifies its peers."""
 
 import asyncio
 import contextlib
@@ -30,17 +30,17 @@ from kvstore.transport.sockets import PeerTls
 
 logger = logging.getLogger(__name__)
 
-_LOOK_INTERVAL_S = 1.0
-"""Between two looks at whether the files have changed."""
+_RELOAD_INTERVAL_S = 1.0
+"""How often the certificate files are checked for changes."""
 _PEER_HANDSHAKE_S = 5.0
-"""A peer that dials does not wait longer."""
-_LOOK_UP_S = 4.0
-"""For looking up the names of a peer that dials: it does not wait much longer."""
+"""The handshake timeout for peers, equal to their dial timeout."""
+_RESOLVE_TIMEOUT_S = 4.0
+"""The timeout for resolving the names in a peer's certificate, below its dial timeout."""
 _DAYS_PER_YEAR = 365
 
 
-class Listening(Protocol):
-    """The configuration of the ports."""
+class ListenSettings(Protocol):
+    """The part of the listen configuration that TLS needs."""
 
     @property
     def served_urls(self) -> tuple[Url, ...]: ...
@@ -58,18 +58,18 @@ class Listening(Protocol):
 
 @dataclass(slots=True)
 class MemberTls:
-    """The TLS of a member's ports and links; None where it does not use TLS."""
+    """The TLS state of a member's client and peer ports; None for a port without TLS."""
 
     _clock: Clock
     _client_files: TlsFiles
     _clients: Reloading | None
     _peers: Reloading | None
     peers: PeerTls | None
-    _look_due: float = 0.0
+    _reload_due: float = 0.0
 
     @property
     def client_port(self) -> Callable[[], ssl.SSLContext] | None:
-        """Returns the context for the next client; None without TLS."""
+        """A function that returns the context for the next client; None without TLS."""
         return None if self._clients is None else self._clients.context
 
     def admits_client(self, certificate: Mapping[str, object] | None) -> bool:
@@ -77,21 +77,21 @@ class MemberTls:
         return is_allowed(self._client_files, certificate)
 
     def tick(self) -> None:
-        """Look now and then whether there are newer certificates."""
+        """Periodically reload the certificates if their files have changed."""
         now = self._clock.monotonic()
-        if now < self._look_due:
+        if now < self._reload_due:
             return
-        self._look_due = now + _LOOK_INTERVAL_S
-        for reloading in (self._clients, self._peers):
-            if reloading is not None:
-                reloading.look()
+        self._reload_due = now + _RELOAD_INTERVAL_S
+        for reloader in (self._clients, self._peers):
+            if reloader is not None:
+                reloader.look()
 
 
-async def make_tls(listening: Listening, data_dir: Path, clock: Clock) -> MemberTls:
-    """Read the certificates, or make them where the flags ask for that.
+async def make_tls(listening: ListenSettings, data_dir: Path, clock: Clock) -> MemberTls:
+    """Load the certificates, or generate them if auto TLS is enabled.
 
     Raises:
-        OSError, ssl.SSLError: a file cannot be read, or does not fit.
+        OSError, ssl.SSLError: a file is unreadable or invalid.
     """
     years, rules = listening.self_signed_years, listening.tls_rules
     fixtures = data_dir / "fixtures"
@@ -113,9 +113,9 @@ async def make_tls(listening: Listening, data_dir: Path, clock: Clock) -> Member
 
 
 def _check_own_certificate(files: TlsFiles, rules: TlsRules) -> None:
-    """Log why peers would refuse this member: otherwise only their logs would say it.
+    """Log an error if peers would reject this member's certificate, which only they would log.
 
-    The member starts anyway. It may be alone, or its peers may trust other CAs than it does.
+    The member starts anyway: it may be alone, or its peers may trust different CAs.
     """
     for file, as_client in (
         (files.certificate, False),
@@ -146,10 +146,10 @@ def _listen_to_peers(
 async def objection_to_peer(
     files: TlsFiles, certificate: Mapping[str, object] | None, address: str
 ) -> str:
-    """Return why a peer may not connect, in etcd's words; empty if it may.
+    """Return why a peer may not connect, with etcd's messages, or "" if it may.
 
-    Its certificate must have a name that the flags allow, and must name its address. A certificate
-    without alternative names may be used from any address. (Source: etcd's rules.)
+    As in etcd, its certificate must have an allowed name, and a subject alternative name that
+    matches its address. A certificate without any such names is accepted from every address.
     """
     if not is_allowed(files, certificate):
         return "client certificate authentication failed"
@@ -163,22 +163,22 @@ async def objection_to_peer(
         return f"x509: certificate is valid for {', '.join(addresses)}, not {address}"
     why = ""
     try:
-        async with asyncio.timeout(_LOOK_UP_S):
-            if await answer_of(lambda: _leads_to([name.lower() for name in names], address)):
+        async with asyncio.timeout(_RESOLVE_TIMEOUT_S):
+            if await answer_of(lambda: _resolves_to([name.lower() for name in names], address)):
                 return ""
     except TimeoutError:
-        why = " (looking them up took too long)"
+        why = " (the DNS lookup timed out)"
     except OSError as problem:
         why = f" ({problem})"
     listed = " ".join(f'"{name}"' for name in names)
     return f'tls: "{address}" does not match any of DNSNames [{listed}]{why}'
 
 
-def _leads_to(names: Sequence[str], address: str) -> bool:
-    """Whether an address has one of these names, or one that a name with `*` covers."""
+def _resolves_to(names: Sequence[str], address: str) -> bool:
+    """Whether `address` belongs to one of these names, by forward or reverse DNS lookup."""
     wanted = addresses_of(address)
     for name in names:
-        with contextlib.suppress(OSError):  # unknown; another one may be right
+        with contextlib.suppress(OSError):  # another name may still match
             if not name.startswith("*.") and not wanted.isdisjoint(addresses_of(name)):
                 return True
     endings = tuple(name[1:] for name in names if name.startswith("*."))
@@ -190,7 +190,7 @@ def _leads_to(names: Sequence[str], address: str) -> bool:
 
 
 def _addresses_in(texts: Sequence[str]) -> frozenset[object]:
-    """Return the valid addresses among those in a certificate."""
+    """Parse the valid IP addresses among a certificate's subject alternative names."""
     found = set()
     for text in texts:
         with contextlib.suppress(ValueError):
@@ -201,12 +201,12 @@ def _addresses_in(texts: Sequence[str]) -> frozenset[object]:
 def _files(
     files: TlsFiles, urls: tuple[Url, ...], directory: Path, clock: Clock, years: int
 ) -> TlsFiles:
-    """Return the files, after making a self-signed certificate if one is wanted and not there."""
+    """Return the files to use, first generating a self-signed certificate if auto TLS needs one."""
     if not files.is_automatic or not any(url.scheme == "https" for url in urls):
         return files
     certificate, key = directory / "cert.pem", directory / "key.pem"
     if not (certificate.exists() and key.exists()):
-        from kvstore.server.tls.certificates import self_signed  # noqa: PLC0415 - slow to load
+        from kvstore.server.tls.certificates import self_signed  # noqa: PLC0415  # slow to import
 
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         now = datetime.datetime.fromtimestamp(clock.unix(), datetime.UTC)

@@ -1,1 +1,7 @@
-"""Flags, environment variables and the configuration file."""
+"""The server's configuration, from flags, environment variables or a YAML file.
+
+* `flags`: the table of all flags, and the parser of command lines and `ETCD_*` variables.
+* `file`: `--config-file`, parsed by Go's YAML rules (`go_yaml`).
+* `settings`: builds and validates the frozen `ServerConfig`, of which `auth`, `discovery`, `log`
+  and `feature_gates` are parts.
+"""

@@ -1,4 +1,4 @@
-"""The settings of authentication: `--auth-token` and the flags around it."""
+"""Authentication settings: `--auth-token` and related flags."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,21 +19,24 @@ _JWT_OPTIONS = frozenset(("pub-key", "priv-key", "sign-method", "ttl"))
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuthSettings:
-    """The values of the flags; whether authentication is on is the cluster's own state."""
+    """The authentication flags.
 
-    token: str = "simple"  # noqa: S105 - the name of a kind
+    Whether authentication is enabled is replicated state, not a flag.
+    """
+
+    token: str = "simple"  # noqa: S105  # a token type, not a secret
     """`simple`, or `jwt` followed by its options."""
     token_ttl_s: float = 300.0
-    """How long an unused simple token lives."""
+    """How long a simple token stays valid without being used."""
     bcrypt_cost: int = COST_DEFAULT
     trusts_certificates: bool = False
-    """Whether the common name in a client's certificate names a user."""
+    """Whether the common name (CN) of a client certificate is taken as the user name."""
 
     def problems(self) -> list[str]:
-        """Read the key files, and return all problems."""
+        """Validate the settings, including the key files, and return all problems."""
         found = []
         if self.token_ttl_s <= 0:
-            found.append("--auth-token-ttl must be above 0")
+            found.append("--auth-token-ttl must be greater than 0")
         try:
             jwt_keys(self)
         except (JwtProblem, OSError) as problem:
@@ -42,18 +45,18 @@ class AuthSettings:
 
 
 def jwt_keys(settings: AuthSettings) -> "JwtKeys | None":
-    """Return the keys that `--auth-token=jwt,...` names, or None for simple tokens.
+    """Load the keys that `--auth-token=jwt,...` names; None for simple tokens.
 
     Raises:
-        JwtProblem: the options make no sense.
-        OSError: a key file cannot be read.
+        JwtProblem: the options are invalid.
+        OSError: a key file is unreadable.
     """
     kind, *pairs = settings.token.split(",")
     if kind == "simple":
         return None
     if kind != "jwt":
         raise JwtProblem(f'unknown token type "{kind}": simple or jwt')
-    from kvstore.auth.jwt_tokens import JwtKeys  # noqa: PLC0415 - its libraries take 0.1 s to load
+    from kvstore.auth.jwt_tokens import JwtKeys  # noqa: PLC0415  # slow to import
 
     options: dict[str, str] = {}
     for pair in pairs:
@@ -74,7 +77,7 @@ def jwt_keys(settings: AuthSettings) -> "JwtKeys | None":
 
 
 def token_provider(settings: AuthSettings, clock: Clock, entropy: Entropy) -> TokenProvider:
-    """Return the provider of the tokens that `settings`, which have no problems, describe."""
+    """Return the token provider for `settings`, which must be valid."""
     keys = jwt_keys(settings)
     if keys is not None:
         return JwtProvider(keys, clock)

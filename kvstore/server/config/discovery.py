@@ -1,4 +1,4 @@
-"""The `--discovery-*` flags: they tell a new member where to find the other founders."""
+"""The `--discovery-*` flags, which say where a new cluster finds its initial members."""
 
 from dataclasses import dataclass, field
 from typing import Self
@@ -7,20 +7,20 @@ from kvstore.server.config.flags import FlagValues
 
 
 class DiscoveryRefused(Exception):
-    """The service has no place for this member; waiting would not help."""
+    """Discovery failed permanently; retrying would not help."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DiscoverySettings:
-    """The discovery service, and how this member logs in to it."""
+    """The discovery service or DNS domain, and the credentials for the service."""
 
     endpoints: tuple[str, ...] = ()
-    """Empty: the founders are named by `--initial-cluster`."""
+    """The endpoints of the discovery service; empty if it is not used."""
     token: str = ""
     domain: str = ""
-    """A domain whose SRV records name the founders; no service is needed then."""
+    """A domain whose SRV records list the initial members, as an alternative to the service."""
     service_name: str = ""
-    """The name of the service in these records."""
+    """A suffix of the service name in those records."""
     is_tls: bool = False
     ca: str = ""
     certificate: str = ""
@@ -30,13 +30,13 @@ class DiscoverySettings:
     password: str = field(default="", repr=False)
     connect_timeout_s: float = 2.0
     timeout_s: float = 5.0
-    """For one request."""
+    """The timeout of one request."""
     keepalive_time_s: float = 2.0
     keepalive_timeout_s: float = 6.0
 
     @classmethod
     def of(cls, values: FlagValues) -> Self:
-        """Read the flags; a certificate of any kind means TLS, as for etcd."""
+        """Build the settings from the flags. As in etcd, any certificate flag enables TLS."""
         files = [values.text(f"discovery-{name}") for name in ("cacert", "cert", "key")]
         verifies = not values.boolean("discovery-insecure-skip-tls-verify")
         user, _, password = values.text("discovery-user").partition(":")
@@ -60,11 +60,11 @@ class DiscoverySettings:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether the founders have to be discovered."""
+        """Whether the initial members must be discovered."""
         return bool(self.endpoints or self.domain)
 
     def problems(self) -> list[str]:
-        """Return all problems, in etcd's words."""
+        """Return all problems, with etcd's messages."""
         if bool(self.endpoints) != bool(self.token):
             return ["both --discovery-token and --discovery-endpoints must be set"]
         return []

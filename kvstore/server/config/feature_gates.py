@@ -1,4 +1,4 @@
-"""etcd's feature gates: `--feature-gates=A=true,B=false`, and the older flags of the same."""
+"""etcd's feature gates: `--feature-gates=A=true,B=false`, and the legacy flags they replace."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from kvstore.server.config.flags import FlagValues
 
 
 class Stage(Enum):
-    """The maturity of a feature, in the words of etcd's metrics."""
+    """The maturity of a feature, as etcd's metrics label it."""
 
     ALPHA = "ALPHA"
     BETA = "BETA"
@@ -20,22 +20,22 @@ class Feature:
     stage: Stage
     older_flag: str = ""
     effect: str = ""
-    """Its effect here; empty: none."""
+    """What the feature does in kvstore; empty if it has no effect."""
     refusal: str = ""
-    """Why it cannot be switched on."""
+    """Why the feature cannot be enabled; empty if it can."""
 
     @property
     def is_on_by_default(self) -> bool:
         return self.stage is Stage.BETA
 
 
-_LEASES = "a new leader starts every lease at its full time"
+_LEASES = "a new leader resets every lease to its full TTL"
 FEATURES: Mapping[str, Feature] = {
     "CompactHashCheck": Feature(
-        Stage.ALPHA, "experimental-compact-hash-check-enabled", "compare members after compactions"
+        Stage.ALPHA, "experimental-compact-hash-check-enabled", "compare hashes after compactions"
     ),
     "InitialCorruptCheck": Feature(
-        Stage.ALPHA, "experimental-initial-corrupt-check", "compare with the others at the start"
+        Stage.ALPHA, "experimental-initial-corrupt-check", "compare hashes with peers at startup"
     ),
     "LeaseCheckpoint": Feature(
         Stage.ALPHA, "experimental-enable-lease-checkpoint", refusal=_LEASES
@@ -56,7 +56,7 @@ DEFAULTS: Mapping[str, bool] = {name: one.is_on_by_default for name, one in FEAT
 
 
 def features_of(values: FlagValues) -> tuple[Mapping[str, bool], list[str], list[str]]:
-    """Return which features are on, the problems, and the settings without effect."""
+    """Return the state of each feature, the errors, and warnings about gates without effect."""
     given, problems = _given(values.text("feature-gates"))
     wanted = dict(DEFAULTS)
     for name, is_on in given.items():
@@ -97,7 +97,7 @@ def _given(text: str) -> tuple[dict[str, bool], list[str]]:
             problems.append(
                 f"missing bool value for {name}"
                 if not separator
-                else f"invalid value of {name}={value}: it is neither true nor false"
+                else f"invalid value of {name}={value}: expected true or false"
             )
             continue
         if name not in FEATURES and name not in _GROUPS:

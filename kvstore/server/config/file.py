@@ -1,7 +1,7 @@
 """etcd's YAML configuration file (`--config-file`), as versions 3.4 to 3.7 read it.
 
-It holds the settings of the flags under the same names, some of them in groups. With a file, flags
-and variables are ignored, and the log says so.
+Its settings have the names of the flags, and some are nested in groups. If a file is given, flags
+and environment variables are ignored, and a warning is logged.
 """
 
 import re
@@ -61,84 +61,86 @@ GROUPS: Mapping[str, Mapping[str, str]] = {
         "token": "",
     },
 }
-"""The flag of each setting in a group; empty: it has no meaning here."""
+"""For each group, the flag of each setting; empty if the setting has no effect in kvstore."""
 _PREFIXES = {"client-transport-security": "", "peer-transport-security": "peer-"}
-"""The other settings of these groups are flags with this prefix."""
+"""The remaining settings of these groups map to flags with this prefix."""
 
-_HARD_SPACE = re.compile("^\\s*\u00a0|:\u00a0|\u00a0\\s*$")
+_NO_BREAK_SPACE = re.compile("^\\s*\u00a0|:\u00a0|\u00a0\\s*$")
 _UNITS_NS = (("s", 1_000_000_000), ("ms", 1_000_000))
 _EXPECTED: Mapping[Callable[[str], object], str] = {
-    natural: "a whole number",
-    integer: "a whole number",
+    natural: "an integer",
+    integer: "an integer",
     boolean: "true or false",
     duration_s: "a number of nanoseconds, or a duration such as 10s",
 }
-"""The values that a flag expects, if its own error says too little."""
+"""What each kind of flag expects, for a better message than Go's "parse error"."""
 
 
 class FileSettings(NamedTuple):
     """The settings in a configuration file."""
 
     values: dict[str, str]
-    """By flag, each as the flag would be written."""
+    """The values by flag name, in command line syntax."""
     without_effect: tuple[str, ...]
-    """Settings in the file that have no effect here."""
+    """The settings in the file that have no effect in kvstore."""
 
 
 def read_config_file(path: Path) -> FileSettings:
-    """Return the settings of a file.
+    """Parse a configuration file.
 
     Raises:
-        FlagError: it cannot be read, or has an unknown setting or an invalid value.
+        FlagError: the file is unreadable, or has an unknown setting or an invalid value.
     """
-    # Few members have such a file, and the library takes long to load.
+    # Imported lazily: PyYAML is slow to import, and few members use a file.
     import yaml  # noqa: PLC0415
 
     from kvstore.server.config import go_yaml  # noqa: PLC0415
 
     try:
         text = text_of(path.read_bytes())
-        _refuse_hard_spaces(text)
+        _reject_no_break_spaces(text)
         content = go_yaml.load(text)
         return _settings({} if content is None else content)
-    except (OSError, NotText, yaml.YAMLError, _Unfit) as problem:
+    except (OSError, NotText, yaml.YAMLError, _InvalidSetting) as problem:
         reason = " ".join(str(problem).split())
         raise FlagError(f"error loading config file {path}: {reason}") from problem
 
 
-class _Unfit(Exception):
-    """A setting cannot be obeyed; the text says which one, and why."""
+class _InvalidSetting(Exception):
+    """A setting is invalid; the message says which one and why."""
 
 
-def _refuse_hard_spaces(text: str) -> None:
-    """Refuse no-break spaces where people see a space, and YAML a letter.
+def _reject_no_break_spaces(text: str) -> None:
+    """Reject no-break spaces that look like whitespace but are ordinary characters to YAML.
 
-    They come with text copied from web pages, and would become part of a name or a path.
+    They come from text copied off web pages, and would silently become part of a name or a path.
     """
     for number, line in enumerate(text.splitlines(), 1):
         setting = line.partition(" #")[0]
-        if _HARD_SPACE.search(setting) and not setting.lstrip().startswith("#"):
-            raise _Unfit(f"line {number} has a no-break space: put an ordinary one in its place")
+        if _NO_BREAK_SPACE.search(setting) and not setting.lstrip().startswith("#"):
+            raise _InvalidSetting(
+                f"line {number} has a no-break space: replace it with an ordinary space"
+            )
 
 
 def _settings(content: object) -> FileSettings:
     if not isinstance(content, Mapping):
-        raise _Unfit("it holds no settings")
+        raise _InvalidSetting("the file is not a YAML mapping")
     values: dict[str, str] = {}
     without_effect = []
     for name, flag_name, value in _entries(content):
         flag = FLAGS.get(flag_name)
         if flag is None and flag_name:
-            raise _Unfit(_unknown(name))
+            raise _InvalidSetting(_unknown(name))
         if value is None:
             continue
         if flag is None:
             without_effect.append(name)
             continue
-        text = _written(flag, name, value)
-        if flag.name == "logger" and text == "capnslog":  # of 3.4; its lines are no JSON
+        text = _flag_text(flag, name, value)
+        if flag.name == "logger" and text == "capnslog":  # etcd 3.4's text logger
             without_effect.append(f"{name}={text}")
-        elif text and (flag_name == flag.name or flag.name not in values):  # a newer name wins
+        elif text and (flag_name == flag.name or flag.name not in values):  # aliases lose
             values[flag.name] = text
     return FileSettings(values, tuple(without_effect))
 
@@ -146,31 +148,31 @@ def _settings(content: object) -> FileSettings:
 def _entries(
     content: Mapping[object, object], group: str = ""
 ) -> Iterator[tuple[str, str, object]]:
-    """Yield name, flag and value of each setting."""
+    """Yield the path, flag name and value of each setting."""
     flags, prefix = GROUPS.get(group, {}), _PREFIXES.get(group)
     for key, value in content.items():
         name = str(key)
         if name not in flags and name not in FLAGS:
-            name = name.lower()  # Go finds fields in any case
+            name = name.lower()  # Go matches field names case-insensitively
         path = f"{group}.{name}" if group else name
         if path in GROUPS:
             if isinstance(value, Mapping):
                 yield from _entries(value, path)
             elif value is not None:
-                raise _Unfit(f"{path} is a group of settings, not a value")
+                raise _InvalidSetting(f"{path} is a group of settings, not a value")
         else:
             is_flag = not group or prefix is not None
             yield path, flags.get(name, f"{prefix or ''}{name}" if is_flag else path), value
 
 
-def _written(flag: Flag, name: str, value: object) -> str:
-    """Return a value as the flag would be written; empty if the default is left in force."""
+def _flag_text(flag: Flag, name: str, value: object) -> str:
+    """Convert a value to command line syntax; return "" to keep the default."""
     if isinstance(value, list) and not any(isinstance(item, list | Mapping) for item in value):
         text = ",".join(str(item) for item in value if item is not None)
     elif isinstance(value, str):
         text = _converted(flag, value)
     else:
-        raise _Unfit(f"{name} is one value, not a group of settings")
+        raise _InvalidSetting(f"{name} is one value, not a group of settings")
     if not text and not flag.is_boolean:
         return ""
     try:
@@ -178,25 +180,25 @@ def _written(flag: Flag, name: str, value: object) -> str:
     except ValueError as problem:
         expected = _EXPECTED.get(flag.check)
         reason = f"{expected} is expected" if expected else problem
-        raise _Unfit(f'invalid value "{value}" for {name}: {reason}') from problem
+        raise _InvalidSetting(f'invalid value "{value}" for {name}: {reason}') from problem
     return text
 
 
 def _converted(flag: Flag, text: str) -> str:
-    """Return an unquoted value as its flag is written; a quoted one stays as it is."""
+    """Convert an unquoted scalar to its flag's syntax; a quoted one is returned unchanged."""
     from kvstore.server.config import go_yaml  # noqa: PLC0415
 
-    if not isinstance(text, go_yaml.Plain):
+    if not isinstance(text, go_yaml.Unquoted):
         return text
     try:
         if flag.check is boolean:
-            return str(go_yaml.truth(text)).lower()
+            return str(go_yaml.boolean(text)).lower()
         if flag.check in (natural, integer, retention):
-            return str(go_yaml.whole_number(text))
+            return str(go_yaml.integer(text))
         if flag.check is duration_s:
-            return _duration(go_yaml.whole_number(text))
+            return _duration(go_yaml.integer(text))
     except ValueError:
-        pass  # a text such as `10s` or `1`, which the flag may take
+        pass  # such as `10s` or `1`, which the flag's own parser may accept
     return str(text)
 
 

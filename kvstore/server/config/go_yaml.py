@@ -1,7 +1,7 @@
-"""YAML as etcd reads it: an unquoted word is text, a number or a boolean, as its flag wants.
+"""YAML as etcd parses it: the type of an unquoted scalar depends on the setting.
 
-PyYAML decides by the looks of a word, and by rules of YAML 1.1 that Go's library does not share:
-`1:30` is 90 there, and `4e9` a text. Here words keep their text, and the caller converts them.
+PyYAML infers the type from the text, by YAML 1.1 rules that Go's library does not share: it reads
+`1:30` as 90, and `4e9` as a string. Here scalars keep their text, and the caller converts them.
 """
 
 import re
@@ -10,56 +10,56 @@ import yaml
 
 _FLOAT = re.compile(r"[-+]?(\.\d+|\d+(\.\d*)?)([eE][-+]?\d+)?", re.ASCII)
 _OLD_OCTAL = re.compile(r"[-+]?0[0-7]+")
-_TRUTHS = {
+_BOOLEANS = {
     **dict.fromkeys(("y", "yes", "true", "on"), True),
     **dict.fromkeys(("n", "no", "false", "off"), False),
 }
 _NULLS = frozenset(("", "~", "null", "Null", "NULL"))
 
 
-class Plain(str):
-    """A text that stood without quotes."""
+class Unquoted(str):
+    """An unquoted YAML scalar."""
 
     __slots__ = ()
 
 
 class _Loader(yaml.SafeLoader):
-    """Constructs mappings, lists, texts, `Plain` words, and None for empty values."""
+    """Constructs mappings, lists, strings, `Unquoted` scalars, and None for empty values."""
 
-    yaml_implicit_resolvers = {  # noqa: RUF012 - as in the class above
+    yaml_implicit_resolvers = {  # noqa: RUF012  # declared so by the base class
         "<": [("tag:yaml.org,2002:merge", re.compile("<<$"))],
-        None: [("!plain", re.compile(""))],
+        None: [("!unquoted", re.compile(""))],
     }
 
 
-def _plain(loader: yaml.SafeLoader, node: yaml.Node) -> Plain | None:
+def _unquoted(loader: yaml.SafeLoader, node: yaml.Node) -> Unquoted | None:
     assert isinstance(node, yaml.ScalarNode)
     text = str(loader.construct_scalar(node))
-    return None if text in _NULLS else Plain(text)
+    return None if text in _NULLS else Unquoted(text)
 
 
-_Loader.add_constructor("!plain", _plain)
+_Loader.add_constructor("!unquoted", _unquoted)
 for _kind in ("int", "float", "bool", "merge"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_kind}", _plain)
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_kind}", _unquoted)
 
 
 def load(content: str) -> object:
-    """Return the content of the first document.
+    """Parse the first document.
 
     Raises:
-        yaml.YAMLError: it is no YAML.
+        yaml.YAMLError: `content` is not valid YAML.
     """
     try:
         return next(yaml.load_all(content, _Loader), None)
     except RecursionError as problem:
-        raise yaml.YAMLError("it is nested too deeply") from problem
+        raise yaml.YAMLError("the document is nested too deeply") from problem
 
 
-def whole_number(text: str) -> int:
-    """Read a number that Go takes for a whole one: `10000`, `1_000`, `0x10`, `017`, `4e9`.
+def integer(text: str) -> int:
+    """Parse a scalar that Go accepts as an integer: `10000`, `1_000`, `0x10`, `017`, `4e9`.
 
     Raises:
-        ValueError: `text` is not a whole number.
+        ValueError: `text` is not an integer.
     """
     digits = text.replace("_", "")
     if _OLD_OCTAL.fullmatch(digits):
@@ -72,17 +72,17 @@ def whole_number(text: str) -> int:
 
 def _whole(number: float) -> int:
     if not number.is_integer():
-        raise ValueError(f"{number} is no whole number")
+        raise ValueError(f"{number} is not an integer")
     return int(number)
 
 
-def truth(text: str) -> bool:
-    """Read `true`, `on`, `yes`, `y` or the contrary, in `small`, `Mixed` or `CAPITAL` letters.
+def boolean(text: str) -> bool:
+    """Parse `true`, `on`, `yes`, `y` or their opposites, in lower, title or upper case.
 
     Raises:
-        ValueError: `text` is none of these words.
+        ValueError: `text` is not a boolean.
     """
-    found = _TRUTHS.get(text.lower())
+    found = _BOOLEANS.get(text.lower())
     if found is None or text not in (text.lower(), text.upper(), text.capitalize()):
         raise ValueError(f"{text} is neither true nor false")
     return found

@@ -1,4 +1,4 @@
-"""The settings of a member's log."""
+"""Logging settings: level, format, outputs and rotation."""
 
 import json
 import os
@@ -11,11 +11,11 @@ from kvstore.base.limits import MIB
 LOG_LEVELS = ("debug", "info", "warn", "error", "dpanic", "panic", "fatal")
 LOG_FORMATS = ("json", "console")
 STREAMS = frozenset(("default", "stderr", "stdout", "systemd/journal"))
-"""Outputs that are no files."""
+"""The outputs that are not files."""
 ROTATION_DEFAULT = (
     '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}'
 )
-"""The default of etcd."""
+"""etcd's default."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,30 +24,30 @@ class Rotation:
 
     bytes_max: int = 100 * MIB
     days_max: int = 0
-    """Older files are removed; 0: age does not matter."""
+    """Older files are removed; 0 for no limit."""
     files_max: int = 0
-    """If there are more, the oldest are removed; 0: any number may stay."""
+    """The oldest files beyond this number are removed; 0 for no limit."""
     uses_local_time: bool = False
-    """Whether the names of files have local time, not UTC."""
+    """Whether the names of rotated files use local time instead of UTC."""
     compresses: bool = False
 
     @classmethod
     def of(cls, text: str) -> Self:
-        """Read `--log-rotation-config-json`, whose `maxsize` counts MiB; names are of any case.
+        """Parse `--log-rotation-config-json`. Keys are case-insensitive, and `maxsize` is in MiB.
 
         Raises:
-            ValueError: `text` is not an object with these settings.
+            ValueError: `text` is not a JSON object with valid settings.
         """
         found = json.loads(text)
         if not isinstance(found, dict):
-            raise ValueError("log rotation config is no JSON object")  # noqa: TRY004 - of a flag
+            raise ValueError("not a JSON object")  # noqa: TRY004  # a flag value
         found = {name.lower(): value for name, value in found.items() if value is not None}
         for name, value in found.items():
             kind = {"maxsize": int, "maxage": int, "maxbackups": int}.get(name, bool)
             if name not in json.loads(ROTATION_DEFAULT):
-                raise ValueError(f"unknown setting {name!r} of log rotation")
+                raise ValueError(f"unknown log rotation setting {name!r}")
             if type(value) is not kind or value < 0:
-                raise ValueError(f"invalid value {value!r} for {name!r} of log rotation")
+                raise ValueError(f"invalid value {value!r} for log rotation setting {name!r}")
         return cls(
             bytes_max=(found.get("maxsize") or 100) * MIB,
             days_max=found.get("maxage", 0),
@@ -59,20 +59,20 @@ class Rotation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogConfig:
-    """Where the log goes, and how much of it."""
+    """The level, format and outputs of the log."""
 
     level: str = "info"
     """One of `LOG_LEVELS`."""
     outputs: tuple[str, ...] = ("default",)
-    """`default`, `stderr` and `systemd/journal`, which are one, `stdout`, or file names."""
+    """File names, `stdout`, or `stderr` and its synonyms `default` and `systemd/journal`."""
     rotation: Rotation | None = None
-    """None: log files grow."""
+    """None disables rotation."""
     logger: str = "zap"
     format: str = "json"
     """One of `LOG_FORMATS`."""
 
     def problems(self) -> list[str]:
-        """Return all problems."""
+        """Validate the settings, and return all problems."""
         found = []
         if self.logger not in ("zap", "capnslog"):
             found.append(f'unknown logger option "{self.logger}"')
@@ -83,16 +83,18 @@ class LogConfig:
         files = [Path(output) for output in self.outputs if output not in STREAMS]
         if self.rotation is not None and len(set(files)) != 1:
             found.append("--enable-log-rotation needs one file in --log-outputs")
-        reasons = ((file, _why_not(file, makes_folder=self.rotation is not None)) for file in files)
+        reasons = (
+            (file, _write_error(file, creates_dir=self.rotation is not None)) for file in files
+        )
         return [*found, *(f"--log-outputs {file}: {why}" for file, why in reasons if why)]
 
 
-def _why_not(file: Path, *, makes_folder: bool) -> str:
-    """Say why nothing can be written to a log file; empty if something can."""
+def _write_error(file: Path, *, creates_dir: bool) -> str:
+    """Return why a log file cannot be written, or "" if it can."""
     if file.is_dir():
-        return "it is a directory, a file is needed"
+        return "is a directory"
     folder = file.parent
-    if makes_folder:
+    if creates_dir:
         folder = next(one for one in file.parents if one.exists())
     if not folder.is_dir():
         return f"there is no directory {folder}"

@@ -1,11 +1,12 @@
-"""Finding the other founders of a cluster: by DNS, or through a cluster that runs already.
+"""Discovers the initial members of a cluster, through DNS or through another, running cluster.
 
-The latter is etcd's discovery of version 3. The keys there, for a token that the operator chose:
+The latter is etcd's v3 discovery protocol. It uses these keys, under a token that the operator
+chose:
 
-    /_etcd/registry/<token>/_config/size         how many members found the cluster (the operator)
-    /_etcd/registry/<token>/members/<id in hex>  name=peer URL,name=peer URL        (each member)
+    /_etcd/registry/<token>/_config/size         the cluster size, set by the operator
+    /_etcd/registry/<token>/members/<id in hex>  name=peer URL,name=peer URL, set by each member
 
-The founders are the first `size` members by the create revisions of their keys.
+The initial members are the first `size` members by the create revisions of their keys.
 """
 
 import asyncio
@@ -16,47 +17,51 @@ from kvstore.base.errors import OutcomeUnknown, RpcError, Unavailable
 from kvstore.base.ids import MemberId
 from kvstore.client import Client, KeyValue, Timing, Tls, prefix
 from kvstore.server.config.discovery import DiscoveryRefused, DiscoverySettings
-from kvstore.server.discovery.srv import founders_by_dns
+from kvstore.server.discovery.srv import initial_cluster_by_dns
 
 logger = logging.getLogger(__name__)
 
-_PAUSE_S_MIN, _PAUSE_S_MAX = 2.0, 256.0
-"""The pause after a failed attempt to reach the service; it doubles each time."""
+_BACKOFF_S_MIN, _BACKOFF_S_MAX = 2.0, 256.0
+"""The bounds of the exponential backoff between attempts to reach the service."""
 
 _PING_INTERVAL_S_MIN = 10.0
-"""grpc-go does not ping more often either, and servers close connections that do."""
+"""grpc-go's minimum; servers close connections that ping more often."""
 
 
-async def discovered(settings: DiscoverySettings, own: MemberId, own_urls: str) -> str:
-    """Return all founders as `--initial-cluster` has them; register, and wait for the others.
+async def discover(settings: DiscoverySettings, own: MemberId, own_urls: str) -> str:
+    """Register this member, wait for the others, and return all in `--initial-cluster` syntax.
 
-    `own_urls`: this member alone, written in the same way.
+    `own_urls` is this member's entry in the same syntax.
 
     Raises:
-        DiscoveryRefused: the token is unknown or used up, or this member may not use it.
-        OSError, ValueError: the settings cannot be used.
+        DiscoveryRefused: the token is unknown, the cluster is full, or access is denied.
+        OSError, ValueError: the settings are unusable.
     """
     if settings.domain:
         return await asyncio.to_thread(
-            founders_by_dns, settings.domain, settings.service_name, own_urls
+            initial_cluster_by_dns, settings.domain, settings.service_name, own_urls
         )
-    pause_s = _PAUSE_S_MIN
+    backoff_s = _BACKOFF_S_MIN
     while True:
         client = _client(settings)
         try:
             return await asyncio.to_thread(_join, client, settings.token, own, own_urls)
         except (Unavailable, OutcomeUnknown) as problem:
-            # Registering twice is harmless: the key keeps its place.
+            # Registration is idempotent: the key keeps its create revision.
             logger.warning(
                 "cannot reach the discovery service",
-                extra={"endpoints": settings.endpoints, "why": str(problem), "again_in_s": pause_s},
+                extra={
+                    "endpoints": settings.endpoints,
+                    "why": str(problem),
+                    "again_in_s": backoff_s,
+                },
             )
         except RpcError as refusal:
             raise DiscoveryRefused(f"discovery: {refusal.message}") from refusal
         finally:
-            client.close()  # ends the thread, if this task was cancelled
-        await asyncio.sleep(pause_s)
-        pause_s = min(2 * pause_s, _PAUSE_S_MAX)
+            client.close()  # also stops the thread if this task was canceled
+        await asyncio.sleep(backoff_s)
+        backoff_s = min(2 * backoff_s, _BACKOFF_S_MAX)
 
 
 def _client(settings: DiscoverySettings) -> Client:
@@ -85,10 +90,10 @@ def _join(client: Client, token: str, own: MemberId, own_urls: str) -> str:
     members = f"{registry}/members/"
     own_key = f"{members}{own:x}".encode()
     size = _size(client.get(f"{registry}/_config/size"))
-    _check_place(client.range(prefix(members)).kvs, size, own_key)
+    _check_not_full(client.range(prefix(members)).kvs, size, own_key)
     client.put(own_key, own_urls)
     found = client.range(prefix(members))
-    _check_place(found.kvs, size, own_key)
+    _check_not_full(found.kvs, size, own_key)
     by_key = {kv.key: kv for kv in found.kvs}
     if len(by_key) < size:
         logger.info("waiting for members", extra={"found": len(by_key), "wanted": size})
@@ -109,11 +114,9 @@ def _size(stored: KeyValue | None) -> int:
     return int(stored.value)
 
 
-def _check_place(found: Iterable[KeyValue], size: int, own_key: bytes) -> None:
-    """Raise DiscoveryRefused if others have taken every place."""
-    if len(founders := _in_order(found)[:size]) == size and own_key not in {
-        kv.key for kv in founders
-    }:
+def _check_not_full(found: Iterable[KeyValue], size: int, own_key: bytes) -> None:
+    """Raise DiscoveryRefused if other members have filled the cluster."""
+    if len(first := _in_order(found)[:size]) == size and own_key not in {kv.key for kv in first}:
         raise DiscoveryRefused("discovery: cluster is full")
 
 

@@ -1,7 +1,7 @@
-"""Joins a running cluster: asks for its id, and finds the member as which this one was added.
+"""Joins a running cluster: fetches its ID and membership, and finds this member in it.
 
-As in etcd at `--initial-cluster-state existing`, the members in `--initial-cluster` are matched by
-their peer URLs with those that the others name.
+As with etcd's `--initial-cluster-state existing`, the entries of `--initial-cluster` are matched to
+the cluster's members by their peer URLs.
 """
 
 import ssl
@@ -15,21 +15,21 @@ from kvstore.server.net.resolver import Places, answer_of
 from kvstore.transport.address import PeerAddress
 from kvstore.transport.discovery import CannotDescribe, describe_cluster
 
-_ASK_TIMEOUT_S = 5.0
+_REQUEST_TIMEOUT_S = 5.0
 
 
 async def joined(
     config: ServerConfig, context_for: Callable[[PeerAddress], ssl.SSLContext | None]
 ) -> tuple[MemberId, ClusterId, Membership]:
-    """Return this member's id, its cluster's, and the members that it has now.
+    """Return this member's ID, the cluster's ID, and the current membership.
 
     Raises:
-        ConfigurationRefused: no other member answers, or they know other members than the flags.
+        ConfigurationRefused: no other member responds, or the membership differs from the flags.
     """
     listed = {name: url_texts(urls) for name, urls in config.cluster.initial_members.items()}
     others = [text for name, texts in listed.items() if name != config.name for text in texts]
     try:
-        found = await describe_cluster(others, context_for, timeout_s=_ASK_TIMEOUT_S)
+        found = await describe_cluster(others, context_for, timeout_s=_REQUEST_TIMEOUT_S)
     except CannotDescribe as problem:
         raise ConfigurationRefused(
             [
@@ -47,7 +47,7 @@ async def joined(
 def matched(
     listed: Mapping[str, tuple[str, ...]], known: Mapping[tuple[str, ...], MemberId]
 ) -> tuple[dict[str, MemberId], list[str]]:
-    """Return the ids of the members that the flags list, or the problem with the list."""
+    """Return the IDs of the members that the flags list, and the problems with that list."""
     if len(listed) != len(known):
         texts = ", ".join(sorted(",".join(sorted(urls)) for urls in known))
         return {}, [
@@ -57,7 +57,7 @@ def matched(
         ]
     places, ids, problems = Places(), {}, []
     for name, urls in listed.items():
-        # Equal texts first: they need no look-up.
+        # Try identical URLs first, since they need no DNS lookup.
         candidates = sorted(known, key=lambda other: sorted(other) != sorted(urls))
         match = next((other for other in candidates if places.are_same(urls, other)), None)
         if match is not None:

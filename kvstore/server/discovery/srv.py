@@ -1,9 +1,9 @@
-"""Finds members by the SRV records of DNS, as etcd does.
+"""Finds members through DNS SRV records, as etcd does.
 
-    _etcd-server-ssl._tcp.DOMAIN   _etcd-server._tcp.DOMAIN   founders of a cluster, for each other
-    _etcd-client-ssl._tcp.DOMAIN   _etcd-client._tcp.DOMAIN   where clients are served
+    _etcd-server-ssl._tcp.DOMAIN   _etcd-server._tcp.DOMAIN   peer URLs of the initial members
+    _etcd-client-ssl._tcp.DOMAIN   _etcd-client._tcp.DOMAIN   client URLs
 
-The first of each pair means TLS. With a service name, `-NAME` stands before `._tcp`.
+The first of each pair means TLS. With a service name, `-NAME` is inserted before `._tcp`.
 """
 
 from collections.abc import Callable
@@ -14,24 +14,24 @@ from kvstore.server.config.discovery import DiscoveryRefused
 from kvstore.server.net.resolver import Places
 
 Records = list[tuple[str, int]]
-"""Host and port of each, the preferred first."""
+"""The host and port of each record, in order of preference."""
 
 
 def urls_by_dns(
-    whom: Literal["server", "client"],
+    role: Literal["server", "client"],
     domain: str,
     name: str = "",
     *,
     look_up: Callable[[str], Records] | None = None,
 ) -> list[str]:
-    """Return the URLs at which a domain's members serve other members, or clients.
+    """Return the peer ("server") or client URLs that a domain's SRV records list.
 
     Raises:
-        DiscoveryRefused: DNS names none.
+        DiscoveryRefused: there are no such records.
     """
     found: list[str] = []
     problems = []
-    for scheme, service in (("https", f"etcd-{whom}-ssl"), ("http", f"etcd-{whom}")):
+    for scheme, service in (("https", f"etcd-{role}-ssl"), ("http", f"etcd-{role}")):
         record = f"_{service}{name and f'-{name}'}._tcp.{domain}"
         try:
             records = (look_up or srv_records)(record)
@@ -40,30 +40,30 @@ def urls_by_dns(
         else:
             found += [f"{scheme}://{host}:{port}" for host, port in records]
     if not found:
-        raise DiscoveryRefused(f"DNS names no members: {'; '.join(problems)}")
+        raise DiscoveryRefused(f"no SRV records found: {'; '.join(problems)}")
     return found
 
 
-def founders_by_dns(domain: str, name: str, own: str) -> str:
-    """Return the founders of a cluster as `--initial-cluster` has them.
+def initial_cluster_by_dns(domain: str, name: str, own: str) -> str:
+    """Return the initial members from SRV records, in `--initial-cluster` syntax.
 
-    `own`: this member, written in the same way; the others are known by numbers until they publish
-    their names. May ask the system's resolver for half a minute: not for the loop.
+    `own` is this member's entry in the same syntax. The others are numbered until they publish
+    their names. May block on the resolver for 30 seconds, so do not call it on the event loop.
 
     Raises:
-        DiscoveryRefused: this member is not one of them.
+        DiscoveryRefused: this member is not listed.
     """
     ((own_name, own_urls),) = cluster_urls(own).items()
     urls = urls_by_dns("server", domain, name)
     advertised = url_texts(own_urls)
     mine = set(urls) & set(advertised)
-    for places in (Places(patience_s=0), Places()):  # most often others are unknown
+    for places in (Places(patience_s=0), Places()):  # peers may not resolve yet
         mine = mine or {
             url for url in urls if any(places.are_same([url], [one]) for one in advertised)
         }
     if not mine:
         raise DiscoveryRefused(
-            f'cannot find local member "{own_name}" in SRV records: they name {", ".join(urls)}, '
+            f'cannot find local member "{own_name}" in SRV records: they list {", ".join(urls)}, '
             f"--initial-advertise-peer-urls {','.join(advertised)}"
         )
     return ",".join(
@@ -72,14 +72,14 @@ def founders_by_dns(domain: str, name: str, own: str) -> str:
 
 
 def srv_records(record: str) -> Records:
-    """Ask the system's name servers.
+    """Query the system's name servers for SRV records.
 
     Raises:
-        LookupError: there is no such record, or nobody to ask.
-        DiscoveryRefused: dnspython is missing.
+        LookupError: there is no such record, or no name server responds.
+        DiscoveryRefused: dnspython is not installed.
     """
     try:
-        import dns.exception  # noqa: PLC0415 - few members are found so
+        import dns.exception  # noqa: PLC0415  # optional dependency
         import dns.rdatatype  # noqa: PLC0415
         import dns.resolver  # noqa: PLC0415
     except ImportError as missing:
@@ -87,8 +87,8 @@ def srv_records(record: str) -> Records:
             "discovery by DNS needs dnspython: pip install dnspython"
         ) from missing
     try:
-        answer = dns.resolver.resolve(record, dns.rdatatype.SRV)
+        records = dns.resolver.resolve(record, dns.rdatatype.SRV)
     except dns.exception.DNSException as problem:
         raise LookupError(str(problem)) from problem
-    preferred = sorted(answer, key=lambda item: (item.priority, -item.weight))
+    preferred = sorted(records, key=lambda item: (item.priority, -item.weight))
     return [(item.target.to_text(omit_final_dot=True), item.port) for item in preferred]

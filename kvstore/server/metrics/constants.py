@@ -1,4 +1,4 @@
-"""etcd's metrics that never change here; most of them are always 0."""
+"""etcd metrics that are constant in kvstore, mostly 0, and the file descriptor gauges."""
 
 import platform
 import resource
@@ -12,7 +12,7 @@ from kvstore.base.histogram import DISK_BOUNDS_S, Histogram
 from kvstore.server.config.feature_gates import FEATURES
 from kvstore.server.metrics.families import counter, gauge, gauges, histogram, labelled
 
-_NOTHING_HERE = "Always 0: there is no such thing in this server."
+_NOT_APPLICABLE = "Always 0: not applicable to kvstore."
 ZERO_HISTOGRAMS = (
     "etcd_debugging_disk_backend_commit_rebalance_duration_seconds",
     "etcd_debugging_disk_backend_commit_spill_duration_seconds",
@@ -23,7 +23,7 @@ ZERO_HISTOGRAMS = (
     "etcd_snap_db_save_total_duration_seconds",
     "etcd_snap_fsync_duration_seconds",
 )
-"""Of bbolt's trees, of an index in memory, and of snapshot files: we have none of them."""
+"""These measure bbolt's trees, etcd's in-memory index and its snapshot files."""
 ZERO_COUNTERS = (
     "etcd_debugging_store_expires_total",
     "etcd_debugging_store_reads_total",
@@ -31,7 +31,7 @@ ZERO_COUNTERS = (
     "etcd_debugging_store_writes_total",
     "etcd_grpc_proxy_events_coalescing_total",
 )
-"""Of the version 2 store and of the proxy."""
+"""These count operations of etcd's v2 store and gRPC proxy."""
 ZERO_GAUGES = (
     "etcd_debugging_store_watchers",
     "etcd_grpc_proxy_cache_hits_total",
@@ -47,16 +47,15 @@ def _open_files() -> int:
 
 
 class FixedCollector(Collector):
-    """Yields metrics that dashboards look for."""
+    """Collects the metrics that exist only for compatibility with etcd's dashboards."""
 
     def __init__(self, features: Mapping[str, bool]) -> None:
         self._features = features
 
     def collect(self) -> Iterable[Metric]:
-        """Yield every fixed metric."""
         yield gauges(
             "etcd_server_feature_enabled",
-            "Whether a feature gate is on.",
+            "Whether a feature gate is enabled (1) or not (0).",
             ("name", "stage"),
             [
                 ((name, FEATURES[name].stage.value), float(is_on))
@@ -64,14 +63,14 @@ class FixedCollector(Collector):
             ],
         )
         runtime = f"none ({platform.python_implementation()} {platform.python_version()})"
-        name, help_text = "etcd_server_go_version", "What runs the server: no Go here."
+        name, help_text = "etcd_server_go_version", "The Python runtime; kvstore has no Go."
         yield labelled(name, help_text, {"server_go_version": runtime}, 1.0)
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        yield gauge("os_fd_limit", "Files that may be open.", limit)
-        yield gauge("os_fd_used", "Files that are open.", _open_files())
+        yield gauge("os_fd_limit", "Limit on open file descriptors.", limit)
+        yield gauge("os_fd_used", "Number of open file descriptors.", _open_files())
         for name in ZERO_HISTOGRAMS:
-            yield histogram(name, _NOTHING_HERE, Histogram(DISK_BOUNDS_S))
+            yield histogram(name, _NOT_APPLICABLE, Histogram(DISK_BOUNDS_S))
         for name in ZERO_COUNTERS:
-            yield counter(name, _NOTHING_HERE, 0.0)
+            yield counter(name, _NOT_APPLICABLE, 0.0)
         for name in ZERO_GAUGES:
-            yield gauge(name, _NOTHING_HERE, 0.0)
+            yield gauge(name, _NOT_APPLICABLE, 0.0)

@@ -1,4 +1,4 @@
-"""`/debug/vars`: figures of the process, in the form of Go's expvar."""
+"""`/debug/vars`: process and Raft status in the format of Go's expvar."""
 
 import resource
 import sys
@@ -10,12 +10,12 @@ _STATES = {Role.LEADER: "StateLeader", Role.FOLLOWER: "StateFollower"}
 
 
 def variables(member: Member) -> dict[str, object]:
-    """Return the variables by name; values are of the types of JSON."""
+    """Return the variables by name, as JSON-serializable values."""
     consensus, keyspace = member.consensus, member.keyspace
     usage = resource.getrusage(resource.RUSAGE_SELF)
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return {
-        "cmdline": [sys.argv[0]],  # flags may name secrets' places
+        "cmdline": [sys.argv[0]],  # without flags, which may reveal secrets
         "memstats": {"Sys": usage.ru_maxrss * 1024, "BackendBytes": keyspace.size_bytes},
         "file_descriptor_limit": files,
         "raft.status": {

@@ -1,4 +1,4 @@
-"""Functions that each make one metric with its values, for the collectors."""
+"""Helpers that build one Prometheus metric family from its samples."""
 
 from collections.abc import Iterable, Mapping
 
@@ -13,7 +13,7 @@ from prometheus_client.core import (
 from kvstore.base.histogram import Histogram
 
 Samples = Iterable[tuple[tuple[str, ...], float]]
-"""Values of the labels, each with its number."""
+"""Pairs of label values and sample value."""
 
 
 def gauge(name: str, help_text: str, value: float) -> Metric:
@@ -36,7 +36,7 @@ def gauges(name: str, help_text: str, labels: tuple[str, ...], samples: Samples)
 
 
 def counters(name: str, help_text: str, labels: tuple[str, ...], samples: Samples) -> Metric:
-    """Return a counter; some of etcd's do not end in `_total`, as the library wants it."""
+    """Return a counter family; untyped if its name lacks `_total`, which the library would add."""
     kind = CounterMetricFamily if name.endswith("_total") else UntypedMetricFamily
     family = kind(name, help_text, labels=labels)
     for values, value in samples:

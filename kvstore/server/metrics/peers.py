@@ -13,32 +13,36 @@ from kvstore.transport.transport import PeerTransport
 
 
 class PeerCollector(Collector):
-    """Reads the counts of the links and the transfers."""
+    """Collects the metrics of peer links and snapshot transfers."""
 
     def __init__(self, member: Member, transport: PeerTransport) -> None:
         self._member = member
         self._transport = transport
 
     def collect(self) -> Iterable[Metric]:
-        """Yield every metric of links and snapshots."""
         meters, transport = self._member.meters, self._transport
         own = f"{self._member.id:x}"
         yield counters(
             "etcd_network_disconnected_peers_total",
-            "Links to members that broke.",
+            "Number of times that a peer disconnected.",
             ("Local", "Remote"),
             [((own, *labels), count) for labels, count in _by_member(meters.lost_links)],
         )
-        # Nothing is sent to a member that is down, but etcd's alert etcdMembersDown needs this
-        # count to rise meanwhile.
+        # Nothing is sent to a member that is down, but etcd's etcdMembersDown alert needs this
+        # count to rise meanwhile, so failed dials count too.
         unsent = meters.dropped_messages + transport.failed_dials
         for direction, label, help_text, failures in (
-            ("received", "From", "Links that members broke.", transport.broken_links),
-            ("sent", "To", "Dropped messages, and failed attempts to connect.", unsent),
+            (
+                "received",
+                "From",
+                "Number of peer timeouts and protocol errors.",
+                transport.broken_links,
+            ),
+            ("sent", "To", "Number of dropped messages and failed dials.", unsent),
         ):
             yield counters(
                 f"etcd_network_peer_{direction}_bytes_total",
-                f"Bytes {direction} on links to members.",
+                f"Number of bytes {direction} on peer connections.",
                 (label,),
                 _by_member(transport.byte_counts(direction)),
             )
@@ -50,7 +54,7 @@ class PeerCollector(Collector):
             )
         yield histograms(
             "etcd_network_peer_round_trip_time_seconds",
-            "Time until members answered pings.",
+            "Round-trip time of pings to peers.",
             ("To",),
             [((f"{other:x}",), found) for other, found in sorted(transport.round_trips.items())],
         )
@@ -61,19 +65,24 @@ class PeerCollector(Collector):
 def _transfers(way: str, label: str, found: Transfers) -> Iterable[Metric]:
     name, labels = f"etcd_network_snapshot_{way}", (label,)
     arrived = {member: sum(seconds.counts) for member, seconds in found.seconds.items()}
-    yield counters(f"{name}_success", "Snapshots that arrived.", labels, _by_member(arrived))
     yield counters(
-        f"{name}_failures", "Snapshots that did not arrive.", labels, _by_member(found.failures)
+        f"{name}_success", "Number of completed snapshot transfers.", labels, _by_member(arrived)
+    )
+    yield counters(
+        f"{name}_failures",
+        "Number of failed snapshot transfers.",
+        labels,
+        _by_member(found.failures),
     )
     yield gauges(
         f"{name}_inflights_total",
-        "Snapshots under way.",
+        "Number of snapshot transfers in progress.",
         labels,
         _by_member(dict.fromkeys(found.under_way, 1)),
     )
     yield histograms(
         f"{name}_total_duration_seconds",
-        "Time that snapshots took.",
+        "Duration of snapshot transfers.",
         labels,
         [((f"{member:x}",), seconds) for member, seconds in sorted(found.seconds.items())],
     )

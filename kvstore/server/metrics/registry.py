@@ -1,4 +1,4 @@
-"""The metrics of a member, under the names that etcd's dashboards look for."""
+"""Assembles `/metrics`, with the metric names that etcd's dashboards expect."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -26,11 +26,11 @@ from kvstore.watch import WatchHub
 _WHOLE_VALUE = re.compile(rb" (-?\d+)\.0$", re.MULTILINE)
 _WHOLE_BOUND = re.compile(rb'\ble="(\d+)\.0"')
 _KEYS_COUNTED_MAX = 10_000
-"""Up to this many keys are counted one by one, which takes a few milliseconds."""
+"""Up to this many keys are counted exactly, which takes a few milliseconds."""
 
 
 class MemberCollector(Collector):
-    """Reads a member's state when it is asked for: the hot path counts nothing."""
+    """Reads a member's state at scrape time, so that these metrics cost requests nothing."""
 
     def __init__(self, member: Member, hub: WatchHub, checks: HealthChecks) -> None:
         self._member = member
@@ -38,12 +38,15 @@ class MemberCollector(Collector):
         self._checks = checks
 
     def collect(self) -> Iterable[Metric]:
-        """Yield every metric of the member."""
         member, consensus = self._member, self._member.consensus
         keyspace = member.keyspace
         for name, help_text, value in (
-            ("etcd_server_has_leader", "Whether a leader is known.", consensus.leader is not None),
-            ("etcd_server_is_leader", "Whether this member leads.", member.is_leader),
+            (
+                "etcd_server_has_leader",
+                "Whether this member knows a leader.",
+                consensus.leader is not None,
+            ),
+            ("etcd_server_is_leader", "Whether this member is the leader.", member.is_leader),
             (
                 "etcd_server_is_learner",
                 "Whether this member is a learner.",
@@ -61,22 +64,22 @@ class MemberCollector(Collector):
             ),
             (
                 "etcd_server_quota_backend_bytes",
-                "The space quota.",
+                "Backend size quota in bytes.",
                 member.config.limits.quota_bytes,
             ),
             (
                 "etcd_mvcc_db_total_size_in_bytes",
-                "Bytes of the keyspace on disk.",
+                "Size of the backend on disk, in bytes.",
                 keyspace.size_bytes,
             ),
             (
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
-                "Bytes of the keyspace in use.",
+                "Size of the backend that is in use, in bytes.",
                 keyspace.live_bytes,
             ),
             (
                 "etcd_debugging_mvcc_current_revision",
-                "The store's revision.",
+                "The current revision of the store.",
                 keyspace.revision,
             ),
             (
@@ -86,24 +89,24 @@ class MemberCollector(Collector):
             ),
             (
                 "etcd_debugging_mvcc_watcher_total",
-                "Watchers on this member.",
+                "Number of watchers on this member.",
                 self._hub.watcher_count,
             ),
             (
                 "etcd_debugging_mvcc_watch_stream_total",
-                "Watch streams on this member.",
+                "Number of watch streams on this member.",
                 self._hub.stream_count,
             ),
             (
                 "etcd_debugging_mvcc_slow_watcher_total",
-                "Watchers that are fed from history.",
+                "Number of unsynced watchers, which are catching up from history.",
                 self._hub.behind_count,
             ),
         ):
             yield GaugeMetricFamily(name, help_text, value=float(value))
         yield CounterMetricFamily(
             "etcd_server_leader_changes_seen",
-            "Changes of leader seen here.",
+            "Number of leader changes that this member has seen.",
             value=member.leader_changes,
         )
         yield from self._identity()
@@ -114,7 +117,7 @@ class MemberCollector(Collector):
     def _identity(self) -> Iterable[Metric]:
         member = self._member
         for name, help_text, label, value in (
-            ("etcd_server_id", "This member's id.", "server_id", f"{member.id:x}"),
+            ("etcd_server_id", "This member's ID.", "server_id", f"{member.id:x}"),
             ("etcd_server_version", "This member's version.", "server_version", ETCD_VERSION),
             ("etcd_cluster_version", "The cluster's version.", "cluster_version", ETCD_SERIES),
         ):
@@ -123,18 +126,22 @@ class MemberCollector(Collector):
     def _health(self) -> Iterable[Metric]:
         checks = self._checks
         for name, help_text, is_healthy in (
-            ("etcd_server_health_success", "Good answers of /health.", True),
-            ("etcd_server_health_failures", "Bad answers of /health.", False),
+            ("etcd_server_health_success", "Number of successful /health checks.", True),
+            ("etcd_server_health_failures", "Number of failed /health checks.", False),
         ):
             yield counter(name, help_text, checks.health_counts[is_healthy])
         last = GaugeMetricFamily(
-            "etcd_server_healthcheck", "Whether a check passed last.", labels=("type", "name")
+            "etcd_server_healthcheck",
+            "The last result of each health check.",
+            labels=("type", "name"),
         )
         for check, has_passed in sorted(checks.last.items()):
             last.add_metric(check, float(has_passed))
         yield last
         counts = CounterMetricFamily(
-            "etcd_server_healthchecks", "Checks by result.", labels=("type", "name", "status")
+            "etcd_server_healthchecks",
+            "Number of health checks, by result.",
+            labels=("type", "name", "status"),
         )
         for labels, count in sorted(checks.counts.items()):
             counts.add_metric(labels, float(count))
@@ -144,15 +151,17 @@ class MemberCollector(Collector):
         tables = self._member.keyspace.tables
         yield gauge(
             "etcd_debugging_mvcc_keys_total",
-            "Keys; where there are many, deleted ones that are not compacted yet are counted.",
+            "Number of keys. Above 10,000 it includes deleted keys that are not compacted yet.",
             self._keys(),
         )
         yield GaugeMetricFamily(
-            "etcd_debugging_auth_revision", "The auth revision.", value=float(tables.auth.revision)
+            "etcd_debugging_auth_revision",
+            "The current revision of the auth store.",
+            value=float(tables.auth.revision),
         )
         alarms = GaugeMetricFamily(
             "etcd_debugging_server_alarms",
-            "Alarms that are raised.",
+            "Active alarms, by member and type.",
             labels=("server_id", "alarm_type"),
         )
         for member_id, alarm in tables.alarms.raised():
@@ -171,8 +180,12 @@ class MemberCollector(Collector):
         member = self._member
         others = sorted(member.consensus.membership.members - {member.id})
         for name, help_text, is_counted in (
-            ("etcd_network_known_peers", "Members that are known.", lambda _: True),
-            ("etcd_network_active_peers", "Members that are linked.", member.links.is_linked),
+            ("etcd_network_known_peers", "The other members of the cluster.", lambda _: True),
+            (
+                "etcd_network_active_peers",
+                "Whether each peer is connected.",
+                member.links.is_linked,
+            ),
         ):
             peers = GaugeMetricFamily(name, help_text, labels=("Local", "Remote"))
             for other in others:
@@ -187,7 +200,7 @@ def metrics_text(
     transport: PeerTransport,
     rpcs: RpcCollector,
 ) -> "MetricsText":
-    """Return the text of `/metrics` for this member, which is made anew at each call."""
+    """Return the function that renders `/metrics` for this member."""
     registry = CollectorRegistry()
     registry.register(MemberCollector(node.member, node.hub, checks))
     registry.register(WorkCollector(node))
@@ -199,18 +212,18 @@ def metrics_text(
 
 
 class MetricsText:
-    """The text of all metrics, made when it is called."""
+    """Renders the current values of all metrics when called."""
 
     def __init__(self, registry: CollectorRegistry, rpcs: RpcCollector) -> None:
         self._registry = registry
         self._rpcs = rpcs
 
     def __call__(self) -> bytes:
-        """Return the metrics in Prometheus' text format."""
+        """Return the metrics in the Prometheus text format."""
         return as_go_writes(generate_latest(self._registry)) + self._rpcs.rows()
 
 
 def as_go_writes(text: bytes) -> bytes:
-    """Write `1.0` as `1`, and give every counter its type, with or without `_total`."""
+    """Format as Go's client does: `1` for `1.0`, and type counter for untyped families."""
     text = _WHOLE_VALUE.sub(rb" \1", text)
     return _WHOLE_BOUND.sub(rb'le="\1"', text).replace(b" untyped\n", b" counter\n")

@@ -1,4 +1,4 @@
-"""Counts the calls of gRPC and of the gateway, and logs slow ones."""
+"""Counts gRPC and gateway calls, and logs slow ones."""
 
 import logging
 
@@ -9,10 +9,10 @@ logger = logging.getLogger(__name__)
 
 
 def rpc_tallies(clock: Clock, *, measures_all: bool = False, slow_s: float = 0.0) -> Tallies:
-    """Return the tallies of one server.
+    """Return the RPC counters of one server.
 
-    `measures_all`: whether the time of every call is measured.
-    `slow_s`: unary calls that take longer are logged; 0 for none.
+    With `measures_all`, the latency of every call is recorded. Unary calls that take longer than
+    `slow_s` are logged, unless that is 0.
     """
     return Tallies(
         clock=clock.monotonic if measures_all or slow_s else None,
@@ -21,7 +21,7 @@ def rpc_tallies(clock: Clock, *, measures_all: bool = False, slow_s: float = 0.0
 
 
 def _log_slow(path: str, seconds: float, client: str) -> None:
-    """Log a slow request, with etcd's text and fields."""
+    """Log a slow request, with etcd's message and fields."""
     logger.warning(
         "request stats",
         extra={

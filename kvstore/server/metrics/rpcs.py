@@ -1,4 +1,4 @@
-"""Metrics of calls: how many began, how they ended, and how long they took."""
+"""RPC metrics: counts by method and status code, and latencies."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -14,16 +14,16 @@ from kvstore.server.net.listener import Listener
 from kvstore.wire.grpc.tallies import Tallies, Tally
 
 _CLIENT_STREAMS = frozenset(("LeaseKeepAlive", "Watch"))
-"""Methods whose clients send any number of messages, but for the health service's."""
+"""The bidirectional streaming methods. The health service's Watch is not one of them."""
 _STREAM_APIS = {
     "/etcdserverpb.Lease/LeaseKeepAlive": "lease-keepalive",
     "/etcdserverpb.Watch/Watch": "watch",
 }
-"""Streams whose failures etcd counts, with its names for them."""
+"""The streams whose failures etcd counts, with its labels for them."""
 
 
 def _code_name(code: int) -> str:
-    """Return a status as Go writes it: `DeadlineExceeded`."""
+    """Return Go's name of a status code, such as `DeadlineExceeded`."""
     if code == Code.OK:
         return "OK"
     if code == Code.CANCELLED:
@@ -35,57 +35,57 @@ _CODES = {int(code): _code_name(code) for code in Code}
 
 
 class RpcCollector(Collector):
-    """Makes metrics of the tallies of calls.
+    """Turns the RPC counters into metrics.
 
-    A rate misses the first failure of a kind if its row appears only then. So `rows` has a row for
-    each method and status from the start, as etcd does: a thousand, which are written without the
-    library.
+    Prometheus's `rate` misses the first failure of a kind if its series appears only then. So, as
+    in etcd, `rows` exports every method and status from the start. These are a thousand series,
+    which it formats without the client library, for speed.
     """
 
     def __init__(
         self, methods: Mapping[str, Method], tallies: Tallies, listeners: Sequence[Listener]
     ) -> None:
-        """`listeners` may grow later: it is read whenever metrics are asked for."""
+        """`listeners` is read at each scrape, so the caller may add to it later."""
         self._tallies = tallies
         self._listeners = listeners
         self._labels = {path: _labels(path, method) for path, method in sorted(methods.items())}
-        self._heads = {
+        self._label_texts = {
             path: ",".join(f'{name}="{value}"' for name, value in labels.items())
             for path, labels in self._labels.items()
         }
 
     def rows(self) -> bytes:
-        """Return the counters of calls and messages in Prometheus' text format."""
+        """Return the counters of calls and messages in the Prometheus text format."""
         found: dict[str, list[Tally]] = {}
         for path, _, tally in self._tallies.items():
             found.setdefault(path, []).append(tally)
         lines: list[str] = []
         for name, help_text, attribute in (
-            ("started", "Rpcs begun.", "started"),
-            ("msg_received", "Messages on the wire, received.", "received"),
-            ("msg_sent", "Messages on the wire, sent.", "sent"),
+            ("started", "Number of RPCs started.", "started"),
+            ("msg_received", "Number of gRPC messages received.", "received"),
+            ("msg_sent", "Number of gRPC messages sent.", "sent"),
         ):
             lines += _header(f"grpc_server_{name}_total", help_text)
-            for path, head in self._heads.items():
+            for path, labels in self._label_texts.items():
                 count = sum(_count(tally, attribute) for tally in found.get(path, ()))
-                lines.append(f"grpc_server_{name}_total{{{head}}} {count}\n")
-        lines += _header("grpc_server_handled_total", "Rpcs ended, by status.")
-        for path, head in self._heads.items():
+                lines.append(f"grpc_server_{name}_total{{{labels}}} {count}\n")
+        lines += _header("grpc_server_handled_total", "Number of RPCs completed, by status code.")
+        for path, labels in self._label_texts.items():
             ended: Counter[int] = Counter()
             for tally in found.get(path, ()):
                 ended.update(dict(tally.by_code()))
             lines += [
-                f'grpc_server_handled_total{{grpc_code="{name}",{head}}} {ended[code]}\n'
+                f'grpc_server_handled_total{{grpc_code="{name}",{labels}}} {ended[code]}\n'
                 for code, name in _CODES.items()
             ]
         return "".join(lines).encode()
 
     def collect(self) -> Iterable[Metric]:
-        """Yield the other metrics."""
+        """Yield the metrics that `rows` does not cover."""
         for direction in ("received", "sent"):
             yield counter(
                 f"etcd_network_client_grpc_{direction}_bytes_total",
-                f"Bytes {direction} on connections of gRPC.",
+                f"Number of bytes {direction} on gRPC client connections.",
                 sum(getattr(one, f"bytes_{direction}") for one in self._listeners),
             )
         found = list(self._tallies.items())
@@ -97,20 +97,20 @@ class RpcCollector(Collector):
                 failures["receive", _STREAM_APIS[path]] += _failures(tally)
         yield counters(
             "etcd_server_client_requests_total",
-            "Requests by the version that the client names.",
+            "Number of client requests, by the client's API version.",
             ("type", "client_api_version"),
             sorted(by_version.items()),
         )
         yield counters(
             "etcd_network_server_stream_failures_total",
-            "Streams that ended with an error, but for those that their clients left.",
+            "Number of streams that failed, not counting cancellation by the client.",
             ("Type", "API"),
             sorted(failures.items()),
         )
         if any(tally.clock is not None for _, _, tally in found):
             yield histograms(
                 "grpc_server_handling_seconds",
-                "Time that rpcs took.",
+                "Latency of RPCs.",
                 ("grpc_method", "grpc_service", "grpc_type"),
                 self._times(found),
             )
@@ -144,7 +144,7 @@ def _labels(path: str, method: Method) -> dict[str, str]:
 
 def _count(tally: Tally, attribute: str) -> int:
     if attribute == "received" and not tally.is_stream:
-        return tally.started  # each came with its one message
+        return tally.started  # a unary call has exactly one request
     count: int = getattr(tally, attribute)
     return count
 

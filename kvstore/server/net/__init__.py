@@ -1,1 +1,7 @@
-"""Listening sockets and client connections."""
+"""Listening sockets and client connections: the I/O shell around `kvstore.wire`.
+
+* `sockets` binds the ports, early in startup.
+* `acceptor` accepts connections and starts TLS.
+* `listener` moves bytes between client sockets and the protocols.
+* `open_files` reserves file descriptors, and `resolver` resolves host names off the event loop.
+"""

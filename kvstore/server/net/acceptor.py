@@ -1,10 +1,9 @@
-"""Accepts connections, with TLS or without, and turns them away if there is no room.
+"""Accepts connections, with or without TLS, and refuses them when file descriptors run low.
 
-One port may serve both. A handshake begins with the byte 22, which no HTTP request begins with. The
-byte is looked at and left in the socket, so that the connection then starts as it would on a port
-of its own. asyncio's own server would say nothing of a handshake that fails, and operators want to
-know who was turned away, and why; it would also accept a thousand connections before it looks at
-the first, and so fill the table of open files.
+One port may serve both TLS and cleartext. A TLS handshake starts with the byte 22, which no HTTP
+request does, so the acceptor peeks at the first byte. asyncio's own server is not used for two
+reasons: it does not report failed handshakes, which operators need in the log, and it accepts up to
+a thousand connections in one burst, which can exhaust the file descriptors.
 """
 
 import asyncio
@@ -21,20 +20,19 @@ from kvstore.server.net.sockets import BACKLOG
 logger = logging.getLogger(__name__)
 
 _HANDSHAKE = b"\x16"
-_NO_ROOM = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
-_ROOM_AGAIN_S = 1.0
-_COMPLAINT_INTERVAL_S = 60.0
+_OUT_OF_RESOURCES = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
+_ACCEPT_RETRY_S = 1.0
+_WARNING_INTERVAL_S = 60.0
 _UNDECIDED_MAX = 1024
-"""Connections that have not sent a byte yet; beyond that the oldest is dropped."""
-_SILENCE_S = 30
-"""After this silence TCP asks a client whether it is there, and again after each time without an
-answer; after nine it is gone. etcd's figures."""
+"""The limit on connections that have not sent a byte yet; beyond it the oldest is dropped."""
+_KEEPALIVE_S = 30
+"""The idle time and probe interval of TCP keepalive, as in etcd; nine failed probes disconnect."""
 
 
 class Port:
     """Accepts connections on listening sockets until `close`."""
 
-    def __init__(  # noqa: PLR0913 - the last five have names
+    def __init__(  # noqa: PLR0913  # keyword-only settings
         self,
         listening: Sequence[socket.socket],
         protocol: Callable[[], asyncio.Protocol],
@@ -45,11 +43,11 @@ class Port:
         serves_plain: bool = False,
         reserved_files: int = RESERVED_FROM_CLIENTS,
     ) -> None:
-        """Takes `listening` over: they are bound, listen, and do not block.
+        """Take ownership of the bound, non-blocking sockets in `listening`.
 
         `endpoint` is "client" or "peer", for the log. `tls` returns the context for the next
-        connection; with `serves_plain`, clients without TLS are served as well. `reserved_files` is
-        how many places in the table of open files this port leaves to others.
+        connection; with `serves_cleartext`, clients without TLS are served as well.
+        `reserved_files` is the number of file descriptors that this port leaves free.
         """
         self._listening = listening
         self._protocol = protocol
@@ -62,12 +60,12 @@ class Port:
         self._undecided: dict[socket.socket, asyncio.TimerHandle] = {}
         self._starting: set[asyncio.Task[None]] = set()
         self._refused = 0
-        self._complaint_due = float("-inf")
+        self._warning_due = float("-inf")
         for one in listening:
             self._resume(one)
 
     def close(self) -> None:
-        """Accept nothing any more, and drop connections that have sent nothing yet."""
+        """Stop accepting, and drop the connections that have not sent anything yet."""
         for one in self._listening:
             self._loop.remove_reader(one)
             one.close()
@@ -77,18 +75,18 @@ class Port:
             task.cancel()
 
     def _resume(self, listening: socket.socket) -> None:
-        if listening.fileno() >= 0:  # not closed meanwhile
+        if listening.fileno() >= 0:  # not closed in the meantime
             self._loop.add_reader(listening, self._accept, listening)
 
     def _accept(self, listening: socket.socket) -> None:
         try:
             connection, client = listening.accept()
         except OSError as problem:
-            if problem.errno in _NO_ROOM:
+            if problem.errno in _OUT_OF_RESOURCES:
                 self._refuse(str(problem.strerror).lower())
                 self._loop.remove_reader(listening)
-                self._loop.call_later(_ROOM_AGAIN_S, self._resume, listening)
-            return  # else it hung up before it was accepted
+                self._loop.call_later(_ACCEPT_RETRY_S, self._resume, listening)
+            return  # any other error: the client disconnected before it was accepted
         if not has_room(connection.fileno(), reserved=self._reserved_files):
             connection.close()
             self._refuse("too many open files")
@@ -107,13 +105,13 @@ class Port:
         self._loop.add_reader(connection, self._decide, connection, name, self._tls)
 
     def _refuse(self, why: str) -> None:
-        """Count a connection that is refused, and say so now and then."""
+        """Count a refused connection, and log a rate-limited warning."""
         self._refused += 1
         now = self._loop.time()
-        if now >= self._complaint_due:
-            self._complaint_due = now + _COMPLAINT_INTERVAL_S
+        if now >= self._warning_due:
+            self._warning_due = now + _WARNING_INTERVAL_S
             logger.warning(
-                "refuses connections on %s endpoint",
+                "refusing connections on %s endpoint",
                 self._endpoint,
                 extra={"error": why, "refused": self._refused},
             )
@@ -150,7 +148,7 @@ class Port:
                 ssl=tls,
                 ssl_handshake_timeout=None if tls is None else self._timeout_s,
             )
-        except OSError as failure:  # its handshake failed
+        except OSError as failure:  # the TLS handshake failed
             log_rejected(self._endpoint, client, str(failure))
             connection.close()
 
@@ -161,7 +159,7 @@ class Port:
 
 
 def unix_socket(path: Path) -> socket.socket:
-    """Return a socket that listens at `path`, in place of one that nobody serves any more.
+    """Return a Unix socket that listens at `path`, replacing a stale socket file.
 
     Raises:
         OSError: it cannot be bound.
@@ -180,7 +178,7 @@ def unix_socket(path: Path) -> socket.socket:
 
 
 def log_rejected(endpoint: str, address: str, why: str) -> None:
-    """Log a refused connection, with etcd's text and fields."""
+    """Log a rejected connection, with etcd's message and fields."""
     logger.warning(
         "rejected connection on %s endpoint",
         endpoint,
@@ -189,8 +187,8 @@ def log_rejected(endpoint: str, address: str, why: str) -> None:
 
 
 def _keep_alive(connection: socket.socket) -> None:
-    """Let the kernel find out whether a silent client is still there."""
+    """Enable TCP keepalive, so that the kernel detects dead clients."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name in ("TCP_KEEPIDLE", "TCP_KEEPINTVL"):
-        if (option := getattr(socket, name, None)) is not None:  # macOS has another name
-            connection.setsockopt(socket.IPPROTO_TCP, option, _SILENCE_S)
+        if (option := getattr(socket, name, None)) is not None:  # not on macOS
+            connection.setsockopt(socket.IPPROTO_TCP, option, _KEEPALIVE_S)

@@ -1,25 +1,25 @@
-"""Keeps room in the table of open files, so that clients cannot fill it."""
+"""Reserves file descriptors, so that clients cannot exhaust them."""
 
 import contextlib
 import resource
 
 RESERVED_FROM_CLIENTS = 64
-"""Places that no client gets: the log, the keyspace and the peers need some."""
+"""File descriptors that clients may not use, since the WAL, the backend and peers need some."""
 RESERVED_FROM_PEERS = 32
-"""Places that the peer port always leaves free."""
+"""File descriptors that the peer port leaves free."""
 
 
 def raise_limit() -> None:
-    """Raise the limit of open files as far as the process may, as Go does at its start."""
+    """Raise the soft limit on open files to the hard limit, as Go does at startup."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with contextlib.suppress(OSError, ValueError):  # macOS refuses an unlimited one
+    with contextlib.suppress(OSError, ValueError):  # macOS rejects an unlimited value
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def has_room(descriptor: int, *, reserved: int) -> bool:
-    """Whether at least `reserved` places are free, now that this file is open.
+    """Whether at least `reserved` descriptors are still free, now that `descriptor` is open.
 
-    The kernel gives the lowest free number, so this one tells how full the table is.
+    The kernel assigns the lowest free number, so a new descriptor shows how many are in use.
     """
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return soft == resource.RLIM_INFINITY or descriptor < soft - reserved

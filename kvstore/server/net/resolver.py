@@ -1,8 +1,8 @@
-"""Looks up host names with the system's resolver.
+"""Resolves host names with the system's resolver.
 
-The resolver may take half a minute, and cannot be interrupted. So code on the loop asks it by
-`answer_of`, in a thread of its own. The number of these threads is bounded, and the end of the
-process does not wait for them.
+A lookup can block for 30 seconds and cannot be interrupted, so code on the event loop runs it
+through `run_in_thread`. The number of these threads is bounded, and they do not delay the exit of
+the process.
 """
 
 import asyncio
@@ -19,58 +19,58 @@ from kvstore.base.urls import Url, url
 
 logger = logging.getLogger(__name__)
 
-_Answer = TypeVar("_Answer")
+_Result = TypeVar("_Result")
 
-_QUESTIONS_MAX = 64
-_places = threading.BoundedSemaphore(_QUESTIONS_MAX)
-_PATIENCE_S = 30.0
+_LOOKUPS_MAX = 64
+_slots = threading.BoundedSemaphore(_LOOKUPS_MAX)
+_TIMEOUT_S = 30.0
 _RETRY_S = 1.0
-"""etcd's: for a name that is not known yet, as that of a container that has just begun."""
+"""etcd's timeout and retry interval for a name that does not resolve yet, such as a new pod's."""
 _pause = threading.Event().wait
-"""Waits for as long as it is told: nobody sets the event."""
+"""Sleeps for the given time, since the event is never set."""
 _LOCALHOST = frozenset(map(ip_address, ("127.0.0.1", "::1")))
 
 
-async def answer_of(question: Callable[[], _Answer]) -> _Answer:
-    """Call `question` in a thread; return its result, or raise its error.
+async def answer_of(lookup: Callable[[], _Result]) -> _Result:
+    """Call `lookup` in a daemon thread; return its result, or raise its exception.
 
     Raises:
-        OSError: too many questions are open.
+        OSError: too many lookups are in progress.
     """
     loop = asyncio.get_running_loop()
-    answered: asyncio.Future[_Answer] = loop.create_future()
+    future: asyncio.Future[_Result] = loop.create_future()
 
-    def tell(answer: _Answer | None, problem: Exception | None) -> None:
-        if answered.done():
-            return  # nobody waits any more
+    def deliver(result: _Result | None, problem: Exception | None) -> None:
+        if future.done():
+            return  # the caller was canceled
         if problem is not None:
-            answered.set_exception(problem)
+            future.set_exception(problem)
         else:
-            answered.set_result(answer)  # type: ignore[arg-type]  # one of the two is given
+            future.set_result(result)  # type: ignore[arg-type]  # it is set if there is no error
 
-    def ask() -> None:
-        answer: _Answer | None = None
+    def run() -> None:
+        result: _Result | None = None
         problem: Exception | None = None
         try:
-            answer = question()
-        except Exception as found:  # it is the caller's
+            result = lookup()
+        except Exception as found:  # re-raised in the caller
             problem = found
         finally:
-            _places.release()
-        with contextlib.suppress(RuntimeError):  # the loop has ended
-            loop.call_soon_threadsafe(tell, answer, problem)
+            _slots.release()
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(deliver, result, problem)
 
-    if not _places.acquire(blocking=False):
-        raise OSError("too many names are being looked up")
-    threading.Thread(target=ask, name="names", daemon=True).start()
-    return await answered
+    if not _slots.acquire(blocking=False):
+        raise OSError("too many DNS lookups in progress")
+    threading.Thread(target=run, name="names", daemon=True).start()
+    return await future
 
 
 def addresses_of(host: str) -> frozenset[object]:
-    """Return the IP addresses of a name, or of an address in any spelling.
+    """Return the IP addresses of a host name or of an IP address literal.
 
     Raises:
-        OSError: the resolver does not know it.
+        OSError: the name does not resolve.
     """
     if host == "localhost":
         return _LOCALHOST
@@ -81,7 +81,7 @@ def addresses_of(host: str) -> frozenset[object]:
 
 
 def names_in_hosts(address: str) -> frozenset[str]:
-    """Return the names of an address by the system's own rules: `/etc/hosts`, then mostly DNS."""
+    """Look up the names of an address with the system's resolver: `/etc/hosts`, then DNS."""
     try:
         name, aliases, _ = socket.gethostbyaddr(address)
     except OSError:
@@ -90,12 +90,12 @@ def names_in_hosts(address: str) -> frozenset[str]:
 
 
 def names_in_dns(address: str) -> frozenset[str]:
-    """Return all names that DNS has for an address; the system's resolver may tell one only.
+    """Return all PTR names of an address; the system's resolver may return only one.
 
-    Empty without dnspython, or if there are none.
+    Empty if there are none, or dnspython is not installed.
     """
     try:
-        import dns.exception  # noqa: PLC0415 - few members need it, and not all have it
+        import dns.exception  # noqa: PLC0415  # optional dependency
         import dns.resolver  # noqa: PLC0415
     except ImportError:
         return frozenset()
@@ -107,15 +107,15 @@ def names_in_dns(address: str) -> frozenset[str]:
 
 
 class Places:
-    """Compares URLs by where they lead, as etcd does.
+    """Compares URLs by the addresses that they resolve to, as etcd does.
 
-    It waits for names that are not known yet, for half a minute in all: not for the loop.
+    It retries unresolvable names for up to 30 seconds in total, so do not use it on the event loop.
     """
 
     def __init__(
         self,
         *,
-        patience_s: float = _PATIENCE_S,
+        patience_s: float = _TIMEOUT_S,
         clock: Clock | None = None,
         look_up: Callable[[str], frozenset[object]] = addresses_of,
         pause: Callable[[float], object] = _pause,
@@ -126,10 +126,10 @@ class Places:
         self._pause = pause
         self._known: dict[str, frozenset[object]] = {}
         self.difference = ""
-        """Why the last comparison found a difference, in etcd's words."""
+        """Why the last comparison failed, in etcd's wording."""
 
     def are_same(self, some: Sequence[str], others: Sequence[str]) -> bool:
-        """Whether each URL leads where one of the others does; looks up only names that it must."""
+        """Whether the two lists resolve to the same addresses; equal URLs are not resolved."""
         ones, twos = sorted(map(url, some), key=str), sorted(map(url, others), key=str)
         if len(ones) != len(twos):
             self.difference = f"len({_listed(ones)}) != len({_listed(twos)})"
@@ -163,13 +163,13 @@ class Places:
         return False
 
     def _addresses(self, host: str) -> frozenset[object]:
-        told = False
+        is_logged = False
         while host not in self._known:
             try:
                 self._known[host] = self._look_up(host)
             except OSError as problem:
-                if not told:
-                    told = True
+                if not is_logged:
+                    is_logged = True
                     logger.warning(
                         "cannot resolve a host yet", extra={"host": host, "error": str(problem)}
                     )

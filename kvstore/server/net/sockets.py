@@ -1,7 +1,7 @@
-"""Makes the listening sockets, before the rest of a member is loaded.
+"""Binds the listening sockets, before the rest of the server is imported.
 
-Loading takes longer than all else at a start. Clients that connect meanwhile wait for it; a gRPC
-client that was refused would not come again for a second or more.
+Imports dominate the startup time. Clients that connect meanwhile wait in the backlog, whereas a
+gRPC client that is refused backs off for a second or more.
 """
 
 import contextlib
@@ -16,55 +16,54 @@ from kvstore.base.urls import Url
 logger = logging.getLogger(__name__)
 
 BACKLOG = 1024
-"""Connections that may wait to be accepted."""
-_NOT_HERE = {errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL}
-"""The machine has no such address: no IPv6, or it is turned off."""
+"""The listen backlog: connections that may wait to be accepted."""
+_UNAVAILABLE = {errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL}
+"""Errors that mean that this machine does not have the address, typically for lack of IPv6."""
 
 Reserved = dict[tuple[str, int], list[socket.socket]]
-"""Listening sockets, by the host and port for which they were made."""
+"""Listening sockets, by the host and port that they were bound for."""
 
 
 class ListeningSockets:
-    """Makes the sockets of one member, and knows every address that it was told to listen at."""
+    """Provides the listening sockets of one member, given all of its listen URLs."""
 
     def __init__(self, urls: Iterable[Url], reserved: Reserved) -> None:
-        """`reserved` are sockets that listen already; they are taken over."""
+        """Take ownership of the already listening sockets in `reserved`."""
         self._reserved = reserved
-        self._everywhere = {(_everywhere(url.host), url.port) for url in urls}
+        self._wildcards = {(_wildcard_family(url.host), url.port) for url in urls}
 
     def at(self, host: str, port: int) -> list[socket.socket]:
-        """Return sockets that listen on every address of `host`, which do not block.
+        """Return non-blocking sockets that listen on every address of `host`.
 
-        `0.0.0.0` and `::` both mean every address of either family, as for etcd, unless the member
-        was told both.
+        As in etcd, `0.0.0.0` and `::` each cover both IPv4 and IPv6, unless both are configured.
 
         Raises:
-            OSError: one cannot be bound; none is left open.
+            OSError: a socket cannot be bound; none is left open.
         """
         found = self._reserved.pop((host, port), None) or listening_sockets(host, port)
-        family = _everywhere(host)
+        family = _wildcard_family(host)
         if family is None:
             return found
         other, name = (
-            (socket.AF_INET6, "::") if family == socket.AF_INET else (socket.AF_INET, "0.0.0.0")  # noqa: S104 - the operator asked for it
+            (socket.AF_INET6, "::") if family == socket.AF_INET else (socket.AF_INET, "0.0.0.0")  # noqa: S104  # a wildcard address was configured
         )
-        if (other, port) not in self._everywhere:
+        if (other, port) not in self._wildcards:
             try:
                 found.append(_listening(other, (name, port)))
             except OSError as problem:
-                if problem.errno not in _NOT_HERE:
+                if problem.errno not in _UNAVAILABLE:
                     logger.warning(
-                        "only one family of addresses is served",
+                        "listening on only one of IPv4 and IPv6",
                         extra={"host": host, "port": port, "error": str(problem)},
                     )
         return found
 
 
 def reserved(urls: Iterable[Url]) -> Reserved:
-    """Return sockets that listen at these addresses; unix sockets are left out.
+    """Bind listening sockets for these URLs, except for Unix sockets.
 
     Raises:
-        OSError: one cannot be bound.
+        OSError: a socket cannot be bound.
     """
     wanted = dict.fromkeys(
         (url.host, url.port) for url in urls if not url.scheme.startswith("unix")
@@ -73,13 +72,13 @@ def reserved(urls: Iterable[Url]) -> Reserved:
 
 
 def listening_sockets(host: str, port: int) -> list[socket.socket]:
-    """Return sockets that listen on every address of `host`, which do not block.
+    """Return non-blocking sockets that listen on every address of `host`.
 
-    An address that this machine does not have is left out while the name has another one: many
-    containers know `localhost` as `::1` too, and have no IPv6.
+    An address that this machine does not have is skipped if the name has another one: many
+    containers resolve `localhost` to `::1` as well, but have no IPv6.
 
     Raises:
-        OSError: one cannot be bound; none is left open.
+        OSError: a socket cannot be bound; none is left open.
     """
     addresses = dict.fromkeys(
         (family, address)
@@ -93,7 +92,7 @@ def listening_sockets(host: str, port: int) -> list[socket.socket]:
             try:
                 one = _listening(family, address)
             except OSError as problem:
-                if problem.errno not in _NOT_HERE:
+                if problem.errno not in _UNAVAILABLE:
                     raise
                 missing = problem
             else:
@@ -122,8 +121,8 @@ def _listening(family: int, address: tuple[object, ...]) -> socket.socket:
         return one
 
 
-def _everywhere(host: str) -> int | None:
-    """Return the address family if `host` means all its addresses; None for any other host."""
+def _wildcard_family(host: str) -> int | None:
+    """Return the address family if `host` is a wildcard address, or else None."""
     try:
         address = ip_address(host)
     except ValueError:

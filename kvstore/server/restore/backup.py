@@ -1,8 +1,8 @@
-"""A member's data directory from a backup: checked first, built aside, then moved into place.
+"""Restores a member's data directory from a backup: verify, stage, then rename into place.
 
-The data directory may be a mount point, so the data are built in a staging directory inside it. One
-rename makes them the member's. A member does not start on what a crash leaves before that rename,
-and the next restore replaces it.
+The data directory may be a mount point, so the staging directory is inside it. A single rename
+commits the restore. If a crash comes before that, a member refuses to start on the leftovers, and
+the next restore replaces them.
 """
 
 import contextlib
@@ -46,16 +46,16 @@ GENERATION = 1
 """The generation of the keyspace in a new directory."""
 _BIRTH_BITS = 63
 _LOST_AND_FOUND = "lost+found"
-"""The root of a new ext4 file system has it, and counts as empty."""
+"""Present in the root of a new ext4 filesystem, which still counts as empty."""
 
 
 class RestoreRefused(Exception):
-    """The flags or the directory do not fit; nothing was written."""
+    """The flags or the target directory are unusable; nothing was written."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """The member that a restore makes, and its cluster."""
+    """The parameters of a restore: the member to create, and its cluster."""
 
     data_dir: Path
     wal_dir: Path | None
@@ -79,11 +79,11 @@ class Plan:
         revision_bump: int,
         marks_compacted: bool,
     ) -> "Plan":
-        """Decode etcdutl's flags.
+        """Build the plan from etcdutl's flags.
 
         Raises:
-            ValueError: a URL is none.
-            RestoreRefused: they contradict each other.
+            ValueError: a URL is invalid.
+            RestoreRefused: the flags contradict each other.
         """
         advertised = url_texts(urls(advertised_peer_urls))
         alone = ",".join(f"{name}={url}" for url in advertised)
@@ -117,7 +117,7 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """The member in a restored directory."""
+    """The identity and the revision of a restored member."""
 
     member_id: MemberId
     cluster_id: ClusterId
@@ -126,25 +126,25 @@ class Restored:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """The figures of a backup."""
+    """What `snapshot status` reports about a backup."""
 
     hash: int
-    """Of the whole stream: equal for equal backups only."""
+    """The CRC of the whole backup stream."""
     revision: int
     keys: int
-    """Keys that exist at `revision`."""
+    """The number of keys that exist at `revision`."""
     bytes: int
     version: str
     """The storage version; empty for a backup of etcd before 3.6."""
 
 
 def restore(path: Path, plan: Plan, progress: Progress) -> Restored:
-    """Make the data directory of a member of a new cluster, which begins with this backup.
+    """Create the data directory of one member of a new cluster from a backup.
 
-    Every member of it is restored from the same file.
+    All members of the cluster must be restored from the same file.
 
     Raises:
-        RestoreRefused: there is data already.
+        RestoreRefused: the directory already contains data.
         CorruptSnapshot: the backup is damaged; nothing was left behind.
     """
     _require_empty(plan)
@@ -154,12 +154,12 @@ def restore(path: Path, plan: Plan, progress: Progress) -> Restored:
     with contextlib.ExitStack() as on_failure:
         for directory in filter(None, (plan.data_dir, plan.wal_dir)):
             if not directory.exists() and not _is_in_member(directory, plan):
-                _make_durably(directory)
+                _create_durably(directory)
                 on_failure.callback(_remove_if_empty, directory)
-        _make_durably(staging)
-        with _owned(staging):
+        _create_durably(staging)
+        with _locked(staging):
             _require_empty(plan)  # another restore may have finished meanwhile
-            shutil.rmtree(staging / "member", ignore_errors=True)  # of an interrupted restore
+            shutil.rmtree(staging / "member", ignore_errors=True)  # left by an interrupted restore
             restored = _build(path, plan, staging, progress)
             disk.sync_directory(staging / "member")
             (staging / "member").rename(plan.data_dir / "member")
@@ -183,7 +183,7 @@ def _is_in_member(directory: Path, plan: Plan) -> bool:
 
 
 def _wal_directory(plan: Plan, staging: Path) -> Path:
-    """Return where to write the log: in the staging directory if the rename moves it along."""
+    """Return where to write the WAL: in the staging directory, if the final rename moves it."""
     if plan.wal_dir is None:
         return staging / "member" / "wal"
     if _is_in_member(plan.wal_dir, plan):
@@ -191,17 +191,17 @@ def _wal_directory(plan: Plan, staging: Path) -> Path:
     return plan.wal_dir
 
 
-def _make_durably(directory: Path) -> None:
+def _create_durably(directory: Path) -> None:
     missing = [one for one in (directory, *directory.parents) if not one.exists()]
     disk = RealDisk()
     disk.make_directory(directory)
-    for made in missing:
-        disk.sync_directory(made.parent)
+    for created in missing:
+        disk.sync_directory(created.parent)
 
 
 @contextlib.contextmanager
-def _owned(staging: Path) -> Iterator[None]:
-    """Keep other restores out of the staging directory, and remove it at the end."""
+def _locked(staging: Path) -> Iterator[None]:
+    """Lock the staging directory against other restores, and remove it afterward."""
     try:
         lock = lock_directory(staging)
     except KeyspaceInUse as error:
@@ -224,14 +224,14 @@ def _build(path: Path, plan: Plan, directory: Path, progress: Progress) -> Resto
     birth = entropy.bits(_BIRTH_BITS) or 1
     store_identity(directory, Identity(cluster_id=cluster, member_id=plan.member_id, birth=birth))
     keyspace = directory / "member" / f"keyspace.{GENERATION}"
-    room_bytes = max(Limits().quota_bytes, path.stat().st_size)
-    backend = LmdbBackend(keyspace, quota_bytes=room_bytes)
+    quota_bytes = max(Limits().quota_bytes, path.stat().st_size)
+    backend = LmdbBackend(keyspace, quota_bytes=quota_bytes)
     try:
         head, revision = fill_keyspace(path, plan, backend, progress)
     finally:
         backend.close()
-    # Last, because a --wal-dir is outside the staging directory: a crash from here to the rename
-    # leaves files there that the operator has to remove.
+    # The WAL comes last, because a --wal-dir is outside the staging directory: a crash between here
+    # and the rename leaves files there that the operator has to remove.
     wal_dir = _wal_directory(plan, directory)
     before = {*wal_dir.glob("*")}
     try:
@@ -253,7 +253,7 @@ def _build(path: Path, plan: Plan, directory: Path, progress: Progress) -> Resto
 def fill_keyspace(
     path: Path, plan: Plan, backend: Backend, progress: Progress
 ) -> tuple[SnapshotHead, int]:
-    """Fill an empty keyspace for a new cluster, durably; return the backup's head and the revision.
+    """Durably load a backup into an empty keyspace; return its header and the revision.
 
     Raises:
         CorruptSnapshot: the backup is damaged.
@@ -277,7 +277,7 @@ def fill_keyspace(
 
 
 def _adopt(txn: WriteTxn, plan: Plan) -> int:
-    """Make the keyspace that of a new cluster; return its revision."""
+    """Replace the keyspace's membership with the new cluster's; return the revision."""
     meta.set_membership(txn, encode_membership(plan.founders))
     for key in [key for key, _ in txn.scan(Tree.MEMBERS)]:
         if not holds_times(key):
@@ -288,15 +288,15 @@ def _adopt(txn: WriteTxn, plan: Plan) -> int:
         keyspace_meta.put(txn, keyspace_meta.REVISION, revision)
         compacted = keyspace_meta.get(txn, keyspace_meta.COMPACT_REVISION, NEVER_COMPACTED)
         assert revision > compacted
-        # Watchers from before the restore are told that their revisions are compacted.
+        # Watchers that resume from before the restore get a compaction error.
         keyspace_meta.put(txn, keyspace_meta.COMPACT_REVISION, revision)
     return revision
 
 
 def begin_log(wal: WriteAheadLog, plan: Plan, head: SnapshotHead) -> None:
-    """Let an empty log begin after the keyspace's last entry, durably, and close it."""
+    """Durably initialize an empty WAL at the keyspace's applied index, and close it."""
     try:
-        # The first term of the new cluster must be above every one in the backup.
+        # The new cluster's first term must be higher than every term in the backup.
         wal.append_hard_state(head.term, 0)
         wal.append_reset(head.index, head.term, encode_membership(plan.founders), GENERATION)
         wal.sync()
@@ -304,11 +304,11 @@ def begin_log(wal: WriteAheadLog, plan: Plan, head: SnapshotHead) -> None:
         wal.close()
 
 
-# --- the figures of a backup ----------------------------------------------------------------------
+# --- snapshot status ------------------------------------------------------------------------------
 
 
 class _SummaryTxn(MemoryWriteTxn):
-    """Keeps single values only, and counts the keys."""
+    """Keeps only the metadata tree, and counts the live keys."""
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
         if tree is Tree.META:
@@ -319,7 +319,7 @@ class _SummaryTxn(MemoryWriteTxn):
 
 
 class _SummaryBackend(MemoryBackend):
-    """Takes a whole keyspace, and keeps its single values only."""
+    """A backend that reads a whole backup but keeps only its metadata."""
 
     live_keys = 0
 
@@ -331,10 +331,10 @@ class _SummaryBackend(MemoryBackend):
 
 
 def summary(path: Path, progress: Progress) -> Summary:
-    """Check a whole backup, and return its figures.
+    """Verify a whole backup, and return its summary.
 
     Raises:
-        CorruptSnapshot: it is damaged.
+        CorruptSnapshot: the backup is damaged.
     """
     check_digest(path, progress)
     if is_bolt_file(path):

@@ -1,15 +1,14 @@
-r"""etcd's storage files, read only: the B+ trees of bbolt, format version 2. All little endian.
+"""A read-only parser of etcd's storage files: bbolt format version 2, little-endian.
 
-    page   = id (8) flags (2) count (2) further pages (4), then `count` elements
-    branch = where its key is (4) key bytes (4) page of the subtree (8)
-    leaf   = flags (4) where its key is (4) key bytes (4) value bytes (4); the value follows the key
-    bucket = root page (8) sequence (8): the value of a leaf with flag 1; root 0: its page follows
-    meta   = magic (4) version (4) page bytes (4) flags (4) root bucket (16) free list (8)
-             pages (8) transaction (8) FNV-1a of all that (8); one each on the first two pages
+    page   = id (8) flags (2) count (2) overflow pages (4), then `count` elements
+    branch = key offset (4) key size (4) child page (8)
+    leaf   = flags (4) key offset (4) key size (4) value size (4); the value follows the key
+    bucket = root page (8) sequence (8); the value of a leaf with flag 1; inline if root is 0
+    meta   = magic (4) version (4) page size (4) flags (4) root bucket (16) freelist (8)
+             pages (8) transaction (8) FNV-1a checksum (8); one each on the first two pages
 
-Positions count from the element that names them. Nothing in a file is trusted: a position outside
-it, or a circle of pages, is an error. Source: https://github.com/etcd-io/bbolt, `page.go` and
-`meta.go`.
+Offsets are relative to their element. The file is untrusted input: an offset out of bounds or a
+cycle of pages is an error. Source: https://github.com/etcd-io/bbolt, `page.go` and `meta.go`.
 """
 
 import mmap
@@ -29,7 +28,7 @@ _META = struct.Struct("<IIII16sQQQQ")
 _MAGIC, _VERSION = 0xED0CDAED, 2
 _IS_BRANCH, _IS_LEAF = 1, 2
 _PAGE_BYTES = tuple(1 << power for power in range(10, 17))
-"""The sizes that a page may have: that of the machine that made the file."""
+"""The possible page sizes; a file has that of the machine that created it."""
 _FNV_START, _FNV_PRIME = 0xCBF29CE484222325, 0x100000001B3
 
 
@@ -41,13 +40,13 @@ class _Meta(NamedTuple):
 
 
 class BoltFile:
-    """The buckets of a file, as they were at its last transaction. Close it, or use `with`."""
+    """The buckets of a bbolt file as of its last transaction. Use it as a context manager."""
 
     def __init__(self, path: Path) -> None:
-        """Open a file that nobody writes to.
+        """Open a file that is not being written to.
 
         Raises:
-            CorruptSnapshot: it is no file of bbolt's.
+            CorruptSnapshot: it is not a bbolt file.
         """
         self._path = path
         with path.open("rb") as file:
@@ -57,7 +56,7 @@ class BoltFile:
         found = [meta for size in _PAGE_BYTES for at in (0, size) if (meta := self._meta(at, size))]
         if not found:
             self._data.close()
-            raise CorruptSnapshot(f"{path} is no file of bbolt's, or its first pages are damaged")
+            raise CorruptSnapshot(f"{path} is not a bbolt file, or its meta pages are damaged")
         self._page_bytes, root, self._pages, _ = max(found, key=lambda meta: meta.transaction)
         self._buckets = dict(self._items(root))
 
@@ -89,7 +88,7 @@ class BoltFile:
             yield from self._items(self._buckets[bucket])
 
     def _meta(self, at: int, page_bytes: int) -> _Meta | None:
-        """Return the meta page at `at`; None if there is no sound one."""
+        """Return the meta page at offset `at`, or None if it is invalid."""
         data = self._data[at + _PAGE.size : at + _PAGE.size + _META.size]
         if len(data) < _META.size:
             return None
@@ -99,7 +98,7 @@ class BoltFile:
         return _Meta(size, root, pages, transaction) if _fnv(data[:-8]) == checksum else None
 
     def _items(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the items of a bucket, given the value that stands for it."""
+        """Yield the items of a bucket, given its value in the parent bucket."""
         try:
             root, _ = _BUCKET.unpack_from(bucket)
             if not root:
@@ -111,41 +110,41 @@ class BoltFile:
             while waiting:
                 left -= 1
                 if left < 0:
-                    raise CorruptSnapshot(f"{self._path}: its pages form a circle")
+                    raise CorruptSnapshot(f"{self._path}: its pages form a cycle")
                 children, elements = self._elements(self._page(waiting.pop()))
                 waiting += reversed(children)
                 yield from elements
         except struct.error as problem:
-            raise CorruptSnapshot(f"{self._path}: a page is cut short") from problem
+            raise CorruptSnapshot(f"{self._path}: a page is truncated") from problem
 
     def _page(self, number: int) -> bytes:
         start = number * self._page_bytes
-        *_, further = _PAGE.unpack_from(self._data[start : start + _PAGE.size])
-        return self._data[start : start + (1 + further) * self._page_bytes]
+        *_, overflow = _PAGE.unpack_from(self._data[start : start + _PAGE.size])
+        return self._data[start : start + (1 + overflow) * self._page_bytes]
 
     def _elements(self, page: bytes) -> tuple[list[int], list[tuple[bytes, bytes]]]:
-        """Return the subtrees that a page names, or the items that it holds."""
+        """Return the child pages of a branch page, or the items of a leaf page."""
         _, flags, count, _ = _PAGE.unpack_from(page)
         if flags == _IS_BRANCH:
-            places = range(_PAGE.size, _PAGE.size + count * _BRANCH.size, _BRANCH.size)
-            return [_BRANCH.unpack_from(page, place)[2] for place in places], []
+            offsets = range(_PAGE.size, _PAGE.size + count * _BRANCH.size, _BRANCH.size)
+            return [_BRANCH.unpack_from(page, offset)[2] for offset in offsets], []
         if flags != _IS_LEAF:
-            raise CorruptSnapshot(f"{self._path}: a page of kind {flags} in a tree")
+            raise CorruptSnapshot(f"{self._path}: unexpected page type {flags} in a tree")
         found = []
-        for place in range(_PAGE.size, _PAGE.size + count * _LEAF.size, _LEAF.size):
-            _, at, key_bytes, value_bytes = _LEAF.unpack_from(page, place)
-            middle = place + at + key_bytes
+        for offset in range(_PAGE.size, _PAGE.size + count * _LEAF.size, _LEAF.size):
+            _, at, key_bytes, value_bytes = _LEAF.unpack_from(page, offset)
+            middle = offset + at + key_bytes
             if middle + value_bytes > len(page):
-                raise CorruptSnapshot(f"{self._path}: an item beyond its page")
-            found.append((page[place + at : middle], page[middle : middle + value_bytes]))
+                raise CorruptSnapshot(f"{self._path}: an item extends beyond its page")
+            found.append((page[offset + at : middle], page[middle : middle + value_bytes]))
         return [], found
 
 
 def is_bolt_file(path: Path) -> bool:
-    """Whether a file begins as bbolt's do; it may be damaged all the same."""
+    """Whether a file starts with bbolt's magic number; it may still be damaged."""
     with path.open("rb") as file:
-        head = file.read(_PAGE.size + 4)
-    return head[_PAGE.size :] == _MAGIC.to_bytes(4, "little")
+        start = file.read(_PAGE.size + 4)
+    return start[_PAGE.size :] == _MAGIC.to_bytes(4, "little")
 
 
 def _fnv(data: bytes) -> int:

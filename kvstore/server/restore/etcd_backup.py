@@ -1,12 +1,14 @@
-"""Starts a cluster from a backup of etcd, with its history, leases, users and roles.
+"""Imports a backup taken from etcd, with its history, leases, users and roles.
 
-`etcdctl snapshot save` writes a bbolt file, followed by its SHA-256. Revisions stay the same, so
-that clients go on where they were: watches, Kubernetes' resource versions, HashKV. Data of the old
-cluster itself (members, alarms, its version) are left out.
+`etcdctl snapshot save` writes a bbolt file followed by its SHA-256. Revisions are preserved, so
+watches, Kubernetes resource versions and HashKV results stay valid. The old cluster's members,
+alarms and version are not imported. The buckets are:
 
-    key    main (8) "_" sub (8), "t" after it for a deletion -> KeyValue, which then has a key only
-    lease  id (8) -> leasepb.Lease       authUsers, authRoles  name -> authpb.User, authpb.Role
-    meta, auth   single values, below
+    key        main (8) "_" sub (8), plus "t" for a tombstone -> KeyValue (key only if "t")
+    lease      id (8) -> leasepb.Lease
+    authUsers  name -> authpb.User
+    authRoles  name -> authpb.Role
+    meta, auth individual settings, named below
 
 Source: etcd's server/storage/schema, and mvcc/kvstore.go for its restore.
 """
@@ -59,7 +61,7 @@ _HEAD_BYTES_MAX = head_bytes_max(FORMAT_VERSION)
 
 
 class _Record(NamedTuple):
-    """One change of one key; or, without a key, a revision at which nothing changed."""
+    """One change to one key, or, without a key, a revision at which nothing changed."""
 
     revision: Revision
     is_deletion: bool
@@ -68,11 +70,11 @@ class _Record(NamedTuple):
 
 
 def fill_from_etcd(path: Path, backend: Backend, progress: Progress) -> SnapshotHead:
-    """Write a backup of etcd into an empty keyspace; return where that stands.
+    """Import an etcd backup into an empty keyspace; return its applied position.
 
     Raises:
-        CorruptSnapshot: it is damaged.
-        StorageFull: the disk has no room for it.
+        CorruptSnapshot: the backup is damaged.
+        StorageFull: the disk does not have enough space.
     """
     with BoltFile(path) as file:
         try:
@@ -87,17 +89,17 @@ class EtcdSummary(NamedTuple):
     hash: int
     revision: int
     keys: int
-    """Keys that exist at `revision`."""
+    """The number of keys that exist at `revision`."""
     bytes: int
     version: str
     """Empty before etcd 3.6."""
 
 
 def summary_of_etcd(path: Path, progress: Progress) -> EtcdSummary:
-    """Read a whole backup; return its summary.
+    """Read a whole etcd backup, and return its summary.
 
     Raises:
-        CorruptSnapshot: it is damaged.
+        CorruptSnapshot: the backup is damaged.
     """
     crc, revision = 0, 0
     live: set[bytes] = set()
@@ -144,7 +146,7 @@ def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHead:
         membership=b"",
     )
     leases = {_lease_id(key): _ttl_s(value) for key, value in file.items(b"lease")}
-    held = _held_keys(backend, leases)
+    held = _attached_keys(backend, leases)
     txn = backend.begin_write()
     for lease_id, ttl_s in leases.items():
         store_lease(txn, lease_id, ttl_s)
@@ -155,17 +157,17 @@ def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHead:
     meta.set_applied(txn, meta.Applied(head.index, head.term))
     keyspace_meta.put(txn, keyspace_meta.REVISION, max(revision, compacted))
     if compacted != NEVER_COMPACTED:
-        # Compacted versions are removed once more, by our own rules.
+        # kvstore's own compaction then removes any compacted versions that remain.
         keyspace_meta.put(txn, keyspace_meta.COMPACT_REVISION, compacted)
     _commit(backend, txn)
     return head
 
 
 def _commit(backend: Backend, txn: WriteTxn) -> None:
-    """Commit a batch, and let later ones reuse the pages that it has replaced.
+    """Commit a batch, and checkpoint if necessary so that freed pages can be reused.
 
     Raises:
-        StorageFull: the disk cannot hold it.
+        StorageFull: the disk does not have enough space.
     """
     try:
         backend.reserve_written()
@@ -181,21 +183,21 @@ def _commit(backend: Backend, txn: WriteTxn) -> None:
 
 def _records(file: BoltFile) -> Iterator[_Record]:
     last = Revision(0, 0)
-    for place, value in file.items(b"key"):
-        revision, is_deletion = _revision(place)
+    for stored_key, value in file.items(b"key"):
+        revision, is_deletion = _revision(stored_key)
         kv = kv_pb2.KeyValue.FromString(value)
         is_in_order = last < revision and revision.main < _MAIN_MAX and revision.sub < _SUB_MAX
         if is_deletion:
-            is_sound = bool(kv.key)
+            is_valid = bool(kv.key)
         elif value:
             created, changed = kv.create_revision, kv.mod_revision
-            is_sound = 0 < created <= changed == revision.main and kv.version > 0 and bool(kv.key)
+            is_valid = 0 < created <= changed == revision.main and kv.version > 0 and bool(kv.key)
         else:
-            is_sound = True  # no change: a restore with --bump-revision has left it
-        if not (is_in_order and is_sound):
-            raise CorruptSnapshot(f"what stands at revision {revision.main} cannot be")
+            is_valid = True  # an empty revision, left by a restore with --bump-revision
+        if not (is_in_order and is_valid):
+            raise CorruptSnapshot(f"invalid record at revision {revision.main}")
         last = revision
-        yield _Record(revision, is_deletion, kv, len(place) + len(value))
+        yield _Record(revision, is_deletion, kv, len(stored_key) + len(value))
 
 
 def _batches(records: Iterable[_Record]) -> Iterator[list[_Record]]:
@@ -212,7 +214,7 @@ def _batches(records: Iterable[_Record]) -> Iterator[list[_Record]]:
 
 
 def _add(txn: WriteTxn, record: _Record) -> None:
-    """Write one change after the earlier ones."""
+    """Append one change to the history, and make it the key's latest version."""
     (main, sub), is_deletion, kv, _ = record
     former = get_head(txn, kv.key)
     before = (0, 0) if former is None else HEAD.unpack_from(former)[1:3]
@@ -228,8 +230,8 @@ def _add(txn: WriteTxn, record: _Record) -> None:
     txn.append(REVISIONS, encode_revision(main, sub), HISTORY.pack(kind, *before) + encoded)
 
 
-def _held_keys(backend: Backend, leases: dict[LeaseId, int]) -> list[tuple[LeaseId, bytes]]:
-    """Return the keys that leases hold, each with its lease."""
+def _attached_keys(backend: Backend, leases: dict[LeaseId, int]) -> list[tuple[LeaseId, bytes]]:
+    """Return the pairs of lease ID and attached key."""
     txn = backend.begin_read()
     try:
         heads = chain.from_iterable(scan_heads(txn, b"", None)) if leases else ()
@@ -254,11 +256,11 @@ def _adopt_auth(txn: WriteTxn, file: BoltFile) -> None:
     )
 
 
-def _revision(place: bytes) -> tuple[Revision, bool]:
-    """Return a revision as etcd writes it, and whether it is a deletion's."""
-    text, rest = place[: _REVISION.size], place[_REVISION.size :]
+def _revision(stored_key: bytes) -> tuple[Revision, bool]:
+    """Decode a key of etcd's `key` bucket into its revision and whether it is a tombstone."""
+    text, rest = stored_key[: _REVISION.size], stored_key[_REVISION.size :]
     if len(text) < _REVISION.size or rest not in {b"", _DELETED}:
-        raise CorruptSnapshot(f"{place.hex()} is no revision")
+        raise CorruptSnapshot(f"{stored_key.hex()} is not a valid revision")
     main, _, sub = _REVISION.unpack(text)
     return Revision(main, sub), rest == _DELETED
 
@@ -266,14 +268,14 @@ def _revision(place: bytes) -> tuple[Revision, bool]:
 def _number(found: dict[bytes, bytes], name: bytes) -> int:
     value = found.get(name, b"").rjust(_NUMBER.size, b"\0")
     if len(value) != _NUMBER.size:
-        raise CorruptSnapshot(f"{name.decode()} is no number")
+        raise CorruptSnapshot(f"{name.decode()} is not a valid number")
     number: int = _NUMBER.unpack(value)[0]
     return number
 
 
 def _lease_id(key: bytes) -> LeaseId:
     if len(key) != _NUMBER.size:
-        raise CorruptSnapshot(f"{key.hex()} is no lease")
+        raise CorruptSnapshot(f"{key.hex()} is not a valid lease ID")
     return LeaseId(int.from_bytes(key, signed=True))
 
 

@@ -1,7 +1,7 @@
-"""Makes certificates: for authorities, for servers and clients, and self-signed ones.
+"""Generates CA, server, client and self-signed certificates.
 
-Keys are ECDSA P-256: as strong as RSA-3072, and a handshake costs a tenth. A certificate names
-every host at which its owner is reached: clients check nothing else.
+Keys are ECDSA P-256, which is as strong as RSA-3072 and much cheaper in a handshake. A server
+certificate must list every host at which it is reached, because clients check only the SANs.
 """
 
 import datetime
@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 _CLOCK_SKEW = datetime.timedelta(minutes=5)
-"""Certificates are valid from a little before they are made: clocks differ."""
+"""Certificates are backdated by this much, to tolerate clock skew."""
 _ORGANIZATION = "kvstore"
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
@@ -30,7 +30,7 @@ class KeyPair(NamedTuple):
     key: Key
 
     def write(self, certificate_file: Path, key_file: Path) -> None:
-        """Write both as PEM; the key can be read by its owner only."""
+        """Write both as PEM files; the key is readable only by its owner."""
         certificate_file.write_bytes(self.certificate.public_bytes(serialization.Encoding.PEM))
         key = self.key.private_bytes(
             serialization.Encoding.PEM,
@@ -43,21 +43,21 @@ class KeyPair(NamedTuple):
 
     @classmethod
     def read(cls, certificate_file: Path, key_file: Path) -> "KeyPair":
-        """Read the files that `write` made.
+        """Read the files that `write` created.
 
         Raises:
-            OSError, ValueError: a file is not there, or holds something else.
+            OSError, ValueError: a file is missing or invalid.
         """
         key = serialization.load_pem_private_key(key_file.read_bytes(), password=None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise TypeError(f"{key_file} holds no ECDSA key")
+            raise TypeError(f"{key_file} does not contain an ECDSA key")
         return cls(x509.load_pem_x509_certificate(certificate_file.read_bytes()), key)
 
 
 def authority(
     name: str | x509.Name, *, now: datetime.datetime, days: int, path_length: int | None = 0
 ) -> KeyPair:
-    """Return a new certificate authority; `path_length`: of how many authorities below it."""
+    """Return a new root CA; `path_length` limits the depth of intermediate CAs below it."""
     key = ec.generate_private_key(ec.SECP256R1())
     usage = x509.KeyUsage(
         digital_signature=True, key_cert_sign=True, crl_sign=True,
@@ -73,7 +73,7 @@ def authority(
     return KeyPair(builder.sign(key, hashes.SHA256()), key)
 
 
-def signed(  # noqa: PLR0913 - what a certificate says
+def signed(  # noqa: PLR0913  # the fields of a certificate
     by: KeyPair,
     name: str | x509.Name,
     hosts: Sequence[str],
@@ -83,11 +83,11 @@ def signed(  # noqa: PLR0913 - what a certificate says
     is_client: bool = True,
     key: Key | None = None,
 ) -> KeyPair:
-    """Return a certificate for `name`, signed by `by`; without `hosts` it is for clients only.
+    """Issue a certificate for `name`, signed by the CA `by`.
 
-    With `hosts` it is for servers and clients, since a member is both; unless `is_client` is False.
-    Without `name` it has no common name: members take its owner for nobody in particular. Without
-    `key` it gets a new one.
+    Without `hosts` it is a client certificate. With `hosts` it is a server certificate, and a
+    client certificate too unless `is_client` is False. An empty `name` omits the common name, so
+    the certificate identifies no user. A key is generated unless `key` is given.
     """
     key = key or ec.generate_private_key(ec.SECP256R1())
     builder = (
@@ -101,7 +101,7 @@ def signed(  # noqa: PLR0913 - what a certificate says
 
 
 def self_signed(hosts: Sequence[str], *, now: datetime.datetime, days: int) -> KeyPair:
-    """Return a certificate signed by itself: it gives secrecy, but proves nothing."""
+    """Return a self-signed certificate, which provides encryption but no authentication."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = _name(_ORGANIZATION)
     builder = _leaf(name, key, hosts, now=now, days=days).issuer_name(name)
@@ -111,7 +111,7 @@ def self_signed(hosts: Sequence[str], *, now: datetime.datetime, days: int) -> K
 def revocations(
     by: KeyPair, serials: Sequence[int], *, now: datetime.datetime, days: int
 ) -> x509.CertificateRevocationList:
-    """Return a list that revokes certificates signed by `by`."""
+    """Return a CRL, signed by the CA `by`, that revokes these serial numbers."""
     builder = (
         x509.CertificateRevocationListBuilder()
         .issuer_name(by.certificate.subject)
@@ -124,7 +124,7 @@ def revocations(
     return builder.sign(by.key, hashes.SHA256())
 
 
-def _leaf(  # noqa: PLR0913 - what a certificate says
+def _leaf(  # noqa: PLR0913  # the fields of a certificate
     name: x509.Name,
     key: Key,
     hosts: Sequence[str],

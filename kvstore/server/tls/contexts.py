@@ -1,8 +1,8 @@
-"""Makes the TLS contexts for clients and peers from files, and anew when the files change.
+"""Builds the TLS contexts for clients and peers, and reloads them when their files change.
 
-Certificates, authorities and revocations change while a member runs; each connection is accepted
-with the newest (`Reloading`). No session is resumed, so every client is checked anew. The names in
-a certificate are checked after its chain (`verification`), before a byte is read.
+Certificates, CAs and CRLs can be rotated while a member runs: each new connection uses the latest
+ones (`ContextReloader`). Session resumption is disabled, so every connection is verified in full.
+Names are checked after the chain (see `verification`), before any application data is read.
 """
 
 import datetime
@@ -44,11 +44,11 @@ _CIPHERS_1_2 = {
     "TLS_RSA_WITH_AES_128_CBC_SHA": "AES128-SHA",
     "TLS_RSA_WITH_AES_256_CBC_SHA": "AES256-SHA",
 }
-"""Names as Go and IANA write them, and as OpenSSL does."""
+"""Maps the cipher suite names of Go and IANA to OpenSSL's."""
 _CIPHERS_1_3 = frozenset(
     ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256")
 )
-"""Always on in TLS 1.3, in Go as in OpenSSL."""
+"""Always enabled in TLS 1.3, in both Go and OpenSSL."""
 _CIPHERS_BROKEN = frozenset(
     (
         "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
@@ -58,44 +58,44 @@ _CIPHERS_BROKEN = frozenset(
         "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA",
     )
 )
-"""Go knows them and OpenSSL is built without them: they may be listed, and are never offered."""
+"""Known to Go but absent from OpenSSL builds: accepted in the flag, but never offered."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsFiles:
-    """The files and rules of one side: clients, or peers."""
+    """The certificate files and verification settings of either the client or the peer port."""
 
     certificate: str = ""
     key: str = ""
     trusted_ca: str = ""
     crl: str = ""
     client_certificate: str = ""
-    """Shown when we dial, in place of `certificate`."""
+    """Presented on outgoing connections instead of `certificate`."""
     client_key: str = ""
     requires_certificate: bool = False
-    """Clients must show a certificate of the authority; so they must if `trusted_ca` is given."""
+    """Whether clients must present a trusted certificate; `trusted_ca` implies this."""
     allowed_names: tuple[str, ...] = ()
-    """Common names that may connect; empty for any."""
+    """The common names that may connect; empty allows all."""
     allowed_hosts: tuple[str, ...] = ()
-    """Alternative names that may connect; empty for any."""
+    """The subject alternative names that may connect; empty allows all."""
     is_automatic: bool = False
-    """A self-signed certificate is made where there is none, and others' are not verified."""
+    """Auto TLS: generate a self-signed certificate, and do not verify the other side's."""
     skips_client_hosts: bool = False
-    """A peer may connect from addresses that its certificate does not name."""
+    """Whether a peer may connect from an address that its certificate does not list."""
 
     @property
     def is_given(self) -> bool:
-        """Whether there is a certificate with its key."""
+        """Whether both a certificate and its key are configured."""
         return bool(self.certificate and self.key)
 
     @property
     def verifies_clients(self) -> bool:
-        """Whether clients must show a certificate."""
+        """Whether clients must present a certificate."""
         return not self.is_automatic and (self.requires_certificate or bool(self.trusted_ca))
 
     @property
     def paths(self) -> tuple[str, ...]:
-        """Every file that is named."""
+        """The paths of all configured files."""
         named = (
             self.certificate,
             self.key,
@@ -109,13 +109,13 @@ class TlsFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsRules:
-    """Rules for every connection."""
+    """The protocol versions and cipher suites of all TLS connections."""
 
     cipher_suites: tuple[str, ...] = ()
-    """Of TLS 1.2, in Go's names; empty for OpenSSL's own choice."""
+    """TLS 1.2 cipher suites by their Go names; empty for OpenSSL's defaults."""
     version_min: str = "TLS1.2"
     version_max: str = ""
-    """Empty: the newest."""
+    """Empty for the highest supported version."""
 
     @property
     def unavailable_suites(self) -> list[str]:
@@ -123,7 +123,7 @@ class TlsRules:
         return [name for name in self.cipher_suites if name in _CIPHERS_BROKEN]
 
     def problems(self) -> list[str]:
-        """Return all problems, in etcd's words."""
+        """Return all problems, with etcd's messages."""
         found = [
             f'unexpected TLS cipher suite "{name}"'
             for name in self.cipher_suites
@@ -151,10 +151,10 @@ class TlsRules:
 def server_context(
     files: TlsFiles, rules: TlsRules, revoked: "Revoked | None" = None
 ) -> VerifyingContext:
-    """Return a context for accepting connections, made of the present files.
+    """Build a context for accepting connections from the current files.
 
     Raises:
-        OSError, ssl.SSLError: a file cannot be read, or does not fit.
+        OSError, ssl.SSLError: a file is unreadable or invalid.
     """
     context = _listening_context(files, rules)
     context.revoked = revoked
@@ -168,10 +168,10 @@ def server_context(
 def client_context(
     files: TlsFiles, rules: TlsRules, revoked: "Revoked | None" = None
 ) -> VerifyingContext:
-    """Return a context for dialling, made of the present files.
+    """Build a context for outgoing connections from the current files.
 
     Raises:
-        OSError, ssl.SSLError: a file cannot be read, or does not fit.
+        OSError, ssl.SSLError: a file is unreadable or invalid.
     """
     context = VerifyingContext.new(ssl.PROTOCOL_TLS_CLIENT)
     context.revoked = revoked
@@ -184,17 +184,17 @@ def client_context(
         context.verify_mode = ssl.CERT_NONE
     else:
         trust(context, file=files.trusted_ca)
-    _obey(context, rules)
+    _apply_rules(context, rules)
     return context
 
 
 def own_certificate_problem(files: TlsFiles, rules: TlsRules, *, as_client: bool) -> str:
-    """Return why a member with the same CAs would refuse our certificate; empty if it would not.
+    """Return why a member with the same CAs would reject our certificate, or "" if it would not.
 
-    The two shake hands in memory. Host names are not checked.
+    This runs a handshake in memory. Host names are not checked.
 
     Raises:
-        OSError, ValueError: a file cannot be read, or does not fit.
+        OSError, ValueError: a file is unreadable or invalid.
     """
     unverifying, revoked = replace(files, is_automatic=True), revocations(files)
     server = server_context(files if as_client else unverifying, rules, revoked)
@@ -214,7 +214,7 @@ def own_certificate_problem(files: TlsFiles, rules: TlsRules, *, as_client: bool
         except ssl.SSLError as refusal:
             if "NO_SHARED_CIPHER" in str(refusal):
                 return (
-                    f"{refusal}: --cipher-suites must fit the key, and with TLS 1.2 an ECDSA "
+                    f"{refusal}: --cipher-suites must match the key type, and with TLS 1.2 an ECDSA "
                     "certificate needs keyUsage digitalSignature"
                 )
             return str(refusal)
@@ -222,9 +222,9 @@ def own_certificate_problem(files: TlsFiles, rules: TlsRules, *, as_client: bool
 
 
 def name_of(certificate: Mapping[str, object] | None) -> str:
-    """Return the common name in a certificate as `ssl` describes it; empty without one.
+    """Return the common name of a certificate from `getpeercert`, or "" if it has none.
 
-    Of several it is the last, as in Go: the most specific one in a directory's name.
+    If there are several, the last and most specific one counts, as in Go.
     """
     subject = () if certificate is None else certificate.get("subject", ())
     assert isinstance(subject, tuple)
@@ -233,7 +233,7 @@ def name_of(certificate: Mapping[str, object] | None) -> str:
 
 
 def hosts_of(certificate: Mapping[str, object] | None) -> dict[str, list[str]]:
-    """Return the alternative names in a certificate by kind: `DNS` and `IP Address`."""
+    """Return the subject alternative names of a certificate by type: `DNS` and `IP Address`."""
     hosts: dict[str, list[str]] = {}
     names = () if certificate is None else certificate.get("subjectAltName", ())
     assert isinstance(names, tuple)
@@ -243,7 +243,7 @@ def hosts_of(certificate: Mapping[str, object] | None) -> dict[str, list[str]]:
 
 
 def is_allowed(files: TlsFiles, certificate: Mapping[str, object] | None) -> bool:
-    """Whether the names in this certificate allow its owner to connect."""
+    """Whether the certificate satisfies the allowed common names and host names."""
     if files.allowed_names and name_of(certificate) not in files.allowed_names:
         return False
     if not files.allowed_hosts:
@@ -256,26 +256,26 @@ def is_allowed(files: TlsFiles, certificate: Mapping[str, object] | None) -> boo
 
 
 def revocations(files: TlsFiles) -> "Revoked | None":
-    """Return the serial numbers of revoked certificates, from the present list; None without one.
+    """Load the revoked serial numbers from the current CRL file; None if none is configured.
 
     Raises:
-        OSError, ValueError: a file cannot be read, or does not fit.
+        OSError, ValueError: a file is unreadable or invalid.
     """
     if not files.crl:
         return None
     if not files.trusted_ca:
-        raise ValueError(f"{files.crl}: a revocation list needs a file of trusted authorities")
-    from kvstore.server.tls.revocations import revoked_serials  # noqa: PLC0415 - slow to load
+        raise ValueError(f"{files.crl}: a revocation list requires a trusted CA file")
+    from kvstore.server.tls.revocations import revoked_serials  # noqa: PLC0415  # slow to import
 
     now = datetime.datetime.now(datetime.UTC)
     return revoked_serials(files.crl, files.trusted_ca, now=now)
 
 
 class Reloading:
-    """A server context that is always made of the newest files that fit together."""
+    """Provides TLS contexts built from the latest valid set of certificate files."""
 
     def __init__(self, files: TlsFiles, rules: TlsRules) -> None:
-        """Raises as `server_context` and `revocations`: at the start the files must be right."""
+        """Load the files, which must be valid; raises as `server_context` and `revocations` do."""
         self._files = files
         self._rules = rules
         self._newest = server_context(files, rules, revocations(files))
@@ -284,14 +284,14 @@ class Reloading:
 
     def context(self) -> ssl.SSLContext:
         """Return the context for the next connection."""
-        # A resumed session would carry a verified name past a revocation. A context keeps the
-        # sessions of TLS 1.2, and Python cannot forbid it: one that has any is not used again.
+        # A resumed session would bypass revocation checks. Python cannot disable the TLS 1.2
+        # session cache, so a context that has cached a session is replaced.
         if self._listening.session_stats()["number"]:
             self._listening = self._new_listening()
         return self._listening
 
     def look(self) -> None:
-        """Read the files again if one has changed; if they do not fit, keep the former ones."""
+        """Reload the files if one has changed; if they are invalid, keep the previous ones."""
         stamps = _stamps(self._files)
         if stamps == self._seen:
             return
@@ -300,19 +300,19 @@ class Reloading:
             newest = server_context(self._files, self._rules, revocations(self._files))
         except (OSError, ValueError) as problem:
             logger.exception(
-                "the new certificates cannot be used; the former ones stay in use",
+                "failed to reload certificates; keeping the previous ones",
                 extra={"problem": str(problem), "file": self._files.certificate},
             )
             return
         self._newest = newest
-        logger.info("uses new certificates", extra={"file": self._files.certificate})
+        logger.info("reloaded certificates", extra={"file": self._files.certificate})
 
     def dialling_context(self) -> ssl.SSLContext:
-        """Return a context for dialling, made of the present files and the newest revocations."""
+        """Return a context for outgoing connections, from the current files and the latest CRL."""
         return client_context(self._files, self._rules, self._newest.revoked)
 
     def _new_listening(self) -> ssl.SSLContext:
-        """Return a context without certificates, which hands each handshake over to the newest."""
+        """Return a context without certificates that switches each handshake to the latest one."""
         context = _listening_context(self._files, self._rules)
         context.sni_callback = self._choose
         return context
@@ -322,18 +322,18 @@ class Reloading:
 
 
 def _listening_context(files: TlsFiles, rules: TlsRules) -> VerifyingContext:
-    """Return a context without certificates; its other settings hold after a handover, too."""
+    """Return a context without certificates; its other settings survive an SNI context switch."""
     context = VerifyingContext.new(ssl.PROTOCOL_TLS_SERVER)
     if files.verifies_clients:
         context.verify_mode = ssl.CERT_REQUIRED
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    _obey(context, rules)
+    _apply_rules(context, rules)
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0
     return context
 
 
-def _obey(context: ssl.SSLContext, rules: TlsRules) -> None:
+def _apply_rules(context: ssl.SSLContext, rules: TlsRules) -> None:
     context.minimum_version = VERSIONS[rules.version_min]
     if rules.version_max:
         context.maximum_version = VERSIONS[rules.version_max]
@@ -343,7 +343,7 @@ def _obey(context: ssl.SSLContext, rules: TlsRules) -> None:
 
 
 def _matches(patterns: Sequence[str], host: str) -> bool:
-    """Whether a DNS name of a certificate stands for `host`; `*` for its first label."""
+    """Whether one of a certificate's DNS names matches `host`; `*` matches the first label."""
     _, _, rest = host.partition(".")
     return any(
         pattern.lower() in (host.lower(), f"*.{rest}".lower() if rest else host.lower())

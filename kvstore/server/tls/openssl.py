@@ -1,8 +1,8 @@
-"""Two functions of OpenSSL that Python's `ssl` does not offer, called through ctypes.
+"""Two OpenSSL features that Python's `ssl` does not expose, called through ctypes.
 
-Only public functions of the library that `ssl` itself has loaded are used, and no structure is
-read. Some builds of Python hide these functions; then `new_context` reports that nothing was
-changed, and OpenSSL's stricter rules stay in force.
+Only public functions of the library that `ssl` has already loaded are used, and no struct is read.
+Some Python builds hide these symbols; `new_context` then reports that it changed nothing, and
+OpenSSL's stricter rules apply.
 """
 
 import _ssl
@@ -35,14 +35,14 @@ _newest = threading.local()
 """`address`: the SSL_CTX that this thread created last."""
 
 
-def _note_address(address: int, *_: object) -> None:
+def _record_address(address: int, *_: object) -> None:
     _newest.address = address
 
 
 _on_new_context = ctypes.CFUNCTYPE(None, _POINTER, _POINTER, _POINTER, _INT, _LONG, _POINTER)(
-    _note_address
+    _record_address
 )
-"""OpenSSL calls it for as long as the process lives, so it must outlive this module."""
+"""OpenSSL calls this for the lifetime of the process, so it must outlive this module."""
 
 
 @cache
@@ -58,20 +58,20 @@ def _library() -> ctypes.CDLL | None:
         keep_alive = ctypes.pythonapi.Py_IncRef
     except (OSError, AttributeError):
         return None
-    # Where `ssl` is built in and hides its library, the lookup can find another one in the process.
+    # If `ssl` is linked statically and hides its OpenSSL, the lookup may find a different one.
     if library.OpenSSL_version(_OPENSSL_VERSION) != ssl.OPENSSL_VERSION.encode():
         return None
     keep_alive(ctypes.py_object(_on_new_context))
-    # `ssl` does not reveal the address of a context, but OpenSSL announces each new one.
+    # `ssl` does not expose a context's address, but this callback receives that of each new one.
     library.CRYPTO_get_ex_new_index(_CRYPTO_EX_INDEX_SSL_CTX, 0, None, _on_new_context, None, None)
     return library
 
 
 def new_context(kind: type[Context], protocol: ssl._SSLMethod) -> tuple[Context, bool]:
-    """Return a new context, and whether OpenSSL's check of certificate purposes is off in it.
+    """Return a new context, and whether OpenSSL's certificate purpose check is disabled in it.
 
-    If it is off, the caller must check `extended_key_usage` along each chain. Signatures, validity,
-    key sizes, names and the constraints on CAs are verified as before.
+    If so, the caller must check `extended_key_usage` along each chain. Signatures, validity, key
+    sizes, names and CA constraints are still verified.
     """
     library = _library()
     _newest.address = None
@@ -83,7 +83,7 @@ def new_context(kind: type[Context], protocol: ssl._SSLMethod) -> tuple[Context,
 
 @lru_cache(maxsize=_CERTIFICATES_CACHED)  # parsing costs as much as the rest of a handshake
 def extended_key_usage(der: bytes) -> int:
-    """Return the usages that a certificate allows: all without the extension, none if invalid."""
+    """Return a certificate's extended key usages: all without the extension, none if invalid."""
     library = _library()
     assert library is not None
     certificate = library.d2i_X509(None, ctypes.byref(ctypes.c_char_p(der)), len(der))

@@ -1,8 +1,8 @@
-"""Revocation lists: which certificates of an authority no longer count.
+"""Loads certificate revocation lists (CRLs).
 
-OpenSSL refuses everybody once a list is out of date, and a cluster would stand still because a file
-was not renewed. So the list is checked here, after the handshake and before a byte is read. An
-outdated list still counts; the log warns of it.
+OpenSSL rejects every certificate once a CRL has expired, so a file that was not renewed would take
+the cluster down. CRLs are therefore checked outside OpenSSL, at the end of the handshake. An
+expired CRL stays in effect, with a warning in the log.
 """
 
 import datetime
@@ -31,59 +31,62 @@ class Revoked(frozenset[int]):
 
     @classmethod
     def of(cls, lists: Iterable[x509.CertificateRevocationList]) -> Self:
-        """Return all that these lists revoke."""
+        """Collect the entries of these CRLs."""
         entries = frozenset((crl.issuer, one.serial_number) for crl in lists for one in crl)
         revoked = cls(serial for _, serial in entries)
         revoked._with_issuer = entries
         return revoked
 
     def includes_ca(self, der: bytes) -> bool:
-        """Whether the issuer of this CA certificate, whose number is listed, has revoked it.
+        """Whether a CA certificate with a listed serial number was revoked by its own issuer.
 
-        Many CAs count from the same number. Going by the number alone, revoking one client could
-        lock out all clients of a CA, or of the root.
+        Many CAs start their serial numbers at the same value. By the number alone, revoking one
+        client could lock out all clients of an intermediate CA, or of the root.
         """
         try:
             ca = x509.load_der_x509_certificate(der)
             is_listed = (ca.issuer, ca.serial_number) in self._with_issuer
         except (ValueError, x509.InvalidVersion):
-            return True  # its issuer cannot be compared, so the number decides
+            return True  # the issuer cannot be compared, so the serial number decides
         return is_listed and not _is_root(ca)
 
 
-def revoked_serials(file: str, authorities: str, *, now: datetime.datetime) -> Revoked:
-    """Return what a file revokes: lists in PEM or, as etcd's own are, one in DER.
+def revoked_serials(file: str, ca_file: str, *, now: datetime.datetime) -> Revoked:
+    """Load a file that holds several CRLs in PEM or, as etcd expects, one in DER.
 
     Raises:
-        OSError: a file cannot be read.
-        ValueError: it is no list, or none of `authorities` has signed it.
+        OSError: a file is unreadable.
+        ValueError: the file is not a CRL, or no CA in `ca_file` has signed it.
     """
     content = Path(file).read_bytes()
     try:
         lists = [x509.load_pem_x509_crl(block) for block in _PEM.findall(content)]
         lists = lists or [x509.load_der_x509_crl(content)]
-        trusted = x509.load_pem_x509_certificates(Path(authorities).read_bytes())
+        trusted = x509.load_pem_x509_certificates(Path(ca_file).read_bytes())
         signed = [found for found in lists if any(_has_signed(each, found) for each in trusted)]
         if not signed:
-            raise ValueError(f"none of the authorities in {authorities} has signed it")  # noqa: TRY301 - one text for every reason
+            raise ValueError(f"the CRL is not signed by any CA in {ca_file}")  # noqa: TRY301  # gets the same prefix as other errors
     except ValueError as problem:
         raise ValueError(f"{file}: {problem}") from problem
     for found in lists:
         if found not in signed:
             logger.warning(
-                "a revocation list is ignored: no trusted CA has signed it",
+                "ignoring a CRL that no trusted CA has signed",
                 extra={"file": file, "issuer": found.issuer.rfc4514_string()},
             )
         elif found.next_update_utc is not None and found.next_update_utc < now:
             logger.warning(
-                "the revocation list is out of date: newer revocations are not known",
+                "the CRL has expired; newer revocations may be missing",
                 extra={"file": file, "since": found.next_update_utc.isoformat()},
             )
     return Revoked.of(signed)
 
 
 def _is_root(ca: x509.Certificate) -> bool:
-    """Whether a CA has signed itself. One that has changed its key only has its issuer's name."""
+    """Whether a CA is self-signed.
+
+    After a key rollover, a CA may merely share its issuer's name.
+    """
     try:
         if isinstance(ca.signature_hash_algorithm, hashes.SHA1 | hashes.MD5):
             return ca.issuer == ca.subject  # too weak to verify; OpenSSL allows it in roots only
@@ -93,10 +96,10 @@ def _is_root(ca: x509.Certificate) -> bool:
     return True
 
 
-def _has_signed(authority: x509.Certificate, found: x509.CertificateRevocationList) -> bool:
-    if authority.subject != found.issuer:
+def _has_signed(ca: x509.Certificate, found: x509.CertificateRevocationList) -> bool:
+    if ca.subject != found.issuer:
         return False
     try:
-        return found.is_signature_valid(authority.public_key())  # type: ignore[arg-type]
+        return found.is_signature_valid(ca.public_key())  # type: ignore[arg-type]
     except (TypeError, UnsupportedAlgorithm):
         return False

@@ -1,10 +1,9 @@
-"""Verifies the other side's certificate chain as etcd does, as part of the handshake.
+"""Verifies the remote certificate chain as etcd does, as part of the handshake.
 
-OpenSSL verifies the chain. It would also require a key usage and a Netscape certificate type that
-Go ignores, and refuse the extended key usage "any": certificates that work with etcd would not work
-here. So its check of the purpose is replaced by Go's, where this Python allows it (`openssl`).
-Revocations are checked in the same place. A connection that fails either check never finishes its
-handshake, so no protocol sees it.
+OpenSSL verifies the chain. By default it also requires a key usage and a Netscape certificate type
+that Go ignores, and rejects the extended key usage "any", so certificates that work with etcd would
+fail. Where this Python allows it (see `openssl`), Go's purpose check replaces OpenSSL's. Revocation
+is checked at the same point. A connection that fails either check never completes its handshake.
 """
 
 import _ssl
@@ -25,12 +24,12 @@ _SIGNATURE_FAILURE = (
 _KEY_SIZE = "RSA keys need at least 2048 bits"
 _ADVICE = {
     7: _SIGNATURE_FAILURE,
-    18: "a certificate with the same subject as its CA counts as self-signed: give it another one",
+    18: "a certificate with the same subject as its CA counts as self-signed: change the subject",
     66: _KEY_SIZE,
     67: _KEY_SIZE,
     68: "sign it with SHA-256 or better",
 }
-"""By OpenSSL's verification error (X509_V_ERR_*): what to change in a certificate."""
+"""Advice on how to fix a certificate, by OpenSSL verification error (X509_V_ERR_*)."""
 _PURPOSE_ADVICE = "where a certificate has these extensions, this Python's OpenSSL requires "
 _CLIENT_PURPOSE = "keyUsage digitalSignature, extendedKeyUsage clientAuth and nsCertType client"
 _SERVER_PURPOSE = (
@@ -58,11 +57,11 @@ class _Connection(ssl.SSLObject):
         return _ADVICE.get(code, "")
 
     def _refusal(self, context: "VerifyingContext") -> str:
-        # The public methods of these names exist only from Python 3.13 on.
+        # These methods are public only from Python 3.13 on.
         native: Any = self._sslobj  # type: ignore[attr-defined]
         chain = native.get_verified_chain()
         if not chain:
-            return "a resumed session shows no certificate"
+            return "a resumed session presents no certificate"
         if context.checks_usage:
             name, wanted = "clientAuth", openssl.CLIENT_AUTH
             if not self.server_side:
@@ -72,7 +71,7 @@ class _Connection(ssl.SSLObject):
                 if not usage & (wanted | openssl.ANY_USAGE):
                     return f"{_described(certificate.get_info())} lacks extendedKeyUsage {name}"
         if context.revoked:
-            # The verified chain has the CAs that were not sent, but ends at the first trusted one.
+            # The verified chain includes CAs that were not sent, but ends at a trust anchor.
             for certificate in (*chain, *native.get_unverified_chain()):
                 info, der = certificate.get_info(), certificate.public_bytes(_ssl.ENCODING_DER)
                 serial = int(info["serialNumber"], 16)
@@ -88,7 +87,7 @@ class VerifyingContext(ssl.SSLContext):
 
     sslobject_class = _Connection
     checks_usage = False
-    """Whether the extended key usage is checked here, in place of OpenSSL's purpose."""
+    """Whether this module checks the extended key usage, instead of OpenSSL's purpose check."""
     revoked: "Revoked | None" = None
 
     @classmethod
@@ -96,11 +95,11 @@ class VerifyingContext(ssl.SSLContext):
         """Return a context for a client or a server."""
         context, is_purpose_off = openssl.new_context(cls, protocol)
         context.checks_usage = is_purpose_off
-        context.options |= ssl.OP_NO_RENEGOTIATION  # it could bring a chain that is not checked
+        context.options |= ssl.OP_NO_RENEGOTIATION  # it could bring an unchecked chain
         return context
 
     def wrap_socket(self, *_: object, **__: object) -> NoReturn:
-        """Refuse: the handshake of a blocking socket would skip the checks."""
+        """Raise TypeError: the handshake of a blocking socket would bypass the checks."""
         raise TypeError("this context is for asyncio and wrap_bio only")
 
 
