@@ -1,4 +1,4 @@
-"""The client library: for our servers and for etcd's, blocking and asyncio, with the same names.
+"""Client library for kvstore and etcd. `Client` (blocking) and `AsyncClient` have the same API.
 
     with Client("127.0.0.1:2379,127.0.0.1:2389") as client:
         client.put("k", "v")
@@ -9,21 +9,26 @@
     async with AsyncClient() as client, client.lease(10) as lease:
         await client.put("here", "me", lease=lease.lease_id)
 
-Promises
-- `str` or `bytes` go in, `bytes` come out.
-- A call goes to one endpoint, and on to the next when that fails; but a write is never sent twice.
-  If nobody can know whether it happened, the error is an `OutcomeUnknown`.
-- Errors are classes, found by etcd's texts. `RequestRefused` and `Unavailable` mean that nothing
-  changed.
-- A watch survives its endpoints: no event is lost, repeated or out of order. It ends with
-  `Compacted`, if what it still needs was compacted away.
-- A lease is never believed to live longer than the server lets it.
+Guarantees:
+- Keys and values are passed as `str` or `bytes`, and returned as `bytes`.
+- A call fails over to the next endpoint, but a write that may have been applied is never retried:
+  it raises `OutcomeUnknown`.
+- etcd's error messages map to exception classes. `RequestRefused` and `Unavailable` mean that the
+  request had no effect.
+- A watch survives failover without losing, repeating or reordering events. It raises `Compacted` if
+  the revisions that it still needs have been compacted.
+- The client never overestimates the time that a lease has left.
 
-How it is made: all decisions are pure and written once. Read them in this order: `operations`,
-`calls`, `decoding`, `endpoints`, `watching`, `leasing`, `errors`. Three shells carry the calls:
-`sync_*` over grpcio; `async_*` over our own HTTP/2 (`http2_calls`, with `async_channel` around it);
-`direct_connection` for programs that make one call and end. grpcio is imported only when the
-blocking client is used.
+The logic does no I/O and is shared by all transports. Read it in this order: `keys`, `operations`,
+`calls` (and `admin_calls`), `values`, `decoding`, `errors`, `endpoints`, `watching`, `leasing`.
+
+There are three transports:
+- `sync_*` uses grpcio, which is imported on first use. `unverified` adds TLS without verification.
+- `async_*` uses our own HTTP/2 client (`http2_calls`, `async_channel`, `tls_context`).
+- `direct_connection` runs `http2_calls` over a blocking socket, for short-lived processes.
+
+tools/generate_sync_client.py generates `sync_client` and `sync_base_connection` from their `async_`
+counterparts.
 """
 
 from importlib import import_module
@@ -139,7 +144,7 @@ __all__ = [
     "prefix",
 ]
 
-_SHELLS = {
+_LAZY_MODULES = {
     "AsyncClient": "async_client",
     "AsyncLease": "async_lease",
     "AsyncWatch": "async_watch",
@@ -150,8 +155,8 @@ _SHELLS = {
 
 
 def __getattr__(name: str) -> object:
-    """Load one of the shells."""
-    if name not in _SHELLS:
+    """Import a transport's classes on first use."""
+    if name not in _LAZY_MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    found = globals()[name] = getattr(import_module(f"{__name__}.{_SHELLS[name]}"), name)
+    found = globals()[name] = getattr(import_module(f"{__name__}.{_LAZY_MODULES[name]}"), name)
     return found

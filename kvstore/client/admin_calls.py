@@ -1,4 +1,7 @@
-"""Calls that operators make: members, leadership, defragmentation. Replies are left as they are."""
+"""Administrative calls: membership, leadership transfer, defragmentation and downgrade.
+
+Their results are the protobuf responses, not decoded.
+"""
 
 from collections.abc import Sequence
 from typing import TypeVar
@@ -11,12 +14,12 @@ from kvstore.wire.pb import rpc_pb2
 Reply = TypeVar("Reply", bound=Message)
 
 
-def _as_it_is(reply: Reply) -> Reply:
+def _identity(reply: Reply) -> Reply:
     return reply
 
 
 def _once(method: str, request: Message, reply_type: type[Reply]) -> Call[Reply, Reply]:
-    return Call(f"/etcdserverpb.{method}", request, reply_type, _as_it_is, effect=Effect.ONCE)
+    return Call(f"/etcdserverpb.{method}", request, reply_type, _identity, effect=Effect.ONCE)
 
 
 def member_add(

@@ -1,4 +1,4 @@
-"""The client for asyncio."""
+"""The asyncio client."""
 
 from collections.abc import AsyncIterator, Sequence
 from types import TracebackType
@@ -22,14 +22,32 @@ Result = TypeVar("Result")
 
 
 class AsyncClient:
-    """A connection to a cluster, of one event loop. Use as a context manager, or call `close`.
+    """A client for a kvstore or etcd cluster. Use it from one event loop only.
 
-    Errors are those of `kvstore.client.errors`. A write is never sent twice.
+    Use it as a context manager, or call `close`. Connections are opened on first use.
 
-    In place of a password, give a `token` that members trust, such as a JWT. It is never renewed.
+    Args:
+        endpoints: a sequence or a comma-separated string of `host:port`, `http://host:port`,
+            `https://host:port`, `unix:path` or `unixs:path`.
+        tls: certificates for TLS. If given, endpoints without a scheme use TLS.
+        user: the user to authenticate as. The client obtains and renews tokens by itself.
+        password: the password of `user`.
+        token: a token that the members trust, such as a JWT. Used if there is no `user`; never
+            renewed.
+        timing: timeouts and keepalive intervals.
+        clock: replaces the system clock, for tests.
+
+    Raises:
+        ValueError: there is no endpoint, or one is malformed.
+
+    Besides the errors that it lists, every method that sends a request can raise:
+        RequestRefused: the request was rejected and had no effect. Subclasses include
+            `AuthenticationFailed`, `PermissionDenied` and `TooManyRequests`.
+        Unavailable: no endpoint served the request in time. It had no effect and can be retried.
+        OutcomeUnknown: a write was sent, and may or may not take effect. It is never retried.
     """
 
-    def __init__(  # noqa: PLR0913  each a keyword, with a default
+    def __init__(  # noqa: PLR0913  # keyword-only options
         self,
         endpoints: str | Sequence[str] = "127.0.0.1:2379",
         *,
@@ -51,7 +69,7 @@ class AsyncClient:
         self._timeout_s = timing.timeout_s
 
     async def __aenter__(self) -> Self:
-        """Return the client itself; nothing is connected yet."""
+        """Return the client, without connecting."""
         return self
 
     async def __aexit__(
@@ -64,11 +82,11 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
-        """End all calls, watches and connections. Leases are left to end by themselves."""
+        """Cancel all calls and watches and close the connections. Leases are left to expire."""
         await self._connection.close()
 
     def within(self, timeout_s: float) -> "AsyncClient":
-        """Return a client that shares this one's connections but has another timeout."""
+        """Return a client that shares these connections but times out after `timeout_s` seconds."""
         other = object.__new__(type(self))
         other._connection = self._connection
         other._timeout_s = timeout_s
@@ -78,13 +96,16 @@ class AsyncClient:
         return call.decode(await self._connection.exchange(call, self._timeout_s))
 
     async def exchange(self, call: Call[Reply, Result]) -> Reply:
-        """Return the protobuf reply to one of `kvstore.client.calls`."""
+        """Send a call built by `kvstore.client.calls`, and return the raw protobuf response."""
         return await self._connection.exchange(call, self._timeout_s)
 
     async def snapshot(self) -> AsyncIterator[tuple[bytes, str]]:
-        """Yield a backup in pieces, each with the version of the member's storage.
+        """Stream a backup from the current endpoint, without retry or failover.
 
-        It comes from one endpoint, and is whole only if no error ends it.
+        The backup is complete only if the iteration finishes without an error.
+
+        Yields:
+            The next chunk of the snapshot file, and the member's storage version.
         """
         async for message in self._connection.snapshot():
             yield message.blob, message.version
@@ -94,10 +115,21 @@ class AsyncClient:
     async def get(
         self, key: Text, *, revision: int = 0, serializable: bool = False
     ) -> values.KeyValue | None:
-        """Return the key as of `revision` (0: now), or None if it does not exist."""
+        """Return one key with its value and metadata, or None if it does not exist.
+
+        Args:
+            key: the key to read.
+            revision: the revision to read at; 0 for the latest.
+            serializable: read the member's local state, which is faster but may be stale. By
+                default reads are linearizable.
+
+        Raises:
+            Compacted: `revision` has been compacted.
+            FutureRevision: `revision` is greater than the current revision.
+        """
         return await self._run(calls.get(key, revision=revision, serializable=serializable))
 
-    async def range(  # noqa: PLR0913  each a keyword, with a default
+    async def range(  # noqa: PLR0913  # keyword-only options
         self,
         keys: Keys,
         *,
@@ -109,7 +141,22 @@ class AsyncClient:
         sort_by: SortTarget | None = None,
         descending: bool = False,
     ) -> values.RangeResult:
-        """Return the keys of a range (`prefix("a/")`, `between("a", "b")`, `EVERYTHING` …)."""
+        """Return the keys in a range, ordered by key unless `sort_by` is given.
+
+        Args:
+            keys: one key, `prefix(...)`, `between(...)`, `from_key(...)` or `EVERYTHING`.
+            limit: the maximum number of keys to return; 0 for no limit.
+            revision: the revision to read at; 0 for the latest.
+            keys_only: omit the values.
+            count_only: return only the number of keys.
+            serializable: read the member's local state, which is faster but may be stale.
+            sort_by: "key", "version", "create" (revision), "mod" (revision) or "value".
+            descending: reverse the order.
+
+        Raises:
+            Compacted: `revision` has been compacted.
+            FutureRevision: `revision` is greater than the current revision.
+        """
         get = Get(keys, limit=limit, revision=revision, keys_only=keys_only, count_only=count_only)
         request = calls.range_request(
             get, serializable=serializable, sort_by=sort_by, descending=descending
@@ -119,11 +166,26 @@ class AsyncClient:
     async def put(
         self, key: Text, value: Text, *, lease: int = 0, previous: bool = False
     ) -> values.PutResult:
-        """Set the key; its former lease is detached unless named again."""
+        """Create or overwrite a key. The result's `header.revision` is the revision of the write.
+
+        Args:
+            key: the key to write; must not be empty.
+            value: the new value.
+            lease: the ID of the lease to attach the key to. 0 detaches it from its current lease.
+            previous: return the overwritten key-value pair in the result's `previous`.
+
+        Raises:
+            LeaseNotFound: `lease` does not exist or has expired.
+        """
         return await self._run(calls.put(key, value, lease=lease, previous=previous))
 
     async def delete(self, keys: Keys, *, previous: bool = False) -> values.DeleteResult:
-        """Delete a key or a range of keys, in one revision."""
+        """Delete keys atomically. The result's `deleted` is their number, which may be 0.
+
+        Args:
+            keys: one key or a range, as for `range`.
+            previous: return the deleted key-value pairs in the result's `previous`.
+        """
         return await self._run(calls.delete(keys, previous=previous))
 
     async def txn(
@@ -132,14 +194,36 @@ class AsyncClient:
         success: Sequence[Operation] = (),
         failure: Sequence[Operation] = (),
     ) -> values.TxnResult:
-        """Run `success` if every comparison holds, otherwise `failure`, in one revision."""
+        """Run a transaction atomically. All of its writes get the same revision.
+
+        Args:
+            compare: conditions such as `Version("k") == 0` or `Value("k") != "v"`.
+            success: the `Put`, `Get`, `Delete` and `Txn` operations to run if all conditions hold.
+            failure: the operations to run otherwise.
+
+        Returns:
+            Which branch ran (`succeeded`), and one result per operation of that branch.
+
+        Raises:
+            RequestRefused: a branch writes a key twice or has too many operations, or an operation
+                fails as the method of the same name would. Nothing is written.
+        """
         return await self._run(calls.txn(compare, success, failure))
 
     async def compact(self, revision: int, *, physical: bool = False) -> values.Header:
-        """Forget the history before `revision`; `physical`: return once it is gone from disk."""
+        """Discard the history before a revision, and return the response header.
+
+        Args:
+            revision: the oldest revision that remains readable and watchable.
+            physical: wait until the old versions have been removed from the backend.
+
+        Raises:
+            Compacted: the store is already compacted to `revision` or beyond.
+            FutureRevision: `revision` is greater than the current revision.
+        """
         return await self._run(calls.compact(revision, physical=physical))
 
-    def watch(  # noqa: PLR0913  each a keyword, with a default
+    def watch(  # noqa: PLR0913  # keyword-only options
         self,
         keys: Keys,
         *,
@@ -149,9 +233,18 @@ class AsyncClient:
         no_puts: bool = False,
         no_deletes: bool = False,
     ) -> AsyncWatch:
-        """Return a watch of a key or range, to be used as a context manager.
+        """Return a watch. Enter it as a context manager, then iterate over its events.
 
-        Once it is entered no later change is missed, whichever endpoints come and go.
+        Once entered, it misses no change, even across reconnects and failover. See `AsyncWatch` for
+        its errors.
+
+        Args:
+            keys: one key or a range, as for `range`.
+            start_revision: the first revision to report; 0 for changes from now on.
+            previous: include the previous key-value pair in each event.
+            progress_notify: have the server send periodic empty batches (see `batches`).
+            no_puts: filter out put events.
+            no_deletes: filter out delete events.
         """
         options = WatchOptions(
             start_revision=start_revision,
@@ -165,47 +258,80 @@ class AsyncClient:
     # --- leases ---
 
     def lease(self, ttl_s: int, *, lease_id: int = 0) -> AsyncLease:
-        """Return a lease that, as a context manager, is granted, kept alive, and revoked."""
+        """Return a context manager that grants a lease, keeps it alive, and revokes it on exit.
+
+        The arguments, and the errors raised on entry, are those of `grant`.
+        """
         return AsyncLease(self._connection, ttl_s, lease_id=lease_id, timeout_s=self._timeout_s)
 
     async def grant(self, ttl_s: int, *, lease_id: int = 0) -> values.GrantedLease:
-        """Create a lease that nobody keeps alive yet."""
+        """Create a lease and return its ID and TTL. The caller has to keep it alive.
+
+        Args:
+            ttl_s: the time to live in seconds. The server may raise it to its minimum.
+            lease_id: the ID to use; 0 lets the server choose.
+
+        Raises:
+            LeaseExists: `lease_id` is in use.
+        """
         return await self._run(calls.grant(ttl_s, lease_id=lease_id))
 
     async def revoke(self, lease_id: int) -> values.Header:
-        """End a lease and delete its keys."""
+        """Revoke a lease, delete the keys attached to it, and return the response header.
+
+        Raises:
+            LeaseNotFound: the lease does not exist or has expired.
+        """
         return await self._run(calls.revoke(lease_id))
 
     async def keep_alive_once(self, lease_id: int) -> int:
-        """Renew a lease; return its seconds left, 0 if it does not exist (any more)."""
+        """Renew a lease once. Return its new TTL in seconds, or 0 if it does not exist."""
         return await self._run(calls.keep_alive(lease_id))
 
     async def time_to_live(self, lease_id: int, *, keys: bool = False) -> values.LeaseState:
-        """Return how long a lease still lives, and its keys if asked."""
+        """Return a lease's granted and remaining TTL; `ttl_s` is -1 if it does not exist.
+
+        Args:
+            lease_id: the lease to inspect.
+            keys: also list the keys attached to it.
+        """
         return await self._run(calls.time_to_live(lease_id, keys=keys))
 
     async def leases(self) -> tuple[int, ...]:
-        """Return the ids of all leases."""
+        """Return the IDs of all leases."""
         return await self._run(calls.leases())
 
-    # --- the cluster ---
+    # --- cluster and maintenance ---
 
     async def member_list(self, *, linearizable: bool = True) -> tuple[values.ClusterMember, ...]:
-        """Return the members of the cluster."""
+        """Return the members of the cluster.
+
+        Args:
+            linearizable: if false, return the member's local list, which needs no quorum but may be
+                stale.
+        """
         return await self._run(calls.member_list(linearizable=linearizable))
 
     async def status(self) -> values.MemberStatus:
-        """Return how the member behind the current endpoint is doing."""
+        """Return the status of the member at the current endpoint."""
         return await self._run(calls.status())
 
     async def hash_kv(self, revision: int = 0) -> values.KeyspaceHash:
-        """Return the hash of that member's keyspace as of `revision` (0: now)."""
+        """Return a hash of the keyspace of the member at the current endpoint.
+
+        Args:
+            revision: hash the history up to this revision; 0 for the latest.
+
+        Raises:
+            Compacted: `revision` has been compacted.
+            FutureRevision: `revision` is greater than the current revision.
+        """
         return await self._run(calls.hash_kv(revision))
 
     async def alarms(self) -> tuple[values.Alarm, ...]:
-        """Return the alarms raised in the cluster."""
+        """Return the cluster's active alarms."""
         return await self._run(calls.alarms())
 
     async def disarm(self, alarm: values.Alarm) -> tuple[values.Alarm, ...]:
-        """Take an alarm back."""
+        """Clear one of `alarms()`. Return the cleared alarms: none if it was not active."""
         return await self._run(calls.disarm(alarm))

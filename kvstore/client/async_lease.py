@@ -1,4 +1,4 @@
-"""The asyncio shell of `leasing`: a task that renews one lease."""
+"""A lease that is kept alive by an asyncio task."""
 
 import asyncio
 import contextlib
@@ -8,13 +8,14 @@ from typing import Self
 from kvstore.base.errors import LeaseNotFound, OutcomeUnknown, RpcError, Unavailable
 from kvstore.client import calls
 from kvstore.client.async_connection import AsyncConnection
-from kvstore.client.leasing import KeptLease, Renewal
+from kvstore.client.leasing import BaseLease, Renewal
 
 
-class AsyncLease(KeptLease):
-    """A lease that lives as long as its block, unless the cluster is out of reach too long.
+class AsyncLease(BaseLease):
+    """A lease that is kept alive for the duration of an `async with` block.
 
-    Its end doesn't interrupt the block: ask `is_lost`, `remaining_s` or `check` where it matters.
+    It expires if the cluster is unreachable for longer than its TTL. Expiry does not interrupt the
+    block: use `is_lost`, `remaining_s` or `check` before relying on the lease.
     """
 
     def __init__(
@@ -28,7 +29,7 @@ class AsyncLease(KeptLease):
         self._keeper: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
-        """Grant the lease and begin to renew it."""
+        """Grant the lease and start renewing it."""
         call = calls.grant(self._ttl_s, lease_id=self.lease_id)
         granted_at = self._connection.clock.monotonic()
         granted = call.decode(await self._connection.exchange(call, self._timeout_s))
@@ -44,10 +45,10 @@ class AsyncLease(KeptLease):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Revoke the lease, which deletes its keys; if that fails it soon ends by itself."""
-        assert self._keeper is not None, "entered before it is left"
+        """Revoke the lease, deleting its keys. If that fails, the lease is left to expire."""
+        assert self._keeper is not None, "exited without being entered"
         self._keeper.cancel()
-        # The block's own error is not the group's: it passes by unwrapped.
+        # Keep the block's exception out of the group, which would wrap it in an ExceptionGroup.
         await self._group.__aexit__(None, None, None)
         with contextlib.suppress(LeaseNotFound, Unavailable, OutcomeUnknown):
             await self._connection.exchange(calls.revoke(self.lease_id), self._timeout_s)

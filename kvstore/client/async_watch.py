@@ -1,4 +1,4 @@
-"""The asyncio shell of `watching`."""
+"""The asyncio watch: I/O around the state in `watching`."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -9,7 +9,7 @@ from kvstore.base.errors import Code
 from kvstore.client.async_channel import AsyncStream
 from kvstore.client.async_connection import AsyncConnection
 from kvstore.client.endpoints import Reconnection
-from kvstore.client.errors import Failed, Unanswered
+from kvstore.client.errors import AttemptFailed, Failed
 from kvstore.client.keys import Keys
 from kvstore.client.values import Event, WatchBatch
 from kvstore.client.watching import (
@@ -24,11 +24,12 @@ from kvstore.wire.pb import rpc_pb2
 
 
 class AsyncWatch:
-    """A stream of changes. One task iterates; any task may close it.
+    """An iterable stream of key changes. One task iterates; any task may close it.
 
-    Raises from iteration:
-        Compacted: its history is gone (`compact_revision`); list anew and watch from there.
-        WatchCanceled, RequestRefused: the server won't serve it.
+    Entering and iterating can raise:
+        Compacted: the revisions that the watch needs are gone (see `compact_revision`). Read the
+            keys again, and watch from the revision after that read.
+        WatchCanceled, RequestRefused: the server canceled or rejected the watch.
     """
 
     def __init__(
@@ -48,10 +49,10 @@ class AsyncWatch:
         self._stream: AsyncStream | None = None
 
     async def __aenter__(self) -> Self:
-        """Return once the server watches.
+        """Wait until the server has created the watch.
 
         Raises:
-            Unavailable: no endpoint did so in time.
+            Unavailable: no endpoint created it within the client's timeout.
         """
         await self._open(self._connection.clock.monotonic() + self._open_timeout_s)
         return self
@@ -66,25 +67,25 @@ class AsyncWatch:
         self.close()
 
     def close(self) -> None:
-        """End the watch: an iteration in another task ends too."""
+        """Cancel the watch. An iteration in another task stops as well."""
         self._is_closed = True
         self._drop()
 
     def request_progress(self) -> None:
-        """Ask for an empty batch that tells how far the watch is."""
+        """Request a progress notification, which `batches` yields as a batch without events."""
         if self._stream is not None:
             self._stream.send(PROGRESS_REQUEST.SerializeToString())
 
     async def __aiter__(self) -> AsyncIterator[Event]:
-        """Yield changes, waiting for each; after a `break`, the next loop continues there."""
+        """Yield events as they arrive. After a `break`, the next loop resumes at the next event."""
         async for batch in self.batches():
             for event in self._unread.events(batch):
                 yield event
 
     async def batches(self) -> AsyncIterator[WatchBatch]:
-        """Yield whole revisions and, without events, progress notifications.
+        """Yield batches of whole revisions, and progress notifications as empty batches.
 
-        If a loop over events stopped within a batch, the rest of that batch comes first.
+        If a loop over events stopped in the middle of a batch, the rest of it comes first.
         """
         while not self._is_closed:
             if (rest := self._unread.take()) is not None:
@@ -95,7 +96,7 @@ class AsyncWatch:
                 continue
             try:
                 batch = self._progress.receive(await self._receive(self._stream))
-            except Unanswered as failure:
+            except AttemptFailed as failure:
                 await self._lost(failure.code, failure.text, deadline=None)
                 continue
             if batch is not None:
@@ -107,19 +108,21 @@ class AsyncWatch:
                 async with asyncio.timeout(self._open_timeout_s):
                     stream = await self._start()
                     self._progress.receive(await self._receive(stream))
-            except Unanswered as failure:
+            except AttemptFailed as failure:
                 await self._lost(failure.code, failure.text, deadline=deadline)
             except TimeoutError:
-                await self._lost(Code.UNAVAILABLE, "the watch was not answered", deadline=deadline)
+                await self._lost(
+                    Code.UNAVAILABLE, "timed out creating the watch", deadline=deadline
+                )
             if self._progress.is_created:
                 return
 
     async def _receive(self, stream: AsyncStream) -> rpc_pb2.WatchResponse:
         try:
             return rpc_pb2.WatchResponse.FromString(await stream.read())
-        except Unanswered as end:
+        except AttemptFailed as end:
             if end.code is Code.OK:
-                raise Unanswered(Code.UNAVAILABLE, "the server ended the stream") from None
+                raise AttemptFailed(Code.UNAVAILABLE, "the server ended the stream") from None
             raise
 
     async def _start(self) -> AsyncStream:
@@ -136,7 +139,7 @@ class AsyncWatch:
         return stream
 
     async def _lost(self, code: Code, text: str, *, deadline: float | None) -> None:
-        """Prepare for the next stream, or raise what ends the watch."""
+        """Back off before reopening the stream, or raise if the failure is final."""
         self._drop()
         if self._is_closed:
             return

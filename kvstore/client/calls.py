@@ -1,6 +1,6 @@
-"""Every unary call as a value: its request, how to read the reply, whether it may be repeated.
+"""Describes each unary call as a value: its request, its decoder, and whether it is idempotent.
 
-Both shells (`Client`, `AsyncClient`) carry these; neither builds a request or reads a reply.
+Both clients send these, so neither builds requests or decodes responses itself.
 """
 
 from collections.abc import Callable, Sequence
@@ -32,26 +32,26 @@ SortTarget = Literal["key", "version", "create", "mod", "value"]
 
 
 class Effect(Enum):
-    """Whether a second execution of the call would change anything."""
+    """Whether a call is safe to retry."""
 
     NONE = 1
-    """A read, or a write that changes nothing the second time: repeated when an endpoint fails."""
+    """A read or an idempotent write: retried when an endpoint fails."""
     ONCE = 2
-    """A write: never repeated once it was sent, since nobody knows whether it happened."""
+    """A non-idempotent write: never retried once sent, because it may have been applied."""
 
 
 @dataclass(frozen=True, slots=True)
 class Call(Generic[Reply, Result_co]):
     method: str
-    """The gRPC path."""
+    """The gRPC method path."""
     request: Message
     reply_type: type[Reply]
     decode: Callable[[Reply], Result_co]
     effect: Effect = Effect.NONE
     is_stream: bool = False
-    """The method is a bidirectional stream, of which one request and one reply are used."""
+    """The method is a bidirectional stream, used for one request and one response."""
     is_in_parts: bool = False
-    """The reply comes as several messages, to be merged."""
+    """The response is streamed as several messages that have to be merged."""
 
 
 def get(
@@ -135,7 +135,7 @@ def txn_call(request: rpc_pb2.TxnRequest) -> Call[rpc_pb2.TxnResponse, values.Tx
 
 
 def _only_reads(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether neither branch could change anything."""
+    """Whether both branches are read-only."""
     return all(
         operation.HasField("request_range")
         or (operation.HasField("request_txn") and _only_reads(operation.request_txn))

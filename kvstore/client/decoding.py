@@ -1,4 +1,4 @@
-"""Protobuf replies, turned into values."""
+"""Converts protobuf responses to the dataclasses in `values`."""
 
 from collections.abc import Iterable
 

@@ -1,6 +1,7 @@
-"""Calls without grpcio, each over its own connection: for programs that make one call and end.
+"""A blocking transport without grpcio that opens one connection per call.
 
-Importing grpcio takes longer than a whole kvstorectl command without it.
+It is meant for short-lived processes: importing grpcio takes longer than a whole kvstorectl
+command.
 """
 
 import os
@@ -14,9 +15,9 @@ from google.protobuf.message import Message
 from kvstore.base.errors import Code, ProtocolError
 from kvstore.client.calls import Call
 from kvstore.client.endpoints import Endpoint, Metadata
-from kvstore.client.errors import Unanswered
-from kvstore.client.exchanges import Exchanges
+from kvstore.client.errors import AttemptFailed
 from kvstore.client.http2_calls import Http2Calls, request_fields
+from kvstore.client.sync_base_connection import BaseConnection
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
@@ -24,14 +25,14 @@ Result = TypeVar("Result")
 _CHUNK_BYTES = 1 << 18
 
 LAST_ERROR = "last error: "
-"""Comes before the reason in the error of a call that was never sent."""
+"""Precedes the cause in the error message of a call that was never sent."""
 
 
-class DirectConnection(Exchanges):
-    """A client for unary calls, and for the first reply of streams."""
+class DirectConnection(BaseConnection):
+    """Supports unary calls, and streaming calls up to their first response."""
 
     def pause(self, seconds: float) -> None:
-        """Wait; nothing can end it early."""
+        """Sleep before the next attempt."""
         threading.Event().wait(seconds)
 
     def send(
@@ -41,54 +42,53 @@ class DirectConnection(Exchanges):
         timeout_s: float,
         metadata: Metadata = (),
     ) -> Reply:
-        """Send `call` once, to `endpoint`.
+        """Send `call` to `endpoint` once.
 
         Raises:
-            Unanswered: it has another status than OK.
+            AttemptFailed: the status is not OK.
         """
         deadline = self.clock.monotonic() + timeout_s
-        with closing(self._connected(endpoint, timeout_s)) as stream:
+        with closing(self._connect(endpoint, timeout_s)) as stream:
             exchange = Http2Calls()
             fields = request_fields(call.method, endpoint, timeout_s, metadata)
-            asked = exchange.call(fields, _nothing)
-            asked.send(call.request.SerializeToString(), is_last=not call.is_stream)
+            rpc = exchange.call(fields, _no_op)
+            rpc.send(call.request.SerializeToString(), is_last=not call.is_stream)
             parts = bytearray()
             try:
-                while asked.end is None and not (call.is_stream and asked.messages):
+                while rpc.end is None and not (call.is_stream and rpc.messages):
                     stream.settimeout(max(deadline - self.clock.monotonic(), 0.001))
                     stream.sendall(exchange.data_to_send())
                     data = stream.recv(_CHUNK_BYTES)
                     if not data:
                         raise ConnectionError("the server closed the connection")
                     exchange.receive_data(data)
-                    while call.is_in_parts and asked.messages:
-                        parts += (
-                            asked.take()
-                        )  # encoded messages one after the other decode as one, merged
-                if call.is_in_parts and asked.end == (Code.OK, ""):
+                    # Concatenated protobuf messages decode as one merged message.
+                    while call.is_in_parts and rpc.messages:
+                        parts += rpc.take()
+                if call.is_in_parts and rpc.end == (Code.OK, ""):
                     return call.reply_type.FromString(bytes(parts))
-                return call.reply_type.FromString(asked.reply())
+                return call.reply_type.FromString(rpc.reply())
             except TimeoutError:
-                raise Unanswered(Code.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
-            except (OSError, ProtocolError) as problem:
-                what = str(problem) if asked.number else unconnected(endpoint, problem)
-                raise Unanswered(Code.UNAVAILABLE, what) from problem
+                raise AttemptFailed(Code.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
+            except (OSError, ProtocolError) as error:
+                message = str(error) if rpc.number else connect_error_text(endpoint, error)
+                raise AttemptFailed(Code.UNAVAILABLE, message) from error
 
-    def _connected(self, endpoint: Endpoint, timeout_s: float) -> socket.socket:
+    def _connect(self, endpoint: Endpoint, timeout_s: float) -> socket.socket:
         timeout_s = min(timeout_s, self.timing.connect_timeout_s)
         try:
-            stream = _opened(endpoint, timeout_s)
+            stream = _open_socket(endpoint, timeout_s)
             if not endpoint.is_tls:
                 return stream
             from kvstore.client.tls_context import tls_context  # noqa: PLC0415 - slow to load
 
             name = (self._tls.server_name or "").encode() or host_of(endpoint)
             return tls_context(self._tls).wrap_socket(stream, server_hostname=name)
-        except OSError as problem:
-            raise Unanswered(Code.UNAVAILABLE, unconnected(endpoint, problem)) from problem
+        except OSError as error:
+            raise AttemptFailed(Code.UNAVAILABLE, connect_error_text(endpoint, error)) from error
 
 
-def _opened(endpoint: Endpoint, timeout_s: float) -> socket.socket:
+def _open_socket(endpoint: Endpoint, timeout_s: float) -> socket.socket:
     if endpoint.target.startswith("unix:"):
         stream = socket.socket(socket.AF_UNIX)
         stream.settimeout(timeout_s)
@@ -101,16 +101,16 @@ def _opened(endpoint: Endpoint, timeout_s: float) -> socket.socket:
 
 
 def host_of(endpoint: Endpoint) -> bytes:
-    """Return the host as bytes: for a `str` the standard library would load Unicode tables."""
+    """Return the host as bytes, because a `str` makes `socket` import the slow IDNA codec."""
     host = endpoint.target.rpartition(":")[0].strip("[]")
     return host.encode("ascii" if host.isascii() else "idna")
 
 
 def port_of(endpoint: Endpoint) -> int:
-    """Return the port.
+    """Return the endpoint's port.
 
     Raises:
-        OSError: there is none.
+        OSError: the endpoint has no port.
     """
     port = endpoint.target.rpartition(":")[2]
     if not port.isdecimal():
@@ -118,16 +118,16 @@ def port_of(endpoint: Endpoint) -> int:
     return int(port)
 
 
-def _nothing() -> None:
-    """Do nothing: a blocking reader sees by itself that a message has come."""
+def _no_op() -> None:
+    """Ignore the notification: a blocking reader checks for messages after each read."""
 
 
-def unconnected(endpoint: Endpoint, problem: Exception) -> str:
-    """Return grpcio's text for a call that was never sent, with the reason in Go's words."""
-    if isinstance(problem, TimeoutError):
+def connect_error_text(endpoint: Endpoint, error: Exception) -> str:
+    """Return grpcio's message for a call that was never sent, with the cause worded as in Go."""
+    if isinstance(error, TimeoutError):
         reason = "i/o timeout"
-    elif isinstance(problem, OSError) and problem.strerror == os.strerror(problem.errno or 0):
-        reason = f"connect: {problem.strerror.lower()}"
+    elif isinstance(error, OSError) and error.strerror == os.strerror(error.errno or 0):
+        reason = f"connect: {error.strerror.lower()}"
     else:
-        reason = str(problem)
+        reason = str(error)
     return f"failed to connect to all addresses; {LAST_ERROR}dial tcp {endpoint.target}: {reason}"

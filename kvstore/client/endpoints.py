@@ -1,9 +1,9 @@
-"""Chooses the endpoint for each call, and decides what to do when one fails. Pure.
+"""Endpoint selection, retries and failover, without I/O.
 
-`Rotation` is shared by all calls of a client: it stays with the endpoint that works and moves on
-when one fails. `Attempts` follows one call until it ends. The rules are those of etcd's Go client,
-but stricter: a call that may have changed something is repeated only if it was never sent, or if
-the server refused it before looking at it (a stale token).
+All calls of a client share a `Rotation`, which sticks to one endpoint until it fails. `Attempts`
+holds the retry state of one call. The retry policy is a stricter version of that of etcd's Go
+client: a write is retried only if it was never sent, or was rejected before execution (a stale
+token).
 """
 
 from collections.abc import Sequence
@@ -24,29 +24,29 @@ from kvstore.client.errors import (
 )
 
 Metadata = tuple[tuple[str, str | bytes], ...]
-"""The headers of a call."""
+"""gRPC metadata (request headers)."""
 Credentials = tuple[str, str] | str | None
-"""A name and a password to get tokens with; or a token; or nothing."""
+"""A user name and password, a fixed token, or None."""
 PAUSE_S_MIN = 0.025
 PAUSE_S_MAX = 1.0
 TOKEN_RENEWALS_MAX = 8
-"""How often in a row a stream logs in again: a change of users or roles can outdate a new token."""
-_TRIES_OTHERS: Metadata = (("client-api-version", "3.7.0"),)
-"""As etcd's Go client sends it. A member that is not ready then refuses the call as never sent."""
+"""Limits a stream's consecutive logins. A change of users or roles can invalidate a new token."""
+_FAILOVER_METADATA: Metadata = (("client-api-version", "3.7.0"),)
+"""Sent as by etcd's Go client. A member that is not ready then rejects the call as never sent."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tls:
-    """How to verify servers, and our certificate for them. Everything is PEM."""
+    """TLS settings. Certificates and keys are PEM; `certificate` and `key` enable mTLS."""
 
     ca: bytes | None = None
-    """None: the system's authorities; for the blocking client, those that grpcio ships with."""
+    """The CA bundle. None selects the system's CAs, or grpcio's bundled ones for `Client`."""
     certificate: bytes | None = None
     key: bytes | None = None
     server_name: str | None = None
-    """The name to find in the server's certificate, if it is not the endpoint's host."""
+    """The name to verify in the server's certificate; by default, the endpoint's host."""
     verifies: bool = True
-    """False: accept every server's certificate."""
+    """If false, accept any server certificate (insecure)."""
 
     @classmethod
     def from_files(
@@ -58,7 +58,11 @@ class Tls:
         server_name: str | None = None,
         verifies: bool = True,
     ) -> Self:
-        """Read the PEM files now."""
+        """Load the settings from PEM files. The arguments correspond to the attributes.
+
+        Raises:
+            OSError: a file cannot be read.
+        """
         return cls(
             ca=Path(ca).read_bytes() if ca else None,
             certificate=Path(certificate).read_bytes() if certificate else None,
@@ -70,31 +74,34 @@ class Tls:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Timing:
-    """How patient a client is. Seconds."""
+    """A client's timeouts and keepalive intervals, in seconds."""
 
     timeout_s: float = 10.0
-    """The limit for one call with all its attempts."""
+    """The timeout of one call, including its retries."""
     connect_timeout_s: float = 2.0
-    """The limit for one connection attempt; then the next endpoint is tried."""
+    """The timeout of one connection attempt, after which the next endpoint is tried."""
     keepalive_time_s: float = 10.0
-    """Silence after which a connection with open calls is probed; etcd allows 5 s and more."""
+    """Idle time before a connection with open calls is pinged. etcd requires at least 5 s."""
     keepalive_timeout_s: float = 5.0
+    """How long to wait for a ping to be acknowledged before dropping the connection."""
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
     name: str
-    """The text that the caller gave."""
+    """The endpoint as the caller wrote it."""
     target: str
     """`host:port` or `unix:path`."""
     is_tls: bool
 
     @classmethod
     def parse(cls, text: str, *, tls: bool) -> Self:
-        """Read `host:port`, `http://…`, `https://…`, `unix:…`, `unixs:…`; else `tls` decides.
+        """Parse `host:port`, or a URL with the scheme http, https, unix or unixs.
+
+        Without a scheme, `tls` decides whether the endpoint uses TLS.
 
         Raises:
-            ValueError: it is none of these.
+            ValueError: `text` has none of these forms.
         """
         scheme, separator, rest = text.partition("://")
         if text.startswith(("unix:", "unixs:")):
@@ -110,12 +117,12 @@ class Endpoint:
 
 
 def split_endpoints(endpoints: str | Sequence[str]) -> Sequence[str]:
-    """Return the endpoints of a list, or of a text with commas between them."""
+    """Split a comma-separated string of endpoints; return a sequence unchanged."""
     return endpoints.split(",") if isinstance(endpoints, str) else endpoints
 
 
 class Rotation:
-    """Which endpoint the next call goes to: the same for all, until it fails."""
+    """The endpoint that all calls of a client use, advanced round-robin when it fails."""
 
     def __init__(self, endpoints: Sequence[Endpoint]) -> None:
         if not endpoints:
@@ -129,47 +136,47 @@ class Rotation:
         return self.endpoints[self._index]
 
     def leave(self, failed: Endpoint) -> None:
-        """Move on from `failed`, unless another call has done so already."""
+        """Advance past `failed`, unless another call already has."""
         if self.current is failed:
             self._index = (self._index + 1) % len(self.endpoints)
 
 
 class Attempts:
-    """One call, from its first attempt to its answer, its error or its deadline."""
+    """The retry state of one call, from its first attempt to its response, error or deadline."""
 
     def __init__(self, effect: Effect, rotation: Rotation, *, now: float, timeout_s: float) -> None:
         self.endpoint = rotation.current
         self.needs_token = False
         self.metadata: Metadata = ()
-        """The headers of the last attempt."""
-        self.extra_metadata: Metadata = _TRIES_OTHERS if len(rotation.endpoints) > 1 else ()
-        """Headers for every attempt, and for the login before it."""
+        """The auth metadata of the last attempt."""
+        self.extra_metadata: Metadata = _FAILOVER_METADATA if len(rotation.endpoints) > 1 else ()
+        """Metadata sent with every attempt, and with the login before it."""
         self._effect = effect
         self._rotation = rotation
         self._deadline = now + timeout_s
         self._failures = 0
         self._failure = ""
-        """The text of the failure before."""
+        """The error message of the previous attempt."""
         self._token_was_renewed = False
 
     def remaining_s(self, now: float) -> float:
-        """Return how long the next attempt may take; never 0, which grpcio takes for unlimited."""
+        """Return the next attempt's timeout. Never 0, which grpcio treats as unlimited."""
         return max(self._deadline - now, 0.001)
 
     def failed(self, code: Code, text: str, *, now: float) -> float:
-        """Return the seconds to wait before the next attempt.
+        """Record a failed attempt and return the backoff before the next one, in seconds.
 
         Raises:
-            RpcError: there is none; `kvstore.client.errors` says what each error means.
+            RpcError: the call cannot be retried; see `kvstore.client.errors`.
         """
         if code is Code.DEADLINE_EXCEEDED and self._failure:
-            # The last attempt had little time left: why the others failed says more.
+            # The last attempt had little time left, so the earlier error is more informative.
             text = f"{text}; before that: {self._failure}"
         error = error_of(code, text, is_write=self._effect is Effect.ONCE)
         if token_is_stale(text) and not self._token_was_renewed:
             self.needs_token = self._token_was_renewed = True
             return 0.0
-        if not self._may_repeat(error, code, text):
+        if not self._may_retry(error, code, text):
             if code is Code.UNAVAILABLE:
                 self._rotation.leave(self.endpoint)
             raise error
@@ -183,7 +190,7 @@ class Attempts:
             raise error
         return pause_s
 
-    def _may_repeat(self, error: errors.RpcError, code: Code, text: str) -> bool:
+    def _may_retry(self, error: errors.RpcError, code: Code, text: str) -> bool:
         if was_never_sent(code, text):
             others = len(self._rotation.endpoints) - 1 - self._failures
             return others > 0 or not server_is_distrusted(text)
@@ -197,13 +204,13 @@ class Attempts:
 
 
 class Reconnection:
-    """Decides when and where to open a stream again after it broke."""
+    """Decides when and on which endpoint to reopen a broken stream."""
 
     def __init__(self, rotation: Rotation, *, can_log_in: bool) -> None:
         self.endpoint = rotation.current
         self.needs_token = False
         self.metadata: Metadata = ()
-        """The headers of the last stream."""
+        """The auth metadata of the last stream."""
         self._rotation = rotation
         self._can_log_in = can_log_in
         self._failures = 0
@@ -211,24 +218,24 @@ class Reconnection:
 
     @property
     def may_renew_token(self) -> bool:
-        """Whether to log in again after a token was refused, rather than to give up."""
+        """Whether to log in again after a token is rejected, instead of giving up."""
         return self._can_log_in and self._renewals < TOKEN_RENEWALS_MAX
 
     @property
     def has_new_token(self) -> bool:
-        """Whether the client has logged in anew since the stream worked last."""
+        """Whether the client has logged in again since the stream last worked."""
         return self._renewals > 0
 
     def opened(self) -> None:
-        """Note that the stream works; pauses start small again."""
+        """Record that the stream works, which resets the backoff."""
         self._failures = 0
         self._renewals = 0
 
     def failed(self, code: Code, text: str) -> float:
-        """Return the seconds to wait before the stream is opened again.
+        """Record a stream failure and return the backoff before reopening it, in seconds.
 
         Raises:
-            RequestRefused: another endpoint would say the same.
+            RequestRefused: every endpoint would reject the stream.
         """
         if token_is_stale(text) and self.may_renew_token:
             self.needs_token = True
@@ -247,12 +254,12 @@ class Reconnection:
 
 
 def _pause_s(rounds: int) -> float:
-    """Return the pause after every endpoint has failed `rounds` times."""
+    """Return the backoff after every endpoint has failed `rounds` times."""
     return min(PAUSE_S_MIN * 2 ** (rounds - 1), PAUSE_S_MAX) if rounds else 0.0
 
 
-class Identity:
-    """The endpoints of a client, and how it identifies itself to them."""
+class ConnectionState:
+    """A client's endpoints, credentials and current auth token."""
 
     def __init__(
         self,
@@ -272,10 +279,10 @@ class Identity:
 
     @property
     def can_log_in(self) -> bool:
-        """Whether there are a name and a password to get a token with."""
+        """Whether the client has a user name and password to obtain a token with."""
         return self._credentials is not None
 
     def forget_token(self, refused: Metadata) -> None:
-        """Authenticate before the next call, unless somebody has done so since `refused`."""
+        """Discard the token `refused`, unless another call has already replaced it."""
         if self.can_log_in and self._token == refused:
             self._token = ()

@@ -1,11 +1,12 @@
-"""Turns gRPC statuses into exceptions.
+"""Maps gRPC statuses to exceptions.
 
-Most classes are in `kvstore.base.errors`, and are chosen by etcd's text, as in Go's client. Those
-that only clients need are here. The base class says what the caller may conclude:
+Most classes are defined in `kvstore.base.errors` and are selected by etcd's error message, as in
+the Go client. This module adds the client-only ones. The base class determines what the caller may
+assume:
 
-    RequestRefused   nothing changed
-    Unavailable      nothing changed (or it was a read): try again later
-    OutcomeUnknown   a write that may have happened, or may yet happen
+    RequestRefused   the request had no effect
+    Unavailable      the request had no effect (or was a read) and can be retried
+    OutcomeUnknown   the write may have been applied, or may still be
 """
 
 from kvstore.base import errors
@@ -21,7 +22,7 @@ from kvstore.base.errors import (
 
 
 class Refused(RequestRefused):
-    """A definite refusal that has no class of its own; see `code` and `message`."""
+    """A rejection that has no more specific class; see `code` and `message`."""
 
     def __init__(self, code: Code, message: str) -> None:
         self.code = code
@@ -29,8 +30,8 @@ class Refused(RequestRefused):
         super().__init__()
 
 
-class Unanswered(Exception):
-    """An attempt that ended with another status than OK; `error_of` says what that means."""
+class AttemptFailed(Exception):
+    """One attempt ended with a status other than OK. `error_of` maps it to a public error."""
 
     def __init__(self, code: Code, text: str) -> None:
         super().__init__(text)
@@ -39,7 +40,7 @@ class Unanswered(Exception):
 
 
 class Failed(Unavailable):
-    """A read that did not succeed, or a write that was never sent."""
+    """A read that failed, or a write that was never sent."""
 
     def __init__(self, code: Code, message: str) -> None:
         self.code = code
@@ -48,7 +49,7 @@ class Failed(Unavailable):
 
 
 class WriteOutcomeUnknown(OutcomeUnknown):
-    """A write that was sent and not answered, or answered by a timeout."""
+    """A write was sent, but timed out or got no response."""
 
     def __init__(self, code: Code, message: str) -> None:
         self.code = code
@@ -57,7 +58,7 @@ class WriteOutcomeUnknown(OutcomeUnknown):
 
 
 class WatchCanceled(KvstoreError):
-    """The server ended a watch, for a reason other than compaction."""
+    """The server canceled a watch, for a `reason` other than compaction."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -69,7 +70,7 @@ _NEVER_SENT = (
     "there is no address available",
     "there is no connection available",
 )
-"""The texts of grpc-core and grpc-go for a call that never left the client begin so."""
+"""Prefixes of the messages that grpc-core and grpc-go use for a call that was never sent."""
 
 _STALE_TOKEN = (
     "etcdserver: invalid auth token",
@@ -88,7 +89,7 @@ _INDEFINITE = frozenset(
         Code.DATA_LOSS,
     }
 )
-"""With an unknown text, these codes leave open whether a write was carried out."""
+"""Codes that leave a write's outcome unknown, unless the message is a known rejection."""
 
 
 def _classes(root: type[RequestRefused]) -> dict[str, type[RequestRefused]]:
@@ -105,22 +106,22 @@ _DEFINITE_UNAVAILABLE = {
 
 
 def was_never_sent(code: Code, text: str) -> bool:
-    """Whether the call failed before anything left this process."""
+    """Whether the call failed before any of it was sent."""
     return code is Code.UNAVAILABLE and text.startswith(_NEVER_SENT)
 
 
 def server_is_distrusted(text: str) -> bool:
-    """Whether a server's certificate was not accepted: trying again later does not help."""
+    """Whether the server's certificate failed verification, in which case a retry cannot help."""
     return "certificate verify failed" in text.lower().replace("_", " ")
 
 
 def token_is_stale(text: str) -> bool:
-    """Whether authenticating again, and repeating the refused call, may help."""
+    """Whether the call may succeed if it is retried with a new token."""
     return text.startswith(_STALE_TOKEN)
 
 
 def authentication_is_off(text: str) -> bool:
-    """Whether a login was refused because authentication is off: go on without a token."""
+    """Whether a login failed because authentication is disabled, so no token is needed."""
     return text == errors.AuthNotEnabled.message
 
 

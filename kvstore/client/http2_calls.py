@@ -1,13 +1,13 @@
-"""gRPC calls over one HTTP/2 connection, sans-I/O: the client's side.
+"""The client side of gRPC over one HTTP/2 connection, sans-I/O.
 
     call = connection.call(fields, on_change)     # `fields` are the request's headers
     call.send(message, is_last=True)
     write(connection.data_to_send())
     connection.receive_data(data)                 # fills `call.messages`, sets `call.end`
 
-A call is sent only after the server's first frame, and when the server has room for it: an earlier
-failure proves that nothing has happened. Answers wait in `messages` until they are taken. If nobody
-takes them, the server has to stop at the call's window.
+A call is sent only after the server's SETTINGS frame, and within its limit on concurrent streams,
+so a call that fails before then is safe to retry. Responses are buffered in `messages`. If the
+caller does not consume them, the stream's flow-control window applies back-pressure.
 """
 
 from collections import deque
@@ -18,7 +18,7 @@ from urllib.parse import unquote
 from kvstore.base.errors import Code, ProtocolError
 from kvstore.base.limits import KIB, MIB
 from kvstore.client.endpoints import Endpoint, Metadata
-from kvstore.client.errors import Unanswered
+from kvstore.client.errors import AttemptFailed
 from kvstore.wire.http2 import frames
 from kvstore.wire.http2.errors import ErrorCode
 from kvstore.wire.http2.frames import FRAME_HEAD, FRAME_HEAD_BYTES, Setting
@@ -26,13 +26,13 @@ from kvstore.wire.http2.header_decoder import HeaderDecoder
 from kvstore.wire.http2.header_encoder import Fields, HeaderEncoder, RawField
 
 _WINDOW = 65_535
-"""The window of a connection and of a stream until the peer changes it (RFC 9113 §6.9.2)."""
+"""The initial flow-control window of a connection and of a stream (RFC 9113 §6.9.2)."""
 _CALL_WINDOW = 8 * MIB
 _PREFIX_BYTES = 5
-"""A gRPC message begins with a flag for compression, which we never ask for, and its length."""
+"""A gRPC message starts with a compression flag (we never request compression) and a length."""
 _HEADERS_BYTES_MAX = 64 * KIB
 _TIMEOUT_MS_MAX = 10**8 - 1
-"""`grpc-timeout` has eight digits."""
+"""`grpc-timeout` allows at most eight digits."""
 _ID_MAX = frames.STREAM_ID_MASK
 _OPENING = (
     frames.PREFACE
@@ -40,7 +40,7 @@ _OPENING = (
     + frames.window_update_frame(0, frames.WINDOW_MAX - _WINDOW)
 )
 _RESETS = {ErrorCode.CANCEL: Code.CANCELLED, ErrorCode.REFUSED_STREAM: Code.UNAVAILABLE}
-"""gRPC's statuses for streams that were reset; INTERNAL for every other reason."""
+"""Maps RST_STREAM error codes to gRPC status codes. All others map to INTERNAL."""
 _HTTP_STATUSES = {
     "400": Code.INTERNAL,
     "401": Code.UNAUTHENTICATED,
@@ -51,18 +51,18 @@ _HTTP_STATUSES = {
     "503": Code.UNAVAILABLE,
     "504": Code.UNAVAILABLE,
 }
-"""gRPC's statuses for HTTP statuses, as proxies send them; UNKNOWN for every other one."""
+"""Maps HTTP statuses, as sent by proxies, to gRPC status codes. All others map to UNKNOWN."""
 
 
 class Status(NamedTuple):
-    """How a call ended."""
+    """The final status of a call."""
 
     code: Code
     text: str
 
 
 class Http2Call:
-    """One call: what is sent, what was answered, how it ended."""
+    """One call: its unsent data, received messages and final status."""
 
     __slots__ = (
         "_connection",
@@ -85,11 +85,11 @@ class Http2Call:
     ) -> None:
         self.messages: deque[bytes] = deque()
         self.end: Status | None = None
-        """None while the call lasts."""
+        """None while the call is in progress."""
         self.fields = fields
         self.on_change = on_change
         self.number = 0
-        """The number of the HTTP/2 stream; 0 until something is sent."""
+        """The HTTP/2 stream ID; 0 until the call's headers are sent."""
         self.unsent = bytearray()
         self.has_sent_all = False
         self.window = 0
@@ -100,14 +100,14 @@ class Http2Call:
         self._uncredited = 0
 
     def send(self, message: bytes, *, is_last: bool) -> None:
-        """Send a message, as soon as there is room for it."""
+        """Queue a message, to be sent when flow control allows."""
         self.unsent += b"\0" + len(message).to_bytes(4, "big") + message
         self._is_last_queued = is_last
         if self.number:
             self._connection.has_more(self)
 
     def next_frame(self, size: int) -> bytes:
-        """Return the next `size` unsent bytes as a frame."""
+        """Remove the next `size` unsent bytes and return them as a DATA frame."""
         payload = bytes(self.unsent[:size])
         del self.unsent[:size]
         self.window -= size
@@ -116,7 +116,7 @@ class Http2Call:
         return frames.frame(frames.DATA, flags, self.number, payload)
 
     def receive(self, payload: bytes, size: int) -> None:
-        """Take the payload of a DATA frame of `size` bytes; raises ProtocolError."""
+        """Split the payload of a DATA frame of `size` bytes into messages; raises ProtocolError."""
         self._uncredited += size
         data = payload
         if self._partial:
@@ -128,7 +128,7 @@ class Http2Call:
         at, self._needed = 0, _PREFIX_BYTES
         while len(data) - at >= _PREFIX_BYTES:
             if data[at]:
-                raise ProtocolError("a compressed message, which was not asked for")
+                raise ProtocolError("unexpected compressed message")
             after = at + _PREFIX_BYTES + int.from_bytes(data[at + 1 : at + _PREFIX_BYTES], "big")
             if after > len(data):
                 self._needed = after - at
@@ -138,43 +138,43 @@ class Http2Call:
         self._partial += data[at:]
 
     def credit(self) -> int:
-        """Return by how much the server's window grows; taken messages make room."""
+        """Return the stream's next window increment; 0 while received messages are unread."""
         if self.messages or self._uncredited < _CALL_WINDOW // 2:
             return 0
         credit, self._uncredited = self._uncredited, 0
         return credit
 
     def take(self) -> bytes:
-        """Return the oldest message that was not taken yet."""
+        """Remove and return the oldest received message."""
         message = self.messages.popleft()
         self._connection.give_credit(self)
         return message
 
     def reply(self) -> bytes:
-        """Return the message of a call that has only one.
+        """Return the response of a unary call.
 
         Raises:
-            Unanswered: the call has another status than OK.
+            AttemptFailed: the status is not OK, or there is no response.
         """
         if self.end is not None and self.end.code is not Code.OK:
-            raise Unanswered(*self.end)
+            raise AttemptFailed(*self.end)
         if not self.messages:
-            raise Unanswered(Code.INTERNAL, "the stream ended without a reply")
+            raise AttemptFailed(Code.INTERNAL, "the stream ended without a reply")
         return self.messages[0]
 
     def cancel(self, code: Code, text: str) -> None:
-        """End the call with this status, and tell the server that nobody waits for it."""
+        """End the call with the given status, and reset its stream."""
         self._connection.cancel(self, Status(code, text))
 
 
 class Http2Calls:
-    """A connection and its calls."""
+    """The state machine of one HTTP/2 connection and its calls."""
 
     def __init__(self, frequent: Sequence[RawField] = ()) -> None:
         self.is_open = False
-        """Whether the server has sent a frame, and so speaks HTTP/2."""
+        """Whether the server's SETTINGS frame has arrived."""
         self.is_closing = False
-        """Whether new calls are refused; calls that have begun go on."""
+        """Whether new calls are refused. Calls in progress continue."""
         self._out = [_OPENING]
         self._calls: dict[int, Http2Call] = {}
         self._waiting: deque[Http2Call] = deque()
@@ -197,18 +197,18 @@ class Http2Calls:
         return not (self._calls or self._waiting)
 
     def call(self, fields: Fields, on_change: Callable[[], None]) -> Http2Call:
-        """Begin a call; `on_change` is called when a message has come, and at the end."""
+        """Start a call. `on_change` runs when a message arrives and when the call ends."""
         call = Http2Call(self, fields, on_change)
         self._waiting.append(call)
         return call
 
     def data_to_send(self) -> bytes:
-        """Return the bytes that the server has room for."""
+        """Return all pending output that flow control allows."""
         if self.is_open:
             while self._waiting and len(self._calls) < self._calls_max and not self.is_closing:
                 self._begin(self._waiting.popleft())
             if self.is_closing and self._waiting:
-                self._leave(_ID_MAX)
+                self._go_away(_ID_MAX)
             for call in list(self._sending.values()):
                 self._send(call)
         data = b"".join(self._out)
@@ -216,11 +216,11 @@ class Http2Calls:
         return data
 
     def ping(self) -> None:
-        """Ask for a sign of life."""
+        """Queue a PING frame."""
         self._out.append(frames.ping_frame(bytes(8), is_ack=False))
 
     def fail(self, code: Code, text: str) -> None:
-        """End every call: the connection is lost."""
+        """Fail all calls after the connection is lost."""
         self.is_closing = True
         for call in (*self._calls.values(), *self._waiting):
             self._end(call, Status(code, text))
@@ -233,12 +233,12 @@ class Http2Calls:
             self._end(call, end)
 
     def has_more(self, call: Http2Call) -> None:
-        """Note that a call has something to send."""
+        """Record that a call has data to send."""
         if call.end is None:
             self._sending[call.number] = call
 
     def give_credit(self, call: Http2Call) -> None:
-        """Let the server send more for a call whose messages were taken."""
+        """Queue a WINDOW_UPDATE for a call whose messages have been consumed."""
         if call.end is None and (credit := call.credit()):
             self._out.append(frames.window_update_frame(call.number, credit))
 
@@ -270,16 +270,16 @@ class Http2Calls:
         self._sending.pop(call.number, None)
         if not call.number and call in self._waiting:
             self._waiting.remove(call)
-        on_change, call.on_change = call.on_change, _nothing  # else it would hold its reader
+        on_change, call.on_change = call.on_change, _no_op  # break the reference cycle
         on_change()
 
-    # --- what comes ---
+    # --- receiving ---
 
     def receive_data(self, data: bytes) -> None:
-        """Take bytes of the server.
+        """Process bytes received from the server.
 
         Raises:
-            ProtocolError: that is no HTTP/2.
+            ProtocolError: the data is not valid HTTP/2.
         """
         data = self._rest + data if self._rest else data
         at, size = 0, len(data)
@@ -287,21 +287,21 @@ class Http2Calls:
             length_and_kind, flags, number = FRAME_HEAD.unpack_from(data, at)
             length, kind = length_and_kind >> 8, length_and_kind & 0xFF
             if length > frames.FRAME_BYTES_MAX:
-                raise ProtocolError("no HTTP/2, or a frame over the limit")
+                raise ProtocolError("not HTTP/2, or frame too large")
             start = at + FRAME_HEAD_BYTES
             if size < start + length:
                 break
             at = start + length
             frames.check_frame(kind, number, length)
             if kind == frames.DATA:
-                self._take_data(flags, number, data[start:at])
+                self._on_data(flags, number, data[start:at])
             elif kind in (frames.HEADERS, frames.CONTINUATION):
-                self._take_headers(kind, flags, number, data[start:at])
+                self._on_headers(kind, flags, number, data[start:at])
             else:
-                self._take_control(kind, flags, number, data[start:at])
+                self._on_control(kind, flags, number, data[start:at])
         self._rest = data[at:]
 
-    def _take_data(self, flags: int, number: int, payload: bytes) -> None:
+    def _on_data(self, flags: int, number: int, payload: bytes) -> None:
         size = len(payload)
         self._uncredited += size
         if self._uncredited > frames.WINDOW_MAX // 2:
@@ -309,7 +309,7 @@ class Http2Calls:
             self._uncredited = 0
         call = self._calls.get(number)
         if call is None:
-            return  # it was cancelled
+            return  # the call was canceled
         call.receive(frames.unpadded(payload) if flags & frames.PADDED else payload, size)
         if flags & frames.END_STREAM:
             self._end(call, Status(Code.INTERNAL, "the stream ended without a status"))
@@ -318,7 +318,7 @@ class Http2Calls:
         if call.messages:
             call.on_change()
 
-    def _take_headers(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+    def _on_headers(self, kind: int, flags: int, number: int, payload: bytes) -> None:
         if kind == frames.HEADERS:
             self._ends_with_block = bool(flags & frames.END_STREAM)
             payload = frames.unpadded(payload) if flags & frames.PADDED else payload
@@ -330,7 +330,7 @@ class Http2Calls:
         if not flags & frames.END_HEADERS:
             return
         block, self._block = self._block, b""
-        # Decode even the blocks of ended calls: later blocks refer to their table.
+        # Decode the blocks of finished calls too, to keep the HPACK dynamic table in sync.
         fields = {name: value for _, name, value, _ in self._decoder.decode(block)}
         call = self._calls.get(number)
         status = _status(fields, is_end=self._ends_with_block)
@@ -340,9 +340,9 @@ class Http2Calls:
             self._out.append(frames.rst_stream_frame(number, ErrorCode.NO_ERROR))
         self._end(call, status)
 
-    def _take_control(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+    def _on_control(self, kind: int, flags: int, number: int, payload: bytes) -> None:
         if kind == frames.SETTINGS and not flags & frames.ACK:
-            self._take_settings(payload)
+            self._on_settings(payload)
         elif kind == frames.PING and not flags & frames.ACK:
             self._out.append(frames.ping_frame(payload, is_ack=True))
         elif kind == frames.WINDOW_UPDATE:
@@ -357,9 +357,9 @@ class Http2Calls:
             text = f"RST_STREAM with error code {reason}"
             self._end(self._calls[number], Status(code, text))
         elif kind == frames.GOAWAY:
-            self._leave(int.from_bytes(payload[:4], "big") & frames.STREAM_ID_MASK)
+            self._go_away(int.from_bytes(payload[:4], "big") & frames.STREAM_ID_MASK)
 
-    def _take_settings(self, payload: bytes) -> None:
+    def _on_settings(self, payload: bytes) -> None:
         for name, value in frames.setting_values(payload):
             match name:
                 case Setting.INITIAL_WINDOW_SIZE:
@@ -377,8 +377,8 @@ class Http2Calls:
         self._out.append(frames.SETTINGS_ACK)
         self.is_open = True
 
-    def _leave(self, last_number: int) -> None:
-        """Begin no more calls; those above `last_number` were not looked at."""
+    def _go_away(self, last_number: int) -> None:
+        """Refuse new calls, and fail those above `last_number`, which were never processed."""
         self.is_closing = True
         for call in (*self._calls.values(), *self._waiting):
             if call.number > last_number or not call.number:
@@ -387,14 +387,14 @@ class Http2Calls:
                 )
 
 
-def _nothing() -> None:
-    """Nothing changes in a call that has ended."""
+def _no_op() -> None:
+    """The callback of a finished call: does nothing."""
 
 
 def request_fields(
     path: str, endpoint: Endpoint, timeout_s: float | None, metadata: Metadata
 ) -> Fields:
-    """Return the headers of a call."""
+    """Return the HTTP/2 request headers of a call."""
     is_unix = endpoint.target.startswith("unix:")
     fields: list[tuple[str, str | bytes]] = [
         (":method", "POST"),
@@ -413,7 +413,7 @@ def request_fields(
 
 
 def _status(fields: dict[str, str], *, is_end: bool) -> Status | None:
-    """Return the status that a header block brings; None if it only begins the answer."""
+    """Return the final status in a header block, or None for the initial response headers."""
     http_status = fields.get(":status", "200")
     if http_status != "200":
         text = f"unexpected HTTP status code received from server: {http_status}"

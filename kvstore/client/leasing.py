@@ -1,4 +1,4 @@
-"""When to renew a lease, and when it must be taken for lost. No I/O; `now` is monotonic seconds."""
+"""Schedules lease renewals and decides when a lease is lost. No I/O; `now` is monotonic time."""
 
 from kvstore.base.clock import Clock
 from kvstore.base.errors import LeaseNotFound
@@ -8,9 +8,9 @@ RETRY_S = 0.5
 
 
 class Renewal:
-    """The client's view of one lease, never more hopeful than the server's.
+    """A conservative estimate of when one lease expires, and the time of its next renewal.
 
-    A renewal counts from the instant it was *sent*: the server's clock for it started later.
+    The TTL is counted from when a renewal was *sent*, which is before the server starts counting.
     """
 
     def __init__(self, ttl_s: int, *, granted_at: float) -> None:
@@ -25,15 +25,15 @@ class Renewal:
 
     @property
     def attempt_timeout_s(self) -> float:
-        """Seconds after which one renewal is given up, so that there is time for another."""
+        """The timeout of one renewal, short enough to leave time for a retry."""
         return self._ttl_s / RENEWALS_PER_TTL
 
     def remaining_s(self, now: float) -> float:
-        """Return the seconds for which the lease surely lives, if nothing is renewed."""
+        """Return a lower bound on the seconds until the lease expires, absent further renewals."""
         return 0.0 if self.is_lost else max(self._deadline - now, 0.0)
 
     def renewed(self, ttl_s: int, *, sent_at: float) -> None:
-        """Take the server's answer; a TTL of 0 means that the lease is gone."""
+        """Record a keep-alive response. A TTL of 0 means that the lease no longer exists."""
         if ttl_s <= 0:
             self.is_lost = True
             return
@@ -42,14 +42,14 @@ class Renewal:
         self._next = sent_at + ttl_s / RENEWALS_PER_TTL
 
     def failed(self, now: float) -> None:
-        """Plan another attempt, or give the lease up once its last TTL is over."""
+        """Schedule a retry, or mark the lease as lost if its TTL has run out."""
         self._next = now + RETRY_S
         if now >= self._deadline:
             self.is_lost = True
 
 
-class KeptLease:
-    """A lease that its client keeps alive, and what the client knows about it."""
+class BaseLease:
+    """The state and accessors shared by `Lease` and `AsyncLease`."""
 
     def __init__(self, lease_id: int, renewal: Renewal, clock: Clock) -> None:
         self.lease_id = lease_id
@@ -58,19 +58,19 @@ class KeptLease:
 
     @property
     def is_lost(self) -> bool:
-        """Whether the lease has ended, or may have."""
+        """Whether the lease has, or may have, expired or been revoked."""
         return self.remaining_s == 0.0
 
     @property
     def remaining_s(self) -> float:
-        """Return the seconds for which the lease surely lives, if nothing is renewed."""
+        """A lower bound on the seconds until the lease expires, absent further renewals."""
         return self._renewal.remaining_s(self._clock.monotonic())
 
     def check(self) -> None:
-        """Return if the lease lives.
+        """Check that the lease is still alive, without contacting the server.
 
         Raises:
-            LeaseNotFound: it has ended, or may have.
+            LeaseNotFound: `is_lost` is true.
         """
         if self.is_lost:
             raise LeaseNotFound

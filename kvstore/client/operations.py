@@ -1,10 +1,12 @@
-"""The parts of a transaction: comparisons written as Python expressions, and operations.
+"""The parts of a transaction: comparisons, written as Python expressions, and operations.
 
-client.txn(
-    compare=[Version("k") == 0, ModRevision(prefix("jobs/")) < 90],
-    success=[Put("k", "v")],
-    failure=[Get("k")],
-)
+For example:
+
+    client.txn(
+        compare=[Version("k") == 0, ModRevision(prefix("jobs/")) < 90],
+        success=[Put("k", "v")],
+        failure=[Get("k")],
+    )
 """
 
 from collections.abc import Sequence
@@ -18,12 +20,12 @@ _Result = rpc_pb2.Compare.CompareResult
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """A condition that the store evaluates, for every key of its range."""
+    """A transaction condition, such as `Version("k") == 0`. On a range, all keys must meet it."""
 
     message: rpc_pb2.Compare
 
     def __bool__(self) -> bool:
-        """Refuse: `a and b` or `if a` would drop a condition silently.
+        """Reject truth testing, because `a and b` or `if a` would silently drop a condition.
 
         Raises:
             TypeError: always.
@@ -33,27 +35,27 @@ class Comparison:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Target:
-    """A property of a key to compare; for a missing key, it is 0."""
+    """An integer field of a key, to compare with ==, !=, < or >. It is 0 for a missing key."""
 
     keys: Keys
 
     def __eq__(self, operand: int) -> Comparison:  # type: ignore[override]
-        """Return the condition that both are equal."""
+        """Return the condition that the field equals `operand`."""
         return self._compared(rpc_pb2.Compare.EQUAL, operand)
 
     def __ne__(self, operand: int) -> Comparison:  # type: ignore[override]
-        """Return the condition that they differ."""
+        """Return the condition that the field differs from `operand`."""
         return self._compared(rpc_pb2.Compare.NOT_EQUAL, operand)
 
     def __lt__(self, operand: int) -> Comparison:
-        """Return the condition that the store's is less."""
+        """Return the condition that the field is less than `operand`."""
         return self._compared(rpc_pb2.Compare.LESS, operand)
 
     def __gt__(self, operand: int) -> Comparison:
-        """Return the condition that the store's is greater."""
+        """Return the condition that the field is greater than `operand`."""
         return self._compared(rpc_pb2.Compare.GREATER, operand)
 
-    __hash__ = None  # type: ignore[assignment]  # equality is not an answer here
+    __hash__ = None  # type: ignore[assignment]  # __eq__ does not return a bool
 
     def _compared(self, result: "_Result.ValueType", operand: int) -> Comparison:
         key, range_end = on_the_wire(self.keys)
@@ -66,28 +68,28 @@ class _Target:
 
 
 class Version(_Target):
-    """How many times the key was put since it was created; 0: it does not exist."""
+    """Compares the number of puts to a key since its creation; 0 if it does not exist."""
 
     def _set(self, message: rpc_pb2.Compare, operand: int) -> None:
         message.target, message.version = rpc_pb2.Compare.VERSION, operand
 
 
 class CreateRevision(_Target):
-    """The revision that created the key; 0: it does not exist."""
+    """Compares the revision that created a key; 0 if it does not exist."""
 
     def _set(self, message: rpc_pb2.Compare, operand: int) -> None:
         message.target, message.create_revision = rpc_pb2.Compare.CREATE, operand
 
 
 class ModRevision(_Target):
-    """The revision that last changed the key; 0: it does not exist."""
+    """Compares the revision that last modified a key; 0 if it does not exist."""
 
     def _set(self, message: rpc_pb2.Compare, operand: int) -> None:
         message.target, message.mod_revision = rpc_pb2.Compare.MOD, operand
 
 
 class LeaseOf(_Target):
-    """The lease the key is attached to; 0: none."""
+    """Compares the ID of the lease that a key is attached to; 0 if there is none."""
 
     def _set(self, message: rpc_pb2.Compare, operand: int) -> None:
         message.target, message.lease = rpc_pb2.Compare.LEASE, operand
@@ -95,27 +97,27 @@ class LeaseOf(_Target):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Value:
-    """The value of the key; of a key that does not exist every comparison is false."""
+    """Compares the value of a key. If the key does not exist, every comparison is false."""
 
     keys: Keys
 
     def __eq__(self, operand: Text) -> Comparison:  # type: ignore[override]
-        """Return the condition that both are equal."""
+        """Return the condition that the value equals `operand`."""
         return self._compared(rpc_pb2.Compare.EQUAL, operand)
 
     def __ne__(self, operand: Text) -> Comparison:  # type: ignore[override]
-        """Return the condition that they differ."""
+        """Return the condition that the value differs from `operand`."""
         return self._compared(rpc_pb2.Compare.NOT_EQUAL, operand)
 
     def __lt__(self, operand: Text) -> Comparison:
-        """Return the condition that the store's comes before, in byte order."""
+        """Return the condition that the value sorts before `operand`, in byte order."""
         return self._compared(rpc_pb2.Compare.LESS, operand)
 
     def __gt__(self, operand: Text) -> Comparison:
-        """Return the condition that the store's comes after, in byte order."""
+        """Return the condition that the value sorts after `operand`, in byte order."""
         return self._compared(rpc_pb2.Compare.GREATER, operand)
 
-    __hash__ = None  # type: ignore[assignment]  # equality is not an answer here
+    __hash__ = None  # type: ignore[assignment]  # __eq__ does not return a bool
 
     def _compared(self, result: "_Result.ValueType", operand: Text) -> Comparison:
         key, range_end = on_the_wire(self.keys)
@@ -132,6 +134,8 @@ class Value:
 
 @dataclass(frozen=True, slots=True)
 class Put:
+    """A write in a transaction. The fields are the arguments of `Client.put`."""
+
     key: Text
     value: Text
     lease: int = field(default=0, kw_only=True)
@@ -140,7 +144,7 @@ class Put:
 
 @dataclass(frozen=True, slots=True)
 class Get:
-    """Read one key or a range; a branch's reads see the writes before them in the branch."""
+    """A read in a transaction, as by `Client.range`. It sees the branch's earlier writes."""
 
     keys: Keys
     limit: int = field(default=0, kw_only=True)
@@ -151,13 +155,15 @@ class Get:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
+    """A deletion in a transaction. The fields are the arguments of `Client.delete`."""
+
     keys: Keys
     previous: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
 class Txn:
-    """A transaction; inside another one it is decided by the state before the outermost."""
+    """A nested transaction. Its comparisons see the state before the outermost transaction."""
 
     compare: Sequence[Comparison] = ()
     success: Sequence["Operation"] = ()

@@ -1,4 +1,4 @@
-"""The blocking shell of `leasing`: a thread that renews one lease."""
+"""A lease that is kept alive by a background thread."""
 
 import contextlib
 import threading
@@ -7,14 +7,15 @@ from typing import Self
 
 from kvstore.base.errors import LeaseNotFound, OutcomeUnknown, RpcError, Unavailable
 from kvstore.client import calls
-from kvstore.client.leasing import KeptLease, Renewal
+from kvstore.client.leasing import BaseLease, Renewal
 from kvstore.client.sync_connection import Connection
 
 
-class Lease(KeptLease):
-    """A lease that lives as long as its `with` block, unless the cluster is out of reach too long.
+class Lease(BaseLease):
+    """A lease that is kept alive for the duration of a `with` block.
 
-    Its end doesn't interrupt the block: ask `is_lost`, `remaining_s` or `check` where it matters.
+    It expires if the cluster is unreachable for longer than its TTL. Expiry does not interrupt the
+    block: use `is_lost`, `remaining_s` or `check` before relying on the lease.
     """
 
     def __init__(
@@ -28,7 +29,7 @@ class Lease(KeptLease):
         self._thread = threading.Thread(target=self._keep_alive, daemon=True)
 
     def __enter__(self) -> Self:
-        """Grant the lease and begin to renew it."""
+        """Grant the lease and start renewing it."""
         call = calls.grant(self._ttl_s, lease_id=self.lease_id)
         granted_at = self._connection.clock.monotonic()
         granted = call.decode(self._connection.exchange(call, self._timeout_s))
@@ -43,7 +44,7 @@ class Lease(KeptLease):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Revoke the lease, which deletes its keys; if that fails it soon ends by itself."""
+        """Revoke the lease, deleting its keys. If that fails, the lease is left to expire."""
         self._stop.set()
         self._thread.join()
         with contextlib.suppress(LeaseNotFound, Unavailable, OutcomeUnknown):

@@ -1,4 +1,4 @@
-"""The blocking shell of `watching`."""
+"""The blocking watch: I/O around the state in `watching`."""
 
 import queue
 import threading
@@ -9,11 +9,10 @@ from typing import Protocol, Self
 import grpc
 
 from kvstore.base.errors import Code
-from kvstore.client.channel import StreamEnded, status_of
 from kvstore.client.endpoints import Reconnection
-from kvstore.client.errors import Failed, Unanswered
+from kvstore.client.errors import AttemptFailed, Failed
 from kvstore.client.keys import Keys
-from kvstore.client.sync_connection import Connection
+from kvstore.client.sync_connection import Connection, StreamEnded, status_of
 from kvstore.client.values import Event, WatchBatch
 from kvstore.client.watching import (
     PROGRESS_REQUEST,
@@ -35,11 +34,12 @@ _Requests = queue.SimpleQueue[rpc_pb2.WatchRequest | None]
 
 
 class Watch:
-    """A stream of changes. One thread iterates; any thread may close it.
+    """An iterable stream of key changes. One thread iterates; any thread may close it.
 
-    Raises from iteration:
-        Compacted: its history is gone (`compact_revision`); list anew and watch from there.
-        WatchCanceled, RequestRefused: the server won't serve it.
+    Entering and iterating can raise:
+        Compacted: the revisions that the watch needs are gone (see `compact_revision`). Read the
+            keys again, and watch from the revision after that read.
+        WatchCanceled, RequestRefused: the server canceled or rejected the watch.
     """
 
     def __init__(
@@ -55,10 +55,10 @@ class Watch:
         self._stream: _Stream | None = None
 
     def __enter__(self) -> Self:
-        """Return once the server watches.
+        """Wait until the server has created the watch.
 
         Raises:
-            Unavailable: no endpoint did so in time.
+            Unavailable: no endpoint created it within the client's timeout.
         """
         self._open(self._connection.clock.monotonic() + self._open_timeout_s)
         return self
@@ -73,23 +73,23 @@ class Watch:
         self.close()
 
     def close(self) -> None:
-        """End the watch: an iteration in another thread ends too."""
+        """Cancel the watch. An iteration in another thread stops as well."""
         self._is_closed = True
         self._drop()
 
     def request_progress(self) -> None:
-        """Ask for an empty batch that tells how far the watch is."""
+        """Request a progress notification, which `batches` yields as a batch without events."""
         self._requests.put(PROGRESS_REQUEST)
 
     def __iter__(self) -> Iterator[Event]:
-        """Yield changes, waiting for each; after a `break`, the next loop continues there."""
+        """Yield events as they arrive. After a `break`, the next loop resumes at the next event."""
         for batch in self.batches():
             yield from self._unread.events(batch)
 
     def batches(self) -> Iterator[WatchBatch]:
-        """Yield whole revisions and, without events, progress notifications.
+        """Yield batches of whole revisions, and progress notifications as empty batches.
 
-        If a loop over events stopped within a batch, the rest of that batch comes first.
+        If a loop over events stopped in the middle of a batch, the rest of it comes first.
         """
         while not self._is_closed:
             if (rest := self._unread.take()) is not None:
@@ -100,7 +100,7 @@ class Watch:
                 continue
             try:
                 batch = self._receive(self._stream)
-            except Unanswered as failure:
+            except AttemptFailed as failure:
                 self._lost(failure.code, failure.text, None)
                 continue
             if batch is not None:
@@ -116,23 +116,23 @@ class Watch:
                     self._receive(stream)
                 finally:
                     timer.cancel()
-            except Unanswered as failure:  # of the login, of the stream, or of the watch
+            except AttemptFailed as failure:  # from the login, the stream or the watch
                 self._lost(failure.code, failure.text, deadline)
             if self._progress.is_created:
                 return
 
     def _receive(self, stream: _Stream) -> WatchBatch | None:
-        """Return what the next response adds.
+        """Read one response and return the batch that it completes, if any.
 
         Raises:
-            Unanswered: the stream has to be opened again.
+            AttemptFailed: the stream has to be reopened.
         """
         try:
             response = next(stream)
         except StopIteration:
-            raise Unanswered(*status_of(StreamEnded())) from None
+            raise AttemptFailed(*status_of(StreamEnded())) from None
         except grpc.RpcError as failure:
-            raise Unanswered(*status_of(failure)) from failure
+            raise AttemptFailed(*status_of(failure)) from failure
         return self._progress.receive(response)
 
     def _start(self) -> _Stream:
@@ -154,7 +154,7 @@ class Watch:
         return self._stream
 
     def _lost(self, code: Code, text: str, deadline: float | None) -> None:
-        """Prepare for the next stream, or raise what ends the watch."""
+        """Back off before reopening the stream, or raise if the failure is final."""
         self._drop()
         if self._is_closed:
             return
@@ -165,6 +165,6 @@ class Watch:
 
     def _drop(self) -> None:
         stream, self._stream = self._stream, None
-        self._requests.put(None)  # ends grpcio's thread that waits for requests
+        self._requests.put(None)  # stops grpcio's request-consuming thread
         if stream is not None:
             stream.cancel()

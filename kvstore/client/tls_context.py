@@ -1,4 +1,4 @@
-"""Turns a `Tls` into a context of Python's own TLS library."""
+"""Builds an `ssl.SSLContext` from `Tls` settings."""
 
 import ssl
 
@@ -8,10 +8,10 @@ from kvstore.client.endpoints import Tls
 
 
 def tls_context(tls: Tls) -> ssl.SSLContext:
-    """Return the context; it asks for HTTP/2.
+    """Return a client context that negotiates HTTP/2 through ALPN.
 
     Raises:
-        ssl.SSLError: a certificate or key does not fit.
+        ssl.SSLError: a certificate or key is invalid, or they do not match.
     """
     if tls.verifies:
         context = client_context(pem=tls.ca)

@@ -1,9 +1,8 @@
-"""TLS without verifying the server's certificate.
+"""TLS without server certificate verification, for grpcio.
 
-grpcio cannot skip the verification, but Python's own library can. So grpcio connects to a socket of
-this process, in a directory that only its user may enter, and a relay behind it speaks TLS with the
-endpoint. Anybody between us and the server can read and change everything: use it for tests, and
-for a first look at a server.
+grpcio cannot skip verification, but `ssl` can. So grpcio connects to a Unix socket in a private
+directory, and an in-process relay forwards the traffic to the endpoint over TLS. This is open to
+man-in-the-middle attacks: use it only for testing and debugging.
 """
 
 import asyncio
@@ -21,15 +20,15 @@ _CHUNK_BYTES = 1 << 16
 
 
 class UnverifiedRelay:
-    """Carries connections to one endpoint until `close`, in a thread of its own."""
+    """Relays connections to one endpoint on a background thread, until closed."""
 
     def __init__(self, endpoint: Endpoint, tls: Tls) -> None:
         self._far = endpoint.target
         self._context = tls_context(replace(tls, verifies=False))
-        self._directory = tempfile.TemporaryDirectory(prefix="kvstore-")  # made with mode 0700
+        self._directory = tempfile.TemporaryDirectory(prefix="kvstore-")  # created with mode 0700
         path = str(Path(self._directory.name) / "relay")
         self.endpoint = replace(endpoint, target=f"unix:{path}", is_tls=False)
-        """The relay's address, for a connection without TLS."""
+        """The relay's cleartext address."""
         self._loop = asyncio.new_event_loop()
         self._end = asyncio.Event()
         listening = threading.Event()
@@ -40,7 +39,7 @@ class UnverifiedRelay:
         listening.wait()
 
     def close(self) -> None:
-        """Cut every connection."""
+        """Close all connections and stop the thread."""
         self._loop.call_soon_threadsafe(self._end.set)
         self._thread.join()
         self._loop.close()
@@ -48,26 +47,26 @@ class UnverifiedRelay:
 
     async def _run(self, path: str, listening: threading.Event) -> None:
         try:
-            server = await asyncio.start_unix_server(self._carry, path)
+            server = await asyncio.start_unix_server(self._relay, path)
         finally:
             listening.set()
         async with server:
             await self._end.wait()
 
-    async def _carry(self, near: asyncio.StreamReader, answers: asyncio.StreamWriter) -> None:
-        with contextlib.closing(answers), contextlib.suppress(OSError):
-            far, requests = await _connected(self._far, self._context)
-            with contextlib.closing(requests):
+    async def _relay(self, near: asyncio.StreamReader, near_writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(near_writer), contextlib.suppress(OSError):
+            far, far_writer = await _connect(self._far, self._context)
+            with contextlib.closing(far_writer):
                 ends = [
-                    asyncio.ensure_future(_pump(near, requests)),
-                    asyncio.ensure_future(_pump(far, answers)),
+                    asyncio.ensure_future(_pump(near, far_writer)),
+                    asyncio.ensure_future(_pump(far, near_writer)),
                 ]
                 await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
                 for end in ends:
                     end.cancel()
 
 
-async def _connected(
+async def _connect(
     target: str, context: ssl.SSLContext
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     if target.startswith("unix:"):

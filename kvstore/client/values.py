@@ -1,21 +1,23 @@
-"""The values that calls return: frozen, with `bytes` for keys and values."""
+"""Result types. All are immutable, and hold keys and values as `bytes`."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """Which member answered, and when in the store's history."""
+    """A response header: the member that responded, its revision and its Raft term."""
 
     cluster_id: int
     member_id: int
     revision: int
-    """The store's revision when the answer was made; 0 where it does not apply."""
+    """The store's revision at the time of the response; 0 where not applicable."""
     raft_term: int
 
 
 @dataclass(frozen=True, slots=True)
 class KeyValue:
+    """A key and its value. `version` counts puts since creation; `lease` is 0 if there is none."""
+
     key: bytes
     value: bytes
     create_revision: int
@@ -26,36 +28,44 @@ class KeyValue:
 
 @dataclass(frozen=True, slots=True)
 class RangeResult:
+    """The result of `Client.range` or of a `Get`."""
+
     header: Header
     kvs: tuple[KeyValue, ...]
     more: bool
-    """Whether `limit` cut the list short."""
+    """Whether `limit` truncated the result."""
     count: int
-    """All keys in the range, whatever the limit."""
+    """The number of keys in the range, regardless of `limit`."""
 
 
 @dataclass(frozen=True, slots=True)
 class PutResult:
+    """The result of `Client.put` or of a `Put`."""
+
     header: Header
     previous: KeyValue | None
-    """Only if it was asked for."""
+    """The overwritten pair, if there was one and `previous=True` was passed."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeleteResult:
+    """The result of `Client.delete` or of a `Delete`. `deleted` is the number of keys."""
+
     header: Header
     deleted: int
     previous: tuple[KeyValue, ...]
-    """Only if they were asked for."""
+    """The deleted pairs, if `previous=True` was passed."""
 
 
 @dataclass(frozen=True, slots=True)
 class TxnResult:
+    """The result of `Client.txn` or of a nested `Txn`."""
+
     header: Header
     succeeded: bool
-    """Whether every comparison held, and so which branch ran."""
+    """True if all comparisons held and `success` ran; false if `failure` ran."""
     results: tuple["OperationResult", ...]
-    """One for each operation of that branch, in order."""
+    """One result per operation of the branch that ran, in order."""
 
 
 OperationResult = RangeResult | PutResult | DeleteResult | TxnResult
@@ -63,7 +73,7 @@ OperationResult = RangeResult | PutResult | DeleteResult | TxnResult
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One change of one key."""
+    """A put or deletion of one key. `previous` is set if the watch has `previous=True`."""
 
     is_delete: bool
     kv: KeyValue
@@ -72,13 +82,13 @@ class Event:
 
     @property
     def is_create(self) -> bool:
-        """Whether the key did not exist before."""
+        """Whether this event created the key."""
         return not self.is_delete and self.kv.create_revision == self.kv.mod_revision
 
 
 @dataclass(frozen=True, slots=True)
 class WatchBatch:
-    """Whole revisions of changes: the events of one revision are never split over two batches."""
+    """The events of whole revisions. A revision is never split across batches."""
 
     header: Header
     revision: int
@@ -89,22 +99,28 @@ class WatchBatch:
 
 @dataclass(frozen=True, slots=True)
 class GrantedLease:
+    """The result of `Client.grant`."""
+
     lease_id: int
     ttl_s: int
-    """The TTL granted; it may be longer than the one asked for."""
+    """The granted TTL, which may be longer than the requested one."""
 
 
 @dataclass(frozen=True, slots=True)
 class LeaseState:
+    """The result of `Client.time_to_live`. `keys` is empty unless `keys=True` was passed."""
+
     lease_id: int
     ttl_s: int
-    """Seconds left; -1 if there is no such lease (any more)."""
+    """The remaining TTL; -1 if the lease does not exist or has expired."""
     granted_ttl_s: int
     keys: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterMember:
+    """A member of the cluster. A learner replicates the log but does not vote."""
+
     member_id: int
     name: str
     """Empty if the member has never started."""
@@ -115,13 +131,13 @@ class ClusterMember:
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """How the member that answered is doing."""
+    """The status of one member. Sizes are in bytes, and `errors` includes active alarms."""
 
     header: Header
     version: str
     storage_version: str
     leader: int
-    """0: it knows none."""
+    """The leader's member ID; 0 if this member knows of no leader."""
     is_learner: bool
     raft_term: int
     raft_index: int
@@ -134,7 +150,7 @@ class MemberStatus:
 
 @dataclass(frozen=True, slots=True)
 class KeyspaceHash:
-    """Comparable between members at equal `hash_revision` and `compact_revision`."""
+    """A hash that is comparable across members at equal `hash_revision` and `compact_revision`."""
 
     header: Header
     hash: int
@@ -144,6 +160,8 @@ class KeyspaceHash:
 
 @dataclass(frozen=True, slots=True)
 class Alarm:
+    """An active alarm, and the member that raised it."""
+
     member_id: int
     kind: str
     """`NOSPACE` or `CORRUPT`."""

@@ -1,7 +1,6 @@
-"""Keeps a watch going over broken connections and expired tokens. No I/O.
+"""The state that resumes a watch across broken connections and expired tokens. No I/O.
 
-Whatever happens to endpoints, events come in the order of revisions, none twice and none missing;
-those of one revision come together.
+Events are delivered exactly once and in revision order, and those of one revision arrive together.
 """
 
 from collections import deque
@@ -11,7 +10,7 @@ from dataclasses import dataclass, replace
 from kvstore.base.errors import Code, Compacted, InvalidAuthToken, PermissionDenied
 from kvstore.client import decoding
 from kvstore.client.endpoints import Reconnection
-from kvstore.client.errors import Unanswered, WatchCanceled, token_is_stale
+from kvstore.client.errors import AttemptFailed, WatchCanceled, token_is_stale
 from kvstore.client.keys import Keys, on_the_wire
 from kvstore.client.values import Event, WatchBatch
 from kvstore.wire.pb import rpc_pb2
@@ -20,7 +19,7 @@ from kvstore.wire.pb import rpc_pb2
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatchOptions:
     start_revision: int = 0
-    """The first revision wanted; 0: what happens from now on."""
+    """The first revision to report; 0 for changes from now on."""
     previous: bool = False
     progress_notify: bool = False
     no_puts: bool = False
@@ -28,7 +27,7 @@ class WatchOptions:
 
 
 class WatchProgress:
-    """How far one watch has come, over all the streams that served it."""
+    """Tracks the position of one watch across the streams that serve it."""
 
     def __init__(self, keys: Keys, options: WatchOptions, reconnection: Reconnection) -> None:
         self.reconnection = reconnection
@@ -39,7 +38,7 @@ class WatchProgress:
         self._fragments: list[Event] = []
 
     def create_request(self) -> rpc_pb2.WatchRequest:
-        """Return the request that goes on, on a new stream, where the last one ended."""
+        """Return the request that resumes the watch on a new stream."""
         self.is_created = False
         self._fragments.clear()
         key, range_end = on_the_wire(self._keys)
@@ -58,29 +57,29 @@ class WatchProgress:
         return rpc_pb2.WatchRequest(create_request=create)
 
     def receive(self, response: rpc_pb2.WatchResponse) -> WatchBatch | None:
-        """Return the revisions that `response` completes, if any.
+        """Process a response and return the batch that it completes, if any.
 
         Raises:
-            Compacted: the history that the watch needs is gone; it cannot go on.
-            Unanswered: the token counts no more; tell `reconnection` of it, as of a broken stream.
-            WatchCanceled: the server ended it, and says why.
+            Compacted: the revisions that the watch needs have been compacted.
+            AttemptFailed: the token is stale. Report it to `reconnection` as a stream failure.
+            WatchCanceled: the server canceled the watch.
         """
         if response.canceled:
             if response.compact_revision:
                 raise Compacted(response.compact_revision)
-            # Servers judge a watch within its stream, and print a status into the reason. Before
-            # 3.6 etcd has one for a token that ran out and for a user who may not watch.
+            # Servers authorize a watch inside its stream and put the status in the cancel reason.
+            # Before 3.6, etcd reports an expired token as "permission denied".
             text = response.cancel_reason.rpartition(" desc = ")[2]
             is_stale = token_is_stale(text) or (
                 text == PermissionDenied.message and not self.reconnection.has_new_token
             )
             if is_stale and self.reconnection.may_renew_token:
-                raise Unanswered(Code.UNAUTHENTICATED, InvalidAuthToken.message)
+                raise AttemptFailed(Code.UNAUTHENTICATED, InvalidAuthToken.message)
             raise WatchCanceled(response.cancel_reason or "etcdserver: watch canceled")
         if response.created:
             self.is_created = True
             self.reconnection.opened()
-            # Now "from now on" has a revision. A later stream has to begin there, or changes
+            # Pin "from now on" to a revision. A later stream must resume there, or the changes
             # between the two streams would be lost.
             self.next_revision = self.next_revision or response.header.revision + 1
             return None
@@ -98,14 +97,14 @@ class WatchProgress:
 
 
 class UnreadEvents:
-    """The rest of the batch that a loop over events was reading; it outlives that loop."""
+    """Buffers the rest of a batch when the caller breaks out of a loop over events."""
 
     def __init__(self) -> None:
         self._batch: WatchBatch | None = None
         self._events: deque[Event] = deque()
 
     def events(self, batch: WatchBatch) -> Iterator[Event]:
-        """Yield the events of `batch`, and keep those that the caller does not ask for."""
+        """Yield the events of `batch`, keeping those that the caller does not consume."""
         self._batch, self._events = batch, deque(batch.events)
         while self._events:
             yield self._events.popleft()
@@ -124,4 +123,4 @@ PROGRESS_REQUEST = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRe
 WATCH_METHOD = "/etcdserverpb.Watch/Watch"
 
 REQUIRE_LEADER = ("hasleader", "true")
-"""Metadata: a member that lost its leader ends the stream, so that we move on to another one."""
+"""Metadata that makes a member without a leader close the stream, so the watch fails over."""

@@ -220,10 +220,10 @@ def health(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> 
 def _health(running: Session, name: str) -> tuple[str, str, str]:
     """Return the endpoint, how long it took, and what is wrong with it."""
     from kvstore.client import Get, calls
-    from kvstore.client.errors import Unanswered
+    from kvstore.client.errors import AttemptFailed
 
     connection = running.connection(name)
-    with contextlib.suppress(Unanswered):  # the request that follows reports it
+    with contextlib.suppress(AttemptFailed):  # the request that follows reports it
         connection.metadata(connection.rotation.current)  # a login takes long, on purpose
     started = time.monotonic()
     error = ""

@@ -11,7 +11,7 @@ import pytest
 from kvstore.base.errors import Code
 from kvstore.client.async_channel import AsyncChannel
 from kvstore.client.endpoints import Endpoint, Timing, Tls
-from kvstore.client.errors import Unanswered, was_never_sent
+from kvstore.client.errors import AttemptFailed, was_never_sent
 from kvstore.wire.http2 import frames
 from kvstore.wire.http2.header_encoder import HeaderEncoder
 
@@ -106,14 +106,14 @@ async def test_a_reader_is_let_go_when_its_stream_is_cancelled() -> None:
         stream.send(b"watch")
         await server.heard(b"watch")
         asyncio.get_running_loop().call_soon(stream.cancel)
-        with pytest.raises(Unanswered) as end:
+        with pytest.raises(AttemptFailed) as end:
             await stream.read()
         assert end.value.code is Code.CANCELLED
 
 
 async def test_a_server_that_is_silent_while_a_call_waits_is_given_up() -> None:
     async with connected() as (channel, server):
-        with pytest.raises(Unanswered, match="keepalive") as end:
+        with pytest.raises(AttemptFailed, match="keepalive") as end:
             await call(channel)
         assert end.value.code is Code.UNAVAILABLE
         assert not was_never_sent(end.value.code, end.value.text)
@@ -122,7 +122,7 @@ async def test_a_server_that_is_silent_while_a_call_waits_is_given_up() -> None:
 
 async def test_a_call_ends_when_its_time_is_up_and_the_server_knows() -> None:
     async with connected() as (channel, server):
-        with pytest.raises(Unanswered) as end:
+        with pytest.raises(AttemptFailed) as end:
             await call(channel, timeout_s=0.01)
         assert end.value.code is Code.DEADLINE_EXCEEDED
         await server.heard(frames.rst_stream_frame(1, frames.ErrorCode.CANCEL))
@@ -133,7 +133,7 @@ async def test_after_a_loss_the_next_call_has_a_new_connection() -> None:
         lost = asyncio.ensure_future(call(channel))
         await server.heard(b"ask")
         server.transport.abort()
-        with pytest.raises(Unanswered) as end:
+        with pytest.raises(AttemptFailed) as end:
             await lost
         assert not was_never_sent(end.value.code, end.value.text)
         server.writes.clear()
@@ -146,7 +146,7 @@ async def test_after_a_loss_the_next_call_has_a_new_connection() -> None:
 async def test_what_never_left_is_known_not_to_have_happened() -> None:
     async with connected() as (channel, _):
         pass
-    with pytest.raises(Unanswered) as end:
+    with pytest.raises(AttemptFailed) as end:
         await call(channel)
     assert was_never_sent(end.value.code, end.value.text)
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvstore.base.errors import Code, ProtocolError
-from kvstore.client.errors import Unanswered
+from kvstore.client.errors import AttemptFailed
 from kvstore.client.http2_calls import Http2Call, Http2Calls
 from kvstore.wire.http2 import frames
 from kvstore.wire.http2.errors import ErrorCode
@@ -158,7 +158,7 @@ def test_a_server_that_leaves_ends_what_it_has_not_looked_at_and_goes_on_with_th
     connection = opened()
     first, second = begun(connection), begun(connection)
     connection.receive_data(frames.goaway_frame(1, ErrorCode.NO_ERROR))
-    with pytest.raises(Unanswered, match="there is no connection available"):
+    with pytest.raises(AttemptFailed, match="there is no connection available"):
         second.reply()
     assert connection.is_closing
     connection.receive_data(BEGIN + frames.frame(frames.DATA, 0, 1, REPLY) + GOOD)
@@ -172,7 +172,7 @@ def test_what_comes_for_a_call_that_was_cancelled_is_dropped() -> None:
     call.cancel(Code.DEADLINE_EXCEEDED, "too late")
     assert list(sent(connection.data_to_send())) == [(frames.RST_STREAM, 0, b"\0\0\0\x08")]
     connection.receive_data(BEGIN + frames.frame(frames.DATA, 0, 1, REPLY) + GOOD)
-    with pytest.raises(Unanswered, match="too late"):
+    with pytest.raises(AttemptFailed, match="too late"):
         call.reply()
 
 
@@ -199,7 +199,7 @@ def test_what_comes_for_a_call_that_was_cancelled_is_dropped() -> None:
     ],
 )
 def test_what_is_no_reply_has_a_status(answer: bytes, code: Code, text: str) -> None:
-    with pytest.raises(Unanswered, match=text) as found:
+    with pytest.raises(AttemptFailed, match=text) as found:
         ended_by(answer).reply()
     assert found.value.code is code
 

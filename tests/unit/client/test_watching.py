@@ -4,7 +4,7 @@ import pytest
 
 from kvstore.base.errors import Compacted
 from kvstore.client.endpoints import Endpoint, Reconnection, Rotation
-from kvstore.client.errors import Unanswered, WatchCanceled
+from kvstore.client.errors import AttemptFailed, WatchCanceled
 from kvstore.client.watching import WatchOptions, WatchProgress
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
@@ -75,7 +75,7 @@ def test_a_refused_watch_is_tried_with_a_new_token_before_the_user_is_blamed() -
         canceled=True,
         cancel_reason="rpc error: code = PermissionDenied desc = etcdserver: permission denied",
     )
-    with pytest.raises(Unanswered) as stale:
+    with pytest.raises(AttemptFailed) as stale:
         progress.receive(refused)
     progress.reconnection.failed(stale.value.code, stale.value.text)
     assert progress.reconnection.needs_token

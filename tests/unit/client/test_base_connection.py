@@ -11,14 +11,14 @@ from kvstore.base.errors import Code, RequestRefused
 from kvstore.client import calls
 from kvstore.client.calls import Call
 from kvstore.client.endpoints import Credentials, Endpoint, Metadata, Timing
-from kvstore.client.errors import Unanswered
-from kvstore.client.exchanges import Exchanges, Reply, Result
+from kvstore.client.errors import AttemptFailed
+from kvstore.client.sync_base_connection import BaseConnection, Reply, Result
 from kvstore.wire.pb import rpc_pb2
 
 THREADS = 8
 
 
-class Server(Exchanges):
+class Server(BaseConnection):
     """A connection to a server that takes the newest of its tokens, and no other."""
 
     def __init__(self, credentials: Credentials) -> None:
@@ -49,7 +49,7 @@ class Server(Exchanges):
             )
         if metadata != self.valid:
             self.all_asked.wait()  # all were refused before one of them logs in again
-            raise Unanswered(Code.UNAUTHENTICATED, "etcdserver: invalid auth token")
+            raise AttemptFailed(Code.UNAUTHENTICATED, "etcdserver: invalid auth token")
         return call.reply_type()
 
     def pause(self, seconds: float) -> None:

@@ -1,4 +1,5 @@
-"""Sends a call, to several endpoints if needed, until there is a reply. Blocking."""
+# Generated from async_base_connection.py by tools/generate_sync_client.py; do not edit.
+"""Retries, failover and login for the blocking client, independent of the transport."""
 
 import threading
 from abc import ABC, abstractmethod
@@ -12,21 +13,21 @@ from kvstore.client import calls
 from kvstore.client.calls import Call
 from kvstore.client.endpoints import (
     Attempts,
+    ConnectionState,
     Credentials,
     Endpoint,
-    Identity,
     Metadata,
     Timing,
     Tls,
 )
-from kvstore.client.errors import Unanswered, authentication_is_off
+from kvstore.client.errors import AttemptFailed, authentication_is_off
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
 
 
-class Exchanges(Identity, ABC):
-    """The choice between endpoints, and the token; how a call is sent is left to a subclass."""
+class BaseConnection(ConnectionState, ABC):
+    """Chooses endpoints and manages the auth token. Subclasses implement the transport."""
 
     def __init__(
         self,
@@ -38,7 +39,7 @@ class Exchanges(Identity, ABC):
         clock: Clock,
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
-        self._logging_in = threading.Lock()
+        self._login_lock = threading.Lock()
 
     @abstractmethod
     def send(
@@ -48,18 +49,18 @@ class Exchanges(Identity, ABC):
         timeout_s: float,
         metadata: Metadata = (),
     ) -> Reply:
-        """Send `call` once, to `endpoint`.
+        """Send `call` to `endpoint` once.
 
         Raises:
-            Unanswered: it has another status than OK.
+            AttemptFailed: the status is not OK.
         """
 
     @abstractmethod
     def pause(self, seconds: float) -> None:
-        """Wait before the next attempt."""
+        """Sleep before the next attempt."""
 
     def exchange(self, call: Call[Reply, Result], timeout_s: float) -> Reply:
-        """Carry one call to its reply.
+        """Send `call`, with retries and failover, and return its response.
 
         Raises:
             RpcError: see `kvstore.client.errors`.
@@ -69,7 +70,7 @@ class Exchanges(Identity, ABC):
         while True:
             try:
                 return self._attempt(call, attempts)
-            except Unanswered as failure:
+            except AttemptFailed as failure:
                 self.pause(attempts.failed(failure.code, failure.text, now=now()))
 
     def _attempt(self, call: Call[Reply, Result], attempts: Attempts) -> Reply:
@@ -82,29 +83,29 @@ class Exchanges(Identity, ABC):
         return self.send(call, attempts.endpoint, remaining_s, metadata)
 
     def metadata(self, endpoint: Endpoint, for_login: Metadata = ()) -> Metadata:
-        """Return what identifies us; logs in first if it must, in `timing.timeout_s` at most.
+        """Return the auth metadata, logging in first (within `timing.timeout_s`) if necessary.
 
         Raises:
-            Unanswered: that was refused, or failed.
+            AttemptFailed: the login failed or was refused.
         """
         if self._credentials is None or self._token:
             return self._token
-        # One login serves all waiting calls: checking a password takes servers long, on purpose.
+        # Concurrent calls share one login, because password hashing is deliberately slow.
         began = self.clock.monotonic()
-        is_alone = self._logging_in.acquire(timeout=self.timing.timeout_s)
+        has_lock = self._login_lock.acquire(timeout=self.timing.timeout_s)
         left_s = self.timing.timeout_s - (self.clock.monotonic() - began)
         try:
             return self._token or self._log_in(endpoint, max(left_s, 0.001), for_login)
         finally:
-            if is_alone:
-                self._logging_in.release()
+            if has_lock:
+                self._login_lock.release()
 
     def _log_in(self, endpoint: Endpoint, timeout_s: float, metadata: Metadata) -> Metadata:
         assert self._credentials is not None
         call = calls.authenticate(*self._credentials)
         try:
             token = call.decode(self.send(call, endpoint, timeout_s, metadata))
-        except Unanswered as failure:
+        except AttemptFailed as failure:
             if not authentication_is_off(failure.text):
                 raise
             return ()

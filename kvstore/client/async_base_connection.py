@@ -1,0 +1,115 @@
+"""Retries, failover and login for the asyncio client, independent of the transport."""
+
+import asyncio
+import contextlib
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from typing import TypeVar
+
+from google.protobuf.message import Message
+
+from kvstore.base.clock import Clock
+from kvstore.client import calls
+from kvstore.client.calls import Call
+from kvstore.client.endpoints import (
+    Attempts,
+    ConnectionState,
+    Credentials,
+    Endpoint,
+    Metadata,
+    Timing,
+    Tls,
+)
+from kvstore.client.errors import AttemptFailed, authentication_is_off
+
+Reply = TypeVar("Reply", bound=Message)
+Result = TypeVar("Result")
+
+
+class AsyncBaseConnection(ConnectionState, ABC):
+    """Chooses endpoints and manages the auth token. Subclasses implement the transport."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        *,
+        tls: Tls | None,
+        credentials: Credentials,
+        timing: Timing,
+        clock: Clock,
+    ) -> None:
+        super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
+        self._login_lock = asyncio.Lock()
+
+    @abstractmethod
+    async def send(
+        self,
+        call: Call[Reply, Result],
+        endpoint: Endpoint,
+        timeout_s: float,
+        metadata: Metadata = (),
+    ) -> Reply:
+        """Send `call` to `endpoint` once.
+
+        Raises:
+            AttemptFailed: the status is not OK.
+        """
+
+    @abstractmethod
+    async def pause(self, seconds: float) -> None:
+        """Sleep before the next attempt."""
+
+    async def exchange(self, call: Call[Reply, Result], timeout_s: float) -> Reply:
+        """Send `call`, with retries and failover, and return its response.
+
+        Raises:
+            RpcError: see `kvstore.client.errors`.
+        """
+        now = self.clock.monotonic
+        attempts = Attempts(call.effect, self.rotation, now=now(), timeout_s=timeout_s)
+        while True:
+            try:
+                return await self._attempt(call, attempts)
+            except AttemptFailed as failure:
+                await self.pause(attempts.failed(failure.code, failure.text, now=now()))
+
+    async def _attempt(self, call: Call[Reply, Result], attempts: Attempts) -> Reply:
+        if attempts.needs_token:
+            attempts.needs_token = False
+            self.forget_token(attempts.metadata)
+        attempts.metadata = await self.metadata(attempts.endpoint, attempts.extra_metadata)
+        remaining_s = attempts.remaining_s(self.clock.monotonic())
+        metadata = attempts.metadata + attempts.extra_metadata
+        return await self.send(call, attempts.endpoint, remaining_s, metadata)
+
+    async def metadata(self, endpoint: Endpoint, for_login: Metadata = ()) -> Metadata:
+        """Return the auth metadata, logging in first (within `timing.timeout_s`) if necessary.
+
+        Raises:
+            AttemptFailed: the login failed or was refused.
+        """
+        if self._credentials is None or self._token:
+            return self._token
+        # Concurrent calls share one login, because password hashing is deliberately slow.
+        began = self.clock.monotonic()
+        has_lock = False
+        with contextlib.suppress(TimeoutError):
+            has_lock = await asyncio.wait_for(self._login_lock.acquire(), self.timing.timeout_s)
+        left_s = self.timing.timeout_s - (self.clock.monotonic() - began)
+        try:
+            return self._token or await self._log_in(endpoint, max(left_s, 0.001), for_login)
+        finally:
+            if has_lock:
+                self._login_lock.release()
+
+    async def _log_in(self, endpoint: Endpoint, timeout_s: float, metadata: Metadata) -> Metadata:
+        assert self._credentials is not None
+        call = calls.authenticate(*self._credentials)
+        try:
+            token = call.decode(await self.send(call, endpoint, timeout_s, metadata))
+        except AttemptFailed as failure:
+            if not authentication_is_off(failure.text):
+                raise
+            return ()
+        self._token = (("token", token),)
+        return self._token
