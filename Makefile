@@ -32,7 +32,7 @@ COMPILE := true
 CHOSEN :=
 endif
 
-.PHONY: help cluster compiled wheel test check fix proto interop conformance bench bench-full sim sim-soak chaos mutants power-cuts small-disks upgrade clean
+.PHONY: help cluster compiled wheel test check fix generate proto interop conformance bench bench-full sim sim-soak chaos mutants power-cuts small-disks upgrade clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -70,11 +70,15 @@ check: $(READY) ## Format, lint, types, layers, generated code, compilable
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
 	@$(BIN)/python tools/generate_proto.py --check
+	@$(BIN)/python tools/generate_sync_client.py --check
 	@$(BIN)/python tools/compile_modules.py --check
 
 fix: $(READY) ## Format, and mend what the linter can mend
 	@$(BIN)/ruff check --fix --exit-zero
 	@$(BIN)/ruff format
+
+generate: proto ## Regenerate all generated code: protobuf and the blocking client
+	@$(BIN)/python tools/generate_sync_client.py
 
 proto: $(READY) ## Generate kvstore/wire/pb from proto/
 	@$(BIN)/python tools/generate_proto.py

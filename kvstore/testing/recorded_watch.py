@@ -14,7 +14,7 @@ from kvstore.check import Event, Recorder, ResponseKind, Watch, WatchResponse
 from kvstore.check.json_value import Fields
 from kvstore.client import EVERYTHING, Keys, Timing
 from kvstore.client.endpoints import Metadata
-from kvstore.client.errors import Unanswered
+from kvstore.client.errors import AttemptFailed
 from kvstore.client.keys import on_the_wire
 from kvstore.client.sync_connection import Connection
 from kvstore.client.watching import PROGRESS_REQUEST, REQUIRE_LEADER, WATCH_METHOD
@@ -103,7 +103,7 @@ class RecordedWatch:
             self._is_closed.wait(away_s)
             try:
                 self._watch_once()
-            except (grpc.RpcError, Unanswered):
+            except (grpc.RpcError, AttemptFailed):
                 self._connection.forget_token(self._identity)  # the token may have been refused
                 self._is_closed.wait(_PAUSE_S)
             except ValueError:  # grpcio's, of a channel that was closed

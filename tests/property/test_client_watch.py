@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from kvstore.base.errors import Code
 from kvstore.client.endpoints import TOKEN_RENEWALS_MAX, Endpoint, Reconnection, Rotation
-from kvstore.client.errors import Unanswered, WatchCanceled
+from kvstore.client.errors import AttemptFailed, WatchCanceled
 from kvstore.client.watching import WatchOptions, WatchProgress
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
@@ -100,7 +100,7 @@ def test_a_watch_delivers_every_event_once_whatever_happens_to_its_streams(
                 batch = watch.receive(rpc_pb2.WatchResponse.FromString(data))
                 first = first or watch.next_revision  # "from now on" begins when it is created
                 seen += [(e.kv.mod_revision, e.kv.key) for e in batch.events] if batch else []
-        except Unanswered as refusal:
+        except AttemptFailed as refusal:
             end = (refusal.code, refusal.text)
         assert 0.0 <= watch.reconnection.failed(*end) <= 1.0
     assert seen == [
@@ -120,7 +120,7 @@ def refused_until_it_ends(watch: WatchProgress, reason: str) -> tuple[int, str]:
             watch.receive(refusal)
         except WatchCanceled as end:
             return count, end.reason
-        except Unanswered as failure:
+        except AttemptFailed as failure:
             watch.reconnection.failed(failure.code, failure.text)
         assert watch.reconnection.needs_token
     pytest.fail("it never ends")
