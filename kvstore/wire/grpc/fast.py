@@ -15,7 +15,7 @@ class FastDispatcher(Dispatcher):
         super().prepare(head)
         rpc = head.route
         if type(rpc) is Rpc and type(rpc.route) is UnaryRoute:
-            head.serve_whole = self.whole
+            head.serve_batch = self.whole
             head.only_reads = rpc.route.only_reads
 
     def whole(self, head: RequestHead, streams: list[Stream], bodies: list[bytes]) -> None:

@@ -15,8 +15,6 @@ PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 """The connection preface that every client sends first (RFC 9113 §3.4)."""
 
 FRAME_HEAD_BYTES: Final = 9
-FRAME_START_BYTES: Final = 5
-"""The length, type and flags in a frame header; the stream id follows them."""
 FRAME_BYTES_MAX: Final = 16_384
 """The largest payload we accept: the protocol's default, never raised by our SETTINGS."""
 WINDOW_MAX: Final = 2**31 - 1

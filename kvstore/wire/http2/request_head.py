@@ -25,7 +25,7 @@ class RequestHead:
         "path",
         "route",
         "scheme",
-        "serve_whole",
+        "serve_batch",
     )
 
     def __init__(self, pseudo: list[str | None], headers: dict[str, str]) -> None:
@@ -37,7 +37,7 @@ class RequestHead:
         self.headers = headers
         self.content_length = _content_length(headers)
         self.route: object = None
-        self.serve_whole: Callable[..., None] | None = None
+        self.serve_batch: Callable[..., None] | None = None
         self.only_reads = False
 
 
