@@ -135,8 +135,8 @@ class AccessControl:
         """
         store = self.store
         if store.is_enabled:
-            asked = KeyRange.single(keys.start) if keys.is_empty else keys
-            store.check(self.identity(caller), Access.READ, asked)
+            checked = KeyRange.single(keys.start) if keys.is_empty else keys
+            store.check(self.identity(caller), Access.READ, checked)
 
     def check_txn(self, caller: Caller, request: rpc_pb2.TxnRequest) -> None:
         """Authorize a read-only transaction, which does not go through the log."""
@@ -187,7 +187,7 @@ class AccessControl:
 
         def opened(call: StreamCall) -> StreamHandler:
             if self.must_wait(call.metadata):
-                return _UnknownCaller(call, self, open_checked)
+                return _PendingStream(call, self, open_checked)
             return open_checked(call)
 
         def open_checked(call: StreamCall) -> StreamHandler:
@@ -208,7 +208,7 @@ def _token_of(metadata: Mapping[str, str]) -> str | None:
     return None if token is None else token.removeprefix(_BEARER)
 
 
-class _Nobody:
+class _IgnoredStream:
     """Discards further messages of a rejected stream."""
 
     def message_received(self, message: bytes) -> None:
@@ -224,11 +224,11 @@ class _Nobody:
         pass
 
 
-IGNORED_STREAM: Final = _Nobody()
+IGNORED_STREAM: Final = _IgnoredStream()
 _MESSAGES_HELD_MAX: Final = 64
 
 
-class _UnknownCaller:
+class _PendingStream:
     """Buffers a stream's messages until this member has applied the client's token."""
 
     def __init__(

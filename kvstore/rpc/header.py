@@ -25,7 +25,7 @@ class ResponseHeaders:
     def field(self, revision: int, term: int) -> bytes:
         """Return field 1 of a response, tag and length included (rpc.proto ResponseHeader)."""
         if term != self._term:
-            self._know(term)
+            self._set_term(term)
         if revision != self._revision:
             content = b"%b%b%b" % (self._identity, varint_field(3, revision), self._term_field)
             self._revision, self._field = revision, message_field(1, content)
@@ -34,7 +34,7 @@ class ResponseHeaders:
     def fields(self, revisions: Sequence[int], term: int) -> list[bytes]:
         """Return `field` for each of `revisions`, which must be positive and ascending."""
         if term != self._term:
-            self._know(term)
+            self._set_term(term)
         varints = encode_varints(revisions)
         size = len(varints[0])
         if len(varints[-1]) != size:
@@ -46,7 +46,7 @@ class ResponseHeaders:
         end = self._term_field
         return [start + varint + end for varint in varints]
 
-    def _know(self, term: int) -> None:
+    def _set_term(self, term: int) -> None:
         self._term = term
         self._term_field = varint_field(4, term)
         self._revision = _NONE

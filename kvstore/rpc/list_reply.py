@@ -18,7 +18,7 @@ from kvstore.member import Member
 from kvstore.mvcc import ReadView
 from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.slow_clients import LOOK_INTERVAL_S, NotRead, Patience
+from kvstore.rpc.slow_clients import STALL_CHECK_INTERVAL_S, ClientStalled, StallDetector
 from kvstore.rpc.step_queue import StepQueue
 from kvstore.rpc.steps import run_step, step_later
 from kvstore.wire.http import Body
@@ -89,7 +89,7 @@ class ListReplies:
         self._keyspace = member.keyspace
         self._headers = headers
         self._queue = queue
-        self._of_last_write: _PinnedView | None = None
+        self._last_write_view: _PinnedView | None = None
 
     def read(
         self, call: UnaryCall, authorize: Callable[[], None], read: Read, short_slices: int
@@ -164,7 +164,7 @@ class ListReplies:
         _LongReply(self._member, self._headers, self._queue, call, pinned).begin(read)
 
     def _pin_for_write(self) -> _PinnedView:
-        last, current = self._of_last_write, self._keyspace.view()
+        last, current = self._last_write_view, self._keyspace.view()
         if (
             last is not None
             and last.users > 0
@@ -175,7 +175,7 @@ class ListReplies:
             return last
         if self._keyspace.readers >= WRITE_READERS_MAX:
             raise ResponseDropped
-        self._of_last_write = pinned = _PinnedView(self._member, self._queue, is_for_read=False)
+        self._last_write_view = pinned = _PinnedView(self._member, self._queue, is_for_read=False)
         return pinned
 
 
@@ -220,8 +220,8 @@ class _LongReply:
         self._pieces: Generator[bytes, None, None] | None = None
         self._body: Body | None = None
         self._is_waiting = False
-        self._patience = Patience(member)
-        self._is_watched = False
+        self._stall_detector = StallDetector(member)
+        self._is_check_scheduled = False
         # The low-water mark at which the wire layer calls `drained`.
         self._unsent_bytes_max = member.config.limits.watch_unsent_bytes_max // 4
 
@@ -282,23 +282,25 @@ class _LongReply:
             body.write(piece)
         if body.unsent_bytes > self._unsent_bytes_max:
             self._is_waiting = True
-            self._watch()
+            self._schedule_stall_check()
         else:
             self._queue.soon(self._send, self._fail)
 
-    def _watch(self) -> None:
+    def _schedule_stall_check(self) -> None:
         """Schedule a check that the blocked client is still reading."""
-        if not self._is_watched:
-            self._is_watched = True
-            step_later(self._member.scheduler, LOOK_INTERVAL_S, self._look, self._fail)
+        if not self._is_check_scheduled:
+            self._is_check_scheduled = True
+            step_later(
+                self._member.scheduler, STALL_CHECK_INTERVAL_S, self._check_stall, self._fail
+            )
 
-    def _look(self) -> None:
-        self._is_watched = False
+    def _check_stall(self) -> None:
+        self._is_check_scheduled = False
         if self._body is None or not self._is_waiting:
             return
-        if self._patience.is_over(self._body.unsent_bytes):
-            raise NotRead
-        self._watch()
+        if self._stall_detector.has_timed_out(self._body.unsent_bytes):
+            raise ClientStalled
+        self._schedule_stall_check()
 
     # --- `BodyEvents`
 

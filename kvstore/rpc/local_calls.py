@@ -62,12 +62,12 @@ class LocalCalls:
         method = self._methods[path]
         assert isinstance(method, UnaryMethod)
 
-        def answered(message: bytes | RpcError) -> None:
+        def finished(message: bytes | RpcError) -> None:
             tell_request(
                 done, message if isinstance(message, RpcError) else reply.FromString(message)
             )
 
-        method.handle(_UnaryCall(client, answered), request.SerializeToString())
+        method.handle(_UnaryCall(client, finished), request.SerializeToString())
 
     def stream(
         self,
@@ -97,9 +97,9 @@ class _UnaryCall:
 
     timeout_s: float | None = None
 
-    def __init__(self, client: Client, answered: Callable[[bytes | RpcError], None]) -> None:
+    def __init__(self, client: Client, done: Callable[[bytes | RpcError], None]) -> None:
         self._client = client
-        self._answered: Callable[[bytes | RpcError], None] | None = answered
+        self._done: Callable[[bytes | RpcError], None] | None = done
 
     @property
     def metadata(self) -> Mapping[str, str]:
@@ -112,21 +112,21 @@ class _UnaryCall:
     @property
     def is_open(self) -> bool:
         # Stays open even if the client has left, because work done for it may need undoing.
-        return self._answered is not None
+        return self._done is not None
 
     def reply(self, message: bytes) -> None:
-        self._answer(message)
+        self._complete(message)
 
     def begin(self, message_bytes: int, events: BodyEvents) -> Body:
         return WholeReply(self.reply)
 
     def fail(self, code: int, text: str) -> None:
-        self._answer(CallFailed(code, text))
+        self._complete(CallFailed(code, text))
 
-    def _answer(self, answer: bytes | RpcError) -> None:
-        answered, self._answered = self._answered, None
-        if answered is not None:
-            answered(answer)
+    def _complete(self, result: bytes | RpcError) -> None:
+        done, self._done = self._done, None
+        if done is not None:
+            done(result)
 
 
 class _StreamCall:

@@ -31,7 +31,7 @@ _Request = TypeVar("_Request", bound=Message)
 Handler = Callable[[UnaryCall, bytes], None]
 
 
-class Gatekeeper(Protocol):
+class MemberStatus(Protocol):
     """The member state that the pipeline's checks depend on."""
 
     @property
@@ -43,7 +43,7 @@ class Gatekeeper(Protocol):
 class Pipeline:
     """Wraps handlers in the checks that all RPCs share, like gRPC interceptors."""
 
-    def __init__(self, member: Gatekeeper, access: AccessControl | None = None) -> None:
+    def __init__(self, member: MemberStatus, access: AccessControl | None = None) -> None:
         """Without `access`, callers are not authenticated."""
         self._member = member
         self._access = access

@@ -5,17 +5,17 @@ from typing import Final
 from kvstore.base.errors import Code, RequestRefused
 from kvstore.member import Member
 
-LOOK_INTERVAL_S: Final = 10.0
+STALL_CHECK_INTERVAL_S: Final = 10.0
 
 
-class NotRead(RequestRefused):
+class ClientStalled(RequestRefused):
     """The client has stopped reading its response."""
 
     code = Code.DEADLINE_EXCEEDED
     message = "the client stopped reading the response for too long; retry the request"
 
 
-class Patience:
+class StallDetector:
     """Distinguishes a client that has stopped reading from one that reads slowly.
 
     An open view prevents LMDB from reusing freed pages, so it must not stay open indefinitely.
@@ -27,7 +27,7 @@ class Patience:
         self._unsent_bytes = -1
         self._since = 0.0
 
-    def is_over(self, unsent_bytes: int) -> bool:
+    def has_timed_out(self, unsent_bytes: int) -> bool:
         """Whether `unsent_bytes` has not changed for too long; call it only while not sending."""
         now = self._clock.monotonic()
         if unsent_bytes != self._unsent_bytes:

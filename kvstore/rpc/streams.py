@@ -5,7 +5,7 @@ from collections.abc import Callable
 from kvstore.base.errors import NoLeader, RpcError, Stopped
 from kvstore.member.guarded import tell_request
 from kvstore.rpc.call import StreamCall
-from kvstore.rpc.pipeline import Gatekeeper, Pipeline
+from kvstore.rpc.pipeline import MemberStatus, Pipeline
 
 _ELECTIONS_WITHOUT_LEADER = 3
 
@@ -24,7 +24,7 @@ class StreamRegistry:
     """The open streams of one member; implements `RegisterStream`."""
 
     def __init__(
-        self, member: Gatekeeper, pipeline: Pipeline, *, election_timeout_s: float
+        self, member: MemberStatus, pipeline: Pipeline, *, election_timeout_s: float
     ) -> None:
         self._member = member
         self._pipeline = pipeline

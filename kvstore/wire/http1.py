@@ -72,7 +72,7 @@ class Http1Connection:
         self._websocket: WebSocketConnection | None = None
         self._request: h11.Request | None = None
         self._body = bytearray()
-        self._quiet_since: float | None = None
+        self._idle_since: float | None = None
         """When the client last sent data; None while it is waiting for a response."""
         self._is_serving = False
         self._is_reading = False
@@ -106,7 +106,7 @@ class Http1Connection:
 
         As in Go, EOF aborts a streaming response. Otherwise a watch on idle keys would never close.
         """
-        self._quiet_since = now
+        self._idle_since = now
         if self.is_closing:
             return
         is_streamed = self._exchange is not None and self._exchange.is_streamed
@@ -124,10 +124,10 @@ class Http1Connection:
         if self._websocket is not None:
             self._websocket.tick(now, stalled_timeout_s=stalled_timeout_s)
         elif self._is_serving:
-            self._quiet_since = None
-        elif self._quiet_since is None:
-            self._quiet_since = now
-        elif now - self._quiet_since >= (
+            self._idle_since = None
+        elif self._idle_since is None:
+            self._idle_since = now
+        elif now - self._idle_since >= (
             idle_timeout_s if self._request is None else stalled_timeout_s
         ):
             self.close()
@@ -197,13 +197,13 @@ class Http1Connection:
                 if event is h11.NEED_DATA or event is h11.PAUSED:
                     self._unread_bytes = 0
                     return
-                self._take_event(event)
+                self._handle_event(event)
         except h11.RemoteProtocolError as error:
             self._refuse(error.error_status_hint)
         finally:
             self._is_reading = False
 
-    def _take_event(self, event: object) -> None:
+    def _handle_event(self, event: object) -> None:
         if isinstance(event, h11.Request):
             self.is_ready = True
             self._request = event
@@ -212,7 +212,7 @@ class Http1Connection:
         elif isinstance(event, h11.Data):
             self._body += event.data
             if len(self._body) > self._body_bytes_max:
-                self._answer(TOO_LARGE, must_close=True)
+                self._send_response(TOO_LARGE, must_close=True)
         elif isinstance(event, h11.EndOfMessage):
             assert self._request is not None
             headers: dict[str, str] = {}
@@ -265,7 +265,7 @@ class Http1Connection:
         """Send a complete response to the current request."""
         if self.is_closing:
             return
-        self._answer(response, must_close=self._is_draining)
+        self._send_response(response, must_close=self._is_draining)
         self._served()
 
     def begin(self, head: HttpResponse) -> None:
@@ -299,7 +299,7 @@ class Http1Connection:
         else:
             self.close()
 
-    def _answer(self, response: HttpResponse, *, must_close: bool) -> None:
+    def _send_response(self, response: HttpResponse, *, must_close: bool) -> None:
         headers = [*response.header_fields(), ("content-length", str(len(response.body)))]
         if must_close:
             headers.append(("connection", "close"))
@@ -341,13 +341,13 @@ class _Exchange:
 
     def __init__(self, connection: Http1Connection) -> None:
         self._connection = connection
-        self._is_answered = False
+        self._has_responded = False
         self._is_lost = False
         self._events: BodyEvents | None = None
 
     @property
     def is_open(self) -> bool:
-        return not self._is_answered and not self._is_lost
+        return not self._has_responded and not self._is_lost
 
     @property
     def is_streamed(self) -> bool:
@@ -356,12 +356,12 @@ class _Exchange:
 
     def __call__(self, response: HttpResponse) -> None:
         if self.is_open:
-            self._is_answered = True
+            self._has_responded = True
             self._connection.respond(response)
 
     def begin(self, head: HttpResponse, events: BodyEvents) -> "_Exchange":
-        assert not self._is_answered
-        self._is_answered = True
+        assert not self._has_responded
+        self._has_responded = True
         self._events = events
         self._connection.begin(head)
         return self

@@ -1,4 +1,4 @@
-"""A store with users, roles, keys and leases, made alike on a real etcd and on ours."""
+"""Sets up identical users, roles, keys and leases on etcd and on our server."""
 
 from google.protobuf.message import Message
 
@@ -35,7 +35,7 @@ def auth(rpc: AnyRpc, name: str, request: Message, metadata: Metadata = ()) -> A
 
 
 def build(rpc: AnyRpc) -> None:
-    """Make the users, the roles, keys and leases; authentication stays off."""
+    """Create the users, roles, keys and leases, leaving authentication disabled."""
     for role, permissions in ROLES.items():
         _ok(auth(rpc, "RoleAdd", rpc_pb2.AuthRoleAddRequest(name=role)))
         for kind, key, end in permissions:
@@ -56,12 +56,12 @@ def build(rpc: AnyRpc) -> None:
 
 
 def enable(rpc: AnyRpc) -> None:
-    """Switch authentication on."""
+    """Enable authentication."""
     _ok(auth(rpc, "AuthEnable", rpc_pb2.AuthEnableRequest()))
 
 
 def token(rpc: AnyRpc, user: str, password: str = PASSWORD) -> Metadata:
-    """Log in; return the metadata that says so."""
+    """Log in and return the metadata that carries the token."""
     request = rpc_pb2.AuthenticateRequest(name=user, password=password)
     answer = auth(rpc, "Authenticate", request)
     assert isinstance(answer.message, rpc_pb2.AuthenticateResponse), answer

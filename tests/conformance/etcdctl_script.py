@@ -1,4 +1,4 @@
-"""A script for etcdctl, as data, and the masks for what no two clusters share in its output."""
+"""An etcdctl script as data, and masks for the cluster-specific parts of its output."""
 
 import re
 from dataclasses import dataclass
@@ -11,11 +11,11 @@ class Step:
     words: tuple[str, ...]
     stdin: str | None = None
     lines: int | None = None
-    """Set for a command that never ends: it is interrupted after this many lines of output."""
+    """Set for a command that never exits: it is interrupted after this many lines of output."""
 
 
 def step(command: str, stdin: str | None = None, lines: int | None = None) -> Step:
-    """A step from words separated by spaces."""
+    """Build a step from a space-separated command line."""
     return Step(tuple(command.split()), stdin, lines)
 
 
@@ -51,7 +51,7 @@ SCRIPT: tuple[Step, ...] = (
     step("txn -w json", stdin='version("nothing") > "5"\n\n\nget c\n\n'),
     step("txn", stdin='mod("a") > "0"\ncreate("a") > "0"\n\nput a 4\nput a 5\n\n\n'),
     *(step(f"endpoint hashkv -w {form}") for form in ("simple", "table")),
-    step("lease grant 300"),  # its id is random, and part of hashes from here on
+    step("lease grant 300"),  # its random id affects all later hashes
     step("put leased v --lease {lease}"),
     step("lease timetolive {lease} --keys"),
     step("lease keep-alive --once {lease}"),
@@ -96,11 +96,11 @@ _MASKS: tuple[tuple[re.Pattern[str], str], ...] = (
 
 
 def masked(step: Step, output: str) -> str:
-    """The output with every id, address, time, version and size replaced."""
+    """Return the output with every id, address, time, version and size masked."""
     for pattern, replacement in _MASKS:
         output = pattern.sub(replacement, output)
     if step.words[:2] == ("endpoint", "status"):
-        # Leader or not, and the numbers of the log, follow from who was elected.
+        # The leader flag and the Raft indexes depend on the election.
         output = re.sub(r"\b(true|false|\d+)\b", "_", output)
     if step.words[:2] == ("member", "list"):
         output = _members_by_name(output)
@@ -108,7 +108,7 @@ def masked(step: Step, output: str) -> str:
 
 
 def _members_by_name(output: str) -> str:
-    """Members are listed by their ids, which follow from ports: order lines by what is left."""
+    """Sort masked member lines; they were ordered by id, which depends on ports."""
     if output.startswith("{"):
         members = sorted(re.findall(r'\{"ID".*?\}', output))
         return "\n".join(members)

@@ -1,4 +1,4 @@
-"""A script of `etcdctl_script` run by a program that takes etcdctl's command line."""
+"""Runs an `etcdctl_script` with any binary that accepts etcdctl's command line."""
 
 import re
 import signal
@@ -19,9 +19,9 @@ def transcript(
     script: Sequence[Step],
     zygote: CtlZygote | None = None,
 ) -> list[tuple[str, int, str]]:
-    """Every command of the script with its exit code and its masked output.
+    """Return every command of the script with its exit code and masked output.
 
-    `zygote` runs what ends by itself, in place of `command`, which is kvstorectl.
+    If `command` is kvstorectl, `zygote` can run the commands that exit on their own instead.
     """
     lease = "0"
     lines = []
@@ -39,7 +39,7 @@ def transcript(
 
 
 def run(step: Step, words: list[str]) -> tuple[int, str]:
-    """The exit code, and standard output followed by standard error."""
+    """Run a step; return its exit code, and its standard output followed by standard error."""
     if step.lines is None:
         done = subprocess.run(
             words,

@@ -1,7 +1,8 @@
-"""Requests that nobody would write by hand, answered as the real etcd answered them.
+"""Fuzzed requests get the same responses as from etcd.
 
-What etcd 3.7.4 said is recorded, so that two thousand of them take seconds. To ask a real one, run
-`python -m tests.conformance.any_request`. After a change of the generator record again:
+The responses of etcd 3.7.4 are recorded, so two thousand requests take seconds. To compare with a
+live etcd, run `python -m tests.conformance.any_request`. After changing the generator, record
+again:
 
     python -c 'from tests.conformance.test_any_request import record; record("/path/to/etcd")'
 """
@@ -27,7 +28,7 @@ RECORDED = Path(__file__).parent / "recorded" / "any_request_3_7_4.json.gz"
 
 
 def answered(program: Program) -> Iterator[tuple[str, Request, tuple[str, str]]]:
-    """Ask a store of its own; yield where each request stands, and what became of it."""
+    """Run the requests on a fresh server; yield each one's position, request and outcome."""
     with ClusterProcess(program, flags=FLAGS) as cluster:
         server = Server(cluster.endpoints[0])
         for seed in series("recorded", COUNT):
@@ -42,7 +43,7 @@ def digest(request: Request) -> int:
 
 
 def record(etcd: str) -> None:
-    """Write down what a real etcd answers."""
+    """Record the responses of a real etcd."""
     rows = [
         [where, digest(request), *decision]
         for where, request, decision in answered(Program("etcd", (etcd,)))
@@ -50,7 +51,7 @@ def record(etcd: str) -> None:
     RECORDED.write_bytes(gzip.compress(json.dumps(rows).encode(), mtime=0))
 
 
-def test_any_request_is_answered_as_by_etcd_3_7(candidate: Program) -> None:
+def test_any_request_gets_the_same_response_as_from_etcd_3_7(candidate: Program) -> None:
     rows = json.loads(gzip.decompress(RECORDED.read_bytes()))
     assert len(rows) == COUNT
     differing = []

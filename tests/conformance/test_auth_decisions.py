@@ -1,4 +1,4 @@
-"""Every rpc, asked by everybody, with authentication on: may they, as the real etcd decides?"""
+"""With authentication enabled, every RPC is authorized for every caller as in etcd."""
 
 import json
 import os
@@ -25,10 +25,10 @@ pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 
 Decision = tuple[str, str]
 Table = dict[tuple[str, str, str], Decision]
-"""(who, rpc, what) -> (code, text)."""
+"""Maps (caller, RPC, case) to (code, message)."""
 
 RECORDED = Path(__file__).parent / "recorded" / "auth_decisions_3_7_4.json"
-"""What etcd 3.7.4 decided; `make interop` asks it again."""
+"""The recorded decisions of etcd 3.7.4; `make interop` verifies them."""
 IDENTITIES = ("nothing", "bad token", "nobody", "reader", "writer", "stranger", "both", "root")
 
 _put = rpc_pb2.PutRequest
@@ -42,7 +42,7 @@ def _compare(key: bytes) -> rpc_pb2.Compare:
 
 
 def _txn(*success: rpc_pb2.RequestOp, compare: bytes = b"k1") -> rpc_pb2.TxnRequest:
-    """A transaction whose compare fails: what could have been done counts all the same."""
+    """Build a transaction whose compare fails; its unused branch needs permission all the same."""
     return rpc_pb2.TxnRequest(compare=[_compare(compare)], success=success)
 
 
@@ -212,7 +212,7 @@ QUESTIONS: dict[str, dict[str, Message]] = {
     "Auth/AuthEnable": {"again": rpc_pb2.AuthEnableRequest()},
 }
 LAST = {"Auth/AuthDisable": {"": rpc_pb2.AuthDisableRequest()}}
-"""Asked last, by root last of all."""
+"""These run last, and root runs them after all other callers."""
 LOCKS: dict[str, dict[str, Message]] = {
     "v3lockpb.Lock/Lock": {
         "k": v3lock_pb2.LockRequest(name=b"k", lease=LEASE_OF_K),
@@ -243,7 +243,7 @@ LOCKS: dict[str, dict[str, Message]] = {
 
 
 def table(endpoint: str) -> Table:
-    """Ask everything of one member, in a store made for it."""
+    """Run every case against one member, in a store set up for it."""
     rpc = AnyRpc(endpoint)
     try:
         build(rpc)
@@ -273,11 +273,11 @@ def _metadata(rpc: AnyRpc, identity: str) -> Metadata:
     return token(rpc, identity)
 
 
-def test_every_rpc_of_the_reference_is_asked_for() -> None:
+def test_every_rpc_of_the_reference_is_covered() -> None:
     assert {_path(name) for name in (*QUESTIONS, *LOCKS, *LAST)} == METHODS.keys()
 
 
-def test_everybody_may_do_what_etcd_3_7_lets_them(candidate: Program) -> None:
+def test_authorization_matches_etcd_3_7(candidate: Program) -> None:
     recorded = load(RECORDED)
     ours = decided_by(candidate)
 
@@ -296,7 +296,7 @@ def test_the_recorded_decisions_are_those_of_the_real_etcd(reference_etcd: Progr
 
 
 def decided_by(program: Program) -> Table:
-    """Ask everything of a store made for it."""
+    """Start a fresh server and return its decisions."""
     with ClusterProcess(program, flags=["--bcrypt-cost=4"]) as cluster:
         return table(cluster.endpoints[0])
 
@@ -313,7 +313,7 @@ def load(file: Path) -> Table:
 
 
 def record(program: Program, file: Path) -> None:
-    """Write down what a real etcd decides."""
+    """Record the decisions of a real etcd."""
     rows: dict[str, dict[str, dict[str, Decision]]] = {}
     for (who, rpc, what), decision in decided_by(program).items():
         rows.setdefault(rpc, {}).setdefault(what, {})[who] = decision

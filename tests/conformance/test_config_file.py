@@ -1,4 +1,4 @@
-"""Configuration files: what the real etcd starts with starts here, and what it says is the same."""
+"""A configuration file that starts etcd also starts our server, with the same member list."""
 
 import json
 import subprocess
@@ -33,7 +33,7 @@ log-outputs: [stderr]
 
 
 def members(program: Program, directory: Path) -> object:
-    """Return the member list of a member that a file starts, without its peer URL."""
+    """Start a member from a file; return its member list without the peer URL."""
     client, peer = (f"http://127.0.0.1:{port}" for port in free_ports(2))
     file = directory / "etcd.yml"
     places = {
@@ -65,7 +65,7 @@ def members(program: Program, directory: Path) -> object:
         process.wait(20)
 
 
-def test_a_file_of_the_real_etcd_starts_a_member(
+def test_an_etcd_config_file_starts_a_member(
     reference_etcd: Program, candidate: Program, tmp_path: Path
 ) -> None:
     found = []

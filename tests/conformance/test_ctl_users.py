@@ -1,4 +1,4 @@
-"""Users, roles and locks by command line: etcdctl and kvstorectl, on the real etcd and on ours."""
+"""Users, roles and locks from the command line: etcdctl with etcd, and kvstorectl with kvstore."""
 
 import os
 import signal
@@ -72,9 +72,7 @@ def etcdctl() -> tuple[str, ...]:
     return (etcd_tool("etcdctl"),)
 
 
-def test_kvstorectl_and_ours_print_what_etcdctl_and_etcd_print(
-    reference_etcd: Program, candidate: Program
-) -> None:
+def test_kvstorectl_prints_the_same_as_etcdctl(reference_etcd: Program, candidate: Program) -> None:
     printed = {}
     pairs = [("etcd", reference_etcd, etcdctl()), ("kvstored", candidate, OURS)]
     if "KVSTORE_FULL" in os.environ:
@@ -90,7 +88,7 @@ def test_kvstorectl_and_ours_print_what_etcdctl_and_etcd_print(
             assert ours == theirs
 
 
-def test_who_waits_for_a_lock_says_that_a_signal_has_ended_it(candidate: Program) -> None:
+def test_a_lock_waiter_reports_that_a_signal_interrupted_it(candidate: Program) -> None:
     with ClusterProcess(candidate) as cluster, Client(cluster.endpoints) as client:
         words = [*OURS, "--endpoints", cluster.endpoints[0]]
         for command, key in ((["lock", "l"], "l/"), (["elect", "e", "me"], "e/")):
@@ -106,7 +104,7 @@ def test_who_waits_for_a_lock_says_that_a_signal_has_ended_it(candidate: Program
                 assert holder.wait(10) == 0
 
 
-def test_a_lock_is_let_go_of_by_a_signal(candidate: Program) -> None:
+def test_a_signal_releases_a_lock(candidate: Program) -> None:
     with ClusterProcess(candidate) as cluster:
         words = [*OURS, "--endpoints", cluster.endpoints[0]]
         for command, key in ((["lock", "l"], b"l/"), (["elect", "e", "me"], b"e/")):

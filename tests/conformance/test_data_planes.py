@@ -1,4 +1,4 @@
-"""What carries connections to services, sockets of ours or the kernel: one contract for both."""
+"""Contract tests for both kube-proxy data planes: userspace sockets and the kernel."""
 
 import asyncio
 import os
@@ -41,7 +41,7 @@ async def plane(request: pytest.FixtureRequest) -> AsyncIterator[DataPlane]:
 
 
 class _Datagrams(asyncio.DatagramProtocol):
-    """Answers a datagram with where it was heard."""
+    """Replies to each datagram with the local address."""
 
     def connection_made(self, transport: Any) -> None:
         self.transport = transport
@@ -51,7 +51,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 
 
 async def _answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Answer each line with where the connection ends."""
+    """Reply to each line with the connection's local address."""
     while await reader.readline():
         writer.write(f"{writer.get_extra_info('sockname')[0]}\n".encode())
     writer.close()
@@ -59,7 +59,7 @@ async def _answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) ->
 
 @asynccontextmanager
 async def servers(protocol: str, number: int) -> AsyncIterator[tuple[Backend, ...]]:
-    """Run servers that say at which address they are."""
+    """Run servers that reply with their own address."""
     loop = asyncio.get_running_loop()
     async with AsyncExitStack() as stack:
         found = []
@@ -76,7 +76,7 @@ async def servers(protocol: str, number: int) -> AsyncIterator[tuple[Backend, ..
 
 
 class Client:
-    """A client of a service, which keeps its connection, or its port."""
+    """A client of a service that keeps its TCP connection or UDP source port."""
 
     def __init__(self, frontend: Frontend, source: str = "127.0.0.1") -> None:
         kind = socket.SOCK_DGRAM if frontend.protocol == "UDP" else socket.SOCK_STREAM
@@ -92,7 +92,7 @@ class Client:
         return self
 
     async def answer(self) -> str:
-        """Ask; return the address of who answers."""
+        """Send a request; return the address of the backend that replies."""
         loop = asyncio.get_running_loop()
         async with asyncio.timeout(TIMEOUT_S):
             await loop.sock_sendall(self._socket, b"who?\n")
@@ -103,7 +103,7 @@ class Client:
 
 
 async def ask(frontend: Frontend, source: str = "127.0.0.1") -> str:
-    """Return who answers a new client."""
+    """Return the address of the backend that a new client reaches."""
     client = Client(frontend, source)
     try:
         return await (await client.connected()).answer()
@@ -137,7 +137,7 @@ async def test_without_endpoints_clients_are_refused(plane: DataPlane, protocol:
                 await ask(frontend)
 
 
-async def test_a_client_comes_back_to_its_endpoint_for_as_long_as_that_is_one(
+async def test_session_affinity_lasts_while_the_endpoint_exists(
     plane: DataPlane,
 ) -> None:
     frontend = Frontend(address(), 80, "TCP")
@@ -156,7 +156,7 @@ async def test_a_client_comes_back_to_its_endpoint_for_as_long_as_that_is_one(
         assert {await ask(frontend) for _ in range(20)} == {second}
 
 
-async def test_a_connection_outlives_the_rule_that_made_it(plane: DataPlane) -> None:
+async def test_a_connection_outlives_the_rule_that_created_it(plane: DataPlane) -> None:
     frontend = Frontend(address(), 80, "TCP")
     async with servers("TCP", 2) as (old, new):
         await plane.apply({frontend: Rule("web", (old,))})
@@ -168,7 +168,7 @@ async def test_a_connection_outlives_the_rule_that_made_it(plane: DataPlane) -> 
         client.close()
 
 
-async def test_a_port_that_goes_on_sending_datagrams_is_led_to_an_endpoint_that_is_there(
+async def test_an_ongoing_udp_flow_is_moved_to_a_live_endpoint(
     plane: DataPlane,
 ) -> None:
     frontend = Frontend(address(), 53, "UDP")
@@ -188,7 +188,7 @@ async def test_a_service_is_reached_at_each_of_its_addresses(plane: DataPlane) -
         assert {await ask(one) for one in frontends} == addresses(backends)
 
 
-async def test_a_table_of_a_former_process_is_taken_over_with_its_clients() -> None:
+async def test_the_table_of_a_previous_process_is_adopted_with_its_clients() -> None:
     reason = await nftables.why_not()
     if reason:
         pytest.skip(f"nftables cannot be used here: {reason}")

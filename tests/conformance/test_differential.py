@@ -1,4 +1,4 @@
-"""Generated operations into the real etcd and into ours: see `tests.conformance.differential`."""
+"""Runs generated operations on etcd and on our server; see `tests.conformance.differential`."""
 
 import os
 from collections.abc import Iterator
@@ -51,7 +51,7 @@ def running(
 
 
 @pytest.mark.parametrize("members", [1, 3])
-def test_generated_operations_have_the_same_answers_and_hashes(
+def test_generated_operations_have_the_same_responses_and_hashes(
     reference_etcd: Program, candidate: Program, members: int, *, full: bool
 ) -> None:
     operations = int(
@@ -115,7 +115,7 @@ FRESH_STORE: tuple[Operation, ...] = (
 )
 
 
-def test_a_fresh_store_answers_its_first_requests_alike(
+def test_a_fresh_store_gives_the_same_first_responses(
     reference_etcd: Program, candidate: Program
 ) -> None:
     with running(reference_etcd, candidate, 1, Statistics()) as run:
@@ -123,8 +123,8 @@ def test_a_fresh_store_answers_its_first_requests_alike(
             run.step(operation)
 
 
-def test_the_reference_compared_with_itself_differs_in_nothing(reference_etcd: Program) -> None:
-    """The harness itself: whatever it reports of ours is not noise of its own."""
+def test_the_reference_does_not_differ_from_itself(reference_etcd: Program) -> None:
+    """Checks that the harness has no false positives."""
     with running(reference_etcd, reference_etcd, 1, Statistics()) as run:
         assert run.differences == frozenset[Allowed]()
         run.run(seed=0, operations=SMALL_OPERATIONS)

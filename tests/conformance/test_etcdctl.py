@@ -1,4 +1,4 @@
-"""The real etcdctl against the real etcd and against ours: equal output, equal exit codes."""
+"""etcdctl gives the same output and exit codes against etcd and against our server."""
 
 import os
 
@@ -19,7 +19,7 @@ def etcdctl() -> str:
 
 @pytest.fixture(scope="module")
 def printed_by_etcd(etcdctl: str, reference_etcd: Program) -> list[tuple[str, int, str]]:
-    """What etcdctl prints against the real one."""
+    """The output of etcdctl against etcd."""
     with ClusterProcess(reference_etcd, 3) as cluster:
         return transcript([etcdctl], cluster.endpoints[0], SCRIPT)
 

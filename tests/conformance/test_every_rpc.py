@@ -1,7 +1,7 @@
-"""Every rpc of the wire reference, with a request that it grants: the content of each answer.
+"""Calls every RPC with a valid request, and compares the content of each response with etcd's.
 
-One story that needs no more than one member: whoever is asked starts empty, and each answer is
-compared field by field with the real etcd's, but for ids, addresses, sizes, versions and tokens.
+The scenario runs on one initially empty member. Responses are compared field by field, except for
+ids, addresses, sizes, versions and tokens.
 """
 
 from collections.abc import Callable, Iterator
@@ -19,7 +19,7 @@ from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
 
 RANGE_STREAM = "/etcdserverpb.KV/RangeStream"
-"""etcd has it since 3.7: compared with Range."""
+"""New in etcd 3.7; compared with Range."""
 NEW_MEMBER = "http://127.0.0.1:1"
 MASKED = frozenset(
     (
@@ -34,16 +34,16 @@ LEFT_OUT = {
     "/etcdserverpb.Maintenance/Hash": frozenset(("hash",)),
     "/etcdserverpb.Maintenance/Snapshot": OF_SNAPSHOTS,
 }
-"""Fields of single rpcs: both are of the storage engine's own records."""
+"""Per-RPC fields to ignore; both depend on the storage engine."""
 
 
 @dataclass(slots=True)
 class Told:
-    """What earlier answers said that later requests need."""
+    """Values from earlier responses that later requests need."""
 
     member: int = 0
     own: rpc_pb2.Member = field(default_factory=rpc_pb2.Member)
-    """The one that is asked."""
+    """The member under test."""
     leader: v3election_pb2.LeaderKey = field(default_factory=v3election_pb2.LeaderKey)
     lock: bytes = b""
 
@@ -75,8 +75,10 @@ def service(name: str, **requests: Message | Callable[[Told], Message]) -> list[
 
 
 SETTLED = service("etcdserverpb.KV", Put=rpc_pb2.PutRequest(key=b"a", value=b"2"))
-"""A write between two changes of members: etcd drops the second, and never answers, if it has not
-quite finished with the first."""
+"""A write between two membership changes.
+
+If etcd has not quite finished the first, it drops the second without responding.
+"""
 STORY: list[Step] = [
     *service("etcdserverpb.Lease", LeaseGrant=rpc_pb2.LeaseGrantRequest(TTL=100, ID=77)),
     *service(
@@ -163,7 +165,7 @@ STORY: list[Step] = [
         Authenticate=rpc_pb2.AuthenticateRequest(name="root", password="new"),
     ),
 ]
-"""The rest asks as root."""
+"""The remaining steps run as root."""
 AS_ROOT: list[Step] = [
     *service("etcdserverpb.Auth", RoleAdd=rpc_pb2.AuthRoleAddRequest(name="r")),
     *service(
@@ -184,7 +186,7 @@ AS_ROOT: list[Step] = [
 
 
 def told(endpoint: str) -> Iterator[tuple[str, object]]:
-    """Tell one server the story; yield each rpc and what it said."""
+    """Run the scenario on one server; yield each RPC with its masked response."""
     rpc = AnyRpc(endpoint)
     known = Told()
     token = ""
@@ -201,7 +203,7 @@ def told(endpoint: str) -> Iterator[tuple[str, object]]:
 
 
 def _learn(known: Told, answer: Answer) -> str:
-    """Note what later steps need; return a token, if there is one."""
+    """Record the values that later steps need; return the token, if there is one."""
     match answer.message:
         case rpc_pb2.MemberAddResponse():
             known.member = answer.message.member.ID
@@ -223,7 +225,7 @@ def shown(path: str, answer: Answer) -> object:
     found = MessageToDict(answer.message, preserving_proto_field_name=True)
     found = _masked(found, SINCE_3_6 | LEFT_OUT.get(path, frozenset()))
     if "members" in found:
-        found["members"].sort(key=str)  # the order is that of their ids
+        found["members"].sort(key=str)  # they are ordered by id
     return found
 
 
@@ -239,11 +241,11 @@ def _masked(value: Any, left_out: frozenset[str]) -> Any:
     return value
 
 
-def test_the_story_calls_every_rpc() -> None:
+def test_the_scenario_calls_every_rpc() -> None:
     assert {path for path, _ in (*STORY, *AS_ROOT)} == METHODS.keys()
 
 
-def test_every_answer_says_what_etcd_s_does(candidate: Program, reference_etcd: Program) -> None:
+def test_every_response_matches_etcd(candidate: Program, reference_etcd: Program) -> None:
     with ClusterProcess(candidate, 1) as ours, ClusterProcess(reference_etcd, 1) as theirs:
         found = list(told(ours.endpoints[0]))
         expected = list(told(theirs.endpoints[0]))
@@ -255,7 +257,7 @@ def test_every_answer_says_what_etcd_s_does(candidate: Program, reference_etcd: 
     assert differing == []
 
 
-def test_a_range_that_is_streamed_says_what_a_range_says() -> None:
+def test_range_stream_returns_the_same_as_range() -> None:
     with ClusterProcess(KVSTORED, 1) as ours:
         rpc = AnyRpc(ours.endpoints[0])
         for number in range(3):

@@ -1,4 +1,4 @@
-"""The JSON gateway and the HTTP endpoints: the same requests to the real etcd and to ours."""
+"""The JSON gateway and the HTTP endpoints, compared between etcd and our server."""
 
 import base64
 import http.client
@@ -22,7 +22,7 @@ def b64(text: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What came back, without what no two clusters share."""
+    """An HTTP response without its cluster-specific parts."""
 
     status: int
     content_type: str
@@ -30,7 +30,7 @@ class Answer:
 
 
 class Http:
-    """Requests to one member."""
+    """An HTTP client for one member."""
 
     def __init__(self, endpoint: str) -> None:
         self.endpoint = endpoint
@@ -139,13 +139,13 @@ PLAIN: tuple[tuple[str, str], ...] = (
 
 
 def exchanged(endpoint: str) -> list[object]:
-    """Everything asked and answered, in order."""
+    """Return all requests and their responses, in order."""
     talk = Http(endpoint)
     seen: list[object] = []
     for path, body in REQUESTS:
         answer = talk.send("POST", path, body)
         if answer.status == 400 and '"code":3' in answer.body and "etcdserver" not in answer.body:
-            # What is wrong with some JSON is told in the words of Go's library.
+            # The messages for some JSON errors are specific to Go's library.
             answer = Answer(answer.status, answer.content_type, "malformed")
         seen.append((path, body, answer))
     watched = talk.lines(
@@ -162,9 +162,7 @@ def exchanged(endpoint: str) -> list[object]:
     return seen
 
 
-def test_json_and_http_are_answered_as_the_real_etcd_does(
-    reference_etcd: Program, candidate: Program
-) -> None:
+def test_json_and_http_responses_match_etcd(reference_etcd: Program, candidate: Program) -> None:
     seen = []
     for program in (reference_etcd, candidate):
         with ClusterProcess(program, flags=["--bcrypt-cost=4"]) as cluster:
@@ -179,7 +177,7 @@ def ours() -> Iterator[Http]:
         yield Http(cluster.endpoints[0])
 
 
-def test_every_path_of_the_gateway_is_answered_in_json(ours: Http) -> None:
+def test_every_gateway_path_responds_in_json(ours: Http) -> None:
     for path, route in ROUTES.items():
         if route.is_stream:
             continue
@@ -190,7 +188,7 @@ def test_every_path_of_the_gateway_is_answered_in_json(ours: Http) -> None:
         assert "Not Found" not in json.loads(answer.body).values(), path
 
 
-def test_a_token_counts_with_and_without_its_scheme(ours: Http) -> None:
+def test_a_token_is_accepted_with_and_without_its_scheme(ours: Http) -> None:
     for path, body in (
         ("/v3/auth/role/add", '{"name":"root"}'),
         ("/v3/auth/user/add", '{"name":"root","password":"p"}'),
@@ -228,7 +226,7 @@ def test_a_token_counts_with_and_without_its_scheme(ours: Http) -> None:
         ("GET", "//\\other.example", "/%5Cother.example"),
     ],
 )
-def test_a_path_that_is_not_clean_is_redirected(
+def test_a_non_canonical_path_is_redirected(
     ours: Http, method: str, path: str, location: str
 ) -> None:
     connection = http.client.HTTPConnection(ours.endpoint, timeout=20)
@@ -241,7 +239,7 @@ def test_a_path_that_is_not_clean_is_redirected(
     assert answer.getheader("Location") == location
 
 
-def test_what_is_no_post_or_no_path_is_refused_in_json(ours: Http) -> None:
+def test_a_wrong_method_or_path_gets_a_json_error(ours: Http) -> None:
     method = ours.send("GET", "/v3/kv/range")
     path = ours.send("POST", "/v3/nothing", "{}")
 
@@ -265,7 +263,7 @@ def test_what_is_no_post_or_no_path_is_refused_in_json(ours: Http) -> None:
         ("/readyz/nothing", 404, "404 page not found\n"),
     ],
 )
-def test_probes_say_which_checks_pass(ours: Http, path: str, status: int, body: str) -> None:
+def test_probes_report_which_checks_pass(ours: Http, path: str, status: int, body: str) -> None:
     answer = ours.send("GET", path)
 
     assert (answer.status, answer.body) == (status, body)
@@ -289,7 +287,7 @@ def test_a_corrupt_member_is_not_ready_and_one_without_space_is(ours: Http) -> N
     assert "[-]data_corruption failed: alarm activated: CORRUPT\n" in readiness.body
 
 
-def test_any_page_may_ask_unless_told_otherwise(ours: Http) -> None:
+def test_cors_allows_any_origin_by_default(ours: Http) -> None:
     connection = http.client.HTTPConnection(ours.endpoint, timeout=20)
     connection.request("OPTIONS", "/v3/kv/range", headers={"Origin": "http://a.example"})
     answer = connection.getresponse()
@@ -301,7 +299,7 @@ def test_any_page_may_ask_unless_told_otherwise(ours: Http) -> None:
 
 
 def test_variables_and_metrics_are_served(ours: Http) -> None:
-    ours.send("GET", "/readyz")  # checks are counted from the first one on
+    ours.send("GET", "/readyz")  # a check's counter appears after its first run
     variables = json.loads(ours.send("GET", "/debug/vars").body)
     metrics = ours.send("GET", "/metrics").body
 

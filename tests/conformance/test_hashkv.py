@@ -1,4 +1,4 @@
-"""HashKV, and what it is taken over, against the real etcd: one random history for both."""
+"""Applies one random history to etcd and to our keyspace, and compares HashKV and the keys."""
 
 import random
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ Operation = tuple[str, KeyRange, bytes, int]
 
 @dataclass
 class Both:
-    """The real etcd, and a keyspace of ours that is told the same."""
+    """A real etcd and our keyspace, which receive the same operations."""
 
     channel: grpc.Channel
     store: Store
@@ -40,7 +40,7 @@ class Both:
             lease.LeaseGrant(rpc_pb2.LeaseGrantRequest(ID=number, TTL=100_000))
 
     def execute(self, operations: list[Operation]) -> None:
-        """One transaction."""
+        """Apply one transaction to both."""
         request = rpc_pb2.TxnRequest()
         txn = self.backend.begin_write()
         writer = self.store.begin(txn)
@@ -62,7 +62,7 @@ class Both:
         assert self.kv.Txn(request).header.revision == ours
 
     def compact(self, revision: int, removal_steps: int) -> None:
-        """Real etcd removes all at once; ours as many slices as it is told."""
+        """Compact both; etcd removes all old versions, and ours only `removal_steps` slices."""
         txn = self.backend.begin_write()
         writer = self.store.begin(txn)
         writer.compact(revision)
@@ -77,7 +77,7 @@ class Both:
         self.kv.Compact(rpc_pb2.CompactionRequest(revision=revision, physical=True))
 
     def compare(self, revision: int) -> None:
-        """Hash and list at `revision`."""
+        """Compare the hash and the keys at `revision`."""
         view = self.store.view()
         slices = view.hash_kv(revision)
         result: HashResult | None = None
@@ -132,7 +132,7 @@ def test_both_have_the_same_hash_after_the_same_history(both: Both, seed: int) -
 
 
 def _request(rng: random.Random) -> list[Operation]:
-    """A valid transaction: every key at most once."""
+    """Generate a valid transaction, which writes each key at most once."""
     keys = rng.sample(_KEYS, rng.randint(1, 4))
     operations: list[Operation] = []
     for key in keys:

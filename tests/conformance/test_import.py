@@ -1,4 +1,4 @@
-"""A cluster that goes on where a real etcd's backup ends gives the same answers as that one."""
+"""A cluster restored from an etcd backup gives the same responses as the original etcd."""
 
 import contextlib
 import random
@@ -23,13 +23,13 @@ pytestmark = [pytest.mark.slow]
 
 KEYS = [b"a", b"a\x00", b"b/1", b"b/2", b"\xff\xfe", b"k" * 480, b"k" * 2000]
 VALUES = [b"", b"v", b"x" * 900, b"y" * 70_000]
-"""The last one takes pages of its own."""
+"""The last one needs overflow pages."""
 LEASES = [7, 2**62]
 CHANGES = 300
 
 
 def questions(revision: int, compacted: int) -> Iterator[tuple[str, Message]]:
-    """Everything that a client can ask of what a backup holds."""
+    """Yield requests that cover everything in a backup."""
     everything = {"key": b"\0", "range_end": b"\0"}
     for at in (compacted, compacted + 1, (compacted + revision) // 2, revision - 1, revision):
         yield "KV/Range", rpc_pb2.RangeRequest(**everything, revision=at)
@@ -46,7 +46,7 @@ def questions(revision: int, compacted: int) -> Iterator[tuple[str, Message]]:
 
 
 def answers(rpc: AnyRpc, revision: int, compacted: int, who: Metadata) -> dict[str, object]:
-    """What this server says, but for who it is, and how long leases have left."""
+    """Return this server's responses, without its identity and the remaining lease times."""
     found: dict[str, object] = {}
     for path, question in questions(revision, compacted):
         answer = rpc.call(f"/etcdserverpb.{path}", question, who)
@@ -56,7 +56,7 @@ def answers(rpc: AnyRpc, revision: int, compacted: int, who: Metadata) -> dict[s
             if isinstance(message, rpc_pb2.LeaseTimeToLiveResponse):
                 message.TTL = 0
             if isinstance(message, rpc_pb2.HashKVResponse):
-                message.hash_revision = 0  # not there before 3.6
+                message.hash_revision = 0  # added in 3.6
         found[f"{path} {question}"] = (answer.code, answer.text, message)
     return found
 
@@ -69,7 +69,7 @@ def call(rpc: AnyRpc, path: str, request: Message, who: Metadata = ()) -> Messag
 
 
 def live_through(rpc: AnyRpc) -> tuple[int, int]:
-    """Put, delete and compact; return the revision, and the compacted one."""
+    """Put, delete and compact; return the current and the compacted revision."""
     rng = random.Random(5)
     for number in LEASES:
         call(rpc, "Lease/LeaseGrant", rpc_pb2.LeaseGrantRequest(ID=number, TTL=100_000))
@@ -95,7 +95,7 @@ def live_through(rpc: AnyRpc) -> tuple[int, int]:
 
 
 def protect(rpc: AnyRpc) -> Metadata:
-    """Switch authentication on; return what root shows."""
+    """Enable authentication; return root's metadata."""
     granted = auth_pb2.Permission(permType=auth_pb2.Permission.READ, key=b"b", range_end=b"c")
     call(rpc, "Auth/RoleAdd", rpc_pb2.AuthRoleAddRequest(name="readers"))
     permission = rpc_pb2.AuthRoleGrantPermissionRequest(name="readers", perm=granted)
@@ -115,7 +115,7 @@ def token(rpc: AnyRpc) -> Metadata:
 
 
 class World(NamedTuple):
-    """A real etcd's backup, and what that one answered."""
+    """An etcd backup, and the responses of the etcd that made it."""
 
     backup: Path
     revision: int
@@ -141,7 +141,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> World:
     return World(backup, revision, compacted, said, counted.count)
 
 
-def test_a_backup_of_etcd_s_becomes_a_cluster_with_the_same_past(
+def test_an_etcd_backup_restores_to_a_cluster_with_the_same_history(
     world: World, tmp_path: Path
 ) -> None:
     ours = ClusterProcess(KVSTORED, 3)
@@ -165,7 +165,7 @@ def test_a_backup_of_etcd_s_becomes_a_cluster_with_the_same_past(
             rpc.close()
 
 
-def test_what_a_backup_of_etcd_s_holds_is_reported_as_etcdutl_does(world: World) -> None:
+def test_the_status_of_an_etcd_backup_matches_etcdutl(world: World) -> None:
     theirs = subprocess.run(
         [etcd_tool("etcdutl"), "snapshot", "status", str(world.backup)],
         capture_output=True, text=True, check=True,
@@ -179,10 +179,8 @@ def test_what_a_backup_of_etcd_s_holds_is_reported_as_etcdutl_does(world: World)
 
 
 @pytest.mark.parametrize("seed", [569, 833, *range(20)])
-def test_a_damaged_backup_of_etcd_s_is_refused_or_read(
-    world: World, tmp_path: Path, seed: int
-) -> None:
-    """Whatever it holds: nothing but our own error comes out, and it comes soon."""
+def test_a_damaged_etcd_backup_is_rejected_or_read(world: World, tmp_path: Path, seed: int) -> None:
+    """Whatever the damage, reading finishes quickly and raises only our own error."""
     rng = random.Random(seed)
     content = bytearray(world.backup.read_bytes())
     for _ in range(rng.choice([1, 10, 1000])):

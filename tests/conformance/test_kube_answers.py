@@ -1,7 +1,7 @@
-"""What a real kube-apiserver makes of objects of every kind, and what it says of spoiled ones.
+"""Defaulting and validation of every kind, compared with a real kube-apiserver.
 
-Its answers were recorded; `tools/interop/kube_answers.sh` asks a real one again. Every difference
-that is left has its reason here.
+Its responses were recorded; `tools/interop/kube_answers.sh` checks them against a live one. Each
+remaining difference is listed here with its reason.
 """
 
 import fnmatch
@@ -42,7 +42,7 @@ DIFFERENCES = {
 }
 
 
-def test_objects_and_refusals_are_those_of_a_real_server(answered: dict[str, Any]) -> None:
+def test_objects_and_errors_match_a_real_server(answered: dict[str, Any]) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
     assert answered.keys() == recorded.keys()
     differing = {
@@ -56,7 +56,7 @@ def test_objects_and_refusals_are_those_of_a_real_server(answered: dict[str, Any
     assert not [pattern for pattern, found in known.items() if not found], "these are gone"
 
 
-def test_who_owns_the_fields_of_a_new_object_is_noted_as_by_a_real_server(
+def test_managed_fields_of_a_new_object_match_a_real_server(
     answered: dict[str, Any],
 ) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
@@ -67,7 +67,7 @@ def test_who_owns_the_fields_of_a_new_object_is_noted_as_by_a_real_server(
 
 @pytest.fixture(scope="module")
 def answered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
-    """What our server answers, by the names of the cases."""
+    """Our server's responses, by case name."""
     with kube_cluster(tmp_path_factory.mktemp("kube")) as kube:
         connection = http.client.HTTPConnection(urlsplit(kube.url).netloc)
         with closing(connection):
@@ -80,7 +80,7 @@ def _glob(pattern: str) -> str:
 
 
 def _plain(answer: Any) -> Any:
-    """Return an answer without managedFields, which have a test of their own."""
+    """Return a response without managedFields, which are tested separately."""
     if "metadata" not in answer:
         return answer
     metadata = {k: v for k, v in answer["metadata"].items() if k != "managedFields"}

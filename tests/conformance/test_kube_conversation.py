@@ -1,6 +1,6 @@
-"""Who asks, what they may, evictions, pages, and what changes of a pod: as a real kube-apiserver.
+"""Authentication, authorization, eviction, pagination and pod updates match kube-apiserver.
 
-Its answers were recorded; `tools/interop/kube_answers.sh` asks a real one again.
+Its responses were recorded; `tools/interop/kube_answers.sh` checks them against a live one.
 """
 
 import gzip
@@ -31,7 +31,7 @@ DIFFERENCES = {
 
 @pytest.fixture(scope="module")
 def answered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
-    """What our server answers, by what the steps are about."""
+    """Our server's responses, by step description."""
     tokens = write_tokens(tmp_path_factory.mktemp("tokens"))
     flags = [f"--token-auth-file={tokens}", f"--service-account-issuer={ISSUER}"]
     with KubeCluster(flags=flags) as cluster:
@@ -41,7 +41,7 @@ def answered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any
             yield dict(conversation(connection))
 
 
-def test_every_answer_is_that_of_a_real_server(answered: dict[str, Any]) -> None:
+def test_every_response_matches_a_real_server(answered: dict[str, Any]) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
     differing = {
         what: "\n  ".join([what, *differences(recorded[what], answered.get(what))])

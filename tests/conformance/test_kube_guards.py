@@ -1,6 +1,6 @@
-"""Who may do what is as with a real kube-apiserver, for every combination of `guards.yaml`.
+"""Authorization matches a real kube-apiserver for every combination in `guards.yaml`.
 
-Its answers are recorded by `KVSTORE_RECORD=1 tools/interop/kube_answers.sh`, which asks a real one.
+`KVSTORE_RECORD=1 tools/interop/kube_answers.sh` records the responses of a live one.
 """
 
 import gzip
@@ -26,7 +26,7 @@ pytestmark = [
 ]
 
 
-def test_everybody_may_do_what_a_real_server_lets_them(tmp_path: Path) -> None:
+def test_authorization_matches_a_real_server(tmp_path: Path) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
     with KubeCluster(flags=[f"--token-auth-file={write_tokens(tmp_path)}"]) as cluster:
         address = urlsplit(cluster.url).netloc

@@ -1,6 +1,6 @@
-"""The roles and bindings that a cluster begins with are those of a real kube-apiserver.
+"""The bootstrap RBAC roles and bindings match those of a real kube-apiserver.
 
-`tools/interop/kube_answers.sh` asks a real one again.
+`tools/interop/kube_answers.sh` checks the recording against a live one.
 """
 
 import gzip
@@ -17,7 +17,7 @@ RECORDING = Path(__file__).parent / "recorded" / "kube_roles_1_33.json.gz"
 
 @pytest.fixture(scope="module")
 def roles() -> dict[str, Any]:
-    """Ours, by kind, namespace and name."""
+    """Our roles and bindings, by kind, namespace and name."""
     found = {}
     for one in (*default_roles.objects(), *default_roles.objects_of_controllers()):
         metadata = one["metadata"]
@@ -25,23 +25,23 @@ def roles() -> dict[str, Any]:
     return found
 
 
-def test_what_a_cluster_begins_with_is_what_a_real_one_begins_with(roles: dict[str, Any]) -> None:
+def test_the_bootstrap_roles_match_a_real_server(roles: dict[str, Any]) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
     assert roles.keys() == recorded.keys()
     differing = []
     for name, ours in roles.items():
-        head = {"apiVersion": ours["apiVersion"], "kind": ours["kind"]}  # lists do not repeat them
+        head = {"apiVersion": ours["apiVersion"], "kind": ours["kind"]}  # list items omit them
         if ours != head | recorded[name]:
             differing.append(name)
     assert differing == [
-        "ClusterRole /view",  # a controller fills these three in there
+        "ClusterRole /view",  # upstream, a controller aggregates these three
         "ClusterRole /edit",
         "ClusterRole /admin",
-        "ClusterRoleBinding /system:node",  # there is an authorizer for nodes there
+        "ClusterRoleBinding /system:node",  # upstream uses the Node authorizer instead
     ]
 
 
-def test_who_edits_may_also_do_what_who_views_may(roles: dict[str, Any]) -> None:
+def test_the_edit_role_includes_the_view_role(roles: dict[str, Any]) -> None:
     view, edit, admin = (
         roles[f"ClusterRole /{name}"]["rules"] for name in ("view", "edit", "admin")
     )

@@ -1,6 +1,6 @@
-"""The decisions that a real kube-scheduler made about hundreds of cluster states, and ours.
+"""Compares our scheduler with a real kube-scheduler on hundreds of cluster states.
 
-Its own were recorded; `tools/interop/kube_scheduling.sh` asks a real one again.
+Its decisions were recorded; `tools/interop/kube_scheduling.sh` checks them against a live one.
 """
 
 import gzip
@@ -20,7 +20,7 @@ COUNT = 500
 
 
 def test_pods_get_the_nodes_that_a_real_scheduler_would_give_them() -> None:
-    """Every score of every rule is the same, and where no node will do, so are the reasons."""
+    """Every plugin's score matches, and so do the reasons when no node fits."""
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
     assert len(recorded) == COUNT
     for seed, expected in enumerate(recorded):

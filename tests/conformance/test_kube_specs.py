@@ -1,6 +1,6 @@
-"""Kubernetes' own conformance specs: our API server answers each request as a real one did.
+"""Replays Kubernetes' conformance specs: our API server must respond as a real one did.
 
-Their requests were recorded; `tools/interop/kube_specs.sh` asks a real server again.
+Their requests were recorded; `tools/interop/kube_specs.sh` runs them against a live server.
 """
 
 import http.client
@@ -31,7 +31,7 @@ DIFFERENCES = OF_EACH_SERVER | {
     "PATCH flowschemas .answer.status.conditions": _SOON,
     "POST flowschemas .answer.status.conditions": _SOON,
 }
-"""By method, resource and place."""
+"""Keyed by method, resource and location of the difference."""
 
 
 @pytest.fixture(scope="module")
@@ -53,6 +53,6 @@ def replay(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replay]:
 
 
 @pytest.mark.parametrize("name", SPECS, ids=str)
-def test_a_spec_is_answered_as_by_a_real_server(replay: Replay, name: str) -> None:
+def test_a_spec_gets_the_same_responses_as_from_a_real_server(replay: Replay, name: str) -> None:
     found = list(replay.differences(SPECS[name], DIFFERENCES))
     assert not found, "\n".join(found)

@@ -1,8 +1,8 @@
-"""What a real kube-apiserver asks of its store, recorded once and asked again: equal answers.
+"""Replays a real kube-apiserver's storage requests; etcd and our server must respond alike.
 
-The recording is of a whole life of kube-apiserver 1.33 on an empty cluster: its start, three
-configmaps created, listed in pages, changed and deleted. `tools/interop/kube_apiserver/record.py`
-makes such a recording.
+The recording covers a whole run of kube-apiserver 1.33 on an empty cluster: startup, then three
+ConfigMaps that are created, listed in pages, updated and deleted. It was made by
+`tools/interop/kube_apiserver/record.py`.
 """
 
 import base64
@@ -25,7 +25,7 @@ RECORDING = Path(__file__).parent / "recorded" / "kube_apiserver_1_33.txt.gz"
 TIMEOUT_S = 30.0
 WATCH = "/etcdserverpb.Watch/Watch"
 LAST = b"~the last key of all"
-"""Behind the names of every prefix that is watched: when it comes, all has come."""
+"""A sentinel key under every watched prefix; once its event arrives, all earlier ones have."""
 
 
 def requests() -> list[tuple[str, bytes]]:
@@ -35,7 +35,7 @@ def requests() -> list[tuple[str, bytes]]:
 
 
 class Store:
-    """One server that is asked all of it, in order."""
+    """One server on which the recording is replayed."""
 
     def __init__(self, endpoint: str) -> None:
         self._channel = grpc.insecure_channel(endpoint)
@@ -46,7 +46,7 @@ class Store:
         self._ends: list[queue.Queue[rpc_pb2.WatchRequest | None]] = []
 
     def ask(self, method: str, raw: bytes) -> Message | None:
-        """Return the answer, without what differs between any two servers."""
+        """Send a request; return its response without server-specific fields."""
         match method.rpartition("/")[2]:
             case "Range":
                 return masked(self._kv.Range(rpc_pb2.RangeRequest.FromString(raw), TIMEOUT_S))
@@ -76,7 +76,7 @@ class Store:
         self._watches.append((request, stream))
 
     def events(self) -> list[tuple[bytes, list[str]]]:
-        """Return what each watch was told, up to now."""
+        """Return the events that each watch has received so far."""
         for key in sorted({request.create_request.key for request, _ in self._watches}):
             self._kv.Put(rpc_pb2.PutRequest(key=key + LAST), TIMEOUT_S)
         return [
@@ -115,7 +115,7 @@ def stores(reference_etcd: Program) -> Iterator[list[Store]]:
                 store.close()
 
 
-def test_a_kube_apiserver_is_answered_as_by_etcd(stores: list[Store]) -> None:
+def test_kube_apiserver_traffic_gets_the_same_responses_as_from_etcd(stores: list[Store]) -> None:
     ours, theirs = stores
     recorded = requests()
     for number, (method, raw) in enumerate(recorded):

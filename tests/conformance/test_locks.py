@@ -1,4 +1,4 @@
-"""Lock and Election services, the same conversation with the real etcd and with ours."""
+"""Runs the same Lock and Election scenarios on etcd and on our server."""
 
 import queue
 import threading
@@ -19,7 +19,7 @@ Seen = list[tuple[str, object]]
 
 
 class Talk:
-    """Calls to one server, and what was seen of their answers, in order."""
+    """Makes calls to one server and records their outcomes in order."""
 
     def __init__(self, endpoint: str) -> None:
         self.rpc = AnyRpc(endpoint)
@@ -76,7 +76,7 @@ def locks(talk: Talk) -> None:
 
 
 def lost_leases(talk: Talk) -> None:
-    """Who waits with a lease that ends does not get the lock, though its turn comes."""
+    """A waiter whose lease is gone does not get the lock when it reaches the front."""
     waiting = talk.in_background(LOCK + "Lock", v3lock_pb2.LockRequest(name=b"l", lease=LONG))
     talk.wait_for_keys(b"l/", 2)
     talk.call("/etcdserverpb.Lease/LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=LONG))
@@ -113,7 +113,7 @@ def elections(talk: Talk) -> None:
 
 
 def observers(talk: Talk) -> None:
-    """A leader, its words, its end, and the next one; the last change is waited for each time."""
+    """Observe a leader, its proclamations, its resignation and its successor, step by step."""
     responses = talk.rpc.stream(ELECTION + "Observe", v3election_pb2.LeaderRequest(name=b"o"))
     try:
         for lease in (0x301, 0x302):
@@ -137,7 +137,7 @@ def observers(talk: Talk) -> None:
 
 
 def abandoned(talk: Talk) -> None:
-    """Who gives up waiting leaves no key behind."""
+    """A waiter that gives up leaves no key behind."""
     for path, request in (
         (LOCK + "Lock", v3lock_pb2.LockRequest(name=b"a", lease=0x401)),
         (ELECTION + "Campaign", v3election_pb2.CampaignRequest(name=b"a", lease=0x401)),
@@ -147,7 +147,10 @@ def abandoned(talk: Talk) -> None:
             talk.call("/etcdserverpb.Lease/LeaseGrant", grant)
         talk.call(LOCK + "Lock", v3lock_pb2.LockRequest(name=b"a", lease=0x400))
         answer = talk.rpc.call(path, request, timeout_s=1.0)
-        assert answer.code in ("DEADLINE_EXCEEDED", "UNKNOWN")  # whose clock is first
+        assert answer.code in (
+            "DEADLINE_EXCEEDED",
+            "UNKNOWN",
+        )  # depends on which side times out first
         talk.wait_for_keys(b"a/", 1)
         talk.call(LOCK + "Unlock", v3lock_pb2.UnlockRequest(key=b"a/400"))
 
@@ -161,9 +164,7 @@ CONVERSATIONS: tuple[Callable[[Talk], None], ...] = (
 )
 
 
-def test_locks_and_elections_go_as_with_the_real_etcd(
-    reference_etcd: Program, candidate: Program
-) -> None:
+def test_locks_and_elections_match_etcd(reference_etcd: Program, candidate: Program) -> None:
     seen = []
     for program in (reference_etcd, candidate):
         with ClusterProcess(program) as cluster:

@@ -1,4 +1,4 @@
-"""Changes of the members and maintenance: the real etcd and ours answer alike, in order."""
+"""Membership changes and maintenance calls get the same responses from etcd and our server."""
 
 from collections.abc import Callable
 
@@ -18,7 +18,7 @@ Told = list[tuple[str, str, str]]
 
 
 def body(target: Target) -> Told:
-    """Ask one member for all that it must refuse, and for some that it must do."""
+    """Send one member all the requests that it must reject, and some that it must accept."""
     told: Told = []
 
     def ask(rpc: str, request: Message, shown: Callable[[Message], str] = lambda _: "") -> Message:
@@ -76,7 +76,9 @@ def body(target: Target) -> Told:
     return told
 
 
-def test_members_and_maintenance_answer_alike(reference_etcd: Program, candidate: Program) -> None:
+def test_membership_and_maintenance_responses_match_etcd(
+    reference_etcd: Program, candidate: Program
+) -> None:
     said: list[Told] = []
     for program in (reference_etcd, candidate):
         with ClusterProcess(program, 1) as cluster:
@@ -85,7 +87,7 @@ def test_members_and_maintenance_answer_alike(reference_etcd: Program, candidate
             said.append(body(target))
             target.close()
     theirs, ours = said
-    # etcd may end before it answers who removed it, on a busy machine; it means to say this.
+    # On a busy machine, a removed etcd may exit before it sends this response.
     removed = ("MemberRemove of itself", "OK", "")
     theirs = [removed if one[:2] == (removed[0], "DEADLINE_EXCEEDED") else one for one in theirs]
     differences = [(our, their) for our, their in zip(ours, theirs, strict=True) if our != their]

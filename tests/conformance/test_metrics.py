@@ -1,4 +1,4 @@
-"""`/metrics`: names, labels and counts of a real etcd's, but for what is left out on purpose."""
+"""`/metrics` has etcd's names, labels and counts, apart from intentional omissions."""
 
 import http.client
 import re
@@ -21,7 +21,7 @@ ABSENT = {
     "etcd_debugging_server_watch_send_loop_": "of 3.7: a loop that there is none of here",
     "etcd_server_request_duration_seconds": "of 3.7: requests are answered together",
 }
-"""Beginnings of names, and why no such metric is here."""
+"""Prefixes of the omitted metrics, with the reason for each."""
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +37,7 @@ def texts(pages: tuple["Pages", "Pages"]) -> tuple[str, str]:
 
 
 class Pages(NamedTuple):
-    """What one server showed."""
+    """The metrics scraped from one server."""
 
     at_the_start: str
     after_requests: str
@@ -45,7 +45,7 @@ class Pages(NamedTuple):
 
     @classmethod
     def of(cls, endpoint: str) -> Self:
-        """Ask after each kind of request."""
+        """Scrape the metrics after each kind of request."""
         at_the_start = metrics(endpoint)
         with Client(endpoint) as client:
             client.put("k", "v")
@@ -70,7 +70,7 @@ GATEWAY = (
     ("/v3/auth/user/get", '{"name":"x"}'),
     ("/v3/lease/keepalive", '{"ID":"5"}'),
 )
-"""Requests by JSON: one put, two good and one bad range, two of other services."""
+"""JSON requests: one put, two valid ranges and an invalid one, and two for other services."""
 
 
 def metrics(endpoint: str) -> str:
@@ -79,7 +79,7 @@ def metrics(endpoint: str) -> str:
 
 
 def rows(text: str, family: str) -> dict[str, float]:
-    """Return the rows of a family, by their labels as they are written."""
+    """Return the samples of a metric family, keyed by their label text."""
     found = re.findall(rf"^{family}\{{(.*)\}} (\S+)$", text, re.MULTILINE)
     return {labels: float(value) for labels, value in found}
 
@@ -88,13 +88,13 @@ def names(text: str) -> set[str]:
     return set(re.findall(r"^# TYPE (\S+)", text, re.MULTILINE))
 
 
-def test_every_metric_of_etcd_is_here_or_left_out_with_a_reason(texts: tuple[str, str]) -> None:
+def test_every_etcd_metric_is_exported_or_omitted_with_a_reason(texts: tuple[str, str]) -> None:
     ours, theirs = map(names, texts)
     missing = {name for name in theirs - ours if not name.startswith(tuple(ABSENT))}
     assert missing == set()
 
 
-def test_what_is_left_out_is_not_here(texts: tuple[str, str]) -> None:
+def test_omitted_metrics_are_not_exported(texts: tuple[str, str]) -> None:
     assert [name for name in names(texts[0]) if name.startswith(tuple(ABSENT))] == []
 
 
@@ -111,7 +111,7 @@ def test_what_is_left_out_is_not_here(texts: tuple[str, str]) -> None:
         r',grpc_type="unary"} 1',
     ],
 )
-def test_counts_are_etcd_s(texts: tuple[str, str], sample: str) -> None:
+def test_counts_match_etcd(texts: tuple[str, str], sample: str) -> None:
     for text in texts:
         assert re.search(f"^{re.escape(sample)}$", text, re.MULTILINE)
 
@@ -125,20 +125,20 @@ CALLS = (
 
 
 @pytest.mark.parametrize("family", CALLS)
-def test_every_row_of_calls_is_there_before_the_first_call(
+def test_every_call_series_exists_before_the_first_call(
     pages: tuple[Pages, Pages], family: str
 ) -> None:
-    """A rate over a row that only appears with the first failure misses that failure."""
+    """A rate over a series that first appears with a failure would miss that failure."""
     ours, theirs = (rows(page.at_the_start, family) for page in pages)
     assert len(theirs) > 30
     missing = {
         labels for labels in theirs.keys() - ours.keys() if 'grpc_method="List"' not in labels
     }
     assert missing == set()
-    assert set(ours.values()) <= {0, 1}  # 1: somebody may have asked for its health
+    assert set(ours.values()) <= {0, 1}  # 1: there may have been a health check
 
 
-def test_calls_by_the_gateway_are_counted_as_grpc_s(pages: tuple[Pages, Pages]) -> None:
+def test_gateway_calls_are_counted_like_grpc_calls(pages: tuple[Pages, Pages]) -> None:
     counted = []
     for page in pages:
         before = rows(page.after_requests, "grpc_server_handled_total")
@@ -148,7 +148,7 @@ def test_calls_by_the_gateway_are_counted_as_grpc_s(pages: tuple[Pages, Pages]) 
         )
     ours, theirs = ({labels: n for labels, n in one.items() if n} for one in counted)
     assert ours == theirs
-    assert sum(ours.values()) == len(GATEWAY) - 1  # what is no request is not counted
+    assert sum(ours.values()) == len(GATEWAY) - 1  # an unparsable request is not counted
 
 
 def test_numbers_are_written_as_in_go(texts: tuple[str, str]) -> None:

@@ -1,6 +1,6 @@
-"""A store that is over its quota, on the real etcd and on ours: the same codes and texts.
+"""A store over its quota returns the same codes and messages as etcd.
 
-How many puts it takes is not compared: we count live pages, etcd counts its file.
+The number of puts that it takes is not compared: we count live pages, and etcd its file size.
 """
 
 import pytest
@@ -38,7 +38,7 @@ AFTER_FULL: tuple[tuple[str, Message], ...] = (
 
 
 def fill(target: Target) -> Outcome:
-    """Put until the store refuses; return the refusal."""
+    """Put until the store rejects a write; return that outcome."""
     for _ in range(PUTS_MAX):
         outcome = target.call("Put", rpc_pb2.PutRequest(key=b"k", value=VALUE))
         if not outcome.is_ok:
@@ -47,7 +47,7 @@ def fill(target: Target) -> Outcome:
 
 
 def after_full(target: Target) -> list[tuple[str, str, str]]:
-    """Statuses of what follows, in order, repeated so that a lucky answer is not enough."""
+    """Return the statuses of further calls, repeated so that one lucky response cannot pass."""
     statuses = []
     for _ in range(REPEATS):
         for rpc, request in AFTER_FULL:
@@ -57,7 +57,7 @@ def after_full(target: Target) -> list[tuple[str, str, str]]:
 
 
 def status_errors(target: Target) -> list[str]:
-    """What Status complains of, without the member's id, and the space behind it before 3.7."""
+    """Return the errors in Status, without the member id or trailing space."""
     outcome = target.call("Status", rpc_pb2.StatusRequest())
     assert isinstance(outcome.response, rpc_pb2.StatusResponse)
     return [error.partition(" ")[2].rstrip() for error in outcome.response.errors]
@@ -70,7 +70,7 @@ def alarms(target: Target) -> list[int]:
     return [alarm.alarm for alarm in outcome.response.alarms]
 
 
-def test_over_quota_writes_are_refused_and_all_else_is_served_alike(
+def test_over_quota_writes_are_rejected_and_other_calls_are_served_as_in_etcd(
     reference_etcd: Program, candidate: Program
 ) -> None:
     seen = []

@@ -1,6 +1,6 @@
-"""Watches that the server refuses, by kvstorectl: what is said, the exit code, and what goes on.
+"""How kvstorectl handles rejected watches: its output, its exit code, and whether it continues.
 
-The lines and codes are those of etcdctl 3.7.4 with etcd 3.7.4.
+The expected lines and codes are those of etcdctl 3.7.4 with etcd 3.7.4.
 """
 
 import json
@@ -35,7 +35,7 @@ REFUSED = [
 
 @pytest.fixture(scope="module")
 def endpoint(candidate: Program) -> Iterator[str]:
-    """A store with users and a compacted history; `reader` may read what begins with k."""
+    """A store with users and a compacted history; `reader` may read the prefix `k`."""
     with ClusterProcess(candidate, flags=["--bcrypt-cost=4"]) as cluster:
         rpc = AnyRpc(cluster.endpoints[0])
         build(rpc)
@@ -51,7 +51,7 @@ def command(endpoint: str, user: str, line: str) -> list[str]:
     return ["--endpoints", endpoint, *login, *line.split()]
 
 
-def test_a_refused_watch_says_why_in_one_line_and_ends_with_5(endpoint: str) -> None:
+def test_a_rejected_watch_prints_the_reason_in_one_line_and_exits_with_5(endpoint: str) -> None:
     with CtlZygote() as shell:
         said = [shell.run(command(endpoint, user, line), None) for user, line, _ in REFUSED]
     assert said == [
@@ -61,11 +61,13 @@ def test_a_refused_watch_says_why_in_one_line_and_ends_with_5(endpoint: str) -> 
 
 
 @pytest.mark.parametrize(("line", "compacted_at"), [("k1 --rev 1", COMPACTED_AT), ("x1", 0)])
-def test_programs_read_where_a_watch_can_begin(endpoint: str, line: str, compacted_at: int) -> None:
+def test_json_output_includes_the_compact_revision(
+    endpoint: str, line: str, compacted_at: int
+) -> None:
     with CtlZygote() as shell:
         code, said = shell.run(command(endpoint, "reader", f"watch {line} -w json"), None)
     told = json.loads(said.splitlines()[0])
-    del told["Header"]  # etcd's tells its ids, if it was asked for compacted history
+    del told["Header"]  # for compacted history, etcd's header has its ids
     assert (code, told) == (
         5,
         {
@@ -78,7 +80,7 @@ def test_programs_read_where_a_watch_can_begin(endpoint: str, line: str, compact
     )
 
 
-def test_an_interactive_session_goes_on_after_refused_watches(endpoint: str) -> None:
+def test_an_interactive_session_continues_after_rejected_watches(endpoint: str) -> None:
     words = [sys.executable, "-m", "kvstore.cli.control"]
     with subprocess.Popen(
         [*words, *command(endpoint, "reader", "watch -i")],

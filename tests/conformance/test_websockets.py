@@ -1,4 +1,4 @@
-"""The JSON gateway over websockets, with aiohttp as the client."""
+"""The JSON gateway over WebSockets, with aiohttp as the client."""
 
 import json
 from collections.abc import AsyncIterator, Iterator
@@ -51,7 +51,7 @@ async def conversation(endpoint: str) -> list[object]:
 
 
 @pytest.mark.etcd
-async def test_watches_and_keep_alives_go_as_with_the_real_etcd(
+async def test_watches_and_keep_alives_match_etcd(
     reference_etcd: Program, candidate: Program
 ) -> None:
     seen = []
@@ -74,7 +74,7 @@ async def session(endpoint: str) -> AsyncIterator[aiohttp.ClientSession]:
         yield session
 
 
-async def test_the_rules_for_origins_and_hosts_hold(
+async def test_cors_and_the_host_whitelist_apply(
     session: aiohttp.ClientSession, endpoint: str
 ) -> None:
     async def status(**headers: str) -> int:

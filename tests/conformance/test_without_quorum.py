@@ -1,6 +1,6 @@
-"""One member of three left, on the real etcd and on ours: what still answers, how the rest fails.
+"""With one member of three left, the same calls succeed and fail as in etcd.
 
-Ten of each call at once, since each waits for the server's own timeout of 7 s.
+Ten of each call run concurrently, since each waits for the server's timeout of 7 s.
 """
 
 from collections import Counter
@@ -87,7 +87,7 @@ def test_without_quorum_the_same_calls_work_and_the_others_fail_alike(
 
 
 def as_declared(statuses: Counter[tuple[str, str]]) -> Counter[tuple[str, str]]:
-    """What we answer where `Allowed.TIMEOUT_WITHOUT_LEADER` differs."""
+    """Return the statuses expected from our server, given `Allowed.TIMEOUT_WITHOUT_LEADER`."""
     return Counter(
         {
             REQUEST_TIMED_OUT if status in LEAKED_DEADLINES else status: n

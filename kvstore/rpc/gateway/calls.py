@@ -200,7 +200,7 @@ class JsonStreamCall:
 
     def send(self, *heads: bytes, body: bytes = b"") -> None:
         """Queue one message per item of `heads`, each followed by `body`."""
-        if not self.is_open or (writer := self._begun()) is None:
+        if not self.is_open or (writer := self._ensure_writer()) is None:
             return
         self._context.tally.sent += len(heads)
         for head in heads:
@@ -217,7 +217,7 @@ class JsonStreamCall:
         self._end(code)
         if code and self._writer is None:
             self._context.respond(error_response(code, text, is_stream=True))
-        elif (writer := self._begun()) is not None:
+        elif (writer := self._ensure_writer()) is not None:
             if code:
                 writer.text(error_response(code, text, is_stream=True).body.decode() + "\n")
             writer.end()
@@ -291,7 +291,7 @@ class JsonStreamCall:
         if tally.clock is not None:
             tally.seconds.observe(tally.clock() - self._started)
 
-    def _begun(self) -> JsonWriter | None:
+    def _ensure_writer(self) -> JsonWriter | None:
         """Return the body's writer, starting the response if needed; None if the client left."""
         context = self._context
         if self._writer is None:

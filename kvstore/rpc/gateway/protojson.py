@@ -24,7 +24,7 @@ _DIGITS_MAX = 20
 _DEPTH_MAX = 90
 """The nesting limit for requests. Responses nest slightly deeper, and decoders allow 100 levels."""
 _PADDING_MAX = 2
-_SHOWN_MAX = 100
+_EXCERPT_CHARS_MAX = 100
 """How many characters of an invalid value an error message quotes."""
 
 
@@ -98,13 +98,13 @@ def _fill(message: Message, content: object, depth: int = 1) -> Iterator[int]:
     if depth > _DEPTH_MAX:
         raise ValueError("exceeded max recursion depth")
     if type(content) is not _Object:
-        raise ValueError(f"unexpected token {_shown(content)}, an object is expected")
-    for field, value in _given(message, content):
+        raise ValueError(f"unexpected token {_excerpt(content)}, an object is expected")
+    for field, value in _set_fields(message, content):
         yield from _set(message, field, value, depth)
         yield work_of(len(value) if type(value) is str else 0)
 
 
-def _given(message: Message, content: _Object) -> Iterator[tuple[FieldDescriptor, object]]:
+def _set_fields(message: Message, content: _Object) -> Iterator[tuple[FieldDescriptor, object]]:
     """Yield the fields that an object sets, skipping unknown fields and null values."""
     fields = _fields(message.DESCRIPTOR)
     seen: set[str] = set()
@@ -128,7 +128,7 @@ def _given(message: Message, content: _Object) -> Iterator[tuple[FieldDescriptor
 def _set(message: Message, field: FieldDescriptor, value: object, depth: int) -> Iterator[int]:
     if field.is_repeated:
         if type(value) is not list:
-            raise ValueError(f"unexpected token {_shown(value)}, a list is expected")
+            raise ValueError(f"unexpected token {_excerpt(value)}, a list is expected")
         values = getattr(message, field.name)
         for item in value:
             if field.message_type is not None:
@@ -150,7 +150,7 @@ def _scalar(field: FieldDescriptor, value: object) -> object:
     try:
         return read(field, value)
     except (ValueError, InvalidOperation) as problem:
-        text = f"invalid value for {kind} field {field.json_name}: {_shown(value)}"
+        text = f"invalid value for {kind} field {field.json_name}: {_excerpt(value)}"
         raise ValueError(text) from problem
 
 
@@ -181,21 +181,21 @@ def _text(_: FieldDescriptor, value: object) -> str:
     return value
 
 
-def _truth(_: FieldDescriptor, value: object) -> bool:
+def _bool(_: FieldDescriptor, value: object) -> bool:
     if type(value) is not bool:
         raise ValueError("not a boolean")
     return value
 
 
-def _choice(field: FieldDescriptor, value: object) -> int | None:
+def _enum(field: FieldDescriptor, value: object) -> int | None:
     if type(value) is str:
         assert field.enum_type is not None
         named = field.enum_type.values_by_name.get(value)
         return None if named is None else named.number
-    return _whole(32, value, is_signed=True)
+    return _integer(32, value, is_signed=True)
 
 
-def _whole(bits: int, value: object, *, is_signed: bool) -> int:
+def _integer(bits: int, value: object, *, is_signed: bool) -> int:
     """Parse an integer from a JSON number or string; `1.0` and `1e3` are accepted."""
     if not isinstance(value, str) or not _NUMBER.fullmatch(value):
         raise ValueError("not a number")
@@ -213,14 +213,14 @@ def _whole(bits: int, value: object, *, is_signed: bool) -> int:
 
 
 def _number(bits: int, *, is_signed: bool) -> Callable[[FieldDescriptor, object], int]:
-    return lambda _, value: _whole(bits, value, is_signed=is_signed)
+    return lambda _, value: _integer(bits, value, is_signed=is_signed)
 
 
 _READERS: dict[int, tuple[str, Callable[[FieldDescriptor, object], object]]] = {
     FieldDescriptor.TYPE_BYTES: ("bytes", _bytes),
     FieldDescriptor.TYPE_STRING: ("string", _text),
-    FieldDescriptor.TYPE_BOOL: ("bool", _truth),
-    FieldDescriptor.TYPE_ENUM: ("enum", _choice),
+    FieldDescriptor.TYPE_BOOL: ("bool", _bool),
+    FieldDescriptor.TYPE_ENUM: ("enum", _enum),
     FieldDescriptor.TYPE_INT32: ("int32", _number(32, is_signed=True)),
     FieldDescriptor.TYPE_INT64: ("int64", _number(64, is_signed=True)),
     FieldDescriptor.TYPE_UINT32: ("uint32", _number(32, is_signed=False)),
@@ -229,8 +229,8 @@ _READERS: dict[int, tuple[str, Callable[[FieldDescriptor, object], object]]] = {
 """Every scalar type that occurs in etcd's requests."""
 
 
-def _shown(value: object) -> str:
+def _excerpt(value: object) -> str:
     """Format a value for an error message, truncated if it is long."""
     text = value if type(value) is _Number else json.dumps(value, ensure_ascii=False, default=str)
     text = text.encode(errors="backslashreplace").decode()  # escape lone surrogates
-    return text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}..."
+    return text if len(text) <= _EXCERPT_CHARS_MAX else f"{text[:_EXCERPT_CHARS_MAX]}..."

@@ -16,9 +16,9 @@ _SHORT_BODY_BYTES: Final = 8 * KIB
 _STEP_WORK: Final = 2000
 """The budget of one step in units of `protojson.work_of`: about 10 ms."""
 
-Parsed = Callable[[list[bytes] | RpcError], None]
+ParseCallback = Callable[[list[bytes] | RpcError], None]
 """Receives a body's requests (at least one), or the error that rejects it."""
-_Parsing = Generator[int, None, list[bytes]]
+_ParseJob = Generator[int, None, list[bytes]]
 
 
 class RequestParser:
@@ -31,10 +31,10 @@ class RequestParser:
         """`message_bytes_max` limits the size of a request after conversion to protobuf."""
         self._scheduler = scheduler
         self._message_bytes_max = message_bytes_max
-        self._queue: deque[tuple[_Parsing, Parsed, Callable[[], bool]]] = deque()
+        self._queue: deque[tuple[_ParseJob, ParseCallback, Callable[[], bool]]] = deque()
 
     def parse(
-        self, route: GatewayRoute, body: bytes, done: Parsed, is_wanted: Callable[[], bool]
+        self, route: GatewayRoute, body: bytes, done: ParseCallback, is_wanted: Callable[[], bool]
     ) -> None:
         """Parse `body` and call `done`, now or later, unless `is_wanted` has become false."""
         parsing = self._requests(route, body)
@@ -58,7 +58,7 @@ class RequestParser:
         if outcome is not None:
             tell_request(done, outcome)
 
-    def _requests(self, route: GatewayRoute, body: bytes) -> _Parsing:
+    def _requests(self, route: GatewayRoute, body: bytes) -> _ParseJob:
         """Parse the requests in a body: one for a unary RPC, any number for a stream.
 
         Raises:
@@ -86,7 +86,7 @@ class RequestParser:
         return requests or [b""]
 
 
-def _advance(parsing: _Parsing) -> list[bytes] | RpcError | None:
+def _advance(parsing: _ParseJob) -> list[bytes] | RpcError | None:
     """Parse for one step; return the result, or None if parsing is not finished."""
     work = 0
     try:

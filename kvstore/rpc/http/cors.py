@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from kvstore.wire.http import Body, BodyEvents, HttpHandler, HttpRequest, HttpResponse, Respond
 
-_EVERYBODY = "*"
+_ANY_ORIGIN = "*"
 _FOREIGN_WEBSOCKET = HttpResponse(
     status=403, body=b"This origin may not open a WebSocket. Add it to --cors.\n"
 )
@@ -21,7 +21,7 @@ class CrossOrigin:
 
     def __call__(self, request: HttpRequest, respond: Respond) -> None:
         """Handle a preflight (OPTIONS) request here, and forward all others."""
-        origin = _EVERYBODY if _EVERYBODY in self._origins else request.headers.get("origin", "")
+        origin = _ANY_ORIGIN if _ANY_ORIGIN in self._origins else request.headers.get("origin", "")
         if origin not in self._origins:
             # Browsers do not apply CORS to WebSockets, so the server must reject them.
             if request.upgrade is not None and _is_foreign(origin, request):
@@ -29,11 +29,11 @@ class CrossOrigin:
             else:
                 self._handle(request, respond)
             return
-        allowing = _Allowing(respond, origin)
+        with_cors = _CorsRespond(respond, origin)
         if request.method == "OPTIONS":
-            allowing(HttpResponse(status=200))
+            with_cors(HttpResponse(status=200))
         else:
-            self._handle(request, allowing)
+            self._handle(request, with_cors)
 
 
 def _is_foreign(origin: str, request: HttpRequest) -> bool:
@@ -42,7 +42,7 @@ def _is_foreign(origin: str, request: HttpRequest) -> bool:
     return bool(origin) and origin.partition("://")[2].lower() != host.lower()
 
 
-class _Allowing:
+class _CorsRespond:
     """A `Respond` that adds the CORS headers to the response."""
 
     def __init__(self, respond: Respond, origin: str) -> None:

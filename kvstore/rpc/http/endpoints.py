@@ -100,23 +100,23 @@ class HttpRoutes:
         parameters = parse_qs(request.query)
         excluded = parameters.get("exclude", [])
 
-        def answer(problem: str) -> None:
+        def report(problem: str) -> None:
             self._checks.count_health(is_healthy=not problem)
             respond(_health_response(problem))
 
         for _, alarm in self._member.keyspace.tables.alarms.raised():
             if ALARM_NAMES[alarm] not in excluded:
-                answer(f"ALARM {ALARM_NAMES[alarm]}")
+                report(f"ALARM {ALARM_NAMES[alarm]}")
                 return
         if parameters.get("serializable") == ["true"]:
-            answer("")
+            report("")
             return
         if self._member.consensus.leader is None:
-            answer("RAFT NO LEADER")
+            report("RAFT NO LEADER")
             return
 
         def confirmed(error: RpcError | None) -> None:
-            answer("" if error is None else f"RANGE ERROR:{error.message}")
+            report("" if error is None else f"RANGE ERROR:{error.message}")
 
         self._member.read(confirmed)
 

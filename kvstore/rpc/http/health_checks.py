@@ -70,22 +70,22 @@ class HealthChecks:
 
     # Each check calls `report`, now or later, with an error message or an empty string.
 
-    def _data_corruption(self, tell: Callable[[str], None]) -> None:
+    def _data_corruption(self, report: Callable[[str], None]) -> None:
         raised = self._member.keyspace.tables.alarms.is_raised(CORRUPT)
-        tell("alarm activated: CORRUPT" if raised else "")
+        report("alarm activated: CORRUPT" if raised else "")
 
-    def _serializable_read(self, tell: Callable[[str], None]) -> None:
+    def _serializable_read(self, report: Callable[[str], None]) -> None:
         failure = self._member.failure
-        tell("" if failure is None else str(failure))
+        report("" if failure is None else str(failure))
 
-    def _linearizable_read(self, tell: Callable[[str], None]) -> None:
+    def _linearizable_read(self, report: Callable[[str], None]) -> None:
         def confirmed(error: RpcError | None) -> None:
-            tell("" if error is None else error.message)
+            report("" if error is None else error.message)
 
         if problem := self._member.stalls.problem:
-            tell(problem)
+            report(problem)
         else:
             self._member.read(confirmed)
 
-    def _non_learner(self, tell: Callable[[str], None]) -> None:
-        tell("not supported for learner" if self._member.is_learner else "")
+    def _non_learner(self, report: Callable[[str], None]) -> None:
+        report("not supported for learner" if self._member.is_learner else "")

@@ -197,7 +197,7 @@ class AuthService:
             self._assign(call, checked, password, prefix)
             return
 
-        def token_if_right() -> str | None:
+        def verify() -> str | None:
             if not is_proven and not matches(password, stored):
                 return None
             return "" if prefix else self._tokens.signed(checked)
@@ -219,7 +219,7 @@ class AuthService:
                 else:
                     self._finish_login(call, checked, password, self._signed_reply(token))
 
-        self._off_loop(call, token_if_right, done)
+        self._off_loop(call, verify, done)
 
     def _signed_reply(self, token: str) -> Reply:
         return Reply(self._revision, bytes_field(_TOKEN_FIELD, token.encode()))
@@ -275,19 +275,19 @@ class AuthService:
         return self._member.keyspace.revision
 
     def _reader(
-        self, request: type[_Request], answer: Callable[[Identity, _Request], Message]
+        self, request: type[_Request], build: Callable[[Identity, _Request], Message]
     ) -> Callable[[UnaryCall, bytes], None]:
         """Return the handler of a read, which calls `build` after a ReadIndex round."""
 
         def handle(call: UnaryCall, raw: bytes) -> None:
             self._member.read(partial(confirmed, call, _parse(request, raw)))
 
-        def confirmed(call: UnaryCall, asked: _Request, error: RpcError | None) -> None:
+        def confirmed(call: UnaryCall, parsed: _Request, error: RpcError | None) -> None:
             try:
                 if error is not None:
                     raise error
-                identity = self._access.identity(call) if self._access.is_on else _NOBODY_ASKED
-                body = answer(identity, asked)
+                identity = self._access.identity(call) if self._access.is_on else _NO_IDENTITY
+                body = build(identity, parsed)
             except RpcError as refusal:
                 _fail(call, refusal)
                 return
@@ -330,7 +330,7 @@ class AuthService:
         return rpc_pb2.AuthRoleListResponse(roles=self._access.store.roles())
 
 
-_NOBODY_ASKED = Identity("", 0)
+_NO_IDENTITY = Identity("", 0)
 """The identity used for reads while authentication is disabled."""
 
 

@@ -14,7 +14,7 @@ from kvstore.rpc.pipeline import Pipeline, malformed
 from kvstore.rpc.services.recipes import (
     RecipeFailed,
     Recipes,
-    Txned,
+    TxnCallback,
     delete_op,
     fail,
     get_op,
@@ -71,16 +71,16 @@ class ElectionService:
                 fail(call, lease)
                 return
             put = put_op(leader.key, request.value, lease)
-            _if_leader(self._recipes, call, leader.key, leader.rev, put, answered)
+            _if_leader(self._recipes, call, leader.key, leader.rev, put, done)
 
-        def answered(reply: rpc_pb2.TxnResponse | RpcError) -> None:
+        def done(reply: rpc_pb2.TxnResponse | RpcError) -> None:
             if isinstance(reply, RpcError):
                 fail(call, reply)
             elif not reply.succeeded:
                 fail(call, RecipeFailed(_NOT_LEADER))
             else:
-                answer = v3election_pb2.ProclaimResponse(header=reply.header)
-                call.reply(answer.SerializeToString())
+                response = v3election_pb2.ProclaimResponse(header=reply.header)
+                call.reply(response.SerializeToString())
 
         if not request.HasField("leader"):
             fail(call, RecipeFailed(_NO_LEADER_GIVEN))
@@ -96,8 +96,8 @@ class ElectionService:
             elif not reply.kvs:
                 fail(call, RecipeFailed(_NO_LEADER))
             else:
-                answer = v3election_pb2.LeaderResponse(header=reply.header, kv=reply.kvs[0])
-                call.reply(answer.SerializeToString())
+                response = v3election_pb2.LeaderResponse(header=reply.header, kv=reply.kvs[0])
+                call.reply(response.SerializeToString())
 
         self._recipes.oldest(call, request.name + b"/", found)
 
@@ -110,14 +110,14 @@ class ElectionService:
                 fail(call, lease)
                 return
             delete = delete_op(leader.key)
-            _if_leader(self._recipes, call, leader.key, leader.rev, delete, answered)
+            _if_leader(self._recipes, call, leader.key, leader.rev, delete, done)
 
-        def answered(reply: rpc_pb2.TxnResponse | RpcError) -> None:
+        def done(reply: rpc_pb2.TxnResponse | RpcError) -> None:
             if isinstance(reply, RpcError):
                 fail(call, reply)
             else:
-                answer = v3election_pb2.ResignResponse(header=reply.header)
-                call.reply(answer.SerializeToString())
+                response = v3election_pb2.ResignResponse(header=reply.header)
+                call.reply(response.SerializeToString())
 
         if not request.HasField("leader"):
             fail(call, RecipeFailed(_NO_LEADER_GIVEN))
@@ -181,7 +181,7 @@ class _Campaign:
             self._wait(header)
 
     def _wait(self, header: rpc_pb2.ResponseHeader) -> None:
-        self._recipes.wait_for_turn(
+        self._recipes.wait_for_predecessors(
             self._call, self._prefix, self._revision, partial(self._waited, header)
         )
 
@@ -195,13 +195,13 @@ class _Campaign:
         leader = v3election_pb2.LeaderKey(
             name=self._request.name, key=self._key, rev=self._revision, lease=self._lease
         )
-        answer = v3election_pb2.CampaignResponse(header=header, leader=leader)
-        self._call.reply(answer.SerializeToString())
+        response = v3election_pb2.CampaignResponse(header=header, leader=leader)
+        self._call.reply(response.SerializeToString())
 
     def _give_up(self, error: RpcError) -> None:
         self._if_mine(delete_op(self._key), lambda _: fail(self._call, error))
 
-    def _if_mine(self, operation: rpc_pb2.RequestOp, then: Txned) -> None:
+    def _if_mine(self, operation: rpc_pb2.RequestOp, then: TxnCallback) -> None:
         _if_leader(self._recipes, self._call, self._key, self._revision, operation, then)
 
 
@@ -226,7 +226,7 @@ class _Observer:
             self._lifecycle.fail(InvalidMessage(str(error)))
             return
         self._prefix = request.name + b"/"
-        self._look()
+        self._find_leader()
 
     def half_closed(self) -> None:
         """Do nothing: the stream stays open after the request."""
@@ -239,7 +239,7 @@ class _Observer:
     def closed(self) -> None:
         self._lifecycle.close()
 
-    def _look(self) -> None:
+    def _find_leader(self) -> None:
         """Look up the current leader."""
         self._recipes.oldest(self._call, self._prefix, self._found)
 
@@ -249,7 +249,7 @@ class _Observer:
         if isinstance(reply, RpcError):
             self._lifecycle.finish()  # etcd's observer also closes without an error
         elif reply.kvs:
-            self._tell(reply.header, reply.kvs[0])
+            self._send_leader(reply.header, reply.kvs[0])
             self._follow(reply.kvs[0].key, reply.header.revision + 1)
         else:
             create = rpc_pb2.WatchCreateRequest(
@@ -265,7 +265,7 @@ class _Observer:
         first = next(puts, None)
         if first is not None:
             response.header.revision = first.kv.mod_revision
-            self._tell(response.header, first.kv)
+            self._send_leader(response.header, first.kv)
             self._follow(first.kv.key, first.kv.mod_revision + 1)
 
     def _follow(self, key: bytes, revision: int) -> None:
@@ -282,9 +282,9 @@ class _Observer:
                 return
             if event.type == kv_pb2.Event.DELETE:
                 self._unwatch()
-                self._look()
+                self._find_leader()
                 return
-            self._tell(response.header, event.kv)
+            self._send_leader(response.header, event.kv)
 
     def _watch(
         self,
@@ -303,11 +303,11 @@ class _Observer:
             self._stop_watch()
             self._stop_watch = None
 
-    def _tell(self, header: rpc_pb2.ResponseHeader, kv: kv_pb2.KeyValue) -> None:
+    def _send_leader(self, header: rpc_pb2.ResponseHeader, kv: kv_pb2.KeyValue) -> None:
         if not self._lifecycle.is_open:
             return
-        answer = v3election_pb2.LeaderResponse(header=header, kv=kv)
-        self._call.send(answer.SerializeToString())
+        response = v3election_pb2.LeaderResponse(header=header, kv=kv)
+        self._call.send(response.SerializeToString())
 
 
 def _if_leader(  # noqa: PLR0913, PLR0917  # the parts of a transaction
@@ -316,7 +316,7 @@ def _if_leader(  # noqa: PLR0913, PLR0917  # the parts of a transaction
     key: bytes,
     revision: int,
     operation: rpc_pb2.RequestOp,
-    then: Txned,
+    then: TxnCallback,
 ) -> None:
     request = rpc_pb2.TxnRequest(compare=[is_unchanged(key, revision)], success=[operation])
     recipes.txn(client, request, then)

@@ -30,7 +30,7 @@ _UNSENT_BYTES_MAX: Final = 4 * MIB
 """A stream starts no new renewal while it has more than this many unsent bytes."""
 
 
-class LeaseLife(NamedTuple):
+class LeaseStatus(NamedTuple):
     """The result of TimeToLive for an existing lease."""
 
     time: TimeToLive
@@ -68,7 +68,11 @@ class LeaseOperations(Protocol):
         ...
 
     def time_to_live(
-        self, lease_id: LeaseId, done: Callable[[LeaseLife | RpcError | None], None], *, keys: bool
+        self,
+        lease_id: LeaseId,
+        done: Callable[[LeaseStatus | RpcError | None], None],
+        *,
+        keys: bool,
     ) -> None:
         """Query the leader. `done` receives None for an unknown or expired lease."""
         ...
@@ -165,7 +169,7 @@ class LeaseService:
             raise malformed(error) from error
         operations = self._operations_for(call)
 
-        def done(outcome: LeaseLife | RpcError | None) -> None:
+        def done(outcome: LeaseStatus | RpcError | None) -> None:
             if isinstance(outcome, RpcError):
                 call.fail(outcome.code, outcome.message)
                 return
@@ -285,11 +289,11 @@ class _KeepAliveHandler:
                 self._lifecycle.fail(outcome)
                 return
             renewal.response = renewal.head + _id_and_ttl(lease_id, outcome)
-            self._send_answered()
+            self._send_completed()
 
         self._operations.renew(lease_id, done)
 
-    def _send_answered(self) -> None:
+    def _send_completed(self) -> None:
         if not self._lifecycle.is_open:
             return
         pending = self._pending

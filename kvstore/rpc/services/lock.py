@@ -43,7 +43,7 @@ class LockService:
             if isinstance(lease, RpcError):
                 fail(call, lease)
             else:
-                _Locking(self._recipes, call, request.name + b"/", lease).begin()
+                _LockWaiter(self._recipes, call, request.name + b"/", lease).begin()
 
         self._recipes.session(call, request.lease, with_lease)
 
@@ -60,13 +60,13 @@ class LockService:
             if isinstance(reply, RpcError):
                 fail(call, reply)
             else:
-                answer = v3lock_pb2.UnlockResponse(header=reply.header)
-                call.reply(answer.SerializeToString())
+                response = v3lock_pb2.UnlockResponse(header=reply.header)
+                call.reply(response.SerializeToString())
 
         self._recipes.delete(call, request.key, deleted)
 
 
-class _Locking:
+class _LockWaiter:
     """One Lock call, which waits until its client holds the lock."""
 
     def __init__(self, recipes: Recipes, call: UnaryCall, prefix: bytes, lease: int) -> None:
@@ -96,7 +96,7 @@ class _Locking:
         if not owners or owners[0].create_revision == revision:
             self._hold(reply.header)
         else:
-            self._recipes.wait_for_turn(self._call, self._prefix, revision, self._waited)
+            self._recipes.wait_for_predecessors(self._call, self._prefix, revision, self._waited)
 
     def _waited(self, error: RpcError | None) -> None:
         if error is not None:
@@ -117,8 +117,8 @@ class _Locking:
         if not self._call.is_open:
             self._give_up(RecipeFailed("context canceled"))
             return
-        answer = v3lock_pb2.LockResponse(header=header, key=self._key)
-        self._call.reply(answer.SerializeToString())
+        response = v3lock_pb2.LockResponse(header=header, key=self._key)
+        self._call.reply(response.SerializeToString())
 
     def _give_up(self, error: RpcError) -> None:
         """Delete the waiter's key, which would otherwise block all later waiters."""

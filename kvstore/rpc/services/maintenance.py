@@ -36,8 +36,8 @@ _Hash = TypeVar("_Hash")
 
 _TRANSFER_ELECTIONS = 3
 """How many election timeouts MoveLeader waits for the new leader, as in etcd."""
-_TRANSFER_LOOK_S = 0.02
-_CIRCULATING_BYTES = MIB
+_TRANSFER_POLL_S = 0.02
+_HEADROOM_BYTES = MIB
 """The free space that any keyspace needs for its next writes."""
 ALARM_NAMES = {NOSPACE: "NOSPACE", CORRUPT: "CORRUPT"}
 
@@ -88,7 +88,7 @@ class MaintenanceService:
         except DecodeError as error:
             raise malformed(error) from error
 
-        def answered(found: HashResult, seconds: float) -> None:
+        def done(found: HashResult, seconds: float) -> None:
             self._member.meters.hash_at_revision.observe(seconds)
             body = rpc_pb2.HashKVResponse(
                 hash=found.crc,
@@ -97,16 +97,16 @@ class MaintenanceService:
             )
             call.reply(self._header() + body.SerializeToString())
 
-        _Hashing(self._member, call, lambda view: view.hash_kv(request.revision), answered).begin()
+        _HashJob(self._member, call, lambda view: view.hash_kv(request.revision), done).begin()
 
     def _hash(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.HashRequest, raw)
 
-        def answered(found: int, seconds: float) -> None:
+        def done(found: int, seconds: float) -> None:
             self._member.meters.hash.observe(seconds)
             call.reply(self._header() + rpc_pb2.HashResponse(hash=found).SerializeToString())
 
-        _Hashing(self._member, call, ReadView.hash_all, answered).begin()
+        _HashJob(self._member, call, ReadView.hash_all, done).begin()
 
     def _defragment(self, call: UnaryCall, raw: bytes) -> None:
         decoded(rpc_pb2.DefragmentRequest, raw)
@@ -131,19 +131,19 @@ class MaintenanceService:
         member.schedule_turn()
         deadline = member.clock.monotonic() + _TRANSFER_ELECTIONS * member.config.election_timeout_s
 
-        def look() -> None:
+        def poll() -> None:
             leader = member.consensus.leader
             if leader is not None and leader != member.id:
                 call.reply(b"")
             elif member.clock.monotonic() >= deadline:
                 call.fail(TransferTimedOut.code, TransferTimedOut.message)
             else:
-                step_later(member.scheduler, _TRANSFER_LOOK_S, look, failed)
+                step_later(member.scheduler, _TRANSFER_POLL_S, poll, failed)
 
         def failed(error: RpcError) -> None:
             call.fail(error.code, error.message)
 
-        look()
+        poll()
 
     def _downgrade(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.DowngradeRequest, raw)
@@ -181,7 +181,7 @@ class MaintenanceService:
             call.fail(outcome.code, outcome.message)
 
 
-class _Hashing(Generic[_Hash]):
+class _HashJob(Generic[_Hash]):
     """Hashes a view that includes every write acknowledged before the request.
 
     The work is done in steps; the view stays open until the last one.
@@ -192,13 +192,13 @@ class _Hashing(Generic[_Hash]):
         member: Member,
         call: UnaryCall,
         hash_: Callable[[ReadView], Generator[None, None, _Hash]],
-        answered: Callable[[_Hash, float], None],
+        done: Callable[[_Hash, float], None],
     ) -> None:
         """`done` receives the hash and the elapsed seconds."""
         self._member = member
         self._call = call
         self._hash = hash_
-        self._answered = answered
+        self._done = done
         self._view: ReadView | None = None
         self._slices: Generator[None, None, _Hash] | None = None
         self._started = 0.0
@@ -215,22 +215,22 @@ class _Hashing(Generic[_Hash]):
 
     def _step(self) -> None:
         if not self._call.is_open:
-            self._let_go()
+            self._release()
             return
         assert self._slices is not None
         try:
             next(self._slices)
         except StopIteration as end:
-            self._answered(end.value, self._member.clock.monotonic() - self._started)
-            self._let_go()
+            self._done(end.value, self._member.clock.monotonic() - self._started)
+            self._release()
         else:
             step_soon(self._member.scheduler, self._step, self._fail)
 
     def _fail(self, error: RpcError) -> None:
-        self._let_go()
+        self._release()
         self._call.fail(error.code, error.message)
 
-    def _let_go(self) -> None:
+    def _release(self) -> None:
         view, self._view = self._view, None
         if self._slices is not None:
             self._slices.close()
@@ -264,13 +264,13 @@ def size_in_use(size_bytes: int, live_bytes: int) -> int:
     Copy-on-write always needs free pages. If they counted as unused, a small store would look
     nearly empty and would be defragmented over and over.
     """
-    return min(size_bytes, live_bytes + _CIRCULATING_BYTES)
+    return min(size_bytes, live_bytes + _HEADROOM_BYTES)
 
 
 def status(member: Member) -> rpc_pb2.StatusResponse:
     """Return a member's status without its header."""
     consensus, keyspace = member.consensus, member.keyspace
-    answer = rpc_pb2.StatusResponse(
+    response = rpc_pb2.StatusResponse(
         version=ETCD_VERSION,
         dbSize=keyspace.size_bytes,
         dbSizeInUse=size_in_use(keyspace.size_bytes, keyspace.live_bytes),
@@ -282,9 +282,9 @@ def status(member: Member) -> rpc_pb2.StatusResponse:
         storageVersion=STORAGE_VERSION,
         dbSizeQuota=member.config.limits.quota_bytes,
     )
-    answer.downgradeInfo.SetInParent()
+    response.downgradeInfo.SetInParent()
     if consensus.leader is None:
-        answer.errors.append(NoLeader.message)
+        response.errors.append(NoLeader.message)
     for member_id, alarm in keyspace.tables.alarms.raised():
-        answer.errors.append(f"memberID:{member_id} alarm:{ALARM_NAMES[alarm]}")
-    return answer
+        response.errors.append(f"memberID:{member_id} alarm:{ALARM_NAMES[alarm]}")
+    return response

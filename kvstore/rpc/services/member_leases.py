@@ -16,7 +16,7 @@ from kvstore.member import LeaseKeeper, Member
 from kvstore.rpc.access import AccessControl, Caller, Need
 from kvstore.rpc.kv_checks import LEASE_COST_BYTES
 from kvstore.rpc.quota import Quota
-from kvstore.rpc.services.lease import LeaseLife
+from kvstore.rpc.services.lease import LeaseStatus
 from kvstore.wire.pb import rpc_pb2
 
 
@@ -69,30 +69,36 @@ class MemberLeases:
     def renew(self, lease_id: LeaseId, done: Callable[[int | RpcError], None]) -> None:
         """Renew a lease on the leader."""
 
-        def answered(answer: TimeToLive | RpcError) -> None:
-            done(answer if isinstance(answer, RpcError) else answer.remaining_s)
+        def finished(result: TimeToLive | RpcError) -> None:
+            done(result if isinstance(result, RpcError) else result.remaining_s)
 
         try:
             self._access.check_leases(self._caller, Access.WRITE, lease_id)
         except RpcError as refusal:
             done(refusal)
             return
-        self._keeper.renew(lease_id, answered)
+        self._keeper.renew(lease_id, finished)
 
     def time_to_live(
-        self, lease_id: LeaseId, done: Callable[[LeaseLife | RpcError | None], None], *, keys: bool
+        self,
+        lease_id: LeaseId,
+        done: Callable[[LeaseStatus | RpcError | None], None],
+        *,
+        keys: bool,
     ) -> None:
         """Get the remaining TTL from the leader, and the keys from this member."""
 
-        def answered(answer: TimeToLive | RpcError) -> None:
-            if isinstance(answer, RpcError):
-                done(answer)
-            elif answer.granted_s == 0:
+        def finished(result: TimeToLive | RpcError) -> None:
+            if isinstance(result, RpcError):
+                done(result)
+            elif result.granted_s == 0:
                 done(None)
             elif keys:
-                self._member.read(lambda error: done(error or self._life(lease_id, answer)))
+                self._member.read(
+                    lambda error: done(error or self._status_with_keys(lease_id, result))
+                )
             else:
-                done(LeaseLife(answer, ()))
+                done(LeaseStatus(result, ()))
 
         try:
             self._access.require(self._caller, Need.IDENTITY)
@@ -101,7 +107,7 @@ class MemberLeases:
         except RpcError as refusal:
             done(refusal)
             return
-        self._keeper.time_to_live(lease_id, answered)
+        self._keeper.time_to_live(lease_id, finished)
 
     def leases(self) -> Sequence[LeaseId]:
         """Return the leases that this member has applied."""
@@ -109,13 +115,13 @@ class MemberLeases:
         self._access.check_leases(self._caller, Access.READ, *leases)
         return leases
 
-    def _life(self, lease_id: LeaseId, time: TimeToLive) -> LeaseLife | RpcError:
+    def _status_with_keys(self, lease_id: LeaseId, time: TimeToLive) -> LeaseStatus | RpcError:
         try:  # check again: more keys may have been attached in the meantime
             self._access.check_leases(self._caller, Access.READ, lease_id)
         except RpcError as refusal:
             return refusal
         keyspace = self._member.keyspace
-        return LeaseLife(time, keyspace.tables.lessor.keys(keyspace.trees(), lease_id))
+        return LeaseStatus(time, keyspace.tables.lessor.keys(keyspace.trees(), lease_id))
 
     def _propose(
         self, kind: OperationKind, payload: bytes, done: Callable[[int | RpcError], None]

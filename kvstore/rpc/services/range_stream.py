@@ -22,7 +22,7 @@ from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method, StreamCall, StreamHandler
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.pipeline import Pipeline
-from kvstore.rpc.slow_clients import NotRead, Patience
+from kvstore.rpc.slow_clients import ClientStalled, StallDetector
 from kvstore.rpc.step_queue import StepQueue
 from kvstore.rpc.steps import step_later
 from kvstore.wire.pb import rpc_pb2
@@ -31,7 +31,7 @@ from kvstore.wire.protobuf import message_field
 _FIRST_KEYS = 10
 """The first message is small, to reduce the time to the first key."""
 _UNSENT_BYTES_MAX = 2 * MIB
-_DRAIN_LOOK_S = 0.01
+_DRAIN_POLL_S = 0.01
 
 
 _ASCEND = rpc_pb2.RangeRequest.ASCEND
@@ -96,13 +96,13 @@ class _RangeStream:
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
         self._has_sent = False
-        self._is_over = False
-        self._patience = Patience(member)
+        self._is_closed = False
+        self._stall_detector = StallDetector(member)
         self._chunk_bytes = member.config.limits.request_bytes_max // 2
 
     def message_received(self, message: bytes) -> None:
         """Validate the request and start reading, after a ReadIndex round unless serializable."""
-        if self._query is not None or self._is_over:
+        if self._query is not None or self._is_closed:
             return
         try:
             self._pipeline.check(self._call.metadata)
@@ -132,7 +132,7 @@ class _RangeStream:
         self._end()
 
     def _begin(self, error: RpcError | None) -> None:
-        if self._is_over:
+        if self._is_closed:
             return
         try:
             if error is not None:
@@ -142,7 +142,7 @@ class _RangeStream:
             self._fail(refusal)
 
     def _open(self) -> None:
-        if self._is_over:
+        if self._is_closed:
             return
         assert self._query is not None
         self._access.check_range(self._call, self._query.keys)
@@ -159,16 +159,16 @@ class _RangeStream:
 
     def _step(self) -> None:
         """Read and send for one time slice, then yield to other requests."""
-        if self._is_over:
+        if self._is_closed:
             return
         member, call = self._member, self._call
         if member.failure is not None:
             self._fail(Stopped())
             return
         if call.unsent_bytes > _UNSENT_BYTES_MAX:
-            if self._patience.is_over(call.unsent_bytes):
-                raise NotRead
-            step_later(member.scheduler, _DRAIN_LOOK_S, self._resume, self._fail)
+            if self._stall_detector.has_timed_out(call.unsent_bytes):
+                raise ClientStalled
+            step_later(member.scheduler, _DRAIN_POLL_S, self._resume, self._fail)
             return
         assert self._slices is not None
         deadline = member.clock.monotonic() + member.config.limits.slice_s / 2
@@ -209,9 +209,9 @@ class _RangeStream:
         self._call.finish(refusal.code, refusal.message)
 
     def _end(self) -> None:
-        if self._is_over:
+        if self._is_closed:
             return
-        self._is_over = True
+        self._is_closed = True
         self._waiting = []
         if self._slices is not None:
             self._slices.close()

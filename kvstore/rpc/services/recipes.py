@@ -18,9 +18,9 @@ SESSION_TTL_S = 60
 
 _CREATE = rpc_pb2.RangeRequest.CREATE
 
-Ranged = Callable[[rpc_pb2.RangeResponse | RpcError], None]
-Txned = Callable[[rpc_pb2.TxnResponse | RpcError], None]
-Waited = Callable[[RpcError | None], None]
+RangeCallback = Callable[[rpc_pb2.RangeResponse | RpcError], None]
+TxnCallback = Callable[[rpc_pb2.TxnResponse | RpcError], None]
+WaitCallback = Callable[[RpcError | None], None]
 
 
 class RecipeFailed(RequestRefused):
@@ -101,15 +101,15 @@ class Recipes:
             "/etcdserverpb.Lease/LeaseGrant", request, rpc_pb2.LeaseGrantResponse, client, granted
         )
 
-    def txn(self, client: Client, request: rpc_pb2.TxnRequest, then: Txned) -> None:
+    def txn(self, client: Client, request: rpc_pb2.TxnRequest, then: TxnCallback) -> None:
         """Run a transaction."""
         self._calls.unary("/etcdserverpb.KV/Txn", request, rpc_pb2.TxnResponse, client, then)
 
-    def get(self, client: Client, key: bytes, then: Ranged) -> None:
+    def get(self, client: Client, key: bytes, then: RangeCallback) -> None:
         """Read one key."""
         self._range(client, rpc_pb2.RangeRequest(key=key), then)
 
-    def oldest(self, client: Client, prefix: bytes, then: Ranged) -> None:
+    def oldest(self, client: Client, prefix: bytes, then: RangeCallback) -> None:
         """Read the key under `prefix` that has the lowest create revision."""
         self._edge(client, prefix, rpc_pb2.RangeRequest.ASCEND, 0, then)
 
@@ -125,7 +125,9 @@ class Recipes:
             "/etcdserverpb.KV/DeleteRange", request, rpc_pb2.DeleteRangeResponse, client, then
         )
 
-    def wait_for_turn(self, client: Client, prefix: bytes, revision: int, then: Waited) -> None:
+    def wait_for_predecessors(
+        self, client: Client, prefix: bytes, revision: int, then: WaitCallback
+    ) -> None:
         """Wait until no key under `prefix` was created before `revision`, or the client leaves."""
 
         def found(reply: rpc_pb2.RangeResponse | RpcError) -> None:
@@ -140,7 +142,7 @@ class Recipes:
             if error is not None:
                 then(error)
             else:
-                self.wait_for_turn(client, prefix, revision, then)
+                self.wait_for_predecessors(client, prefix, revision, then)
 
         self._edge(client, prefix, rpc_pb2.RangeRequest.DESCEND, revision - 1, found)
 
@@ -149,7 +151,7 @@ class Recipes:
         client: Client,
         create: rpc_pb2.WatchCreateRequest,
         received: Callable[[rpc_pb2.WatchResponse], None],
-        ended: Waited,
+        ended: WaitCallback,
     ) -> Callable[[], None]:
         """Start a watch and return its cancel function; a rejection is reported to `ended`."""
 
@@ -176,7 +178,7 @@ class Recipes:
         """Stop tracking a wait."""
         self._waits.remove(wait)
 
-    def _range(self, client: Client, request: rpc_pb2.RangeRequest, then: Ranged) -> None:
+    def _range(self, client: Client, request: rpc_pb2.RangeRequest, then: RangeCallback) -> None:
         self._calls.unary("/etcdserverpb.KV/Range", request, rpc_pb2.RangeResponse, client, then)
 
     def _edge(
@@ -185,7 +187,7 @@ class Recipes:
         prefix: bytes,
         order: "rpc_pb2.RangeRequest.SortOrder.ValueType",
         create_revision_max: int,
-        then: Ranged,
+        then: RangeCallback,
     ) -> None:
         self._range(client, _edge_request(prefix, order, create_revision_max), then)
 
@@ -207,11 +209,11 @@ class _Wait:
     """A client that waits for a key to be deleted."""
 
     def __init__(
-        self, recipes: Recipes, client: Client, key: bytes, revision: int, then: Waited
+        self, recipes: Recipes, client: Client, key: bytes, revision: int, then: WaitCallback
     ) -> None:
         self.client = client
         self._recipes = recipes
-        self._then: Waited | None = then
+        self._then: WaitCallback | None = then
         self._close: Callable[[], None] | None = None
         recipes.began(self)
         create = rpc_pb2.WatchCreateRequest(key=key, start_revision=revision)

@@ -10,7 +10,7 @@ from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.wire.pb import revisions_pb2
 
-_QUESTIONS_MAX = 1000
+_LOOKUPS_MAX = 1000
 """The most lookups per request: a few milliseconds of work. The error message states it too."""
 
 
@@ -36,18 +36,20 @@ class RevisionsService:
 
     def _times(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(revisions_pb2.TimesRequest, raw)
-        if len(request.moments) + len(request.revisions) > _QUESTIONS_MAX:
+        if len(request.moments) + len(request.revisions) > _LOOKUPS_MAX:
             raise TooManyTimes
         keyspace, timekeeper = self._member.keyspace, self._timekeeper
         compact_revision = max(keyspace.compact_revision, 0)
         oldest = timekeeper.oldest(compact_revision)
         body = revisions_pb2.TimesResponse(
             compact_revision=compact_revision,
-            oldest=None if oldest is None else _shown(oldest),
-            moments=map(_shown, timekeeper.at(request.moments)),
+            oldest=None if oldest is None else _revision_time(oldest),
+            moments=map(_revision_time, timekeeper.at(request.moments)),
             revisions=[
-                revisions_pb2.RevisionTime(revision=revision, unix_ms=note.unix_ms if note else 0)
-                for revision, note in zip(
+                revisions_pb2.RevisionTime(
+                    revision=revision, unix_ms=timestamp.unix_ms if timestamp else 0
+                )
+                for revision, timestamp in zip(
                     request.revisions, timekeeper.made(request.revisions), strict=True
                 )
             ],
@@ -56,7 +58,7 @@ class RevisionsService:
         call.reply(header + body.SerializeToString())
 
 
-def _shown(note: Note | None) -> revisions_pb2.RevisionTime:
-    if note is None:
+def _revision_time(timestamp: Note | None) -> revisions_pb2.RevisionTime:
+    if timestamp is None:
         return revisions_pb2.RevisionTime()
-    return revisions_pb2.RevisionTime(revision=note.revision, unix_ms=note.unix_ms)
+    return revisions_pb2.RevisionTime(revision=timestamp.revision, unix_ms=timestamp.unix_ms)

@@ -15,7 +15,7 @@ from kvstore.member import Member
 from kvstore.rpc.access import Need
 from kvstore.rpc.call import Method, StreamCall, StreamHandler
 from kvstore.rpc.pipeline import Pipeline
-from kvstore.rpc.slow_clients import NotRead, Patience
+from kvstore.rpc.slow_clients import ClientStalled, StallDetector
 from kvstore.rpc.steps import run_step, step_later
 from kvstore.wire.pb import rpc_pb2
 
@@ -28,7 +28,7 @@ _PAUSE_S = 0.024
 """The pause between slices, which limits a backup to about 8% of the loop's time."""
 _IDLE_PAUSE_S = 0.001
 """The pause between slices while the member is otherwise idle."""
-_DRAIN_LOOK_S = 0.05
+_DRAIN_POLL_S = 0.05
 
 
 class SnapshotService:
@@ -55,8 +55,8 @@ class _Backup:
         self._call = call
         self._has_begun = False
         self._pieces: Iterator[bytes] | None = None
-        self._is_over = False
-        self._patience = Patience(member)
+        self._is_closed = False
+        self._stall_detector = StallDetector(member)
         self._sent = 0
         self._expected = 0
         self._work_done = (0, 0)
@@ -68,12 +68,12 @@ class _Backup:
             rpc_pb2.SnapshotRequest.FromString(message)
         except DecodeError as error:
             raise InvalidMessage(str(error)) from error
-        if not self._has_begun and not self._is_over:
+        if not self._has_begun and not self._is_closed:
             self._has_begun = True
             self._member.read_anyway(partial(run_step, self._begin, self._fail))
 
     def _begin(self) -> None:
-        if self._is_over:
+        if self._is_closed:
             return
         member = self._member
         if member.failure is not None:
@@ -97,7 +97,7 @@ class _Backup:
         self._end()
 
     def _send_slice(self) -> None:
-        if self._is_over or self._pieces is None:
+        if self._is_closed or self._pieces is None:
             return
         member, call = self._member, self._call
         if member.failure is not None:
@@ -105,11 +105,11 @@ class _Backup:
             call.finish(Stopped.code, Stopped.message)
             return
         if call.unsent_bytes > _UNSENT_BYTES_MAX:
-            if self._patience.is_over(call.unsent_bytes):
+            if self._stall_detector.has_timed_out(call.unsent_bytes):
                 self._end()
-                call.finish(NotRead.code, NotRead.message)
+                call.finish(ClientStalled.code, ClientStalled.message)
                 return
-            step_later(member.scheduler, _DRAIN_LOOK_S, self._send_slice, self._fail)
+            step_later(member.scheduler, _DRAIN_POLL_S, self._send_slice, self._fail)
             return
         deadline = member.clock.monotonic() + _SLICE_S
         for piece in self._pieces:
@@ -138,9 +138,9 @@ class _Backup:
         self._call.finish(error.code, error.message)
 
     def _end(self) -> None:
-        if self._is_over:
+        if self._is_closed:
             return
-        self._is_over = True
+        self._is_closed = True
         if self._pieces is not None:
             self._pieces = None
             self._member.keyspace.close(self._txn)

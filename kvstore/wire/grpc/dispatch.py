@@ -31,7 +31,7 @@ OpenHttp = Callable[[Sender, Stream, RequestHead], Consumer]
 """Returns the consumer for a non-gRPC request."""
 
 
-_PLAIN: Final = object()
+_NOT_GRPC: Final = object()
 """Sentinel route for non-gRPC requests."""
 
 
@@ -89,7 +89,7 @@ class Dispatcher:
     def prepare(self, head: RequestHead) -> None:
         """Detect gRPC by the content type, and look up the method."""
         if not head.headers.get("content-type", "").startswith("application/grpc"):
-            head.route = _PLAIN
+            head.route = _NOT_GRPC
             return
         try:
             route = self._routes.find(head)
@@ -122,10 +122,10 @@ class Dispatcher:
             refusal.text,
             http_status=refusal.http_status,
         )
-        return _NOBODY
+        return _DISCARD
 
 
-class _Nobody:
+class _DiscardingConsumer:
     """Discards the body of a request that has already been rejected."""
 
     expects_end = False
@@ -146,7 +146,7 @@ class _Nobody:
         pass
 
 
-_NOBODY: Final = _Nobody()
+_DISCARD: Final = _DiscardingConsumer()
 
 
 class _Body:

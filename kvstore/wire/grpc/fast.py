@@ -15,10 +15,10 @@ class FastDispatcher(Dispatcher):
         super().prepare(head)
         rpc = head.route
         if type(rpc) is Rpc and type(rpc.route) is UnaryRoute:
-            head.serve_batch = self.whole
+            head.serve_batch = self.serve_batch
             head.only_reads = rpc.route.only_reads
 
-    def whole(self, head: RequestHead, streams: list[Stream], bodies: list[bytes]) -> None:
+    def serve_batch(self, head: RequestHead, streams: list[Stream], bodies: list[bytes]) -> None:
         """Dispatch a batch of requests, each with its complete body."""
         rpc = head.route
         if type(rpc) is Rpc and type(rpc.route) is UnaryRoute:

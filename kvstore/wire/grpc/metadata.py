@@ -58,12 +58,12 @@ def _binary(name: str, text: str) -> str:
         raise BadMetadata(f'malformed binary metadata "{text}" in header "{name}"') from error
 
 
-_PLAIN = frozenset(range(0x20, 0x7F)) - {0x25}
+_UNESCAPED = frozenset(range(0x20, 0x7F)) - {0x25}
 
 
 def percent_encoded(text: str) -> bytes:
     """Encode `text` for `grpc-message`: UTF-8, with everything but printable ASCII as %XX."""
     raw = text.encode("utf-8", "replace")
-    if all(byte in _PLAIN for byte in raw):
+    if all(byte in _UNESCAPED for byte in raw):
         return raw
-    return b"".join(b"%c" % byte if byte in _PLAIN else b"%%%02X" % byte for byte in raw)
+    return b"".join(b"%c" % byte if byte in _UNESCAPED else b"%%%02X" % byte for byte in raw)

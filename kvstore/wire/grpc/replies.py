@@ -58,13 +58,13 @@ def send_messages(
     prefixes = {size: PREFIX.pack(0, size + len(body)) for size in set(map(len, heads))}
     fitting = max(1, sender.frame_bytes_max // (PREFIX_BYTES + max(prefixes) + len(body)))
     for start in range(0, len(heads), fitting):
-        some = heads[start : start + fitting]
-        sizes = set(map(len, some))
+        chunk = heads[start : start + fitting]
+        sizes = set(map(len, chunk))
         if len(sizes) == 1:  # common case: a single join builds the frame
             prefix = prefixes[sizes.pop()]
-            sender.data(stream, b"%b%b%b" % (prefix, (body + prefix).join(some), body))
+            sender.data(stream, b"%b%b%b" % (prefix, (body + prefix).join(chunk), body))
             continue
-        parts = [part for head in some for part in (prefixes[len(head)], head, body)]
+        parts = [part for head in chunk for part in (prefixes[len(head)], head, body)]
         sender.data(stream, b"".join(parts))
 
 
@@ -147,20 +147,20 @@ def send_replies(sender: Sender, streams: list[Stream], messages: list[bytes]) -
                 length_before = length
                 size_field, length_field = size.to_bytes(3, "big"), length.to_bytes(4, "big")
             stream_id = stream.id
-            named = stream_id.to_bytes(4, "big")
+            id_bytes = stream_id.to_bytes(4, "big")
             # The zeros are the type and flags of the DATA frame, and the "compressed" flag.
             out.append(
                 b"%b%b%b%b\0\0%b\0%b%b%b%b%b"
                 % (
                     _HEADERS_START,
-                    named,
+                    id_bytes,
                     _RESPONSE_BLOCK,
                     size_field,
-                    named,
+                    id_bytes,
                     length_field,
                     message,
                     _TRAILERS_START,
-                    named,
+                    id_bytes,
                     _TRAILERS_BLOCK,
                 )
             )
@@ -177,5 +177,5 @@ def send_replies(sender: Sender, streams: list[Stream], messages: list[bytes]) -
     sender.window, sender.unflushed_bytes = window, unflushed_bytes
     if out:
         sender.has_responded = True
-        if not sender.is_awake:
+        if not sender.is_flush_scheduled:
             sender.wake()

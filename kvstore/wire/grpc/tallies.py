@@ -21,7 +21,7 @@ class SlowCalls(NamedTuple):
     """The latency threshold for slow unary calls, and the callback that reports them."""
 
     above_s: float
-    tell: Callable[[str, float, str], None]
+    report: Callable[[str, float, str], None]
     """Called with the method path, the latency in seconds and the client's address."""
 
 
@@ -65,7 +65,7 @@ class Tally:
         """Record the latency of a unary call, and report the call if it was slow."""
         self.seconds.observe(seconds)
         if self._slow is not None and seconds > self._slow.above_s:
-            self._slow.tell(self._path, seconds, client)
+            self._slow.report(self._path, seconds, client)
 
     def by_code(self) -> Iterator[tuple[int, int]]:
         """Yield (status code, number of calls) for the completed calls."""

@@ -95,8 +95,8 @@ class ServerConnection:
     ) -> None:
         """`wake` is called when there is output to send.
 
-        `throttle` is called when the client cancels too many calls; the caller should then stop reading
-        from it for a second.
+        `throttle` is called when the client cancels too many calls; the caller should then pause
+        reading from it for a second.
         """
         self.is_closing = False
         self.is_ready = False
@@ -120,7 +120,7 @@ class ServerConnection:
             drain_mark=limits.watch_unsent_bytes_max // 4,
             crowded_bytes=limits.connection_unsent_bytes_max // 2,
             wake=wake,
-            on_reset=self._ids.note_reset,
+            on_reset=self._ids.record_reset,
         )
         self._streams = self.sender.streams
         self._requests = requests_of(self.sender)
@@ -134,7 +134,7 @@ class ServerConnection:
             WINDOW_UPDATE: self._receive_window_update,
             CONTINUATION: self._receive_continuation,
         }
-        self._greet()
+        self._send_preface()
 
     # --- called by the I/O layer
 
@@ -208,7 +208,7 @@ class ServerConnection:
             elif now - stream.stalled_since >= timeout_s:
                 # INTERNAL_ERROR, since Go clients resume a watch after it, but not after CANCEL.
                 self.sender.put(rst_stream_frame(stream.id, ErrorCode.INTERNAL_ERROR))
-                self._ids.note_reset(stream.id)
+                self._ids.record_reset(stream.id)
                 self._abort(stream)
 
     def keep_alive(self, now: float, *, interval_s: float, timeout_s: float) -> bool:
@@ -222,7 +222,7 @@ class ServerConnection:
 
     # --- connection preface
 
-    def _greet(self) -> None:
+    def _send_preface(self) -> None:
         limits = self._limits
         settings = {
             Setting.INITIAL_WINDOW_SIZE: STREAM_WINDOW,
@@ -318,7 +318,7 @@ class ServerConnection:
             return  # our GOAWAY already tells the client that this stream is not served
         if self._is_full():
             # Not counted as abuse: a client may open many streams before it sees our SETTINGS.
-            self._ids.note_reset(stream_id)
+            self._ids.record_reset(stream_id)
             self.sender.put(rst_stream_frame(stream_id, ErrorCode.REFUSED_STREAM))
             return
         stream = Stream(stream_id, self.sender.initial_window, is_remote_closed=is_end)
@@ -488,7 +488,7 @@ class ServerConnection:
     def _refuse(self, stream_id: int, code: ErrorCode) -> None:
         """Send RST_STREAM for a stream that has no state."""
         self._count_abandoned()
-        self._ids.note_reset(stream_id)
+        self._ids.record_reset(stream_id)
         self.sender.put(rst_stream_frame(stream_id, code))
 
     def _reset(self, stream: Stream, code: ErrorCode) -> None:

@@ -48,7 +48,7 @@ class FastConnection(ServerConnection):
         self._streams_max = limits.concurrent_streams_max
         self._unsent_max = limits.connection_unsent_bytes_max
 
-    def _receive_frames(self, data: bytes, end: int) -> int:  # noqa: C901, PLR0912, PLR0915
+    def _receive_frames(self, data: bytes, end: int) -> int:  # noqa: C901, PLR0912
         """Process every complete frame; return the position after the last one.
 
         A request's HEADERS and DATA need not be adjacent, since clients under load send many

@@ -73,9 +73,9 @@ class HeaderEncoder:
         index = _STATIC_PAIRS.get(field)
         if index is not None:
             return _integer(index, 0x7F, 0x80)
-        place = self._inserted.get(field)
-        if place is not None:
-            return _integer(_FIRST_DYNAMIC + len(self._inserted) - 1 - place, 0x7F, 0x80)
+        position = self._inserted.get(field)
+        if position is not None:
+            return _integer(_FIRST_DYNAMIC + len(self._inserted) - 1 - position, 0x7F, 0x80)
         name, value = field
         if field in self._frequent and self._frequent_bytes <= self._table_bytes:
             self._inserted[field] = len(self._inserted)

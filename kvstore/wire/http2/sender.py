@@ -41,7 +41,7 @@ class Sender:
         "frame_bytes_max",
         "has_responded",
         "initial_window",
-        "is_awake",
+        "is_flush_scheduled",
         "is_secure",
         "is_writable",
         "on_reset",
@@ -78,7 +78,7 @@ class Sender:
         self.frame_bytes_max = FRAME_BYTES_MAX
         self.queued_bytes = 0
         self.unflushed_bytes = 0
-        self.is_awake = False
+        self.is_flush_scheduled = False
         self.is_writable = True
         self.has_responded = False
         """Whether HEADERS or DATA have been sent since the last PING was received."""
@@ -93,15 +93,15 @@ class Sender:
 
     def wake(self) -> None:
         """Request a flush, at most once until the next `take`."""
-        if not self.is_awake:
-            self.is_awake = True
+        if not self.is_flush_scheduled:
+            self.is_flush_scheduled = True
             self._wake()
 
     def put(self, frames: bytes) -> None:
         """Queue frames that are not subject to flow control."""
         self.out.append(frames)
         self.unflushed_bytes += len(frames)
-        if not self.is_awake:
+        if not self.is_flush_scheduled:
             self.wake()
 
     def take(self) -> bytes:
@@ -115,7 +115,7 @@ class Sender:
         has_more = self.unflushed_bytes >= UNFLUSHED_BYTES_MAX and bool(self.waiting)
         pieces, self.out = self.out, []
         self.unflushed_bytes = 0
-        self.is_awake = False
+        self.is_flush_scheduled = False
         if has_more:
             self.wake()
         return pieces
@@ -309,13 +309,13 @@ class Sender:
     def _send_one_frame(self, stream: Stream) -> None:
         pending = stream.pending
         assert pending is not None
-        room = min(self.frame_bytes_max, self.window, stream.window)
+        size_max = min(self.frame_bytes_max, self.window, stream.window)
         pieces: list[bytes] = []
         size = 0
-        while pending and size < room:
+        while pending and size < size_max:
             chunk = pending[0]
             offset = stream.offset
-            wanted = room - size
+            wanted = size_max - size
             if len(chunk) - offset <= wanted:
                 pieces.append(chunk[offset:] if offset else chunk)
                 size += len(chunk) - offset

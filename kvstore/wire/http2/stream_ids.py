@@ -37,7 +37,7 @@ class StreamIds:
         """Whether this id was implicitly closed because a higher one was opened first."""
         return any(stream_id in skipped for skipped in self._skipped)
 
-    def note_reset(self, stream_id: int) -> None:
+    def record_reset(self, stream_id: int) -> None:
         """Record that we reset the stream, so that its in-flight frames are not errors."""
         self._reset[stream_id] = None
         if len(self._reset) > _REMEMBERED_MAX:

@@ -1,4 +1,4 @@
-"""The descriptor pool that holds our messages, and nobody else's."""
+"""The private descriptor pool for our generated messages."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ def define(file: bytes, module: dict[str, Any]) -> FileDescriptor:
     """Register an encoded FileDescriptorProto and put its classes and enums into `module`.
 
     The files that it imports must be registered already. Uses the runtime's public interface only,
-    so that the generated code is tied to no release of protobuf.
+    so that the generated code does not depend on a particular protobuf release.
     """
     descriptor: FileDescriptor = POOL.AddSerializedFile(file)
     for name, message in descriptor.message_types_by_name.items():

@@ -1,11 +1,10 @@
-"""Requests that nobody would write by hand: any method, any value in any field, any caller.
+"""Differential fuzzing against etcd: any method, any value in any field, any caller.
 
-`values` knows the ends of every type, and the few names that make requests meet; `wire_form` and
-`json_form` write messages of them, well formed or not, from the descriptors of etcd's services.
-`making` draws whole requests from a seed. `servers` sends them, and `world` gives every hundred or
-so a store to start from. `contents` reads what was answered. `compared` runs one series against two
-servers, or against answers that were recorded, and tells every difference that is not in the table
-of `differences`.
+`values` generates boundary values, and a few shared names so that requests interact. `forms`
+encodes them as valid or malformed protobuf and JSON, from the service descriptors. `generator`
+builds whole requests from a seed, `servers` sends them, and `world` resets the store for each
+series. `contents` normalizes responses. `comparison` runs a series against two servers, or against
+recorded responses, and reports every difference that `differences` does not explain.
 
     python -m tests.conformance.any_request --count 100000 --etcd /path/to/etcd
 """

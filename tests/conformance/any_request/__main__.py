@@ -1,4 +1,4 @@
-"""Compare any number of requests with a real etcd; see the package."""
+"""Compare any number of generated requests with a real etcd; see the package docstring."""
 
 import argparse
 import time
@@ -10,11 +10,11 @@ from multiprocessing import get_context
 from tests.conformance.any_request.compared import Findings, run
 
 PART = 2000
-"""Requests to one pair of servers."""
+"""How many requests are sent to one pair of servers."""
 
 
 def main() -> int:
-    """Run, and print the first difference of each kind."""
+    """Run the comparison and print the first difference of each kind."""
     parser = argparse.ArgumentParser(prog="python -m tests.conformance.any_request")
     parser.add_argument("--etcd", required=True, help="the real one's program")
     parser.add_argument("--count", type=int, default=2000)

@@ -1,4 +1,4 @@
-"""A series of requests to two servers, and what they answered otherwise."""
+"""Sends a series of requests to two servers and collects the differences in their responses."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -15,9 +15,9 @@ from tests.conformance.any_request.world import advance, empty, look_after, prep
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 
 SERIES = 200
-"""Requests to one store before it is emptied."""
+"""How many requests are sent before the store is reset."""
 _LOOK = 20
-"""After how many requests it is looked at which revisions are near."""
+"""How many requests are sent between refreshes of the current revision."""
 
 
 FLAGS = ("--bcrypt-cost=4",)
@@ -25,7 +25,7 @@ FLAGS = ("--bcrypt-cost=4",)
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One request that two servers answered otherwise."""
+    """A request that got different responses from the two servers."""
 
     seed: str
     request: Request
@@ -35,18 +35,18 @@ class Difference:
 
 @dataclass(slots=True)
 class Findings:
-    """What a run has seen."""
+    """The results of a run."""
 
     requests: int = 0
     granted: int = 0
     explained: Counter[str] = field(default_factory=Counter)
-    """Differences that are wanted, by their reason."""
+    """Counts of intended differences, by reason."""
     differences: list[Difference] = field(default_factory=list)
     faults: int = 0
-    """What our log tells of requests that failed in the server."""
+    """Our server's log lines about requests that failed internally."""
 
     def add(self, other: "Findings") -> None:
-        """Take in what another run has seen."""
+        """Merge the results of another run."""
         self.requests += other.requests
         self.granted += other.granted
         self.explained += other.explained
@@ -55,13 +55,13 @@ class Findings:
 
 
 def series(seed: str, count: int) -> Iterator[str]:
-    """Yield the seeds of the series that make at least `count` requests."""
+    """Yield the seeds of enough series for at least `count` requests."""
     for number in range(-(-count // SERIES)):
         yield f"{seed}/{number}"
 
 
 def asked(servers: Sequence[Server], seed: str) -> Iterator[tuple[Request, list[Answer]]]:
-    """Ask all servers the same, one request after the other, and empty them at the end."""
+    """Send each request of a series to all servers, and reset them afterwards."""
     level = max(map(revision, servers))
     rng = FieldSampler(seed)
     has_users = rng.chance(0.4)
@@ -84,7 +84,7 @@ def asked(servers: Sequence[Server], seed: str) -> Iterator[tuple[Request, list[
 
 
 def compare(theirs: Server, ours: Server, seed: str, findings: Findings) -> None:
-    """Ask both; once one has granted what the other refused, the stores differ: the series ends."""
+    """Compare one series; it stops early if only one server accepts a request, as state diverges."""
     for number, (request, answers) in enumerate(asked((theirs, ours), seed)):
         findings.requests += 1
         findings.granted += answers[0].is_granted
@@ -100,9 +100,9 @@ def compare(theirs: Server, ours: Server, seed: str, findings: Findings) -> None
 
 
 def run(etcd: str, seed: str, count: int) -> Findings:
-    """Compare `count` requests on a pair of servers of their own."""
+    """Compare `count` requests on a fresh pair of servers."""
     findings = Findings()
-    memory = Path("/dev/shm") if Path("/dev/shm").is_dir() else None  # the disk is not asked
+    memory = Path("/dev/shm") if Path("/dev/shm").is_dir() else None  # avoid disk I/O
     with (
         ClusterProcess(Program("etcd", (etcd,)), flags=FLAGS, directory=memory) as real,
         ClusterProcess(KVSTORED, flags=FLAGS, directory=memory) as own,
@@ -119,7 +119,7 @@ def run(etcd: str, seed: str, count: int) -> Findings:
 
 
 def shown(request: Request, answer: Answer) -> Decision:
-    """Return what can be compared: libraries tell in words of their own what is malformed."""
+    """Return the comparable part of a response; parse errors differ between libraries."""
     code, text = answer.decision
     if answer.is_granted:
         return code, text or contents(request, answer)

@@ -1,4 +1,4 @@
-"""What a granted request was answered, as text, without what no two servers share."""
+"""Formats a successful response as text, without its server-specific fields."""
 
 import json
 import re
@@ -21,16 +21,16 @@ _OF_ONE_SERVER: Final = frozenset(
         *("LeaseLeases", "Lock", "Campaign"),
     )
 )
-"""Their answers are made of ids, sizes and tokens."""
+"""Methods whose responses consist of ids, sizes and tokens."""
 _DRAWN_IDS: Final = range(2**40, 2**63 - 1)
-"""Ids that a server draws; those of requests are smaller, or the greatest number there is."""
+"""The range of server-generated ids; ids in requests are smaller, or the maximum value."""
 _DRAWN_NAME: Final = re.compile(rb"/[0-9a-f]{11,16}$")
-"""The end of the key of a lock or an election: the id of its lease."""
+"""The lease id at the end of a lock or election key."""
 _LONG_TEXT: Final = re.compile(r'"([^"]{60})[^"]{20,}"')
 
 
 def contents(request: Request, answer: Answer) -> str:
-    """Return what can be compared of an answer; nothing of a refusal, or of a stream."""
+    """Return the comparable part of a response; empty for an error or a stream."""
     method = METHODS[request.method]
     if not answer.is_granted or method.server_streaming or method.name in _OF_ONE_SERVER:
         return ""
@@ -46,7 +46,7 @@ def contents(request: Request, answer: Answer) -> str:
 
 
 def _parts(message: Message) -> Iterator[Message]:
-    """Yield a message and all that it holds."""
+    """Yield a message and all its nested messages."""
     yield message
     for field, value in message.ListFields():
         if field.message_type is not None:
@@ -61,11 +61,11 @@ def _forget_own(message: Message) -> None:
         case rpc_pb2.LeaseGrantResponse() if message.ID in _DRAWN_IDS:
             message.ID = 0
         case rpc_pb2.LeaseTimeToLiveResponse():
-            message.TTL = min(message.TTL, 0)  # the seconds that are left
-            message.keys.sort()  # etcd gives them in no order
+            message.TTL = min(message.TTL, 0)  # the remaining seconds
+            message.keys.sort()  # etcd returns them unordered
         case kv_pb2.KeyValue():
             message.key = _DRAWN_NAME.sub(b"/drawn", message.key)
             if message.lease in _DRAWN_IDS or not message.value:
-                message.lease = 0  # etcd leaves it out of lists of keys only
+                message.lease = 0  # etcd omits it from keys-only ranges
         case _:
             pass

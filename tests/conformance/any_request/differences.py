@@ -1,4 +1,4 @@
-"""Why some answers are not the real etcd's; each stands in docs/differences.md."""
+"""Intended differences from etcd's responses; each is listed in docs/differences.md."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -24,7 +24,7 @@ _MAY_NOT: Final = (
 
 
 def explained(request: Request, theirs: Decision, ours: Decision) -> str:
-    """Return why two answers differ, or nothing if nobody wants them to."""
+    """Return the reason for an intended difference, or an empty string for any other."""
     name = request.method.rpartition("/")[2]
     if name == "HashKV" and ours[1] == Compacted.message:
         return "etcd remembers the hashes from before its last compactions"
@@ -47,10 +47,10 @@ def _has_range_without_keys(request: Request) -> bool:
 
 
 def _ranges(message: Message) -> Iterator[tuple[bytes, bytes]]:
-    """Yield every range that a message speaks of, at any depth."""
+    """Yield every key range in a message, at any depth."""
     names = message.DESCRIPTOR.fields_by_name
     if "range_end" in names:
-        yield getattr(message, "key"), getattr(message, "range_end")  # noqa: B009 - of any class
+        yield getattr(message, "key"), getattr(message, "range_end")  # noqa: B009  # works for any message type
     for field, value in message.ListFields():
         if field.type == FieldDescriptor.TYPE_MESSAGE:
             for one in value if field.is_repeated else (value,):

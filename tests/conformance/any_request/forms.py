@@ -1,4 +1,4 @@
-"""Drawn fields as the bytes of a message, or as its JSON; now and then as neither."""
+"""Encodes generated fields as protobuf or JSON, occasionally malformed."""
 
 import base64
 import json
@@ -16,21 +16,21 @@ _UNKNOWN_FIELDS: Final = (
     b"\xa2\x06\x03abc",  # field 100, bytes
     b"\xa1\x06" + b"\x01" * 8,
     b"\xa5\x06" + b"\x01" * 4,
-    b"\xa3\x06\xa4\x06",  # a group, which proto3 has no other use for
+    b"\xa3\x06\xa4\x06",  # a group, which proto3 does not use
 )
 _BROKEN: Final = (
     b"\x00",  # field 0
     b"\x0f",  # a wire type that does not exist
-    b"\x0a\x7f",  # shorter than it says
+    b"\x0a\x7f",  # shorter than its length prefix
     b"\x08" + b"\xff" * 11,  # a number of more than ten bytes
-    b"\x0d\x01\x01\x01\x01",  # field 1 in a type that it has nowhere
+    b"\x0d\x01\x01\x01\x01",  # field 1 with a wire type that no message uses
     b"\x0c",  # the end of a group that never began
 )
 _ODD_JSON: Final = (None, True, -1.5, "x", [], {}, [1], 1e400, "1e3", "0x10", " 1")
 
 
 def wire_form(rng: FieldSampler, fields: list[Field]) -> bytes:
-    """Return a message's bytes; one in fifty has something that its type does not know."""
+    """Encode fields as protobuf; one message in fifty gets unknown or malformed data."""
     parts = [_encoded(rng, *field) for field in fields]
     if rng.chance(0.02):
         parts.insert(rng.below(len(parts) + 1), rng.one_of(_UNKNOWN_FIELDS))
@@ -50,7 +50,7 @@ def _encoded(rng: FieldSampler, field: FieldDescriptor, value: Value) -> bytes:
 
 
 def json_form(rng: FieldSampler, fields: list[Field]) -> str:
-    """Return a message's JSON; a few are of wrong types, or end too early."""
+    """Encode fields as JSON; a few messages get wrong types or are truncated."""
     text = json.dumps(_object(rng, fields), ensure_ascii=rng.chance(0.5))
     if rng.chance(0.01):
         return text[: rng.below(len(text))]

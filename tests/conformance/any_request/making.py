@@ -1,4 +1,4 @@
-"""Whole requests, drawn from a seed."""
+"""Generates whole requests from a seed."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -9,7 +9,7 @@ from tests.conformance.any_request.values import FieldSampler, fields
 from tests.support.any_rpc import METHODS
 
 CALLERS: Final = ("", "root", "root", "reader", "nobody", "a token of nobody")
-"""Whoever asks: nobody, a user, or one whom no server knows."""
+"""The callers: anonymous, existing users, and an unknown one."""
 _WEIGHTS: Final = {
     "KV": 12,
     "Lease": 5,
@@ -21,13 +21,13 @@ _WEIGHTS: Final = {
     "Auth": 2,
 }
 _RARE: Final = frozenset(("Defragment", "Snapshot", "Observe", "AuthDisable"))
-"""They take long, or leave little to ask."""
+"""Methods that are slow, or that make later requests uninteresting."""
 _PATHS: Final = {route.method: path for path, route in reversed(ROUTES.items())}
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request: of gRPC, or of the JSON gateway if `path` is one of its."""
+    """A gRPC request, or a JSON gateway request if `path` is a gateway path."""
 
     method: str
     caller: str
@@ -52,7 +52,7 @@ _WEIGHTED: Final = _methods()
 
 
 def draw(rng: FieldSampler, revision: int) -> Request:
-    """Draw a request to a store that stands near `revision`."""
+    """Generate a request for a store whose revision is near `revision`."""
     method = rng.one_of(_WEIGHTED)
     descriptor = METHODS[method]
     content = fields(rng, descriptor.input_type, revision)

@@ -1,4 +1,4 @@
-"""One server that is asked: whatever the method, its status and its text come back."""
+"""A client that calls any method of one server and returns the status and message."""
 
 import contextlib
 import http.client
@@ -23,8 +23,11 @@ _OPTIONS: Final = (
 _TIMEOUT_S: Final = 20.0
 _WATCH_TIMEOUT_S: Final = 10.0
 _OBSERVED_S: Final = 0.2
-"""How long an observer listens: it may hear nothing for ever. This is no deadline of the call,
-because etcd may reset a call at its deadline before the client notices that it has passed."""
+"""How long to wait on an Observe stream, which may never respond.
+
+This is not a call deadline, because etcd may reset a call at its deadline before the client notices
+that it has passed.
+"""
 _WATCH: Final = "/etcdserverpb.Watch/Watch"
 _LAST_WATCH: Final = rpc_pb2.WatchRequest(
     create_request=rpc_pb2.WatchCreateRequest(key=b"a", watch_id=4711)
@@ -33,7 +36,7 @@ _LAST_WATCH: Final = rpc_pb2.WatchRequest(
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """How a request ended, and what it was answered in bytes if it went well."""
+    """The status of a request, and the encoded response if it succeeded."""
 
     code: str
     text: str = ""
@@ -41,12 +44,12 @@ class Answer:
 
     @property
     def decision(self) -> tuple[str, str]:
-        """What is compared."""
+        """The status code and message, which are compared."""
         return self.code, self.text
 
     @property
     def is_granted(self) -> bool:
-        """Whether the request went well."""
+        """Whether the request succeeded."""
         return self.code in {"OK", "200"}
 
 
@@ -58,7 +61,7 @@ def _same(message: bytes) -> bytes:
 
 
 class Server:
-    """A client of one server; `tokens` are what its callers show."""
+    """A client of one server; `tokens` holds the auth tokens of its callers."""
 
     def __init__(self, endpoint: str) -> None:
         self._endpoint = endpoint
@@ -72,11 +75,11 @@ class Server:
         self._http.close()
 
     def call(self, method: str, request: Message, caller: str = "") -> Answer:
-        """Ask for what a test needs to go on."""
+        """Make a call that sets up or inspects the store for a test."""
         return self.begin(Request(method, caller, method, request.SerializeToString()))()
 
     def begin(self, request: Request) -> Finish:
-        """Send a request; the function that is returned waits for its answer."""
+        """Send a request; return a function that waits for its response."""
         if request.is_json:
             return lambda: self._json(request)
         method = METHODS[request.method]
@@ -117,10 +120,10 @@ class Server:
                 return _watched(request, call)
             for _ in call:
                 if method.name in {"Snapshot", "Observe"}:
-                    break  # it went well so far
+                    break  # no error so far
             return Answer("OK")
         except grpc.RpcError as error:
-            # A call that was cancelled here had nothing to say, and nothing against it.
+            # A call that we canceled produced neither a response nor an error.
             return Answer("OK") if call.cancelled() else _refused(error)
         finally:
             done.set()
@@ -153,7 +156,7 @@ class Server:
                 self._http.request("POST", request.path, request.body, headers)
                 answer = self._http.getresponse()
                 return _told(answer.status, answer.read())
-            self._http.close()  # a server may end an idle connection
+            self._http.close()  # a server may close an idle connection
         return Answer("no answer")
 
 
@@ -163,7 +166,7 @@ def _refused(error: grpc.RpcError) -> Answer:
 
 
 def _watched(request: Request, call: Iterator[bytes]) -> Answer:
-    """Return what was said of the watches that were asked for, the last one included."""
+    """Return the outcome of every watch that the request creates, including the last."""
     expected = 1
     with contextlib.suppress(DecodeError):
         expected += rpc_pb2.WatchRequest.FromString(request.body).HasField("create_request")

@@ -1,4 +1,4 @@
-"""What a field may hold: the ends of its type, a step past them, and what other requests know."""
+"""Generates field values: boundaries of each type, values just past them, and shared names."""
 
 import random
 from collections.abc import Sequence
@@ -11,20 +11,20 @@ _UINT64: Final = (0, 0, 1, 2, 2**31, 2**32, 2**63 - 1, 2**63, 2**64 - 1)
 _KEYS: Final = (b"a", b"a", b"b", b"b", b"c", b"aa", b"\0", b"\0", b"\xff", b"", b"k" * 600)
 _STRINGS: Final = ("", "root", "reader", "nobody", "new", "new", "\u00fc", "a b", "n" * 300, "\0")
 _LONG: Final = (100_000, 1_572_800, 1_600_000, 2_200_000)
-"""Below and above what a request and a message may have."""
+"""Sizes below and above the limits for a request and for a message."""
 _ENUM_ENDS: Final = (-1, 7, 2**31 - 1, -(2**31))
 _TTLS: Final = (100_000, 100_000, 9_000_000_000, 9_000_000_001, 2**63 - 1, 1, -1, -(2**63))
 _TEXTS_OF: Final[dict[str, Sequence[str]]] = {
-    # None that can be joined: a second voter would stop a cluster of one.
+    # No valid peer URL: a second voter would cost a single-member cluster its quorum.
     "peerURLs": ("", "http://", "127.0.0.1:1", "ftp://a:1", "http://a:b", "\u00fc"),
     "version": ("", "3", "3.9", "3.x", "-1.0", "3.4.0.1", "99999999999999999999.0", "v3.9"),
     "password": ("pw", "pw", "", "p" * 80, "\u00fc", "a\0b"),
     "hashedPassword": ("",),
 }
 _KEEP_ROOT: Final = frozenset(("AuthUserDeleteRequest", "AuthUserChangePasswordRequest"))
-"""Without root's password nobody could empty the store again."""
+"""The root password must stay known, or the store could not be reset."""
 _ENDS_ETCD: Final = "etcdserverpb.AlarmRequest.action"
-"""An unknown one ends the real etcd, and is refused here."""
+"""An unknown value crashes etcd; our server rejects it."""
 _OPERATIONS_MAX: Final = 128
 _DEPTH_MAX: Final = 4
 _Fields = FieldDescriptor
@@ -35,26 +35,26 @@ Field = tuple[FieldDescriptor, Value]
 
 
 class FieldSampler:
-    """Chance from a seed; the same on every version of Python."""
+    """A seeded RNG whose output is the same on every version of Python."""
 
     def __init__(self, seed: str) -> None:
         self._random = random.Random(seed)
 
     def chance(self, probability: float) -> bool:
-        """Return true as often as that."""
+        """Return True with the given probability."""
         return self._random.random() < probability
 
     def below(self, end: int) -> int:
-        """Return one of 0 to `end - 1`."""
+        """Return an integer from 0 to `end - 1`."""
         return int(self._random.random() * end)
 
     def one_of(self, values: Sequence[_Value]) -> _Value:
-        """Return one of them."""
+        """Return a random element of `values`."""
         return values[self.below(len(values))]
 
 
 def fields(rng: FieldSampler, message: Descriptor, revision: int, depth: int = 0) -> list[Field]:
-    """Draw the fields of a message; the store is thought to stand near `revision`."""
+    """Generate the fields of a message, for a store whose revision is near `revision`."""
     found: list[Field] = []
     for oneof in message.oneofs:
         if rng.chance(0.95):

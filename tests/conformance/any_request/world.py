@@ -1,4 +1,4 @@
-"""What a store holds when a series begins, and how it is emptied for the next."""
+"""Populates a store before a series, and resets it afterwards."""
 
 from typing import Final, TypeVar
 
@@ -19,7 +19,7 @@ _Message = TypeVar("_Message", bound=Message)
 
 
 def prepare(server: Server, *, has_users: bool) -> None:
-    """Make keys, leases, users and roles; with `has_users`, switch authentication on."""
+    """Create keys, leases, users and roles; with `has_users`, enable authentication."""
     for lease in (1, 2):
         server.call(_LEASE + "Grant", rpc_pb2.LeaseGrantRequest(ID=lease, TTL=_TTL_S))
     for key, lease in ((b"a", 1), (b"b", 2), (b"c", 0)):
@@ -61,7 +61,7 @@ def _switch_authentication_off(server: Server) -> None:
 
 
 def empty(server: Server) -> None:
-    """Remove everything that a series has left; raises if this is not possible."""
+    """Remove everything that a series created; raises if that fails."""
     _switch_authentication_off(server)
     server.tokens.clear()
     _end_alarms(server)
@@ -78,25 +78,25 @@ def empty(server: Server) -> None:
 
 
 def revision(server: Server) -> int:
-    """Return the revision at which the store stands."""
+    """Return the store's current revision."""
     answer = server.call(_KV + "Range", rpc_pb2.RangeRequest(key=b"a"), "root")
     return rpc_pb2.RangeResponse.FromString(answer.message).header.revision
 
 
 def advance(server: Server, to: int) -> None:
-    """Put until an emptied store stands at this revision."""
+    """Write to an emptied store until it reaches revision `to`."""
     while revision(server) < to:
         server.call(_KV + "Put", rpc_pb2.PutRequest(key=b"c", value=b"v"))
 
 
 def look_after(server: Server, request: Request, answer: Answer) -> None:
-    """Take back what keeps later requests waiting, refuses them all, or ends by itself."""
+    """Undo effects that would block or fail later requests, or that expire with time."""
     if not answer.is_granted:
         return
     match request.method.rpartition("/")[2]:
         case "LeaseGrant":
             lease = _read(rpc_pb2.LeaseGrantResponse(), request, answer)
-            if lease.TTL < _TTL_S:  # it would end at one server sooner than at the other
+            if lease.TTL < _TTL_S:  # it would expire at different times on the two servers
                 server.call(_LEASE + "Revoke", rpc_pb2.LeaseRevokeRequest(ID=lease.ID), "root")
         case "Lock":
             lock = _read(v3lock_pb2.LockResponse(), request, answer)

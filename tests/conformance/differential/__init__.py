@@ -1,11 +1,10 @@
-"""The same operations into a real etcd and into our server, every answer compared.
+"""Differential testing: runs the same operations on etcd and our server, and compares responses.
 
-A seeded generator (`generator`) writes operations over small alphabets, so that keys, leases and
-watchers collide all the time. `runner` sends each to both targets and waits for both before the
-next: one client, so every answer is determined. `comparing` masks what two clusters can never share
-(ids, terms, sizes) and compares the bytes of the rest. Watches (`watching`) are compared with the
-events that follow from the recorded history, on both sides. What we do on purpose unlike the
-reference stands in one table, `differences`. `statistics` counts what was exercised.
+A seeded generator (`generator`) draws operations from small alphabets, so that keys, leases and
+watchers collide often. `runner` sends each to both targets and waits for both before the next, so
+every response is deterministic. `comparing` masks cluster-specific fields (ids, terms, sizes) and
+compares the remaining bytes. `watching` checks each side's watch events against its recorded
+history. `differences` lists the intended differences, and `statistics` counts what was exercised.
 
-A failure names its seed and its operation; the same seed replays it.
+A failure names its seed and its operation; the same seed reproduces it.
 """

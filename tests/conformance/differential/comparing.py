@@ -1,6 +1,6 @@
-"""What is left of a response when all that two clusters cannot share is masked.
+"""Masks the cluster-specific fields of responses, and compares the rest.
 
-Masked responses are compared as bytes, so that a field neither side should set is seen as well.
+Masked responses are compared as bytes, which also catches fields that neither side should set.
 """
 
 from collections.abc import Callable, Iterable
@@ -13,15 +13,15 @@ from tests.conformance.differential.operations import Unary
 from tests.support.target import Outcome
 
 TTL_TOLERANCE_S = 20
-"""Whole seconds that two answers about one lease may lie apart: the clusters granted it apart."""
+"""The tolerance in seconds for a lease's remaining TTL, since the two grants are not simultaneous."""
 
 
 class Mismatch(AssertionError):
-    """An answer differs, or cannot be right by itself."""
+    """Two responses differ, or one is invalid on its own."""
 
 
 class Identity:
-    """Checks of one target's headers: ids never change, terms never fall."""
+    """Checks one target's headers: ids never change, and terms never decrease."""
 
     def __init__(self) -> None:
         self._cluster_id = 0
@@ -32,7 +32,7 @@ class Identity:
         """Check the ids and the term of a header, then clear them.
 
         Raises:
-            Mismatch: one is absent, or not what this member said before.
+            Mismatch: one is missing, or contradicts this member's earlier responses.
         """
         self._cluster_id = self._cluster_id or header.cluster_id
         known = self._member_ids.setdefault(member, header.member_id)
@@ -55,11 +55,11 @@ class Normaliser:
     """Masks the unary responses of one target."""
 
     def __init__(self, *, differences: frozenset[Allowed], lease_aliases: dict[int, int]) -> None:
-        """Prepare for one target.
+        """Create the masks for one target.
 
         Args:
-            differences: those in which this target differs from the reference.
-            lease_aliases: this target's id of a lease → the id by which both are compared.
+            differences: the intended differences between this target and the reference.
+            lease_aliases: maps this target's lease ids to the ids used for comparison.
         """
         self.identity = Identity()
         self._differences = differences
@@ -134,7 +134,7 @@ def _header(response: Message) -> rpc_pb2.ResponseHeader:
 
 
 def _mask_members(response: rpc_pb2.MemberListResponse) -> None:
-    """Ids follow from ports: the order, which is by id, is checked and then replaced."""
+    """Check that members are sorted by id, then reorder them, since ids depend on ports."""
     ids = [member.ID for member in response.members]
     if ids != sorted(set(ids)):
         raise Mismatch(f"members are sorted by id:\n{response}")
@@ -163,16 +163,16 @@ def _sort_key(target: int) -> Callable[[kv_pb2.KeyValue], bytes | int]:
 
 
 def order_ties(request: rpc_pb2.RangeRequest, response: rpc_pb2.RangeResponse) -> None:
-    """Bring equal elements of a sorted range into key order; which of them comes first is open.
+    """Sort the ties in a sorted range by key, since their order is unspecified.
 
-    Where the limit cuts a group of equal elements, which of them are in is open too: of that group
-    only the sort value is kept.
+    If the limit cuts through a group of ties, its members are unspecified too, so only their sort
+    value is kept.
     """
     if request.sort_target == rpc_pb2.RangeRequest.KEY:
         return
     value = _sort_key(request.sort_target)
     if request.keys_only and request.sort_target == rpc_pb2.RangeRequest.VALUE:
-        # The values that decided the order are blanked: only the set of keys can be compared.
+        # The values that decided the order are omitted, so only the set of keys is comparable.
         kvs = sorted(response.kvs, key=lambda kv: kv.key)
         if response.more:
             kvs = [kv_pb2.KeyValue() for _ in kvs]
@@ -206,7 +206,7 @@ def _ordered_groups(
 
 
 def clear_leases(request: rpc_pb2.RangeRequest, response: rpc_pb2.RangeResponse) -> None:
-    """Take the leases out of a range of keys only, where the reference does not know them."""
+    """Clear the leases in a keys-only range, where the reference omits them."""
     if request.keys_only and request.sort_target != request.VALUE:
         for pair in response.kvs:
             pair.ClearField("lease")
@@ -229,10 +229,10 @@ def in_txn(
 
 
 def compare_outcomes(reference: Outcome, candidate: Outcome) -> None:
-    """Compare two normalised outcomes: code, text and every byte of the response.
+    """Compare two normalized outcomes: code, message and every byte of the response.
 
     Raises:
-        Mismatch: with both sides in full.
+        Mismatch: they differ; the error shows both in full.
     """
     if (reference.code, reference.text) == (candidate.code, candidate.text):
         ours, theirs = candidate.response, reference.response
@@ -248,7 +248,7 @@ def compare_outcomes(reference: Outcome, candidate: Outcome) -> None:
 def _check_remaining(
     theirs: rpc_pb2.LeaseTimeToLiveResponse, ours: rpc_pb2.LeaseTimeToLiveResponse
 ) -> None:
-    """Remaining times may lie a little apart; then they are made equal."""
+    """Check that the remaining TTLs are within the tolerance, then make them equal."""
     if (theirs.TTL > 0) == (ours.TTL > 0) and abs(theirs.TTL - ours.TTL) <= TTL_TOLERANCE_S:
         if ours.TTL > ours.grantedTTL > 0:
             raise Mismatch(f"more time left than was granted:\n{ours}")
@@ -261,13 +261,13 @@ def _bytes(message: Message | None) -> bytes:
 
 
 def describe(outcome: Outcome) -> str:
-    """The outcome in full."""
+    """Format an outcome in full."""
     if outcome.response is None:
         return f"{outcome.code} {outcome.text!r}"
     return f"{outcome.code} {type(outcome.response).__name__}\n{shown(outcome.response)}"
 
 
 def shown(message: Message) -> str:
-    """The message as text, long lines cut for the eye."""
+    """Format a message as text, truncating long lines."""
     lines = f"{message}".split("\n")
     return "\n".join(line if len(line) < 200 else line[:200] + "…" for line in lines)

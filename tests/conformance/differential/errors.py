@@ -1,7 +1,7 @@
-"""The error texts that a full run must have met, each often enough to mean something.
+"""The error messages that a full run must encounter, each a minimum number of times.
 
-Those that time, size of the disk or loss of quorum decide are not here: `test_quota` and
-`test_without_quorum` compare them.
+Errors that depend on time, disk size or quorum are covered by `test_quota` and
+`test_without_quorum`.
 """
 
 OCCURRENCES_MIN = 10

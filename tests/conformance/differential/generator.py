@@ -1,7 +1,7 @@
-"""Operations from a seed: small alphabets, every field, a share of requests that must be refused.
+"""Generates operations from a seed, with small alphabets, every field, and some invalid requests.
 
-The generator follows what the reference answered (`Known`), so that past, compacted and future
-revisions, live and dead leases, used and unused watch ids are all common.
+The generator tracks the reference's responses (`Known`), so that past, compacted and future
+revisions, live and revoked leases, and used and unused watch ids are all common.
 """
 
 import random
@@ -23,7 +23,7 @@ from tests.conformance.differential.operations import (
 STREAMS = 3
 WATCHERS_PER_STREAM_MAX = 6
 FAR_TTL_S = 100_000
-"""No lease of a run expires by itself: that would be decided by time."""
+"""Long enough that no lease expires during a run, which would be nondeterministic."""
 TXN_OPS_MAX = 128
 REQUEST_BYTES_MAX = 1_572_864
 MESSAGE_BYTES_MAX = REQUEST_BYTES_MAX + 512 * 1024
@@ -67,19 +67,19 @@ NOPUT, NODELETE = rpc_pb2.WatchCreateRequest.NOPUT, rpc_pb2.WatchCreateRequest.N
 
 @dataclass(slots=True)
 class Known:
-    """What the answers of the reference told so far."""
+    """The state learned from the reference's responses so far."""
 
     member_count: int
     revision: int = 1
     compact_revision: int = -1
     leases: set[int] = field(default_factory=set)
     chosen_leases: list[int] = field(default_factory=list)
-    """Leases whose id each server chose for itself, by the reference's id."""
+    """Leases with server-chosen ids, identified by the reference's id."""
     watch_ids: list[list[int]] = field(default_factory=lambda: [[] for _ in range(STREAMS)])
 
 
 class Generator:
-    """An endless series of operations; equal seeds and equal answers give equal series."""
+    """An endless sequence of operations, determined by the seed and the responses."""
 
     def __init__(self, seed: int, known: Known) -> None:
         self._rng = random.Random(seed)
@@ -271,7 +271,7 @@ class Generator:
         return compare
 
     def _txn_request(self, depth: int, keys: list[bytes] | None) -> rpc_pb2.TxnRequest:
-        """A transaction; `keys` holds what may still be written once, None means anything goes."""
+        """Generate a transaction that writes each of `keys` at most once; None allows any writes."""
         request = rpc_pb2.TxnRequest(
             compare=[self._compare() for _ in range(self._rng.choice((0, 0, 1, 1, 2, 3)))]
         )
@@ -294,7 +294,7 @@ class Generator:
             op.request_delete_range.CopyFrom(request)
         elif shape < 0.99 and depth < 3:
             op.request_txn.CopyFrom(self._txn_request(depth + 1, keys))
-        # else: an op without a member, which is refused
+        # else: an empty operation, which is rejected
 
     def _txn(self) -> list[Operation]:
         if self._chance(0.02):
@@ -332,7 +332,7 @@ class Generator:
         return Unary(rpc="Txn", request=request, member=self._member())
 
     def _long_txn(self) -> rpc_pb2.TxnRequest:
-        """Just at, or just over, the limit of operations, flat or nested."""
+        """Generate a flat or nested transaction at or just over the operation limit."""
         count = TXN_OPS_MAX + self._rng.randrange(2)
         request = rpc_pb2.TxnRequest()
         branch = self._rng.choice((request.success, request.failure))
@@ -386,7 +386,7 @@ class Generator:
         return [Unary(rpc="LeaseGrant", request=request, member=self._member())]
 
     def _grant_at_the_minimum(self) -> list[Operation]:
-        """A grant whose TTL the server raises, revoked before time decides anything."""
+        """Grant a lease whose TTL the server raises, and revoke it before it can expire."""
         lease = 1000 + self._rng.randrange(3)
         ttl = self._rng.choice((-1, 0, 1, 2))
         return [
@@ -403,7 +403,7 @@ class Generator:
         ]
 
     def _grant_chosen(self) -> list[Operation]:
-        """A lease whose id the server chooses: never attached, for ids are part of HashKV."""
+        """Grant a lease with a server-chosen id; no key uses it, since ids affect HashKV."""
         request = rpc_pb2.LeaseGrantRequest(TTL=FAR_TTL_S)
         return [Unary(rpc="LeaseGrant", request=request, member=self._member())]
 
@@ -473,7 +473,7 @@ class Generator:
         return [ReopenStream(stream=self._rng.randrange(STREAMS))]
 
     def _fragments(self) -> list[Operation]:
-        """Revisions of more than a message each, watched in fragments, then removed."""
+        """Write revisions larger than a message, watch them in fragments, then delete the keys."""
         stream = self._rng.randrange(STREAMS)
         start = self._known.revision + 1
         puts: list[Operation] = []

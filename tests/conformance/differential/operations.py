@@ -1,4 +1,4 @@
-"""What one step of a run may be."""
+"""The operation types of a run."""
 
 from dataclasses import dataclass
 
@@ -18,7 +18,7 @@ class Unary:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeepAlive:
-    """One keep-alive stream: these leases in order, one answer each, then closed."""
+    """A keep-alive stream that renews these leases in order and then closes."""
 
     leases: tuple[int, ...]
     member: int
@@ -26,7 +26,7 @@ class KeepAlive:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenWatch:
-    """A create request on the watch stream of this number."""
+    """A create request on the watch stream with this number."""
 
     stream: int
     request: rpc_pb2.WatchCreateRequest
@@ -49,7 +49,7 @@ class AskProgress:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReopenStream:
-    """The stream is cut with all its watchers, and opened anew."""
+    """Closes a stream with all its watchers, and opens a new one."""
 
     stream: int
 

@@ -26,14 +26,14 @@ from tests.conformance.differential.watching import History, Side, StreamPair
 from tests.support.target import Outcome, Target
 
 CONSENSUS = frozenset({"Put", "DeleteRange", "Txn", "Compact", "LeaseGrant", "LeaseRevoke"})
-"""Decided by the log; all else may answer from a member's own state, so a barrier goes first."""
+"""These go through the log. Others may be served from local state, so they need a barrier first."""
 
 COMPACTED = ("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
 COMPACTIONS_KEPT = 10
 
 
 class Run:
-    """Two targets, everything known about them, and the watch streams open on both."""
+    """Two targets, their known state, and the watch streams open on both."""
 
     def __init__(
         self,
@@ -43,19 +43,19 @@ class Run:
         *,
         is_compared_with_itself: bool,
     ) -> None:
-        """Open the streams of both.
+        """Open the streams of both targets.
 
         Args:
-            reference: a cluster of the real etcd.
+            reference: a real etcd cluster.
             candidate: the cluster under test.
-            statistics: what is counted in.
-            is_compared_with_itself: whether both are the same program.
+            statistics: the counters to update.
+            is_compared_with_itself: whether both run the same binary.
         """
         differences = frozenset[Allowed]() if is_compared_with_itself else frozenset(Allowed)
         self._statistics = statistics
         self.differences = differences
         self._aliases: dict[int, int] = {}
-        """The candidate's id of a lease that servers named themselves → the reference's."""
+        """Maps the candidate's server-chosen lease ids to the reference's."""
         self._targets = (reference, candidate)
         self._normalisers = (
             Normaliser(differences=frozenset(), lease_aliases={}),
@@ -67,7 +67,7 @@ class Run:
             for target, normaliser in zip(self._targets, self._normalisers, strict=True)
         ]
         self._compactions: list[int] = []
-        """Revisions of which etcd may still know the hash from before their compaction."""
+        """Revisions for which etcd may have cached a hash from before their compaction."""
         self._compared_revision = 0
         self._closed_fragments = 0
         self._streams = [self._new_stream(number) for number in range(STREAMS)]
@@ -132,7 +132,7 @@ class Run:
     def _unary(self, operation: Unary) -> None:
         self._statistics.count_request(operation.rpc, operation.request)
         if isinstance(operation.request, rpc_pb2.CompactionRequest):
-            # A watcher still catching up would be cancelled on one side or on both.
+            # A watcher that is still catching up could be canceled on one side only.
             for target in self._targets:
                 target.wait_until_watchers_are_synced()
         if operation.rpc not in CONSENSUS or _is_local_txn(operation.request):
@@ -181,7 +181,7 @@ class Run:
         self._statistics.differences[Allowed.HASH_AT_COMPACT_REVISION] += 1
 
     def _translate(self, request: Message) -> Message:
-        """The request as the candidate must get it: its own id of a lease it named itself."""
+        """Return the request with server-chosen lease ids replaced by the candidate's."""
         match request:
             case rpc_pb2.LeaseRevokeRequest():
                 return rpc_pb2.LeaseRevokeRequest(ID=self._candidate_lease(request.ID))
@@ -236,7 +236,7 @@ class Run:
     def _kept_alive(
         self, number: int, operation: KeepAlive
     ) -> list[rpc_pb2.LeaseKeepAliveResponse]:
-        """The masked answers of one target, one a lease."""
+        """Return one target's masked keep-alive responses, one per lease."""
         target, identity = self._targets[number], self._normalisers[number].identity
         target.barrier(operation.member)
         stream = target.keep_alive(operation.member)
@@ -282,7 +282,7 @@ class Run:
         new = []
         for side in self._sides:
             side.history.read_to(self.known.revision)
-            # One side may have read further already; that is compared when both have.
+            # One side may have read further already; the rest is compared once both have.
             new.append(side.history.between(self._compared_revision, self.known.revision))
         if new[0] != new[1]:
             sides = ["\n".join(shown(event) for event in events) for events in new]
@@ -297,14 +297,14 @@ class Run:
 
 
 def _is_local_txn(request: Message) -> bool:
-    """Whether a member answers this transaction from what it has: no barrier, no log."""
+    """Whether a member serves this transaction from local state, without a barrier or the log."""
     return isinstance(request, rpc_pb2.TxnRequest) and all(
         op.request_range.serializable for op in (*request.success, *request.failure)
     )
 
 
 def _generic(text: str) -> str:
-    """The text without the one number in it that depends on the request."""
+    """Return an error message without its request-specific number."""
     if text.startswith("grpc: received message larger than max"):
         return "grpc: received message larger than max"
     return text

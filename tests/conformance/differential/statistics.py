@@ -1,4 +1,4 @@
-"""What a run exercised: by rpc, by field that was set, by status, by watch outcome."""
+"""Counts what a run exercised: by RPC, by field, by status and by watch outcome."""
 
 from collections import Counter
 
@@ -35,7 +35,7 @@ class Statistics:
                 self._count_fields(message_path(path, descriptor.name), element)
 
     def report(self) -> str:
-        """The distribution as text."""
+        """Format the counts as text."""
         lines = [f"operations: {self.operations}, watch events: {self.events}"]
         for title, counter in (
             ("by rpc", self.rpcs),
@@ -50,7 +50,7 @@ class Statistics:
 
 
 def message_path(path: str, field: str) -> str:
-    """The path of a nested message: nested transactions count as one level."""
+    """Return the path of a nested message; nested transactions count as one level."""
     if field == "request_txn":
         return "Txn(nested)"
     return f"{path}.{field}"

@@ -1,8 +1,8 @@
-"""Watch streams of both targets, their events compared with what history says must come.
+"""Checks the watch streams of both targets against the events that their histories imply.
 
-A watch of the whole keyspace on each side records history. From it follows, event by event, what
-every other watcher must be given. Each side is checked against that, so a run also proves that
-watches are ordered, unique, reliable, resumable and never split a revision.
+On each side, a watch of the whole keyspace records the history, which determines the exact events
+that every other watcher must receive. So a run also proves that watches are ordered, unique,
+reliable and resumable, and never split a revision.
 """
 
 import bisect
@@ -71,14 +71,14 @@ class History:
 
 @dataclass(slots=True)
 class Watcher:
-    """One watcher on one side: what it asked for, what it must get, what it got."""
+    """One watcher on one side: its request, its expected events and its received events."""
 
     request: rpc_pb2.WatchCreateRequest
     start: int
     replayed_until: int
     """Events up to this revision came from history, not live."""
     compact_revision: int
-    """When it was created: older previous values are gone for what is replayed."""
+    """The compact revision at creation; replayed events lack previous values older than it."""
     keys: KeyRange = field(init=False)
     received: list[kv_pb2.Event] = field(default_factory=list)
     checked: int = 0
@@ -90,7 +90,7 @@ class Watcher:
         self.next_revision = self.start
 
     def expect(self, history: History) -> None:
-        """Take what history says beyond what was taken before."""
+        """Add the expected events from the part of `history` that is new."""
         for event in history.since(self.next_revision):
             if self._wants(event):
                 self.expected.append(self._as_seen(event))
@@ -115,7 +115,7 @@ class Watcher:
 
 
 class SideStream:
-    """One watch stream of one target: sorts its responses into control and watchers."""
+    """One watch stream of one target; separates control responses from each watcher's events."""
 
     def __init__(self, target: Target, member: int, identity: Identity) -> None:
         self.name = f"{target.name}, member {member}"
@@ -126,7 +126,7 @@ class SideStream:
         self._fragments: dict[int, list[rpc_pb2.WatchResponse]] = {}
         self.watchers: dict[int, Watcher] = {}
         self.control: list[rpc_pb2.WatchResponse] = []
-        """Created and canceled responses not taken yet, masked."""
+        """Masked created and canceled responses that have not been consumed yet."""
         self.progress: list[rpc_pb2.WatchResponse] = []
         self.fragmented_responses = 0
 
@@ -139,13 +139,13 @@ class SideStream:
         return self.control.pop(0)
 
     def fence(self) -> None:
-        """Wait until the server has handled all that was sent: requests are answered in order."""
+        """Wait until the server has handled every request sent; it handles them in order."""
         empty = rpc_pb2.WatchCreateRequest(key=b"b", range_end=b"a")
         self.send(rpc_pb2.WatchRequest(create_request=empty))
         self.take_control("refusal of an empty range")
 
     def settle(self) -> None:
-        """Wait until every watcher has what it must get, and check that nothing else came."""
+        """Wait until every watcher has its expected events, and check that it has no others."""
         try:
             self._stream.wait(
                 lambda: (
@@ -162,7 +162,7 @@ class SideStream:
             self._check(watch_id, watcher)
 
     def wait_for_progress(self) -> rpc_pb2.WatchResponse:
-        """Ask for progress until it is answered: a request while watchers catch up is dropped."""
+        """Request progress until it is reported; requests are dropped while watchers catch up."""
         before = len(self.progress)
         for _ in range(PROGRESS_TRIES):
             self.send(rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()))
@@ -178,8 +178,8 @@ class SideStream:
         raise Mismatch(f"{self.name}: no progress though every watcher is synced")
 
     def answers_progress(self) -> bool:
-        """Ask for progress once; whether that is answered before what is asked next."""
-        self.fence()  # answers to progress requests that were repeated come before
+        """Request progress once; return whether it is reported before the next response."""
+        self.fence()  # flush the responses to repeated progress requests
         before = len(self.progress)
         self.send(rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()))
         self.fence()
@@ -211,9 +211,9 @@ class SideStream:
         watcher.checked = len(watcher.received)
 
     def _sort_in(self) -> bool:
-        """Handle what has arrived, up to a control response not taken yet; always true.
+        """Process received responses up to the next control response; always returns True.
 
-        What follows a created response waits until the caller knows of the watcher.
+        Responses after a created response wait until the caller has registered the watcher.
         """
         while not self.control and self._read < len(self._stream.responses):
             message = _response(self._stream.responses[self._read])
@@ -262,7 +262,7 @@ class Side:
 
 
 class StreamPair:
-    """The watch stream of one number on both targets, with the same watchers."""
+    """The corresponding watch streams on both targets, with the same watchers."""
 
     def __init__(self, sides: Sequence[Side], member: int, differences: frozenset[Allowed]) -> None:
         self._sides = sides
@@ -277,7 +277,7 @@ class StreamPair:
 
     @property
     def fragmented_responses(self) -> int:
-        """Fewest over the sides."""
+        """The number of fragmented responses on the side that has fewer."""
         return min(stream.fragmented_responses for stream in self._streams)
 
     def _pairs(self) -> Iterator[tuple[Side, SideStream]]:
@@ -331,7 +331,7 @@ class StreamPair:
         return [created]
 
     def cancel(self, watch_id: int) -> None:
-        """Cancel on both; an unknown id must not be answered."""
+        """Cancel on both sides; an unknown id must get no response."""
         request = rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=watch_id))
         answers = []
         for side, stream in self._pairs():
@@ -344,7 +344,7 @@ class StreamPair:
             raise Mismatch(f"reference: {answers[0]}\ncandidate: {answers[-1]}")
 
     def ask_progress(self, revision: int) -> None:
-        """Ask both, and compare; where no progress is due, who must be silent is checked to be."""
+        """Request progress on both sides and compare; if none is due, check that none is sent."""
         watchers = self._streams[0].watchers.values()
         is_due = bool(watchers) and all(
             watcher.request.start_revision <= revision for watcher in watchers

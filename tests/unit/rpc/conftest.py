@@ -1,4 +1,4 @@
-"""Fixtures of the services' tests."""
+"""Fixtures for the service tests."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -11,7 +11,7 @@ from tests.support.hot_path import HotPath
 
 @pytest.fixture
 def run(tmp_path: Path) -> Callable[[Callable[[HotPath], Awaitable[None]]], None]:
-    """Run a test's coroutine on a member whose peers agree at once."""
+    """Run a test coroutine against a leader whose fake peers acknowledge immediately."""
 
     def run(test: Callable[[HotPath], Awaitable[None]]) -> None:
         async def main() -> None:

@@ -1,4 +1,4 @@
-"""Transactions nest as deep as in etcd, once every member can apply them."""
+"""Transactions nest as deeply as in etcd, once every member can apply them."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -58,7 +58,7 @@ def test_127_levels_are_applied_and_128_are_too_many_operations(run: Run) -> Non
     run(test)
 
 
-def test_nothing_reaches_the_log_that_a_member_of_an_earlier_release_cannot_decode(
+def test_txn_that_an_older_member_cannot_decode_never_reaches_the_log(
     run: Run,
 ) -> None:
     async def test(member: HotPath) -> None:
@@ -73,7 +73,7 @@ def test_nothing_reaches_the_log_that_a_member_of_an_earlier_release_cannot_deco
     run(test)
 
 
-def test_decoding_by_levels_gives_what_the_library_gives() -> None:
+def test_level_by_level_decoding_matches_the_protobuf_library() -> None:
     compare = rpc_pb2.Compare(key=b"k", version=3)
     inner = rpc_pb2.TxnRequest(compare=[compare], success=[PUT, PUT], failure=[rpc_pb2.RequestOp()])
     empty = rpc_pb2.RequestOp(request_txn=rpc_pb2.TxnRequest())

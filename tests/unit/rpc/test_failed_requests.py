@@ -1,4 +1,4 @@
-"""A fault that nobody foresaw ends the request that met it, and nothing else."""
+"""An unexpected exception fails only the request that caused it."""
 
 import asyncio
 import logging
@@ -83,7 +83,7 @@ def status(answer: Answer) -> int:
     return int(answer.headers["grpc-status"])
 
 
-def test_whatever_fails_while_a_request_is_served_fails_the_request(
+def test_any_exception_in_a_handler_fails_its_request(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def test(member: HotPath) -> None:
@@ -103,7 +103,7 @@ def test_whatever_fails_while_a_request_is_served_fails_the_request(
     run(tmp_path, test)
 
 
-def test_a_password_whose_hash_fails_is_answered(
+def test_a_hashing_failure_gets_an_error_response(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def test(member: HotPath) -> None:
@@ -117,7 +117,7 @@ def test_a_password_whose_hash_fails_is_answered(
     run(tmp_path, test)
 
 
-def test_a_page_that_fails_is_answered(tmp_path: Path) -> None:
+def test_a_failing_http_endpoint_gets_an_error_response(tmp_path: Path) -> None:
     async def test(member: HotPath) -> None:
         def metrics() -> bytes:
             raise ValueError("nobody foresaw this")
@@ -134,7 +134,7 @@ def test_a_page_that_fails_is_answered(tmp_path: Path) -> None:
     run(tmp_path, test)
 
 
-def test_a_connection_that_cannot_be_written_to_keeps_no_answer_from_another(
+def test_a_write_error_on_one_connection_does_not_block_responses_on_another(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def test(member: HotPath) -> None:
@@ -151,7 +151,7 @@ def test_a_connection_that_cannot_be_written_to_keeps_no_answer_from_another(
     run(tmp_path, test)
 
 
-def test_a_write_that_watchers_cannot_be_told_of_is_done(
+def test_a_write_succeeds_even_if_publishing_to_watchers_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def test(member: HotPath) -> None:
@@ -166,9 +166,7 @@ def test_a_write_that_watchers_cannot_be_told_of_is_done(
     run(tmp_path, test)
 
 
-def test_a_hash_that_fails_lets_go_of_its_view(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_failed_hash_releases_its_view(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(member: HotPath) -> None:
         for path, name in ((HASH_KV, "hash_kv"), (HASH, "hash_all")):
             with monkeypatch.context() as patch:
@@ -181,7 +179,7 @@ def test_a_hash_that_fails_lets_go_of_its_view(
 
 
 @needs_fast_paths
-def test_a_key_that_cannot_be_read_fails_nobody_who_asked_for_another(
+def test_an_unreadable_key_does_not_fail_reads_of_other_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stored = ReadView.key_values

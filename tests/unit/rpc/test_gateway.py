@@ -1,4 +1,4 @@
-"""Calls through the JSON gateway are counted and measured where gRPC's are."""
+"""Calls through the JSON gateway count in the same metrics as gRPC calls."""
 
 import base64
 import json
@@ -20,7 +20,7 @@ PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 
 
 class Answer:
-    """What a client got, and whether it is still there."""
+    """The response that a client received, and whether the client is still connected."""
 
     def __init__(self) -> None:
         self.is_open = True
@@ -45,7 +45,7 @@ class Answer:
 
 
 class World:
-    """A gateway, one method of each kind behind it, and a clock."""
+    """A gateway with one unary and one streaming method, and a fake clock."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -94,7 +94,7 @@ def world() -> World:
     return World()
 
 
-def test_a_put_is_counted_with_its_time_and_told_of_if_it_is_slow(world: World) -> None:
+def test_a_put_is_counted_with_its_latency_and_reported_if_slow(world: World) -> None:
     answer = world.post("/v3/kv/put", json.dumps({"key": base64.b64encode(b"a").decode()}))
     world.now = 0.5
     world.calls[0].reply(rpc_pb2.PutResponse().SerializeToString())
@@ -105,7 +105,7 @@ def test_a_put_is_counted_with_its_time_and_told_of_if_it_is_slow(world: World) 
     assert world.slow == [(PUT, 0.5, "gateway")]
 
 
-def test_a_refusal_and_a_client_that_left_are_counted_by_their_status(world: World) -> None:
+def test_rejected_and_canceled_calls_are_counted_by_status(world: World) -> None:
     world.post("/v3/kv/put", "{}")
     world.calls[0].fail(Code.RESOURCE_EXHAUSTED, "full")
     world.post("/v3/kv/put", "{}").is_open = False
@@ -117,7 +117,7 @@ def test_a_refusal_and_a_client_that_left_are_counted_by_their_status(world: Wor
     ]
 
 
-def test_what_is_no_request_is_not_counted(world: World) -> None:
+def test_an_unparsable_request_is_not_counted(world: World) -> None:
     assert world.post("/v3/kv/put", '{"key":"app.name"}').status == 400
     assert list(world.tallies.items()) == []
 
@@ -134,7 +134,7 @@ def test_a_stream_is_counted_with_its_messages(world: World) -> None:
     assert list(tally.by_code()) == [(Code.CANCELLED, 1)]
 
 
-def test_a_request_is_as_long_as_its_protobuf(world: World) -> None:
+def test_the_size_limit_applies_to_the_protobuf_encoding(world: World) -> None:
     def put(value_bytes: int) -> Answer:
         value = base64.b64encode(b"v" * value_bytes).decode()
         return world.post("/v3/kv/put", json.dumps({"value": value}))
@@ -170,7 +170,7 @@ def test_a_long_list_is_encoded_in_slices(world: World, is_streamed: bool) -> No
 
 
 class Source:
-    """What writes a long response."""
+    """The producer of a long response."""
 
     is_closed = False
 
@@ -182,7 +182,9 @@ class Source:
 
 
 @pytest.mark.parametrize("leaves_early", [False, True])
-def test_the_source_of_a_list_hears_that_the_client_left(world: World, leaves_early: bool) -> None:
+def test_the_producer_is_notified_when_the_client_disconnects(
+    world: World, leaves_early: bool
+) -> None:
     answer, source = world.post("/v3/kv/range", "{}"), Source()
     answer.is_open = not leaves_early
     world.calls[0].begin(1_000_000, source)
@@ -192,7 +194,7 @@ def test_the_source_of_a_list_hears_that_the_client_left(world: World, leaves_ea
     assert source.is_closed
 
 
-def test_a_list_that_fails_halfway_is_no_valid_json(world: World) -> None:
+def test_a_list_that_fails_halfway_is_invalid_json(world: World) -> None:
     answer, raw = world.post("/v3/kv/range", "{}"), rpc_pb2.RangeResponse(kvs=KVS)
     world.calls[0].begin(2 * raw.ByteSize(), Source()).write(raw.SerializeToString())
     world.scheduler.settle()

@@ -1,4 +1,4 @@
-"""Requests in JSON are read as etcd's gateway reads them; recorded from etcd 3.7."""
+"""JSON requests are parsed as by etcd's gateway; expectations were recorded from etcd 3.7."""
 
 import base64
 import json
@@ -45,7 +45,7 @@ def range_request(text: str) -> rpc_pb2.RangeRequest:
         (r"YW\r\nJj", b"abc"),
     ],
 )
-def test_base64_may_be_of_either_alphabet_and_without_padding(text: str, key: bytes) -> None:
+def test_base64_may_be_url_safe_and_unpadded(text: str, key: bytes) -> None:
     assert range_request(f'{{"key":"{text}"}}').key == key
 
 
@@ -74,7 +74,7 @@ def test_base64_may_be_of_either_alphabet_and_without_padding(text: str, key: by
         "{}",
     ],
 )
-def test_what_is_no_base64_is_refused_in_every_field_of_bytes(value: str) -> None:
+def test_invalid_base64_is_rejected_in_every_bytes_field(value: str) -> None:
     fields = [
         (route.request, field.name)
         for route in ROUTES.values()
@@ -103,7 +103,7 @@ def test_what_is_no_base64_is_refused_in_every_field_of_bytes(value: str) -> Non
         ("null", 0),
     ],
 )
-def test_a_number_may_be_a_text_and_have_an_exponent(value: str, number: int) -> None:
+def test_a_number_may_be_a_string_and_have_an_exponent(value: str, number: int) -> None:
     assert range_request(f'{{"limit":{value}}}').limit == number
 
 
@@ -130,7 +130,7 @@ def test_a_number_may_be_a_text_and_have_an_exponent(value: str, number: int) ->
         "{}",
     ],
 )
-def test_what_is_no_whole_number_or_too_great_is_refused(value: str) -> None:
+def test_non_integers_and_out_of_range_numbers_are_rejected(value: str) -> None:
     with pytest.raises(ValueError, match="invalid value for int64 field limit"):
         range_request(f'{{"limit":{value}}}')
 
@@ -139,11 +139,13 @@ def test_what_is_no_whole_number_or_too_great_is_refused(value: str) -> None:
     ("value", "order"),
     [('"DESCEND"', 2), ("2", 2), ("2.0", 2), ("7", 7), ('"descend"', 0), ('"2"', 0), ("null", 0)],
 )
-def test_an_enum_has_names_and_numbers_and_unknown_names_are_none(value: str, order: int) -> None:
+def test_an_enum_accepts_names_and_numbers_and_ignores_unknown_names(
+    value: str, order: int
+) -> None:
     assert range_request(f'{{"sort_order":{value}}}').sort_order == order
 
 
-def test_both_names_of_a_field_are_known_and_other_fields_are_left_out() -> None:
+def test_both_field_names_are_accepted_and_unknown_fields_are_ignored() -> None:
     request = range_request('{"rangeEnd":"YQ==","keys_only":true,"KEY":1,"other":{"a":[null]}}')
     assert request == rpc_pb2.RangeRequest(range_end=b"a", keys_only=True)
 
@@ -165,12 +167,12 @@ def test_both_names_of_a_field_are_known_and_other_fields_are_left_out() -> None
         ('{"success":[{"request_txn":' * 60 + "{}" + "}]}" * 60, "max recursion depth"),
     ],
 )
-def test_what_is_no_such_message_is_refused(text: str, says: str) -> None:
+def test_json_that_does_not_match_the_message_is_rejected(text: str, says: str) -> None:
     with pytest.raises(ValueError, match=says):
         read(text, rpc_pb2.TxnRequest())
 
 
-def test_null_leaves_a_field_and_a_choice_open() -> None:
+def test_null_leaves_a_field_and_a_oneof_unset() -> None:
     request = rpc_pb2.TxnRequest()
     read('{"compare":[{"version":null,"value":"YQ=="}],"success":null}', request)
     assert request == rpc_pb2.TxnRequest(compare=[rpc_pb2.Compare(value=b"a")])
@@ -186,14 +188,14 @@ def test_null_leaves_a_field_and_a_choice_open() -> None:
         serializable=st.booleans(),
     )
 )
-def test_what_is_written_is_read(request: rpc_pb2.RangeRequest) -> None:
+def test_json_round_trips(request: rpc_pb2.RangeRequest) -> None:
     assert range_request(json_of(request)) == request
     assert range_request(MessageToJson(request)) == request
 
 
 @given(st.text(st.sampled_from("Aa9+/-_=\n. "), max_size=9))
 def test_base64_is_strict(text: str) -> None:
-    """A text that is read is what some encoder writes for the same bytes, but for lines."""
+    """Any accepted text is a valid encoding of the decoded bytes, ignoring newlines."""
     try:
         key = range_request(json.dumps({"key": text})).key
     except ValueError:

@@ -1,4 +1,4 @@
-"""JSON that is written in slices equals JSON that is written whole."""
+"""JSON encoded in slices equals JSON encoded in one call."""
 
 from collections.abc import Callable
 
@@ -15,7 +15,7 @@ HEADER = rpc_pb2.ResponseHeader(revision=7, member_id=2**64 - 1)
 
 
 class Client:
-    """The body of a response."""
+    """A fake response body."""
 
     def __init__(self) -> None:
         self.unsent_bytes = 0
@@ -68,7 +68,7 @@ MESSAGES = {
 
 @pytest.mark.parametrize("piece_bytes", [997, 1 << 30])
 @pytest.mark.parametrize("message", MESSAGES.values(), ids=MESSAGES)
-def test_the_json_is_the_same_however_the_message_is_cut(
+def test_the_json_is_the_same_however_the_input_is_split(
     message: Message, piece_bytes: int
 ) -> None:
     writer, client, scheduler = writer_of()
@@ -82,7 +82,7 @@ def test_the_json_is_the_same_however_the_message_is_cut(
     assert (b"".join(client.pieces).decode(), client.has_ended) == (json_of(message), True)
 
 
-def test_a_client_that_does_not_read_stops_the_encoding_and_its_source() -> None:
+def test_a_client_that_does_not_read_pauses_the_encoder_and_its_producer() -> None:
     drained: list[int] = []
     writer, client, scheduler = writer_of(lambda: drained.append(writer.unsent_bytes))
     raw = listing(3 << 20).SerializeToString()

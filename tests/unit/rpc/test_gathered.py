@@ -1,4 +1,4 @@
-"""Calls that come in pieces within one turn are served as one, and answered one by one."""
+"""Calls that arrive separately in one loop iteration are batched, and each gets its response."""
 
 from collections.abc import Awaitable, Callable
 
@@ -11,7 +11,7 @@ Run = Callable[[Callable[[HotPath], Awaitable[None]]], None]
 
 
 async def in_pieces(member: HotPath, calls: list[tuple[str, bytes]]) -> list[Answer]:
-    """Make calls that arrive one by one before the member's next turn."""
+    """Make calls that arrive separately within one loop iteration."""
     first = member._next_stream
     *others, last = [member.requests(path, [message]) for path, message in calls]
     for piece in others:
@@ -35,7 +35,7 @@ def create(key: bytes) -> tuple[str, bytes]:
     return TXN, request.SerializeToString()
 
 
-def test_writes_of_one_turn_are_one_entry_with_a_revision_each(run: Run) -> None:
+def test_writes_of_one_iteration_share_an_entry_and_get_a_revision_each(run: Run) -> None:
     async def test(member: HotPath) -> None:
         machine = member.member.machine
         index, revision = machine.applied.index, machine.store.revision
@@ -61,7 +61,7 @@ def test_each_reader_gets_its_own_key(run: Run) -> None:
     run(test)
 
 
-def test_a_refused_call_is_refused_alone(run: Run) -> None:
+def test_a_rejected_call_does_not_affect_its_batch(run: Run) -> None:
     async def test(member: HotPath) -> None:
         answers = await in_pieces(member, [put(b"a"), put(b""), put(b"c")])
         assert answers[1].refusal == "etcdserver: key is not provided"
@@ -70,7 +70,7 @@ def test_a_refused_call_is_refused_alone(run: Run) -> None:
     run(test)
 
 
-def test_who_was_gathered_when_the_member_stops_is_told(run: Run) -> None:
+def test_batched_calls_fail_when_the_member_stops(run: Run) -> None:
     async def test(member: HotPath) -> None:
         first = member._next_stream
         before, after = (

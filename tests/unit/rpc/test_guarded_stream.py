@@ -7,7 +7,7 @@ from tests.support.fake_calls import FakeStreamCall
 
 
 class Handler:
-    """Raises where it is told to."""
+    """A stream handler that raises in the method named by `fault`."""
 
     def __init__(self, fault: str, error: Exception) -> None:
         self._fault = fault
@@ -40,7 +40,7 @@ def hear(stream: StreamHandler, what: str) -> None:
 
 
 @pytest.mark.parametrize("fault", ["message_received", "half_closed", "drained"])
-def test_a_fault_ends_its_stream_once_the_handler_has_let_go(fault: str) -> None:
+def test_an_exception_closes_the_handler_and_then_fails_the_stream(fault: str) -> None:
     call, handler = FakeStreamCall(), Handler(fault, ValueError("nobody foresaw this"))
     stream = GuardedStream(call, lambda _: handler)
     hear(stream, fault)
@@ -50,13 +50,13 @@ def test_a_fault_ends_its_stream_once_the_handler_has_let_go(fault: str) -> None
     assert call.status[0] == Code.INTERNAL
 
 
-def test_a_refusal_ends_the_stream_by_its_own_status() -> None:
+def test_an_rpc_error_becomes_the_stream_status() -> None:
     call = FakeStreamCall()
     GuardedStream(call, lambda _: Handler("drained", NoLeader())).drained()
     assert call.status == (Code.UNAVAILABLE, NoLeader.message)
 
 
-def test_a_stream_that_cannot_be_opened_is_answered() -> None:
+def test_a_failure_to_open_becomes_the_stream_status() -> None:
     def open_(_: StreamCall) -> StreamHandler:
         raise ValueError("nobody foresaw this")
 
@@ -67,7 +67,7 @@ def test_a_stream_that_cannot_be_opened_is_answered() -> None:
     assert call.status[0] == Code.INTERNAL
 
 
-def test_a_fault_while_it_lets_go_reaches_nobody() -> None:
+def test_an_exception_during_close_does_not_propagate() -> None:
     call = FakeStreamCall()
     stream = GuardedStream(call, lambda _: Handler("closed", ValueError("nobody foresaw this")))
     stream.closed()

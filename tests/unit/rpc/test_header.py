@@ -9,7 +9,7 @@ ids = st.integers(0, 2**64 - 1)
 
 
 @given(ids, ids, st.lists(st.tuples(st.integers(0, 2**63 - 1), ids), min_size=1))
-def test_the_field_made_by_hand_is_the_librarys(
+def test_the_hand_encoded_header_matches_the_protobuf_library(
     cluster: int, member: int, asked: list[tuple[int, int]]
 ) -> None:
     headers = ResponseHeaders(ClusterId(cluster), MemberId(member))

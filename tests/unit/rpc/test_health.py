@@ -1,4 +1,4 @@
-"""The gRPC health service, as load balancers ask it."""
+"""The gRPC health service, as used by load balancers."""
 
 from kvstore.rpc.call import UnaryMethod
 from kvstore.rpc.services import health
@@ -14,7 +14,7 @@ def ask(name: str, request: bytes = b"") -> FakeUnaryCall:
     return call
 
 
-def test_the_server_as_a_whole_serves() -> None:
+def test_the_overall_server_is_serving() -> None:
     answer = ask("Check").message
     assert answer is not None
     assert health_pb2.HealthCheckResponse.FromString(answer).status == 1
@@ -22,7 +22,7 @@ def test_the_server_as_a_whole_serves() -> None:
     assert ask("Check", nobody).status == (5, "unknown service")
 
 
-def test_a_list_holds_the_server_as_a_whole() -> None:
+def test_list_includes_the_overall_server() -> None:
     answer = ask("List").message
     assert answer is not None
     statuses = health_pb2.HealthListResponse.FromString(answer).statuses

@@ -52,5 +52,5 @@ def test_a_host_that_is_not_listed_is_refused(
     assert status(hosts, host) == expected
 
 
-def test_over_tls_the_certificate_says_who_the_host_is() -> None:
+def test_the_whitelist_does_not_apply_over_tls() -> None:
     assert status(("db.example",), "evil.example", is_secure=True) == 200

@@ -32,7 +32,7 @@ OPS_MAX = 4
 
 
 def check_txn(request: TxnRequest, ops_max: int) -> int:
-    """Check a transaction to the end; return how many slices that took."""
+    """Validate a transaction to completion; return the number of slices that it took."""
     return 1 + sum(1 for _ in kv_checks.check_txn(request, ops_max))
 
 
@@ -65,7 +65,7 @@ def nested(*success: RequestOp, failure: tuple[RequestOp, ...] = ()) -> RequestO
         (RangeRequest(sort_order=3), KeyNotProvided),
     ],
 )
-def test_a_range_is_refused_for_the_first_thing_wrong_with_it(
+def test_an_invalid_range_reports_its_first_error(
     request_: RangeRequest, refusal: type[RequestRefused]
 ) -> None:
     with pytest.raises(refusal):
@@ -80,14 +80,14 @@ def test_a_range_is_refused_for_the_first_thing_wrong_with_it(
         (PutRequest(key=b"k", lease=1, ignore_lease=True), LeaseProvided),
     ],
 )
-def test_a_put_is_refused_for_the_first_thing_wrong_with_it(
+def test_an_invalid_put_reports_its_first_error(
     request_: PutRequest, refusal: type[RequestRefused]
 ) -> None:
     with pytest.raises(refusal):
         kv_checks.check_put(request_)
 
 
-def test_bytes_that_are_no_message_are_refused() -> None:
+def test_malformed_protobuf_is_rejected() -> None:
     for parse in (kv_checks.parse_range, kv_checks.parse_delete_range, kv_checks.parse_txn):
         with pytest.raises(InvalidRequest):
             parse(b"\xff\xff")
@@ -102,14 +102,14 @@ def test_bytes_that_are_no_message_are_refused() -> None:
         (TxnRequest(failure=[put(b"")]), KeyNotProvided),
         (TxnRequest(success=[delete(b"")]), KeyNotProvided),
         (TxnRequest(success=[RequestOp()]), KeyNotFound),
-        # What is left for a nested transaction is the limit less its parent's longest list.
+        # A nested transaction's limit is the overall limit minus its parent's longest list.
         (
             TxnRequest(success=[get(b"a"), get(b"b"), nested(get(b"c"), get(b"d"))]),
             TooManyOperations,
         ),
     ],
 )
-def test_a_transaction_is_refused_for_the_first_thing_wrong_with_it(
+def test_an_invalid_transaction_reports_its_first_error(
     request_: TxnRequest, refusal: type[RequestRefused]
 ) -> None:
     with pytest.raises(refusal):
@@ -129,7 +129,7 @@ def test_a_transaction_is_refused_for_the_first_thing_wrong_with_it(
         [nested(delete(b"a", b"c")), nested(put(b"b"))],
     ],
 )
-def test_writes_of_one_branch_that_meet_are_refused(operations: list[RequestOp]) -> None:
+def test_overlapping_writes_in_one_branch_are_rejected(operations: list[RequestOp]) -> None:
     for request in (TxnRequest(success=operations), TxnRequest(failure=operations)):
         with pytest.raises(DuplicateKey):
             check_txn(request, 128)
@@ -142,12 +142,12 @@ def test_writes_of_one_branch_that_meet_are_refused(operations: list[RequestOp])
         [get(b"a"), put(b"a")],
         # The branches of one nested transaction exclude each other.
         [nested(put(b"a"), failure=(put(b"a"),))],
-        # Two gaps that etcd has too.
+        # Two overlaps that etcd does not detect either.
         [put(b"b"), delete(b"a", b"\0")],
         [nested(put(b"b")), nested(delete(b"a", b"c"))],
     ],
 )
-def test_writes_that_do_not_meet_pass(operations: list[RequestOp]) -> None:
+def test_disjoint_writes_are_accepted(operations: list[RequestOp]) -> None:
     check_txn(TxnRequest(success=operations), 128)
 
 
@@ -155,14 +155,14 @@ def test_the_two_branches_of_a_transaction_may_write_the_same_key() -> None:
     check_txn(TxnRequest(success=[put(b"a")], failure=[put(b"a")]), 128)
 
 
-def test_a_transaction_is_read_only_if_it_holds_nothing_but_ranges() -> None:
+def test_a_transaction_is_read_only_if_it_contains_only_ranges() -> None:
     assert kv_checks.is_read_only(TxnRequest())
     assert kv_checks.is_read_only(TxnRequest(success=[get(b"a")], failure=[get(b"b")]))
     assert not kv_checks.is_read_only(TxnRequest(failure=[put(b"a")]))
     assert not kv_checks.is_read_only(TxnRequest(success=[nested(get(b"a"))]))
 
 
-def test_it_is_serializable_if_every_range_is() -> None:
+def test_a_transaction_is_serializable_if_every_range_is() -> None:
     local, barrier = get(b"a", serializable=True), get(b"b")
 
     assert kv_checks.is_serializable(TxnRequest())
@@ -182,7 +182,7 @@ Writes = tuple[set[bytes], list[tuple[bytes, bytes]]]
 
 
 def writes_of(operations: Sequence[RequestOp]) -> Writes:
-    """The model of the overlap check: it compares every put with every write so far."""
+    """A naive model of the overlap check, which compares every put with all earlier writes."""
     puts: set[bytes] = set()
     deletes = [
         (one.request_delete_range.key, one.request_delete_range.range_end)
@@ -222,7 +222,7 @@ OPERATIONS = st.recursive(
 
 
 @given(st.lists(OPERATIONS, max_size=3))
-def test_overlaps_are_those_of_the_model(operations: list[RequestOp]) -> None:
+def test_overlap_detection_matches_the_model(operations: list[RequestOp]) -> None:
     try:
         writes_of(operations)
     except DuplicateKey:

@@ -1,4 +1,4 @@
-"""Calls that arrive together are answered as they would be one by one."""
+"""Batched calls get the same responses as individual calls."""
 
 from collections.abc import Awaitable, Callable
 
@@ -17,7 +17,7 @@ def get(key: bytes, **fields: bool) -> bytes:
     return rpc_pb2.RangeRequest(key=key, **fields).SerializeToString()  # type: ignore[arg-type]
 
 
-def test_puts_are_answered_with_their_revisions_in_the_order_in_which_they_came(run: Run) -> None:
+def test_batched_puts_get_revisions_in_arrival_order(run: Run) -> None:
     async def test(member: HotPath) -> None:
         before = member.member.machine.store.revision
         answers = await member.calls(PUT, [put(b"k%d" % (n % 7)) for n in range(100)])
@@ -36,7 +36,7 @@ def test_puts_are_answered_with_their_revisions_in_the_order_in_which_they_came(
     run(test)
 
 
-def test_ranges_are_answered_whether_their_key_is_there_or_deleted_or_never_was(run: Run) -> None:
+def test_batched_ranges_handle_present_deleted_and_missing_keys(run: Run) -> None:
     async def test(member: HotPath) -> None:
         await member.calls(PUT, [put(b"here", b"1"), put(b"gone"), put(b"here", b"2")])
         await member.calls(DELETE, [rpc_pb2.DeleteRangeRequest(key=b"gone").SerializeToString()])
@@ -55,7 +55,7 @@ def test_ranges_are_answered_whether_their_key_is_there_or_deleted_or_never_was(
     run(test)
 
 
-def test_a_refused_put_among_others_is_refused_alone(run: Run) -> None:
+def test_a_rejected_put_does_not_affect_its_batch(run: Run) -> None:
     async def test(member: HotPath) -> None:
         good, unknown, empty = put(b"a"), put(b"b", lease=77), put(b"")
         answers = await member.calls(PUT, [good, unknown, empty, good])
@@ -67,7 +67,7 @@ def test_a_refused_put_among_others_is_refused_alone(run: Run) -> None:
     run(test)
 
 
-def test_while_authentication_is_on_calls_that_come_together_are_asked_who_they_are(
+def test_batched_calls_are_authenticated_when_auth_is_enabled(
     run: Run,
 ) -> None:
     async def test(member: HotPath) -> None:
@@ -86,7 +86,7 @@ def test_while_authentication_is_on_calls_that_come_together_are_asked_who_they_
     run(test)
 
 
-def test_transactions_are_answered_as_the_general_path_answers_them(run: Run) -> None:
+def test_batched_transactions_match_the_slow_path(run: Run) -> None:
     def swap(version: int, *, reads: bool) -> rpc_pb2.TxnRequest:
         request = rpc_pb2.TxnRequest()
         request.compare.add(key=b"k", target=rpc_pb2.Compare.VERSION, version=version)
@@ -109,7 +109,7 @@ def test_transactions_are_answered_as_the_general_path_answers_them(run: Run) ->
 
         late = [swap(0, reads=True), swap(9, reads=False)]
         together = await member.calls(path, [one.SerializeToString() for one in late])
-        late[0].success.add().request_range.key = b"x"  # of another shape, with the same outcome
+        late[0].success.add().request_range.key = b"x"  # a different shape with the same outcome
         late[1].success.add().request_range.key = b"x"
         apart = await member.calls(path, [one.SerializeToString() for one in late])
         assert [answer.message for answer in together] == [answer.message for answer in apart]

@@ -15,7 +15,7 @@ from kvstore.base.ids import LeaseId
 from kvstore.lease import TimeToLive
 from kvstore.rpc.call import StreamCall, StreamHandler, StreamMethod, UnaryMethod
 from kvstore.rpc.pipeline import Pipeline
-from kvstore.rpc.services.lease import LeaseLife, LeaseService
+from kvstore.rpc.services.lease import LeaseService, LeaseStatus
 from kvstore.rpc.streams import FailStream
 from kvstore.wire.pb import rpc_pb2
 from tests.support.fake_calls import FakeStreamCall, FakeUnaryCall
@@ -25,7 +25,7 @@ MALFORMED = b"\xff"
 
 
 class Member:
-    """Keeps what was asked of it, with the function that answers."""
+    """A fake member that records each request with its callback."""
 
     is_learner = False
 
@@ -34,7 +34,7 @@ class Member:
         self.grants: list[tuple[int, int, Callable[[int | RpcError], None]]] = []
         self.revokes: list[tuple[int, Callable[[int | RpcError], None]]] = []
         self.renewals: list[tuple[int, Callable[[int | RpcError], None]]] = []
-        self.questions: list[tuple[int, bool, Callable[[LeaseLife | RpcError | None], None]]] = []
+        self.questions: list[tuple[int, bool, Callable[[LeaseStatus | RpcError | None], None]]] = []
         self.known: list[LeaseId] = []
         self.refusal: RpcError | None = None
 
@@ -57,7 +57,11 @@ class Member:
         self.renewals.append((lease_id, done))
 
     def time_to_live(
-        self, lease_id: LeaseId, done: Callable[[LeaseLife | RpcError | None], None], *, keys: bool
+        self,
+        lease_id: LeaseId,
+        done: Callable[[LeaseStatus | RpcError | None], None],
+        *,
+        keys: bool,
     ) -> None:
         self.questions.append((lease_id, keys, done))
 
@@ -122,7 +126,7 @@ def renewed(call: FakeStreamCall) -> list[tuple[int, int, int]]:
 # --- grant and revoke -----------------------------------------------------------------------------
 
 
-def test_a_grant_answers_with_its_id_ttl_and_revision(world: World) -> None:
+def test_a_grant_returns_its_id_ttl_and_revision(world: World) -> None:
     call = world.grant(60, lease_id=-4)
     [(lease_id, ttl_s, done)] = world.member.grants
     assert (lease_id, ttl_s) == (-4, 60)
@@ -134,13 +138,13 @@ def test_a_grant_answers_with_its_id_ttl_and_revision(world: World) -> None:
     assert response.header.revision == 9
 
 
-def test_id_zero_draws_a_positive_one_before_the_log(world: World) -> None:
+def test_id_zero_gets_a_random_positive_id_before_the_proposal(world: World) -> None:
     world.grant(60)
     assert world.member.grants[0][0] == (1 << 63) - 1
 
 
 @pytest.mark.parametrize("ttl_s", [1, 0, -5])
-def test_a_ttl_below_the_minimum_is_raised_before_the_log(world: World, ttl_s: int) -> None:
+def test_a_ttl_below_the_minimum_is_raised_before_the_proposal(world: World, ttl_s: int) -> None:
     call = world.grant(ttl_s)
     assert world.member.grants[0][1] == 2
     world.member.grants[0][2](5)
@@ -148,17 +152,17 @@ def test_a_ttl_below_the_minimum_is_raised_before_the_log(world: World, ttl_s: i
     assert rpc_pb2.LeaseGrantResponse.FromString(call.message).TTL == 2
 
 
-def test_a_ttl_too_large_is_refused_unproposed(world: World) -> None:
+def test_an_excessive_ttl_is_rejected_without_a_proposal(world: World) -> None:
     assert world.grant(9_000_000_001).status == (11, LeaseTtlTooLarge.message)
     assert world.member.grants == []
 
 
-def test_who_may_not_have_a_lease_is_told_so_whatever_its_ttl(world: World) -> None:
+def test_a_permission_error_takes_precedence_over_an_invalid_ttl(world: World) -> None:
     world.member.refusal = UserNameEmpty()
     assert world.grant(9_000_000_001).status == (3, UserNameEmpty.message)
 
 
-def test_what_the_log_refuses_reaches_the_client(world: World) -> None:
+def test_an_apply_error_reaches_the_client(world: World) -> None:
     grant = world.grant(60, lease_id=1)
     world.member.grants[0][2](LeaseExists())
     assert grant.status == (9, "etcdserver: lease already exists")
@@ -168,7 +172,7 @@ def test_what_the_log_refuses_reaches_the_client(world: World) -> None:
     assert revoke.status == (5, "etcdserver: requested lease not found")
 
 
-def test_a_revoke_answers_with_the_revision_of_its_deletes(world: World) -> None:
+def test_a_revoke_returns_the_revision_of_its_deletes(world: World) -> None:
     call = world.ask("LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=-4).SerializeToString())
     [(lease_id, done)] = world.member.revokes
     assert lease_id == -4
@@ -187,12 +191,12 @@ def test_a_malformed_request_is_refused(world: World, rpc: str) -> None:
 # --- time to live and leases ----------------------------------------------------------------------
 
 
-def test_time_to_live_tells_what_is_left_and_the_keys_if_asked(world: World) -> None:
+def test_time_to_live_returns_the_remaining_ttl_and_optionally_the_keys(world: World) -> None:
     request = rpc_pb2.LeaseTimeToLiveRequest(ID=3, keys=True).SerializeToString()
     call = world.ask("LeaseTimeToLive", request)
     [(lease_id, keys, done)] = world.member.questions
     assert (lease_id, keys) == (3, True)
-    done(LeaseLife(TimeToLive(0, 10), [b"a", b""]))
+    done(LeaseStatus(TimeToLive(0, 10), [b"a", b""]))
     assert call.message is not None
     response = rpc_pb2.LeaseTimeToLiveResponse.FromString(call.message)
     assert (response.ID, response.TTL, response.grantedTTL) == (3, 0, 10)
@@ -215,7 +219,7 @@ def test_time_to_live_without_a_leader_fails(world: World) -> None:
     assert call.status == (14, "etcdserver: no leader")
 
 
-def test_leases_lists_what_this_member_knows(world: World) -> None:
+def test_leases_lists_the_leases_of_this_member(world: World) -> None:
     world.member.known = [LeaseId(5), LeaseId(-1)]
     call = world.ask("LeaseLeases", b"")
     assert call.message is not None
@@ -227,7 +231,7 @@ def test_leases_lists_what_this_member_knows(world: World) -> None:
 # --- keep alive -----------------------------------------------------------------------------------
 
 
-def test_renewals_are_answered_in_order_with_the_revision_of_before(world: World) -> None:
+def test_renewal_responses_are_ordered_and_carry_the_prior_revision(world: World) -> None:
     call, handler = world.keep_alive()
     handler.message_received(renewal(1))
     world.member.revision = 6
@@ -262,7 +266,7 @@ def test_a_renewal_that_fails_ends_the_stream(world: World, error: RpcError) -> 
     assert world.released == 1
 
 
-def test_half_closing_ends_the_stream_after_the_last_answer(world: World) -> None:
+def test_half_close_finishes_the_stream_after_the_last_response(world: World) -> None:
     call, handler = world.keep_alive()
     handler.message_received(renewal(1))
     handler.half_closed()
@@ -273,7 +277,7 @@ def test_half_closing_ends_the_stream_after_the_last_answer(world: World) -> Non
     assert world.released == 1
 
 
-def test_a_client_that_left_is_not_answered(world: World) -> None:
+def test_a_disconnected_client_gets_no_response(world: World) -> None:
     call, handler = world.keep_alive()
     handler.message_received(renewal(1))
     handler.closed()
@@ -291,7 +295,7 @@ def test_a_malformed_renewal_ends_the_stream(world: World) -> None:
     assert world.member.renewals == []
 
 
-def test_a_burst_of_renewals_pauses_the_stream_and_all_are_answered(world: World) -> None:
+def test_a_burst_of_renewals_pauses_reading_and_all_complete(world: World) -> None:
     call, handler = world.keep_alive()
     for lease_id in range(1, 5001):
         handler.message_received(renewal(lease_id))
@@ -313,7 +317,7 @@ def test_renewals_wait_for_a_client_that_does_not_read(world: World) -> None:
     assert (call.is_paused, len(world.member.renewals)) == (False, 1)
 
 
-def test_the_guard_can_end_a_stream(world: World) -> None:
+def test_the_registry_can_fail_a_stream(world: World) -> None:
     call, handler = world.keep_alive()
     handler.message_received(renewal(1))
     world.ends[0](NoLeader())

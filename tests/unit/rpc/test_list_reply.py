@@ -1,4 +1,4 @@
-"""A list of any size is the same answer, whether it was held whole or sent as it was read."""
+"""A range response is the same whether it was buffered or streamed."""
 
 import asyncio
 import gc
@@ -69,9 +69,7 @@ def queries() -> list[rpc_pb2.RangeRequest]:
     return found
 
 
-def test_a_list_that_is_sent_as_it_is_read_is_the_one_that_is_held_whole(
-    run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_streamed_list_equals_a_buffered_one(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(member: HotPath) -> None:
         for query in queries():
             raw = query.SerializeToString()
@@ -85,15 +83,13 @@ def test_a_list_that_is_sent_as_it_is_read_is_the_one_that_is_held_whole(
     run(test)
 
 
-def test_a_client_that_does_not_read_stops_the_list_not_the_member(
-    run: Run, keeps_little: None
-) -> None:
+def test_a_client_that_does_not_read_blocks_only_its_list(run: Run, keeps_little: None) -> None:
     async def test(member: HotPath) -> None:
         http2 = member.connection._http2
         assert http2 is not None
         sender = http2.sender
         sender.drain_mark = limit = member.member.config.limits.watch_unsent_bytes_max // 4
-        sender.window = 0  # as if all of it were used up
+        sender.window = 0  # simulate an exhausted send window
         member.connection.data_received(member.requests(RANGE, [EVERYTHING.SerializeToString()]))
         await until(lambda: sender.queued_bytes > limit)
         for _ in range(100):
@@ -108,7 +104,7 @@ def test_a_client_that_does_not_read_stops_the_list_not_the_member(
     run(test)
 
 
-def test_a_client_that_leaves_lets_go_of_the_view(run: Run, keeps_little: None) -> None:
+def test_a_disconnect_releases_the_view(run: Run, keeps_little: None) -> None:
     async def test(member: HotPath) -> None:
         http2 = member.connection._http2
         assert http2 is not None
@@ -123,13 +119,13 @@ def test_a_client_that_leaves_lets_go_of_the_view(run: Run, keeps_little: None) 
 
 
 def readers(member: HotPath) -> int:
-    """Return how many places for readers the engine has no use for elsewhere."""
+    """Return the number of free reader slots."""
     backend = member.member.machine.backend
     assert isinstance(backend, LmdbBackend)
     return len(backend.env.readers().splitlines()) - 1
 
 
-def test_lists_give_their_places_among_the_readers_back(run: Run, keeps_little: None) -> None:
+def test_lists_release_their_reader_slots(run: Run, keeps_little: None) -> None:
     async def test(member: HotPath) -> None:
         http2 = member.connection._http2
         assert http2 is not None
@@ -139,7 +135,7 @@ def test_lists_give_their_places_among_the_readers_back(run: Run, keeps_little: 
             for _ in range(20):
                 await member.calls(RANGE, [raw])
             window, http2.sender.window = http2.sender.window, 0
-            for _ in range(20):  # whose clients leave in the middle
+            for _ in range(20):  # these clients disconnect halfway
                 stream = member._next_stream
                 member.connection.data_received(member.requests(RANGE, [raw]))
                 await until(lambda: member.member.keyspace.readers == 1)
@@ -188,7 +184,7 @@ def test_more_short_lists_than_there_are_readers_are_all_served(run: Run) -> Non
     run(test)
 
 
-def test_a_list_that_was_sent_is_not_held_until_garbage_is_collected(run: Run) -> None:
+def test_a_sent_list_is_freed_without_the_garbage_collector(run: Run) -> None:
     async def test(member: HotPath) -> None:
         async def traced_after(lists: int) -> int:
             for _ in range(lists):
@@ -207,9 +203,7 @@ def test_a_list_that_was_sent_is_not_held_until_garbage_is_collected(run: Run) -
     run(test)
 
 
-def test_a_client_that_has_stopped_reading_lets_go_of_the_view_in_the_end(
-    run: Run, keeps_little: None
-) -> None:
+def test_a_stalled_client_times_out_and_releases_the_view(run: Run, keeps_little: None) -> None:
     async def test(member: HotPath) -> None:
         http2 = member.connection._http2
         assert http2 is not None
@@ -233,7 +227,7 @@ def test_a_client_that_has_stopped_reading_lets_go_of_the_view_in_the_end(
 
 
 @pytest.mark.parametrize("fields", [{"limit": 10}, {"count_only": True}])
-def test_nobody_waits_while_many_keys_are_counted(
+def test_counting_many_keys_does_not_block_other_requests(
     run: Run, fields: dict[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kv, "SHORT_SLICES", 2)
@@ -245,7 +239,7 @@ def test_nobody_waits_while_many_keys_are_counted(
         asked = [member.requests(RANGE, [one.SerializeToString()]) for one in (page, key)]
         answers = [*member._answers(await member.round(b"".join(asked))).values()]
         found = [rpc_pb2.RangeResponse.FromString(answer.message) for answer in answers]
-        # The answer to the later request comes first.
+        # The response to the later request arrives first.
         assert [answer.count for answer in found] == [1, KEYS]
         assert len(found[1].kvs) == fields.get("limit", 0)
 

@@ -1,4 +1,4 @@
-"""Logins with a password: the right ones are hashed once at each member, all others every time."""
+"""Password logins: a correct password is hashed once per member, a wrong one every time."""
 
 import pytest
 from google.protobuf.message import Message
@@ -28,7 +28,7 @@ SETUP: tuple[tuple[str, Message, type[Message]], ...] = (
 
 @pytest.fixture
 def compared(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Every password that is compared with a hash."""
+    """Records every password that is verified against a hash."""
     seen: list[str] = []
 
     def noted(password: str, stored: bytes) -> bool:
@@ -39,7 +39,7 @@ def compared(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return seen
 
 
-def test_a_password_that_was_right_is_not_hashed_again_until_it_changes(
+def test_a_verified_password_is_cached_until_it_changes(
     compared: list[str],
 ) -> None:
     lab = MemberLab()
@@ -48,7 +48,7 @@ def test_a_password_that_was_right_is_not_hashed_again_until_it_changes(
         assert not isinstance(lab.call(leader, f"Auth/{rpc}", request, response), Status)
 
     def log_in(password: str) -> str:
-        """Return a token, or the refusal."""
+        """Return a token, or the error message."""
         login = rpc_pb2.AuthenticateRequest(name="root", password=password)
         answer = lab.call(leader, "Auth/Authenticate", login, rpc_pb2.AuthenticateResponse)
         return answer.text if isinstance(answer, Status) else answer.token
@@ -66,7 +66,7 @@ def test_a_password_that_was_right_is_not_hashed_again_until_it_changes(
     assert log_in("second") != AuthenticationFailed.message
 
 
-def test_the_oldest_proofs_are_forgotten_first(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_password_cache_evicts_its_oldest_entries(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(passwords, "PROVEN_MAX", 2)
     proven = ProvenPasswords()
     stored = hashed("a", cost=4)

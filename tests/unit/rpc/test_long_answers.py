@@ -1,4 +1,4 @@
-"""Answers are as long as what was asked for: longer than any frame, by every rpc that can."""
+"""Every RPC that can return more than the largest HTTP/2 frame does so correctly."""
 
 import asyncio
 from pathlib import Path
@@ -11,12 +11,12 @@ from tests.support.hot_path import HotPath
 KV = "/etcdserverpb.KV/"
 VALUES, VALUE_BYTES = 17, 1_000_000
 FRAME_BYTES_MAX = 2**24
-"""What the length of a frame can say."""
+"""The largest length that a frame header can express."""
 ALL = rpc_pb2.RangeRequest(key=b"k", range_end=b"l")
 
 
 @pytest.mark.slow
-def test_answers_of_any_length_arrive_whole(tmp_path: Path) -> None:
+def test_responses_of_any_length_arrive_intact(tmp_path: Path) -> None:
     async def main() -> None:
         member = HotPath(tmp_path)
         await member.start()

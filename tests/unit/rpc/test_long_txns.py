@@ -1,4 +1,4 @@
-"""Transactions over many keys go in slices, and their responses are streamed."""
+"""Transactions over many keys run in slices, and their responses are streamed."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -79,7 +79,7 @@ def test_no_step_of_a_transaction_visits_all_keys(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("writes", [False, True])
-def test_a_response_of_many_lists_is_not_held_whole(tmp_path: Path, *, writes: bool) -> None:
+def test_a_response_of_many_lists_is_not_buffered(tmp_path: Path, *, writes: bool) -> None:
     request = TxnRequest(success=[get(ALL)] * 24 + [put(b"a")] * writes)
 
     async def test(member: MeteredMember) -> None:
@@ -90,7 +90,7 @@ def test_a_response_of_many_lists_is_not_held_whole(tmp_path: Path, *, writes: b
     run(tmp_path, test, keys=16, value=bytes(64 * KIB))
 
 
-def test_ranges_see_the_writes_before_them_though_the_same_turn_compacts(tmp_path: Path) -> None:
+def test_ranges_see_earlier_writes_even_if_the_same_batch_compacts(tmp_path: Path) -> None:
     half = DeleteRangeRequest(key=b"k00000", range_end=b"k01000", prev_kv=True)
     inner = TxnRequest(success=[RequestOp(request_delete_range=half), get(ALL)])
     request = TxnRequest(
@@ -120,7 +120,7 @@ def test_ranges_see_the_writes_before_them_though_the_same_turn_compacts(tmp_pat
     run(tmp_path, test)
 
 
-def test_the_responses_of_one_turn_share_a_reader(
+def test_the_responses_of_one_batch_share_a_reader(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(list_reply, "WRITE_READERS_MAX", 1)
@@ -135,7 +135,7 @@ def test_the_responses_of_one_turn_share_a_reader(
     run(tmp_path, test, keys=5)
 
 
-def test_without_a_free_reader_a_client_hears_that_its_write_was_applied(
+def test_without_a_free_reader_the_error_says_that_the_write_was_applied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(list_reply, "WRITE_READERS_MAX", 0)
@@ -151,7 +151,7 @@ def test_without_a_free_reader_a_client_hears_that_its_write_was_applied(
     run(tmp_path, test, keys=32, value=bytes(64 * KIB))
 
 
-def test_a_response_above_the_limit_of_a_message_says_whether_keys_were_written(
+def test_the_error_for_an_oversized_response_says_whether_keys_were_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(list_reply, "MESSAGE_BYTES_MAX", MIB)
@@ -169,7 +169,7 @@ def test_a_response_above_the_limit_of_a_message_says_whether_keys_were_written(
     run(tmp_path, test, keys=32, value=bytes(64 * KIB))
 
 
-def test_many_reads_of_a_long_value_in_one_turn_are_all_answered(tmp_path: Path) -> None:
+def test_many_reads_of_a_large_value_in_one_batch_all_succeed(tmp_path: Path) -> None:
     value = bytes(512 * KIB)
     request = TxnRequest(success=[put(b"a"), get(RangeRequest(key=b"k00000"))])
 

@@ -1,4 +1,4 @@
-"""What operators are told about a member."""
+"""The Maintenance service's size reporting and downgrade validation."""
 
 import pytest
 
@@ -15,13 +15,13 @@ from kvstore.rpc.services.maintenance import _check_downgrade, size_in_use
         (500 * MIB, 500 * MIB, 500 * MIB),
     ],
 )
-def test_the_free_pages_that_writes_go_to_are_in_use(
+def test_headroom_for_writes_counts_as_in_use(
     size_bytes: int, live_bytes: int, in_use_bytes: int
 ) -> None:
     assert size_in_use(size_bytes, live_bytes) == in_use_bytes
 
 
 @pytest.mark.parametrize("target", ["", "3", "3.x", "3.6.0.1", "-3.6", f"{1 << 64}.0", "9" * 5000])
-def test_a_target_that_is_no_version_is_refused_as_such(target: str) -> None:
+def test_a_malformed_downgrade_target_is_rejected(target: str) -> None:
     with pytest.raises(WrongDowngradeFormat):
         _check_downgrade(target)

@@ -1,4 +1,4 @@
-"""A client that observes an election slowly gets back-pressure, and misses nothing."""
+"""A slow election observer gets back-pressure and misses nothing."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

@@ -33,7 +33,7 @@ def test_a_call_without_metadata_reaches_its_handler(member: FakeMember) -> None
     assert call.message == b"hello"
 
 
-def test_what_a_handler_raises_becomes_the_status(member: FakeMember) -> None:
+def test_an_error_raised_by_a_handler_becomes_the_status(member: FakeMember) -> None:
     def refuse(call: UnaryCall, message: bytes) -> None:
         raise KeyNotProvided
 
@@ -43,7 +43,7 @@ def test_what_a_handler_raises_becomes_the_status(member: FakeMember) -> None:
     assert call.status == (Code.INVALID_ARGUMENT, "etcdserver: key is not provided")
 
 
-def test_a_learner_refuses_what_is_not_meant_for_it(member: FakeMember) -> None:
+def test_a_learner_rejects_methods_for_voters(member: FakeMember) -> None:
     member.is_learner = True
     voters_only, for_learners = FakeUnaryCall(), FakeUnaryCall()
 
@@ -55,7 +55,7 @@ def test_a_learner_refuses_what_is_not_meant_for_it(member: FakeMember) -> None:
     assert for_learners.message == b"x"
 
 
-def test_who_asks_for_a_leader_is_told_when_there_is_none(member: FakeMember) -> None:
+def test_a_call_that_requires_a_leader_fails_without_one(member: FakeMember) -> None:
     member.without_leader_s = 0.1
     asking, content = FakeUnaryCall({"hasleader": "true"}), FakeUnaryCall({"hasleader": "no"})
 
@@ -66,7 +66,7 @@ def test_who_asks_for_a_leader_is_told_when_there_is_none(member: FakeMember) ->
     assert content.message == b"x"
 
 
-def test_a_client_version_that_is_no_text_is_refused(member: FakeMember) -> None:
+def test_a_client_version_that_is_not_utf8_is_rejected(member: FakeMember) -> None:
     call, fine = FakeUnaryCall({"client-api-version": "\xff"}), FakeUnaryCall()
     fine.metadata = {"client-api-version": "3.5"}
 
@@ -90,7 +90,7 @@ class Streams:
         self.release = self.gate(FakeStreamCall(metadata), end)
 
 
-def test_only_streams_that_asked_for_a_leader_end_without_one(member: FakeMember) -> None:
+def test_only_streams_that_require_a_leader_fail_without_one(member: FakeMember) -> None:
     streams = Streams(member)
     streams.open("asked", {"hasleader": "true"})
     streams.open("content", {})
@@ -104,7 +104,7 @@ def test_only_streams_that_asked_for_a_leader_end_without_one(member: FakeMember
     assert streams.ended == [("asked", "etcdserver: no leader")]
 
 
-def test_a_released_stream_is_not_ended_any_more(member: FakeMember) -> None:
+def test_an_unregistered_stream_is_left_alone(member: FakeMember) -> None:
     streams = Streams(member)
     streams.open("asked", {"hasleader": "true"})
 
@@ -116,7 +116,7 @@ def test_a_released_stream_is_not_ended_any_more(member: FakeMember) -> None:
     assert streams.ended == []
 
 
-def test_a_stop_ends_every_stream_and_a_refused_one_ends_at_once(member: FakeMember) -> None:
+def test_stop_fails_every_stream_and_a_rejected_one_fails_immediately(member: FakeMember) -> None:
     streams = Streams(member)
     streams.open("content", {})
     streams.gate.stop()

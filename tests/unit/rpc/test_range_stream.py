@@ -1,4 +1,4 @@
-"""KV/RangeStream: its merged messages are what Range answers."""
+"""KV/RangeStream: its merged messages equal the response of Range."""
 
 import pytest
 
@@ -53,7 +53,7 @@ def stream(lab: MemberLab, request: rpc_pb2.RangeRequest) -> Collector:
     ],
     ids=str,
 )
-def test_the_messages_add_up_to_the_answer_of_range(
+def test_the_merged_messages_equal_the_range_response(
     lab: MemberLab, request_: rpc_pb2.RangeRequest
 ) -> None:
     found = stream(lab, request_)
@@ -67,7 +67,7 @@ def test_the_messages_add_up_to_the_answer_of_range(
     assert all(not message.HasField("header") for message in found.messages[:-1])
 
 
-def test_a_member_without_time_for_lists_sends_them_all_the_same() -> None:
+def test_a_stream_makes_progress_even_with_no_time_budget() -> None:
     lab = MemberLab(1, Limits(slice_s=0.0))
     lab.put(lab.leader(), b"k", b"v")
     found = stream(lab, rpc_pb2.RangeRequest(key=b"k", range_end=b"l"))
@@ -75,7 +75,7 @@ def test_a_member_without_time_for_lists_sends_them_all_the_same() -> None:
     assert [message.count for message in found.messages] == [1]
 
 
-def test_messages_are_bounded_and_the_first_comes_soon(lab: MemberLab) -> None:
+def test_messages_are_bounded_and_the_first_is_small(lab: MemberLab) -> None:
     found = stream(lab, rpc_pb2.RangeRequest(key=b"k", range_end=b"l"))
     sizes = [len(message.kvs) for message in found.messages]
     limit = lab.leader().node.member.config.limits.request_bytes_max
@@ -101,7 +101,7 @@ def test_messages_are_bounded_and_the_first_comes_soon(lab: MemberLab) -> None:
         (rpc_pb2.RangeRequest(key=b"k", revision=999), Code.OUT_OF_RANGE, "future revision"),
     ],
 )
-def test_what_etcd_refuses_is_refused(
+def test_requests_that_etcd_rejects_are_rejected(
     lab: MemberLab, request_: rpc_pb2.RangeRequest, code: Code, text: str
 ) -> None:
     found = stream(lab, request_)

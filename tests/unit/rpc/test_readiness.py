@@ -1,4 +1,4 @@
-"""A member that is not ready sends retrying clients on, and serves what needs no quorum."""
+"""A member that is not ready redirects retrying clients, and serves requests without a quorum."""
 
 import pytest
 from google.protobuf.message import Message
@@ -76,7 +76,9 @@ def test_a_member_restarted_without_peers_refuses_exactly_what_needs_a_quorum(
         ("Maintenance/Snapshot", OK),
     ],
 )
-def test_it_refuses_watches_and_keep_alives_and_gives_backups(path: str, expected: object) -> None:
+def test_an_unready_member_rejects_watches_and_keep_alives_but_serves_backups(
+    path: str, expected: object
+) -> None:
     lab, alone = restarted_without_peers()
     call, method = FakeStreamCall(GO_CLIENT), alone.methods[f"/etcdserverpb.{path}"]
     assert isinstance(method, StreamMethod)
@@ -87,8 +89,8 @@ def test_it_refuses_watches_and_keep_alives_and_gives_backups(path: str, expecte
     assert call.status == expected
 
 
-def test_a_stream_is_not_refused_at_once() -> None:
-    """The Go client's `KeepAliveOnce` retries without a pause, and would keep the member busy."""
+def test_the_rejection_of_a_stream_is_delayed() -> None:
+    """The Go client's `KeepAliveOnce` retries without backoff, and would keep the member busy."""
     lab, alone = restarted_without_peers()
     call, method = FakeStreamCall(GO_CLIENT), alone.methods["/etcdserverpb.Lease/LeaseKeepAlive"]
     assert isinstance(method, StreamMethod)
@@ -99,7 +101,7 @@ def test_a_stream_is_not_refused_at_once() -> None:
     assert call.status is None
 
 
-def test_a_refused_write_never_happens_and_the_next_one_does_once_the_peers_are_back() -> None:
+def test_a_rejected_write_is_never_applied_and_a_retry_succeeds_with_a_quorum() -> None:
     lab, alone = restarted_without_peers()
     assert status(lab, alone, "KV/Put", PUT) == RETRY_ELSEWHERE
 
@@ -151,7 +153,7 @@ def test_a_member_that_receives_a_snapshot_serves_no_stale_read_to_a_retrying_cl
     assert status(lab, behind, "KV/Put", PUT) == OK
 
 
-def test_a_former_leader_whose_disk_hangs_sends_clients_on() -> None:
+def test_a_former_leader_whose_disk_hangs_redirects_clients() -> None:
     lab = MemberLab()
     former = lab.leader()
     lab.put(former, b"k", b"old")

@@ -1,11 +1,11 @@
-"""An answer that nobody reads lets go of its view, which keeps old pages of the store."""
+"""A response that the client stops reading releases its view, which pins old pages."""
 
 import pytest
 from google.protobuf.message import Message
 
 from kvstore.base.errors import Code
 from kvstore.base.limits import Limits
-from kvstore.rpc.slow_clients import NotRead
+from kvstore.rpc.slow_clients import ClientStalled
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status, StreamRequest
 from tests.support.sim_member_lab import MemberLab
@@ -35,7 +35,7 @@ class SlowReader:
 )
 @pytest.mark.slow
 @pytest.mark.parametrize("message_s", [TIMEOUT_S / 2, 3 * TIMEOUT_S], ids=["slow", "stopped"])
-def test_who_reads_slowly_gets_all_and_who_has_stopped_is_told(
+def test_a_slow_reader_gets_everything_and_a_stalled_one_times_out(
     path: str, request_: Message, message_s: float
 ) -> None:
     lab = MemberLab(1, limits=Limits(unread_answer_timeout_s=TIMEOUT_S, request_bytes_max=200_000))
@@ -54,5 +54,5 @@ def test_who_reads_slowly_gets_all_and_who_has_stopped_is_told(
     lab.elapse(4 * TIMEOUT_S)
     assert reader.status is not None
     assert reader.status.code == (Code.DEADLINE_EXCEEDED if has_stopped else Code.OK)
-    assert reader.status.text == (NotRead.message if has_stopped else "")
+    assert reader.status.text == (ClientStalled.message if has_stopped else "")
     assert keyspace.readers == 0

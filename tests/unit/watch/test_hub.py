@@ -20,7 +20,7 @@ K = KeyRange.single(b"k")
 
 
 class World:
-    """A hub over a listed history, with one stream open."""
+    """A hub over an in-memory history, with one open stream."""
 
     def __init__(self, limits: Limits | None = None) -> None:
         self.history = ListHistory()
@@ -77,7 +77,7 @@ def test_watch_ids_are_counted_from_zero_and_skip_those_in_use(world: World) -> 
     assert [response.watch_id for response in world.new()] == [1, 0, 2, -5]
 
 
-def test_a_watch_id_in_use_is_refused_and_one_given_up_is_not(world: World) -> None:
+def test_a_watch_id_in_use_is_rejected_and_a_canceled_one_is_reusable(world: World) -> None:
     world.watch(watch_id=9)
     world.watch(watch_id=9)
     world.stream.cancel(WatchId(9))
@@ -92,7 +92,7 @@ def test_a_watch_id_in_use_is_refused_and_one_given_up_is_not(world: World) -> N
     assert again.watch_id == 9
 
 
-def test_an_empty_range_is_refused_and_the_stream_goes_on(world: World) -> None:
+def test_an_empty_range_is_rejected_and_the_stream_stays_open(world: World) -> None:
     world.watch(KeyRange.of(b"k", b"a"))
     world.watch(KeyRange.of(b"k", b"k"))
     world.watch()
@@ -137,7 +137,7 @@ def test_start_revision_zero_means_from_now_on(world: World) -> None:
     assert revisions([event]) == [3]
 
 
-def test_an_event_is_the_key_value_and_of_a_delete_key_and_revision_only(world: World) -> None:
+def test_a_put_event_has_the_key_value_and_a_delete_only_key_and_revision(world: World) -> None:
     world.watch()
     world.put(b"k", b"one")
     world.delete(b"k")
@@ -152,7 +152,7 @@ def test_an_event_is_the_key_value_and_of_a_delete_key_and_revision_only(world: 
     assert delete.events[0].kv == kv_pb2.KeyValue(key=b"k", mod_revision=3)
 
 
-def test_prev_kv_is_there_for_whoever_asked_unless_it_is_a_create(world: World) -> None:
+def test_prev_kv_is_included_on_request_except_for_a_create(world: World) -> None:
     world.watch(prev_kv=True)
     world.watch()
     world.put(b"k", b"one")
@@ -166,7 +166,7 @@ def test_prev_kv_is_there_for_whoever_asked_unless_it_is_a_create(world: World) 
     assert not any(event.HasField("prev_kv") for event in without)
 
 
-def test_filters_drop_events_and_a_response_without_any_is_not_sent(world: World) -> None:
+def test_filters_drop_events_and_an_empty_response_is_not_sent(world: World) -> None:
     world.watch(ALL, no_put=True)
     world.watch(ALL, no_delete=True)
     world.put(b"k")
@@ -186,7 +186,7 @@ def test_all_events_of_a_revision_share_a_response_in_their_order(world: World) 
     assert [event.kv.key for event in response.events] == [b"z", b"a"]
 
 
-def test_the_revisions_of_a_turn_share_a_response_that_names_the_last_it_holds(
+def test_a_batch_of_revisions_shares_a_response_whose_header_has_the_last(
     world: World,
 ) -> None:
     world.watch(K)
@@ -196,7 +196,7 @@ def test_the_revisions_of_a_turn_share_a_response_that_names_the_last_it_holds(
     assert response.header.revision == 3
 
 
-def test_a_watcher_of_other_keys_hears_nothing(world: World) -> None:
+def test_a_watcher_of_other_keys_receives_nothing(world: World) -> None:
     world.watch(KeyRange.of(b"a", b"k"))
     world.watch(KeyRange.of(b"k\x00", b"\x00"))
     world.put(b"k")
@@ -243,7 +243,7 @@ def test_a_revision_published_between_two_slices_is_neither_lost_nor_repeated() 
     assert revisions(world.new()) == list(range(2, 13))
 
 
-def test_neighbours_in_the_backlog_share_one_read_of_history(world: World) -> None:
+def test_adjacent_watchers_in_the_backlog_share_one_history_read(world: World) -> None:
     for _ in range(10):
         world.put(b"k")
     for start in (2, 5, 9):
@@ -285,7 +285,7 @@ def test_a_start_at_the_compact_revision_is_served(world: World) -> None:
     assert revisions(world.new()) == [4, 5, 6]
 
 
-def test_a_synced_watcher_does_not_mind_compaction(world: World) -> None:
+def test_compaction_does_not_affect_a_synced_watcher(world: World) -> None:
     world.watch()
     world.put(b"k")
     world.history.compact(2)
@@ -310,7 +310,7 @@ def test_compaction_past_a_stalled_watcher_cancels_it_when_it_drains() -> None:
 # --- slow readers ---------------------------------------------------------------------------------
 
 
-def test_a_slow_reader_is_not_waited_for_and_loses_nothing() -> None:
+def test_a_slow_reader_blocks_nothing_and_loses_nothing() -> None:
     world = World(Limits(watch_unsent_bytes_max=1000))
     world.watch()
     fast, fast_sink = world.other_stream()
@@ -340,7 +340,7 @@ def test_idle_watchers_of_a_full_stream_stay_synced() -> None:
     assert world.hub.behind_count == 1
 
 
-def test_a_large_replay_is_cut_between_revisions() -> None:
+def test_a_large_replay_is_split_between_revisions() -> None:
     world = World(Limits(watch_response_bytes_max=1000))
     for _ in range(30):
         world.hub.publish([world.history.write(Write(b"k", b"x" * 200), Write(b"l", b"y" * 200))])
@@ -358,7 +358,7 @@ def test_a_large_replay_is_cut_between_revisions() -> None:
 
 @pytest.mark.parametrize("prev_kv", [False, True])
 @pytest.mark.parametrize("unsent_bytes_max", [2000, 1_000_000])
-def test_a_large_turn_is_cut_between_revisions_also_if_it_fills_the_stream(
+def test_a_large_batch_is_split_between_revisions_even_if_it_fills_the_stream(
     unsent_bytes_max: int, prev_kv: bool
 ) -> None:
     world = World(Limits(watch_response_bytes_max=1000, watch_unsent_bytes_max=unsent_bytes_max))
@@ -415,14 +415,14 @@ def test_a_future_start_delivers_only_revisions_from_there_on(world: World) -> N
     assert revisions(events) == [4, 5]
 
 
-def test_a_future_start_inside_a_turn_is_served_from_there(world: World) -> None:
+def test_a_future_start_inside_a_batch_is_served_from_there(world: World) -> None:
     world.watch(start_revision=4)
     world.hub.publish([world.history.put(b"k") for _ in range(5)])
     world.put(b"k")
     assert revisions(world.new()) == [4, 5, 6, 7]
 
 
-def test_a_watcher_of_the_future_can_be_cancelled(world: World) -> None:
+def test_a_future_watcher_can_be_canceled(world: World) -> None:
     world.watch(start_revision=4)
     world.watch(start_revision=4)
     world.stream.cancel(WatchId(0))
@@ -434,7 +434,7 @@ def test_a_watcher_of_the_future_can_be_cancelled(world: World) -> None:
 # --- cancel and close -----------------------------------------------------------------------------
 
 
-def test_a_cancel_is_answered_once_and_nothing_follows(world: World) -> None:
+def test_a_cancel_is_confirmed_once_and_nothing_follows(world: World) -> None:
     world.watch()
     world.put(b"k")
     world.stream.cancel(WatchId(0))
@@ -453,7 +453,7 @@ def test_a_cancel_of_an_unknown_id_is_ignored(world: World) -> None:
     assert world.new() == []
 
 
-def test_a_closed_stream_frees_its_watchers_wherever_they_stand() -> None:
+def test_a_closed_stream_frees_its_watchers_in_every_state() -> None:
     world = World(Limits(watch_unsent_bytes_max=100))
     world.put(b"k")
     world.watch()
@@ -475,7 +475,7 @@ def test_a_closed_stream_frees_its_watchers_wherever_they_stand() -> None:
 # --- progress -------------------------------------------------------------------------------------
 
 
-def test_progress_is_answered_with_no_watch_id_once_all_are_synced(world: World) -> None:
+def test_a_progress_response_has_no_watch_id_and_requires_all_to_be_synced(world: World) -> None:
     world.watch()
     world.watch(ALL, start_revision=1)
     world.put(b"k")
@@ -499,7 +499,7 @@ def test_progress_without_a_watcher_is_silent(world: World) -> None:
     assert world.new() == []
 
 
-def test_progress_waits_for_the_start_revision_to_come(world: World) -> None:
+def test_progress_waits_for_a_future_start_revision(world: World) -> None:
     world.watch(start_revision=2)
     world.stream.progress()
     assert [response.created for response in world.new()] == [True]
@@ -509,7 +509,7 @@ def test_progress_waits_for_the_start_revision_to_come(world: World) -> None:
     assert progress.header.revision == 2
 
 
-def test_periodic_progress_is_sent_to_quiet_synced_watchers_that_asked(world: World) -> None:
+def test_periodic_progress_goes_to_idle_synced_watchers_that_requested_it(world: World) -> None:
     world.watch(progress_notify=True)
     world.watch()
     world.watch(progress_notify=True, start_revision=99)
@@ -530,7 +530,7 @@ def test_periodic_progress_is_sent_to_quiet_synced_watchers_that_asked(world: Wo
     assert [response.watch_id for response in world.new()] == [0]
 
 
-def test_a_stream_whose_progress_watchers_left_is_not_reminded_until_a_new_one(
+def test_the_progress_timer_stops_while_no_watcher_needs_it(
     world: World,
 ) -> None:
     world.watch(progress_notify=True)
@@ -547,7 +547,7 @@ def test_a_stream_whose_progress_watchers_left_is_not_reminded_until_a_new_one(
 # --- fragments ------------------------------------------------------------------------------------
 
 
-def test_a_large_response_is_fragmented_for_whoever_asked() -> None:
+def test_a_large_response_is_fragmented_on_request() -> None:
     world = World(Limits(request_bytes_max=200, request_overhead_bytes=50))
     world.watch(ALL, fragment=True)
     world.watch(ALL)
@@ -582,10 +582,10 @@ def test_fragments_of_two_watchers_never_interleave() -> None:
     assert not before.fragment
 
 
-# --- another keyspace -----------------------------------------------------------------------------
+# --- snapshots
 
 
-def test_after_a_snapshot_watchers_go_on_from_their_next_revision(world: World) -> None:
+def test_after_a_snapshot_watchers_resume_at_their_next_revision(world: World) -> None:
     world.watch()
     world.watch(start_revision=5)
     world.put(b"k")
@@ -610,7 +610,7 @@ def test_after_a_snapshot_that_compacted_their_next_revision_watchers_are_cancel
     assert canceled.compact_revision == 4
 
 
-def test_a_revision_skipped_in_publish_is_a_bug_that_stops(world: World) -> None:
+def test_publish_asserts_that_no_revision_is_skipped(world: World) -> None:
     world.watch()
     world.history.put(b"k")
     with pytest.raises(AssertionError, match="skipped"):
@@ -620,7 +620,7 @@ def test_a_revision_skipped_in_publish_is_a_bug_that_stops(world: World) -> None
 # --- faults ---------------------------------------------------------------------------------------
 
 
-def test_after_a_step_that_was_left_half_done_every_stream_ends_and_new_ones_are_served(
+def test_a_hub_failure_closes_every_stream_and_new_ones_work(
     world: World,
 ) -> None:
     ended: list[Exception] = []
@@ -633,7 +633,7 @@ def test_after_a_step_that_was_left_half_done_every_stream_ends_and_new_ones_are
     world.hub.fail(cause)
     assert ended == [cause]
     assert (world.hub.stream_count, world.hub.watcher_count, world.hub.behind_count) == (0, 0, 0)
-    stream.close()  # by its client, who has not heard of it yet
+    stream.close()  # by its client, which has not seen the failure yet
 
     world.stream = world.hub.open(world.sink)
     world.watch(start_revision=1)

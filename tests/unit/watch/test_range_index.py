@@ -6,7 +6,7 @@ def numbered(start: int, end: int) -> KeyRange:
     return KeyRange(b"%06d" % start, b"%06d" % end)
 
 
-def test_thousands_of_nested_and_neighbouring_ranges_are_found() -> None:
+def test_thousands_of_nested_and_adjacent_ranges_are_found() -> None:
     index: RangeIndex[tuple[int, int]] = RangeIndex()
     ranges = [(n, 4000 - n) for n in range(0, 1500, 3)] + [(n, n + 2) for n in range(0, 4000, 2)]
     for start, end in ranges:
@@ -20,7 +20,7 @@ def test_thousands_of_nested_and_neighbouring_ranges_are_found() -> None:
     assert len(index) == 0
 
 
-def test_a_range_of_one_key_written_out_is_the_single_key() -> None:
+def test_an_explicit_one_key_range_equals_the_single_key() -> None:
     index: RangeIndex[str] = RangeIndex()
     index.add(KeyRange(b"k", b"k\x00"), "single")
     assert index.matching(b"k") == ["single"]

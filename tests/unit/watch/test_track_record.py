@@ -1,4 +1,4 @@
-"""Situations in which etcd's watches were wrong once; each test names the issue."""
+"""Regression tests for past watch bugs in etcd; each test names etcd's issue."""
 
 import pytest
 
@@ -49,7 +49,7 @@ def test_progress_does_not_overtake_queued_events_15220() -> None:
     assert sink.messages[-1].watch_id == -1
 
 
-def test_a_watcher_that_moves_to_a_member_behind_waits_for_its_revision_15271() -> None:
+def test_a_watcher_that_moves_to_a_lagging_member_waits_for_its_revision_15271() -> None:
     behind = ListHistory()
     hub = hub_over(behind)
     hub.publish([behind.put(b"k")])
@@ -106,7 +106,7 @@ def test_a_starving_stream_among_many_skips_nothing_17529() -> None:
 
 @pytest.mark.parametrize("issue", [18089, 19179])
 def test_a_delete_at_the_compact_revision_is_still_delivered(issue: int) -> None:
-    """18089: to a watcher that was on its way there. 19179: to one that starts there."""
+    """18089: to a watcher that is catching up to it. 19179: to one that starts at it."""
     history = ListHistory()
     hub = hub_over(history, Limits(watch_unsent_bytes_max=150))
     sink = SlowSink()
@@ -126,7 +126,7 @@ def test_a_delete_at_the_compact_revision_is_still_delivered(issue: int) -> None
     assert not any(response.canceled for response in sink.messages)
 
 
-def test_nothing_below_a_future_start_revision_is_told_20221() -> None:
+def test_nothing_below_a_future_start_revision_is_delivered_20221() -> None:
     history = ListHistory()
     hub = hub_over(history)
     sink = SlowSink()

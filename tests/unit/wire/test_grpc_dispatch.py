@@ -25,7 +25,7 @@ def call(pair: Http2Pair, path: str, body: bytes = message(b"x")) -> Response:
         ("/nothing", 'malformed method name: "/nothing"'),
     ],
 )
-def test_unknown_methods_are_refused_in_grpc_go_s_words(
+def test_unknown_methods_are_rejected_with_grpc_go_messages(
     pair: Http2Pair, path: str, text: str
 ) -> None:
     assert call(pair, path).status == (12, text)
@@ -46,7 +46,7 @@ def test_every_grpc_content_type_is_grpc(pair: Http2Pair, subtype: str) -> None:
     assert pair.request(headers, message(b"x")).status == (0, "")
 
 
-def test_other_content_types_are_plain_http(pair: Http2Pair) -> None:
+def test_other_content_types_go_to_the_http_handler(pair: Http2Pair) -> None:
     response = pair.request(
         [*http_headers("/v3/kv/put?x=1", "POST"), ("content-type", "application/json")], b"{}"
     )
@@ -84,7 +84,7 @@ def test_a_unary_call_takes_exactly_one_whole_message(
     assert not pair.server.is_closing
 
 
-def test_a_stream_cut_within_a_message_fails(pair: Http2Pair) -> None:
+def test_a_stream_truncated_within_a_message_fails(pair: Http2Pair) -> None:
     assert call(pair, "/test.Echo/Stream", message(b"abc")[:-1]).status == (13, "unexpected EOF")
 
 
@@ -121,7 +121,7 @@ def test_a_stream_receives_each_message_as_it_completes(pair: Http2Pair) -> None
     assert response.status == (0, "")
 
 
-def test_a_cancelled_stream_hears_it_once(pair: Http2Pair) -> None:
+def test_a_canceled_stream_is_notified_once(pair: Http2Pair) -> None:
     call_headers = grpc_headers("/test.Echo/Stream")
     pair.request(call_headers, message(b"a"), is_end=False)
     pair.client.reset_stream(1)
@@ -134,7 +134,7 @@ def test_a_cancelled_stream_hears_it_once(pair: Http2Pair) -> None:
     assert pair.server.sender.take() == b""
 
 
-def test_a_handler_may_end_its_stream_amid_the_messages_of_one_frame(pair: Http2Pair) -> None:
+def test_a_handler_may_finish_between_the_messages_of_one_frame(pair: Http2Pair) -> None:
     pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
     stream = pair.service.streams[0]
     stream.message_received = lambda message: stream.call.finish(3, "no")  # type: ignore[method-assign]
@@ -191,7 +191,7 @@ def test_unfinished_messages_of_a_connection_are_bounded(pair: Http2Pair) -> Non
     assert pair.server._requests.held_bytes == 20_000  # type: ignore[attr-defined]
 
 
-def test_a_stream_that_failed_while_much_is_queued_hears_nothing_more(pair: Http2Pair) -> None:
+def test_a_failed_stream_with_queued_data_gets_no_more_events(pair: Http2Pair) -> None:
     pair.acknowledges_data = False
     pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
     stream = pair.service.streams[0]

@@ -16,7 +16,7 @@ def test_one_message_in_one_piece() -> None:
     assert list(reader().messages(message(b"abc"))) == [b"abc"]
 
 
-def test_messages_are_cut_out_of_any_pieces() -> None:
+def test_messages_are_reassembled_from_any_chunks() -> None:
     data = message(b"abc") + message(b"") + message(b"x" * 300)
     for step in (1, 2, 7, 100, 400):
         got = reader()
@@ -25,7 +25,7 @@ def test_messages_are_cut_out_of_any_pieces() -> None:
         assert got.held_bytes == 0
 
 
-def test_what_is_unfinished_is_held() -> None:
+def test_an_incomplete_message_is_buffered() -> None:
     got = reader()
     assert list(got.messages(message(b"abc")[:6])) == []
     assert got.held_bytes == 6
@@ -44,7 +44,7 @@ def test_gzip_is_inflated() -> None:
     assert list(reader("gzip").messages(data)) == [b"abc" * 100]
 
 
-def test_a_plain_message_among_gzip_is_taken_as_it_is() -> None:
+def test_an_uncompressed_message_on_a_gzip_stream_is_passed_through() -> None:
     assert list(reader("gzip").messages(message(b"abc"))) == [b"abc"]
 
 
@@ -59,7 +59,7 @@ def test_an_unknown_flag_is_refused() -> None:
         list(reader("gzip").messages(message(b"abc", flag=2)))
 
 
-def test_a_bomb_is_refused_without_inflating_it() -> None:
+def test_a_gzip_bomb_is_rejected_without_inflating_it() -> None:
     with pytest.raises(BadMessage) as refusal:
         gunzipped(gzip.compress(b"\0" * 1_000_000), 1000)
     assert refusal.value.code is Code.RESOURCE_EXHAUSTED
@@ -74,7 +74,7 @@ def test_a_message_of_exactly_the_limit_is_inflated() -> None:
     [b"", b"nonsense", gzip.compress(b"abc")[:-3], zlib.compress(b"abc")],
     ids=["empty", "nonsense", "cut short", "zlib"],
 )
-def test_what_is_not_gzip_is_refused(body: bytes) -> None:
+def test_invalid_gzip_is_rejected(body: bytes) -> None:
     with pytest.raises(BadMessage) as refusal:
         gunzipped(body, 1000)
     assert refusal.value.code is Code.INTERNAL

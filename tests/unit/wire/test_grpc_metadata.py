@@ -12,12 +12,12 @@ def test_a_timeout_is_digits_and_a_unit(text: str, seconds: float) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "S", "1", "1s", "-1S", "1.5S", "123456789S", "٣S"])
-def test_other_timeouts_are_refused_in_grpc_go_s_words(text: str) -> None:
+def test_malformed_timeouts_are_rejected_with_the_grpc_go_message(text: str) -> None:
     with pytest.raises(BadMetadata, match="malformed grpc-timeout"):
         timeout_s(text)
 
 
-def test_metadata_leaves_out_what_is_gRPC_s_own() -> None:  # noqa: N802
+def test_metadata_omits_reserved_gRPC_headers() -> None:  # noqa: N802
     headers = {
         "content-type": "application/grpc",
         "te": "trailers",
@@ -34,7 +34,7 @@ def test_binary_metadata_is_decoded_padded_or_not(text: str, value: str) -> None
     assert metadata_of({"x-bin": text}) == {"x-bin": value}
 
 
-def test_binary_metadata_that_is_no_base64_is_refused() -> None:
+def test_binary_metadata_that_is_not_base64_is_rejected() -> None:
     with pytest.raises(BadMetadata, match='in header "x-bin"'):
         metadata_of({"x-bin": "!!"})
 

@@ -1,4 +1,4 @@
-"""The hot path must say the same as the general path beside it."""
+"""The fast path for responses must be equivalent to the slow path."""
 
 import pytest
 from hypothesis import given
@@ -9,10 +9,10 @@ from tests.support.http2_pair import Http2Pair, grpc_headers, message
 
 
 @pytest.mark.parametrize("size", [0, 1, 127, 16_379, 16_380, 40_000])
-def test_the_hot_reply_and_the_general_one_are_the_same_to_a_client(size: int) -> None:
+def test_fast_and_slow_responses_look_the_same_to_a_client(size: int) -> None:
     hot, general = Http2Pair(), Http2Pair()
     body = b"r" * size
-    hot.unary()  # from now on the peer's table holds our fields
+    hot.unary()  # primes the peer's HPACK table
     general.unary()
     hot.service.responds_immediately = general.service.responds_immediately = False
     by_hot, by_general = hot.unary(), general.unary()
@@ -31,7 +31,7 @@ def test_the_hot_reply_and_the_general_one_are_the_same_to_a_client(size: int) -
     )
 
 
-def test_a_hot_reply_spends_35_bytes_beside_its_message() -> None:
+def test_a_fast_response_has_35_bytes_of_overhead() -> None:
     pair = Http2Pair()
     pair.unary()
     pair.service.responds_immediately = False
@@ -41,7 +41,7 @@ def test_a_hot_reply_spends_35_bytes_beside_its_message() -> None:
     assert len(pair.server.sender.take()) == 3 * 9 + 2 + 5 + 3 + 1
 
 
-def test_replies_still_say_all_when_the_client_wants_no_table() -> None:
+def test_responses_are_complete_when_the_client_disables_the_dynamic_table() -> None:
     pair = Http2Pair()
     pair.unary()
     pair.client.update_settings({1: 0})
@@ -97,7 +97,7 @@ def test_a_status_for_a_stream_that_is_gone_is_dropped() -> None:
     assert sender.take() == b""
 
 
-def test_a_hot_reply_waits_for_a_short_stream_window() -> None:
+def test_a_fast_response_waits_for_a_small_stream_window() -> None:
     pair = Http2Pair()
     pair.unary()
     pair.client.update_settings({4: 7})
@@ -111,7 +111,7 @@ def test_a_hot_reply_waits_for_a_short_stream_window() -> None:
     assert response.is_ended
 
 
-def test_a_hot_reply_waits_while_the_socket_is_full() -> None:
+def test_a_fast_response_waits_while_the_socket_is_full() -> None:
     pair = Http2Pair()
     pair.unary()
     pair.server.sender.set_writable(is_writable=False)
@@ -124,10 +124,10 @@ def test_a_hot_reply_waits_while_the_socket_is_full() -> None:
 
 
 @pytest.mark.parametrize("sizes", [[0, 5, 5, 200], [20_000, 3], [3, 16_379, 16_380, 3]])
-def test_replies_sent_together_are_the_same_to_a_client_as_one_by_one(sizes: list[int]) -> None:
+def test_batched_responses_look_the_same_to_a_client_as_individual_ones(sizes: list[int]) -> None:
     together, apart = Http2Pair(), Http2Pair()
     for pair in (together, apart):
-        pair.unary()  # from now on the peer's table holds our fields
+        pair.unary()  # primes the peer's HPACK table
         pair.service.responds_immediately = False
     asked = {pair: [pair.unary() for _ in sizes] for pair in (together, apart)}
     bodies = [b"r" * size for size in sizes]
@@ -146,7 +146,7 @@ def test_replies_sent_together_are_the_same_to_a_client_as_one_by_one(sizes: lis
     assert together.server.sender.streams == {}
 
 
-def test_replies_sent_together_skip_who_has_left() -> None:
+def test_batched_responses_skip_canceled_calls() -> None:
     pair = Http2Pair()
     pair.unary()
     pair.service.responds_immediately = False
@@ -166,7 +166,7 @@ def test_replies_sent_together_skip_who_has_left() -> None:
     st.lists(st.binary(max_size=5), min_size=1, max_size=40),
     st.sampled_from([b"", b"body", b"b" * 6000, b"b" * 20_000]),
 )
-def test_messages_with_one_body_are_what_they_are_one_by_one(
+def test_messages_with_a_shared_body_equal_individual_messages(
     heads: list[bytes], body: bytes
 ) -> None:
     pair = Http2Pair()

@@ -30,7 +30,7 @@ class Server:
 GET = b"GET /health?x=1 HTTP/1.1\r\nHost: a\r\nX: 1\r\nx: 2\r\n\r\n"
 
 
-def test_a_request_is_answered() -> None:
+def test_a_request_gets_a_response() -> None:
     server = Server()
     answer = server.send(GET)
     assert answer.startswith(b"HTTP/1.1 200 ")
@@ -44,7 +44,7 @@ def test_a_request_is_answered() -> None:
     assert not server.connection.is_closing
 
 
-def test_bodies_arrive_whole_in_any_pieces_by_length_or_chunks() -> None:
+def test_bodies_are_reassembled_with_content_length_or_chunked_encoding() -> None:
     for data in (
         b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 6\r\n\r\nabcdef",
         b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -68,7 +68,7 @@ def test_pipelined_requests_are_served_one_after_the_other() -> None:
     assert server.connection.is_idle
 
 
-def test_many_pipelined_requests_answered_at_once_do_not_nest() -> None:
+def test_many_pipelined_requests_with_synchronous_responses_do_not_recurse() -> None:
     server = Server()
     assert server.send(GET * 2000).count(b"HTTP/1.1 200") == 2000
 
@@ -79,7 +79,7 @@ def test_head_has_no_body() -> None:
     assert b"content-length: 7" in answer.lower()
 
 
-def test_a_second_answer_is_dropped() -> None:
+def test_a_second_response_is_dropped() -> None:
     server = Server(responds_immediately=False)
     server.send(GET)
     for text in (b"one", b"two"):
@@ -87,7 +87,7 @@ def test_a_second_answer_is_dropped() -> None:
     assert server.connection.take().endswith(b"one")
 
 
-def test_expect_continue_is_answered_before_the_body() -> None:
+def test_100_continue_is_sent_before_the_body() -> None:
     server = Server()
     head = b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n"
     assert server.send(head).startswith(b"HTTP/1.1 100 ")
@@ -103,14 +103,16 @@ def test_expect_continue_is_answered_before_the_body() -> None:
         (b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2000\r\n\r\n" + b"x" * 2000, b"413"),
     ],
 )
-def test_what_cannot_be_served_is_refused_and_closed(data: bytes, status: bytes) -> None:
+def test_an_invalid_request_is_rejected_and_the_connection_closed(
+    data: bytes, status: bytes
+) -> None:
     server = Server()
     assert server.send(data).startswith(b"HTTP/1.1 " + status)
     assert server.connection.is_closing
     assert server.requests == []
 
 
-def test_a_client_that_wants_to_close_is_closed_after_its_answer() -> None:
+def test_connection_close_takes_effect_after_the_response() -> None:
     server = Server(responds_immediately=False)
     server.send(b"GET / HTTP/1.0\r\n\r\n")
     assert not server.connection.is_closing
@@ -126,7 +128,7 @@ def test_an_unfinished_request_is_closed_after_the_timeout() -> None:
         assert server.connection.is_closing is is_closing
 
 
-def test_a_slow_answer_is_no_stall() -> None:
+def test_a_slow_handler_does_not_trigger_the_stall_timeout() -> None:
     server = Server(responds_immediately=False)
     server.send(GET)
     for now in (10.0, 100.0, 1000.0, 10_000.0):
@@ -134,7 +136,7 @@ def test_a_slow_answer_is_no_stall() -> None:
     assert not server.connection.is_closing
 
 
-def test_a_client_that_asks_nothing_more_is_closed_after_an_hour() -> None:
+def test_an_idle_connection_is_closed_after_an_hour() -> None:
     server = Server(responds_immediately=False)
     server.send(GET)
     server.tick(5000.0)
@@ -166,12 +168,12 @@ def test_a_shutdown_finishes_the_request_in_progress() -> None:
         (b"INVALID", False),
     ],
 )
-def test_the_first_bytes_tell_http1(data: bytes, verdict: bool | None) -> None:
+def test_http1_is_detected_from_the_first_bytes(data: bytes, verdict: bool | None) -> None:
     assert starts_http1(data) is verdict
 
 
 class Teller:
-    """Sends the body of a response bit by bit, and hears what becomes of it."""
+    """The producer of a streamed body; records the events that it receives."""
 
     def __init__(self) -> None:
         self.heard: list[str] = []
@@ -189,7 +191,7 @@ def streaming() -> tuple[Server, Teller]:
     return server, teller
 
 
-def test_a_body_that_is_sent_bit_by_bit_goes_in_chunks_and_the_connection_lives_on() -> None:
+def test_a_streamed_body_is_chunked_and_the_connection_is_kept_alive() -> None:
     server, teller = streaming()
     body = server.responds[0].begin(HttpResponse(status=200, content_type="text/plain"), teller)
     head = server.connection.take()
@@ -201,11 +203,11 @@ def test_a_body_that_is_sent_bit_by_bit_goes_in_chunks_and_the_connection_lives_
     assert b"transfer-encoding: chunked" in head.lower()
     assert first == b"4\r\none\n\r\n"
     assert last == b"0\r\n\r\n"
-    assert server.send(GET) == b""  # served next; it is not answered yet
+    assert server.send(GET) == b""  # the next request is being handled, with no response yet
     assert len(server.requests) == 2
 
 
-def test_what_the_socket_does_not_take_is_kept_and_told_when_it_drains() -> None:
+def test_output_is_buffered_behind_a_full_socket_and_the_producer_resumes_on_drain() -> None:
     server, teller = streaming()
     body = server.responds[0].begin(HttpResponse(status=200), teller)
     server.connection.take()
@@ -223,7 +225,7 @@ def test_what_the_socket_does_not_take_is_kept_and_told_when_it_drains() -> None
     assert body.unsent_bytes == 0
 
 
-def test_a_client_that_leaves_is_told_to_who_streams_and_nothing_more_is_sent() -> None:
+def test_a_disconnect_notifies_the_producer_and_stops_the_output() -> None:
     server, teller = streaming()
     body = server.responds[0].begin(HttpResponse(status=200), teller)
     server.connection.take()
@@ -236,7 +238,7 @@ def test_a_client_that_leaves_is_told_to_who_streams_and_nothing_more_is_sent() 
     assert server.connection.take() == b""
 
 
-def test_the_end_of_a_client_ends_what_is_streamed_to_it() -> None:
+def test_eof_aborts_a_streamed_response() -> None:
     server, teller = streaming()
     server.responds[0].begin(HttpResponse(status=200), teller)
 
@@ -247,7 +249,7 @@ def test_the_end_of_a_client_ends_what_is_streamed_to_it() -> None:
     assert server.connection.is_idle
 
 
-def test_a_client_that_asks_and_ends_still_gets_a_whole_answer() -> None:
+def test_a_client_that_half_closes_still_gets_a_complete_response() -> None:
     server, _ = streaming()
 
     server.send(b"")
@@ -256,7 +258,7 @@ def test_a_client_that_asks_and_ends_still_gets_a_whole_answer() -> None:
     assert server.connection.take().endswith(b"whole")
 
 
-def test_a_client_that_leaves_before_its_answer_is_seen_to_be_gone() -> None:
+def test_a_disconnect_before_the_response_is_visible_to_the_handler() -> None:
     server, _ = streaming()
     assert server.responds[0].is_open
 

@@ -11,11 +11,11 @@ def judge(pings: PingPolicy, times: list[float], *, has_streams: bool = True) ->
     return [pings.is_violated(t, has_streams=has_streams, has_responded=False) for t in times]
 
 
-def test_the_third_strike_ends_it() -> None:
+def test_the_third_strike_is_a_violation() -> None:
     assert judge(PingPolicy(5.0), [0.0, 1.0, 2.0, 3.0]) == [False, False, False, True]
 
 
-def test_pings_at_the_interval_are_no_strikes() -> None:
+def test_pings_at_the_minimum_interval_are_not_strikes() -> None:
     assert not any(judge(PingPolicy(5.0), [5.0 * n for n in range(100)]))
 
 
@@ -26,7 +26,7 @@ def test_without_streams_only_pings_two_hours_apart_are_permitted() -> None:
     assert judge(PingPolicy(5.0), often, has_streams=False)[-1]
 
 
-def test_a_response_forgives_all_strikes() -> None:
+def test_a_response_clears_all_strikes() -> None:
     pings = PingPolicy(5.0)
     judge(pings, [0.0, 1.0, 2.0])
     assert not pings.is_violated(2.1, has_streams=True, has_responded=True)

@@ -1,4 +1,4 @@
-"""The state machine of a connection, seen by an `h2` client and by raw frames."""
+"""The connection state machine, driven by an `h2` client and by raw frames."""
 
 import pytest
 from h2.settings import SettingCodes
@@ -53,7 +53,7 @@ def goaway_code(pair: Http2Pair) -> ErrorCode | None:
     return None if pair.goaway is None else ErrorCode(pair.goaway.error_code)
 
 
-def test_a_unary_call_is_answered_with_headers_message_and_trailers(pair: Http2Pair) -> None:
+def test_a_unary_response_has_headers_message_and_trailers(pair: Http2Pair) -> None:
     response = pair.unary(b"hello")
     assert response.headers[":status"] == "200"
     assert response.headers["content-type"] == "application/grpc"
@@ -63,7 +63,7 @@ def test_a_unary_call_is_answered_with_headers_message_and_trailers(pair: Http2P
     assert response.reset_code is None
 
 
-def test_the_same_call_again_is_answered_alike_from_the_cached_block(pair: Http2Pair) -> None:
+def test_a_repeated_call_gets_the_same_response_from_the_cached_block(pair: Http2Pair) -> None:
     first = pair.unary(b"a")
     later = [pair.unary(b"a") for _ in range(5)]
     assert {r.body for r in later} == {first.body}
@@ -80,9 +80,9 @@ def test_calls_whose_blocks_change_the_table_each_time_keep_their_own_metadata(
     assert seen == [(number * 1e-3, str(number)) for number in range(300)]
 
 
-def test_reads_are_collected_beside_other_calls_which_keep_their_order(pair: Http2Pair) -> None:
+def test_reads_are_batched_separately_and_other_calls_keep_their_order(pair: Http2Pair) -> None:
     names = ["Unary", "Read", "Other", "Read", "Unary", "Unary", "Read"]
-    for name in set(names):  # from now on their blocks are known
+    for name in set(names):  # caches their header blocks
         pair.request(grpc_headers(f"/test.Echo/{name}"), message(b""))
     pair.service.calls.clear()
     sent = [b"%s %d" % (name.encode(), number) for number, name in enumerate(names)]
@@ -101,7 +101,7 @@ def test_reads_are_collected_beside_other_calls_which_keep_their_order(pair: Htt
     assert [pair.responses[stream].body for stream in streams] == list(map(message, sent))
 
 
-def test_a_call_may_outlive_its_turn(pair: Http2Pair) -> None:
+def test_a_call_may_outlive_its_loop_iteration(pair: Http2Pair) -> None:
     pair.service.responds_immediately = False
     responses = [pair.unary(body) for body in (b"a", b"b", b"c")]
     for call, request in reversed(pair.service.calls):
@@ -112,7 +112,7 @@ def test_a_call_may_outlive_its_turn(pair: Http2Pair) -> None:
     assert [r.body for r in responses] == [message(b"A"), message(b"B"), message(b"C")]
 
 
-def test_answers_of_one_turn_wake_the_shell_once(pair: Http2Pair) -> None:
+def test_the_responses_of_one_iteration_request_one_flush(pair: Http2Pair) -> None:
     pair.service.responds_immediately = False
     for _ in range(10):
         pair.unary()
@@ -122,7 +122,7 @@ def test_answers_of_one_turn_wake_the_shell_once(pair: Http2Pair) -> None:
     assert pair.wakes == wakes + 1
 
 
-def test_an_answer_after_the_client_has_cancelled_is_dropped(pair: Http2Pair) -> None:
+def test_a_response_after_cancellation_is_dropped(pair: Http2Pair) -> None:
     pair.service.responds_immediately = False
     response = pair.unary()
     pair.client.reset_stream(1)
@@ -133,10 +133,10 @@ def test_an_answer_after_the_client_has_cancelled_is_dropped(pair: Http2Pair) ->
     call.fail(13, "late")
     pair.exchange()
     assert response.body == b""
-    assert pair.unary().is_ended is False  # and the connection lives on
+    assert pair.unary().is_ended is False  # the connection stays open
 
 
-def test_the_second_answer_of_a_call_is_dropped(pair: Http2Pair) -> None:
+def test_a_second_response_is_dropped(pair: Http2Pair) -> None:
     pair.service.responds_immediately = False
     response = pair.unary()
     call, _ = pair.service.calls[0]
@@ -188,7 +188,7 @@ def test_a_short_reply_overtakes_one_that_waits_for_its_stream_window(pair: Http
     assert short.is_ended
 
 
-def test_waiting_streams_take_turns(pair: Http2Pair) -> None:
+def test_waiting_streams_are_served_round_robin(pair: Http2Pair) -> None:
     pair.service.responds_immediately = False
     pair.acknowledges_data = False
     first, second = pair.unary(), pair.unary()
@@ -249,7 +249,7 @@ def test_a_window_beyond_its_maximum_is_an_error(pair: Http2Pair, stream_id: int
         assert goaway_code(pair) is ErrorCode.FLOW_CONTROL_ERROR
 
 
-def test_a_stream_hears_once_that_it_has_drained() -> None:
+def test_a_stream_is_notified_once_when_it_drains() -> None:
     pair = Http2Pair(limits=Limits(watch_unsent_bytes_max=400_000))
     pair.acknowledges_data = False
     pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
@@ -270,7 +270,7 @@ def test_a_stream_hears_once_that_it_has_drained() -> None:
 # --- the order of frames
 
 
-def test_headers_may_be_cut_into_continuations_and_padded(pair: Http2Pair) -> None:
+def test_headers_may_be_split_into_continuations_and_padded(pair: Http2Pair) -> None:
     pair.service.responds_immediately = False
     data = block(pair, grpc_headers("/test.Echo/Unary"))
     first = bytes([3]) + bytes([0, 0, 0, 0, 7]) + data[:5] + b"\0\0\0"
@@ -425,7 +425,7 @@ def test_a_stream_id_that_was_skipped_cannot_be_used_later(pair: Http2Pair) -> N
     assert goaway_code(pair) is ErrorCode.PROTOCOL_ERROR
 
 
-def test_what_a_client_sent_before_it_saw_our_reset_is_no_error(pair: Http2Pair) -> None:
+def test_frames_in_flight_at_our_reset_are_not_errors(pair: Http2Pair) -> None:
     refused = pair.request(grpc_headers("/no.Such/Method"), is_end=False)
     assert refused.status == (12, "unknown service no.Such")
     pair.server.receive(
@@ -473,7 +473,7 @@ def test_trailers_without_a_body_end_a_request_without_a_message(pair: Http2Pair
     assert response.status[0] == 13
 
 
-def test_streams_over_the_limit_are_refused_and_the_others_go_on() -> None:
+def test_streams_over_the_limit_are_refused_and_the_others_continue() -> None:
     pair = Http2Pair(limits=Limits(concurrent_streams_max=2))
     pair.service.responds_immediately = False
     pair.unary()
@@ -503,12 +503,12 @@ def test_with_too_much_unsent_new_streams_are_refused_until_it_is_read() -> None
 # --- abuse and time
 
 
-def test_pings_are_answered_with_their_payload(pair: Http2Pair) -> None:
+def test_pings_are_acknowledged_with_their_payload(pair: Http2Pair) -> None:
     pair.server.receive(ping_frame(b"abcdefgh", is_ack=False), pair.now)
     assert ping_frame(b"abcdefgh", is_ack=True) in pair.server.sender.take()
 
 
-def test_an_idle_watch_that_pings_every_10_s_lives(pair: Http2Pair) -> None:
+def test_an_idle_watch_may_ping_every_10_s(pair: Http2Pair) -> None:
     pair.request(grpc_headers("/test.Echo/Stream"), message(b"a"), is_end=False)
     for _ in range(100):
         pair.now += 10.0
@@ -528,7 +528,7 @@ def test_pings_closer_than_the_interval_end_the_connection(pair: Http2Pair) -> N
     assert pair.goaway.additional_data == b"too_many_pings"
 
 
-def test_pings_amid_responses_are_free(pair: Http2Pair) -> None:
+def test_pings_between_responses_are_not_strikes(pair: Http2Pair) -> None:
     for _ in range(20):
         assert pair.unary().is_ended
         pair.send(ping_frame(b"12345678", is_ack=False))
@@ -536,7 +536,7 @@ def test_pings_amid_responses_are_free(pair: Http2Pair) -> None:
 
 
 def give_up(pair: Http2Pair, count: int) -> None:
-    """Open streams, and reset them in one go."""
+    """Open `count` streams and reset them all in one write."""
     first = pair.client.get_next_available_stream_id()
     for _ in range(count):
         pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
@@ -544,7 +544,7 @@ def give_up(pair: Http2Pair, count: int) -> None:
     pair.send(b"".join(resets))
 
 
-def test_a_thousand_calls_that_end_together_disturb_no_watch(pair: Http2Pair) -> None:
+def test_a_thousand_simultaneous_cancellations_do_not_disturb_a_watch(pair: Http2Pair) -> None:
     pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
     watch = pair.service.streams[0]
 
@@ -556,7 +556,7 @@ def test_a_thousand_calls_that_end_together_disturb_no_watch(pair: Http2Pair) ->
     assert [stream.heard for stream in pair.service.streams[1:]] == [["closed"]] * 1000
 
 
-def test_who_gives_up_more_than_it_may_is_read_more_slowly() -> None:
+def test_a_client_that_cancels_too_many_calls_is_throttled() -> None:
     pair = Http2Pair(limits=Limits(abandoned_streams_per_s_max=10))
     give_up(pair, 10)
     assert not pair.throttles
@@ -565,7 +565,7 @@ def test_who_gives_up_more_than_it_may_is_read_more_slowly() -> None:
     assert pair.goaway is None
 
 
-def test_calls_given_up_after_their_answer_are_free() -> None:
+def test_cancellations_after_the_response_are_not_counted() -> None:
     pair = Http2Pair(limits=Limits(abandoned_streams_per_s_max=10))
     for number in range(50):
         pair.unary()
@@ -573,7 +573,7 @@ def test_calls_given_up_after_their_answer_are_free() -> None:
     assert not pair.throttles
 
 
-def test_calls_given_up_over_time_are_free() -> None:
+def test_cancellations_spread_over_time_are_not_throttled() -> None:
     pair = Http2Pair(limits=Limits(abandoned_streams_per_s_max=10))
     for _ in range(50):
         pair.now += 0.2
@@ -582,9 +582,7 @@ def test_calls_given_up_over_time_are_free() -> None:
 
 
 @pytest.mark.parametrize("name", ["settings", "empty data"])
-def test_floods_of_frames_that_cost_the_peer_nothing_end_the_connection(
-    pair: Http2Pair, name: str
-) -> None:
+def test_a_flood_of_cheap_frames_closes_the_connection(pair: Http2Pair, name: str) -> None:
     pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
     flood = settings_frame({}) if name == "settings" else frame(DATA, 0, 1)
     pair.server.receive(flood * 1100, pair.now)
@@ -602,7 +600,7 @@ def test_an_unfinished_request_is_reset_after_the_timeout(pair: Http2Pair) -> No
     assert waiting.reset_code == ErrorCode.INTERNAL_ERROR
 
 
-def test_a_watch_waits_for_its_reader_as_long_as_it_takes(pair: Http2Pair) -> None:
+def test_a_watch_waits_for_its_reader_indefinitely(pair: Http2Pair) -> None:
     pair.acknowledges_data = False
     response = pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
     stream = pair.service.streams[0]
@@ -618,7 +616,7 @@ def test_a_watch_waits_for_its_reader_as_long_as_it_takes(pair: Http2Pair) -> No
     assert response.body == message(b"x" * 100_000)
 
 
-def test_who_is_not_read_costs_the_other_streams_no_turn(pair: Http2Pair) -> None:
+def test_a_blocked_stream_leaves_the_round_robin(pair: Http2Pair) -> None:
     pair.acknowledges_data = False
     pair.client.increment_flow_control_window(2**30)
     slow, fast = (pair.request(grpc_headers("/test.Echo/Stream"), is_end=False) for _ in "ab")
@@ -636,7 +634,7 @@ def test_who_is_not_read_costs_the_other_streams_no_turn(pair: Http2Pair) -> Non
     assert len(slow.body) == 100_005
 
 
-def test_streams_that_nobody_reads_share_what_a_connection_may_hold() -> None:
+def test_unread_streams_share_the_connection_buffer_limit() -> None:
     pair = Http2Pair(limits=Limits(connection_unsent_bytes_max=1_000_000))
     for _ in range(3):
         pair.request(grpc_headers("/test.Echo/Stream"), is_end=False)
@@ -668,7 +666,7 @@ def test_an_idle_stream_never_stalls(pair: Http2Pair) -> None:
     assert pair.service.streams[0].call.is_open
 
 
-def test_a_silent_client_is_pinged_and_given_up_without_answer(pair: Http2Pair) -> None:
+def test_a_silent_client_is_pinged_and_times_out(pair: Http2Pair) -> None:
     assert pair.server.keep_alive(7000.0, interval_s=7200.0, timeout_s=20.0)
     assert pair.server.sender.take() == b""
     assert pair.server.keep_alive(7202.0, interval_s=7200.0, timeout_s=20.0)
@@ -703,7 +701,7 @@ def test_a_shutdown_serves_open_streams_and_refuses_no_request_already_sent() ->
     assert response.reset_code is None
 
 
-# --- the hot path: known blocks
+# --- the fast path: cached header blocks
 
 
 def call_frames(
@@ -715,8 +713,10 @@ def call_frames(
 
 
 @pytest.mark.parametrize("is_padded", [False, True], ids=["hot path", "general path"])
-def test_a_known_block_means_what_the_table_says_now(pair: Http2Pair, is_padded: bool) -> None:
-    """The same bytes refer to another field once something has been inserted."""
+def test_a_cached_block_is_invalid_after_the_table_changes(
+    pair: Http2Pair, is_padded: bool
+) -> None:
+    """After an insertion, the same bytes refer to a different field."""
     unary = b"\x83\x86\x04\x10/test.Echo/Unary\x0f\x10\x10application/grpc"
     newest_field = unary + b"\xbe"
     pair.raw(call_frames(1, unary + b"\x40\x01n\x011"))

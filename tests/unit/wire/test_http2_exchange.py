@@ -2,7 +2,7 @@ from kvstore.wire.http import HttpResponse
 from tests.support.http2_pair import BODY_BYTES_MAX, Http2Pair, http_headers
 
 
-def test_a_request_gets_its_answer_with_a_length() -> None:
+def test_a_response_has_a_content_length() -> None:
     response = Http2Pair().request(http_headers("/health"))
     assert response.headers == {
         ":status": "200",
@@ -28,7 +28,7 @@ def test_a_body_over_the_limit_is_refused_before_its_end() -> None:
     assert pair.unary().is_ended
 
 
-def test_an_answer_may_come_later_and_only_once() -> None:
+def test_a_response_may_be_deferred_and_is_sent_only_once() -> None:
     pair = Http2Pair()
     pair.service.responds_immediately = False
     response = pair.request(http_headers("/health"))
@@ -39,7 +39,7 @@ def test_an_answer_may_come_later_and_only_once() -> None:
     assert response.body == b"one"
 
 
-def test_an_answer_to_a_client_that_left_is_dropped() -> None:
+def test_a_response_to_a_disconnected_client_is_dropped() -> None:
     pair = Http2Pair()
     pair.service.responds_immediately = False
     pair.request(http_headers("/health"))

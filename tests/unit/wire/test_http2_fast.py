@@ -1,4 +1,4 @@
-"""Requests that are taken together are answered and counted as those that come alone."""
+"""Batched requests get the same responses and flow control as individual ones."""
 
 from itertools import cycle
 
@@ -9,7 +9,7 @@ from tests.support.http2_pair import GRPC_HEADERS, Http2Pair, message
 
 
 def send_together(pair: Http2Pair, bodies: list[bytes], *, are_headers_first: bool) -> list[int]:
-    """Send a request for each body, all in one piece; return their streams."""
+    """Send one request per body in a single write; return their stream ids."""
     streams = []
     for body in bodies:
         streams.append(pair.client.get_next_available_stream_id())
@@ -24,7 +24,7 @@ def send_together(pair: Http2Pair, bodies: list[bytes], *, are_headers_first: bo
 
 
 @pytest.mark.parametrize("are_headers_first", [False, True])
-def test_replies_of_many_lengths_are_whole(are_headers_first: bool) -> None:
+def test_responses_of_many_lengths_are_intact(are_headers_first: bool) -> None:
     pair = Http2Pair()
     pair.unary()
     bodies = [message(b"x" * size) for size in (0, 0, 250, 251, 251, 255, 256, 1, 16_379, 0)]
@@ -35,7 +35,7 @@ def test_replies_of_many_lengths_are_whole(are_headers_first: bool) -> None:
 
 @pytest.mark.parametrize("are_headers_first", [False, True])
 @pytest.mark.parametrize("sizes", [(16_000,), (15_000, 16_000, 16_000)])
-def test_the_window_gets_back_exactly_what_the_bodies_took(
+def test_the_window_is_replenished_by_exactly_the_body_bytes(
     sizes: tuple[int, ...], are_headers_first: bool
 ) -> None:
     pair = Http2Pair()
@@ -45,14 +45,14 @@ def test_the_window_gets_back_exactly_what_the_bodies_took(
         bodies = [message(bytes(next(size))) for _ in range(6)]
         send_together(pair, bodies, are_headers_first=are_headers_first)
         sent += sum(map(len, bodies))
-    while sent < CONNECTION_WINDOW // 2:  # one by one, so that none follows the update
+    while sent < CONNECTION_WINDOW // 2:  # one at a time, so that none follows the update
         pair.unary(bytes(16_000))
         sent += len(message(bytes(16_000)))
     assert pair.client.outbound_flow_control_window == window
 
 
 @pytest.mark.parametrize("position", range(5))
-def test_every_byte_of_a_message_s_prefix_counts(position: int) -> None:
+def test_every_byte_of_the_message_prefix_is_validated(position: int) -> None:
     pair = Http2Pair()
     pair.unary()
     good = message(b"good")

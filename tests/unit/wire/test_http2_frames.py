@@ -14,7 +14,7 @@ from kvstore.wire.http2.frames import (
 )
 
 
-def test_a_frame_is_a_9_byte_head_and_its_payload() -> None:
+def test_a_frame_is_a_9_byte_header_and_its_payload() -> None:
     assert frame(0x06, 0x01, 0, b"12345678") == b"\x00\x00\x08\x06\x01\x00\x00\x00\x0012345678"
 
 
@@ -44,7 +44,7 @@ def test_settings_keep_their_order_and_repeats() -> None:
     ("payload", "data"),
     [(b"\x00abc", b"abc"), (b"\x02abc\0\0", b"abc"), (b"\x00", b""), (b"\x01\0", b"")],
 )
-def test_padding_is_taken_off(payload: bytes, data: bytes) -> None:
+def test_padding_is_removed(payload: bytes, data: bytes) -> None:
     assert unpadded(payload) == data
 
 

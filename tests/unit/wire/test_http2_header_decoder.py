@@ -60,9 +60,9 @@ def test_the_version_changes_with_the_table_only(decoder: HeaderDecoder) -> None
         b"\x80",  # index 0
         b"\xbe",  # an entry that does not exist
         b"\x7e\x01a",  # the name of an entry that does not exist
-        b"\xff\xff\xff\xff\xff\x0f",  # an integer that never ends well
-        b"\x00\x05ab",  # a name cut short
-        b"\x00\x01a\x05b",  # a value cut short
+        b"\xff\xff\xff\xff\xff\x0f",  # an overlong integer
+        b"\x00\x05ab",  # a truncated name
+        b"\x00\x01a\x05b",  # a truncated value
         b"\x00\x01a",  # no value
         b"\x82\x20",  # a size update after a field
         b"\x3f\xe2\x1f",  # a size update over our setting

@@ -33,7 +33,7 @@ def test_other_fields_never_move_the_indexes() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 50, 103, 104, 200, 4096, 100_000])
-def test_a_peer_that_changes_its_table_size_still_understands(size: int) -> None:
+def test_blocks_remain_decodable_after_the_peer_changes_its_table_size(size: int) -> None:
     encoder, decoder = HeaderEncoder((TYPE, OK)), hpack.Decoder()
     for _ in range(2):
         for fields in (RESPONSE, (OK,)):

@@ -9,7 +9,7 @@ encode = HuffmanEncoder(REQUEST_CODES, REQUEST_CODES_LENGTH).encode
 
 
 @pytest.mark.parametrize("text", [b"", b"4999123u", b"www.example.com", bytes(range(256)) * 3])
-def test_what_the_library_encodes_is_huffman_text(text: bytes) -> None:
+def test_huffman_decoding_inverts_the_library_encoder(text: bytes) -> None:
     assert huffman_text(encode(text)) == text
 
 

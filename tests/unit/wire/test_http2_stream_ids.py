@@ -11,7 +11,7 @@ def test_a_stream_is_idle_until_it_or_a_higher_one_is_opened() -> None:
     assert ids.is_idle(2), "a client has no even streams"
 
 
-def test_skipped_streams_are_told_from_used_ones() -> None:
+def test_skipped_streams_are_distinguished_from_used_ones() -> None:
     ids = StreamIds()
     for stream_id in (1, 3, 9, 11):
         ids.open(stream_id)
@@ -22,7 +22,7 @@ def test_memory_is_bounded_and_keeps_the_newest() -> None:
     ids = StreamIds()
     for stream_id in range(1, 100_001, 10):
         ids.open(stream_id)
-        ids.note_reset(stream_id)
+        ids.record_reset(stream_id)
     assert ids.was_skipped(99_985)
     assert ids.was_reset(99_991)
     assert not ids.was_reset(1)

@@ -1,4 +1,4 @@
-"""The generated messages are etcd's, name by name and number by number, in a pool of their own."""
+"""The generated messages have etcd's names and field numbers, in a private descriptor pool."""
 
 import re
 import subprocess
@@ -248,7 +248,7 @@ Watch: server-stream HealthCheckRequest HealthCheckResponse
 MODULES = ("kv_pb2", "auth_pb2", "rpc_pb2", "v3lock_pb2", "v3election_pb2", "health_pb2")
 
 Fields = dict[str, tuple[int, str, str | None]]
-"""By name: the number, the type, and the oneof that the field is in."""
+"""Maps a field name to its number, its type and its oneof."""
 
 
 def files() -> Iterator[FileDescriptor]:
@@ -355,7 +355,7 @@ def test_services_have_etcds_methods() -> None:
     assert sorted(defined) == sorted(entries(SERVICES))
 
 
-def test_every_message_lives_in_our_pool_only() -> None:
+def test_every_message_is_only_in_our_pool() -> None:
     for file in files():
         assert file.pool is pool.POOL
         for name in file.message_types_by_name:
@@ -363,7 +363,7 @@ def test_every_message_lives_in_our_pool_only() -> None:
                 descriptor_pool.Default().FindMessageTypeByName(f"{file.package}.{name}")
 
 
-def test_a_message_survives_the_wire_with_its_nested_messages() -> None:
+def test_a_message_round_trips_with_its_nested_messages() -> None:
     request = rpc_pb2.TxnRequest(
         compare=[rpc_pb2.Compare(key=b"k", target=rpc_pb2.Compare.LEASE, lease=7, range_end=b"l")],
         success=[rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"k", value=b"\xff\x00"))],

@@ -1,4 +1,4 @@
-"""Varints and fields, against the protobuf runtime where it is the better judge."""
+"""Hand-written varints and fields, compared with the protobuf runtime."""
 
 import pytest
 from google.protobuf import wrappers_pb2
@@ -21,24 +21,24 @@ INT64 = st.integers(-(2**63), 2**63 - 1)
 
 
 @given(INT64)
-def test_a_varint_field_is_what_the_runtime_writes(value: int) -> None:
+def test_a_varint_field_matches_the_runtime(value: int) -> None:
     assert varint_field(1, value) == wrappers_pb2.Int64Value(value=value).SerializeToString()
 
 
 @given(st.binary(max_size=300))
-def test_a_bytes_field_is_what_the_runtime_writes(value: bytes) -> None:
+def test_a_bytes_field_matches_the_runtime(value: bytes) -> None:
     assert bytes_field(1, value) == wrappers_pb2.BytesValue(value=value).SerializeToString()
 
 
 @given(INT64, st.binary(max_size=3))
-def test_a_varint_is_read_back_wherever_it_stands(value: int, prefix: bytes) -> None:
+def test_a_varint_round_trips_at_any_offset(value: int, prefix: bytes) -> None:
     data = prefix + encode_varint(value) + b"\x80"
     decoded, position = decode_varint(data, len(prefix))
     assert to_int64(decoded) == value
     assert position == len(data) - 1
 
 
-def test_every_varint_of_the_tables_is_what_the_runtime_writes() -> None:
+def test_every_table_varint_matches_the_runtime() -> None:
     for value in range(2**15):
         assert varint_field(1, value) == wrappers_pb2.Int64Value(value=value).SerializeToString()
 
@@ -52,12 +52,12 @@ def test_a_negative_varint_takes_ten_bytes() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"\x80", b"\xff" * 11, b"\x80" * 10])
-def test_a_varint_that_does_not_end_is_malformed(data: bytes) -> None:
+def test_an_unterminated_varint_is_malformed(data: bytes) -> None:
     with pytest.raises(MalformedProtobuf):
         decode_varint(data, 0)
 
 
-def test_an_empty_message_field_is_there_but_an_empty_bytes_field_is_not() -> None:
+def test_an_empty_message_field_is_encoded_but_an_empty_bytes_field_is_not() -> None:
     assert message_field(2, b"") == b"\x12\x00"
     assert bytes_field(2, b"") == b""
 

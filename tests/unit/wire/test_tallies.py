@@ -22,7 +22,7 @@ def test_clients_cannot_make_the_tallies_grow_without_bound() -> None:
     assert sum(one.started for _, _, one in found) == 3 * VERSIONS_MAX
 
 
-def test_what_a_unary_method_answered_has_succeeded() -> None:
+def test_a_sent_unary_response_counts_as_ok() -> None:
     tally = Tallies().of("/s/A", "3.6", is_stream=False)
     tally.sent = 5
     tally.ended[Code.NOT_FOUND] += 1

@@ -1,4 +1,4 @@
-"""Websockets on an HTTP/1.1 connection, with `wsproto` as the client."""
+"""WebSockets on an HTTP/1.1 connection, with `wsproto` as the client."""
 
 import pytest
 from wsproto.connection import Connection, ConnectionType
@@ -68,7 +68,7 @@ def pair() -> Pair:
     return pair
 
 
-def test_a_handshake_is_accepted_and_frames_right_behind_it_count() -> None:
+def test_a_handshake_is_accepted_and_frames_that_follow_it_are_processed() -> None:
     pair = Pair()
     response = pair.raw(HANDSHAKE + pair.client.send(TextMessage("early")))
     assert response.startswith(b"HTTP/1.1 101 Switching Protocols\r\n")
@@ -89,7 +89,7 @@ def test_a_bad_handshake_is_refused_and_the_connection_stays_usable(
     assert pair.raw(HANDSHAKE).split()[1] == b"101"
 
 
-def test_fragments_are_joined_and_pings_between_them_answered(pair: Pair) -> None:
+def test_fragments_are_joined_and_pings_between_them_get_pongs(pair: Pair) -> None:
     pair.send(TextMessage("é", message_finished=False), Ping(b"p"), TextMessage("b"))
     pair.send(BytesMessage(b"\xff"))
     pair.socket.send("ü".encode())
@@ -118,7 +118,7 @@ def test_a_message_above_the_limit_closes_before_it_is_whole(pair: Pair) -> None
     assert (pair.close_codes(), pair.heard) == ([1009], [b"x" * 1000, None])
 
 
-def test_after_our_close_the_socket_waits_briefly_for_that_of_the_client(pair: Pair) -> None:
+def test_after_our_close_frame_the_socket_waits_briefly_for_the_clients(pair: Pair) -> None:
     pair.socket.close()
     pair.send(TextMessage("late"))
     assert (pair.close_codes(), pair.heard, pair.server.is_closing) == ([1000], [], False)
@@ -134,7 +134,7 @@ def test_a_client_may_be_silent_between_messages_but_not_within_one(pair: Pair) 
     assert (pair.close_codes(), pair.heard, pair.server.is_closing) == ([1008], [None], True)
 
 
-def test_a_shutdown_tells_the_client_that_the_server_goes_away(pair: Pair) -> None:
+def test_a_shutdown_closes_with_going_away(pair: Pair) -> None:
     pair.server.begin_shutdown()
     assert (pair.close_codes(), pair.heard) == ([1001], [None])
 
