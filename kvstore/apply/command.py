@@ -20,7 +20,7 @@ from enum import IntEnum
 from struct import Struct, error, pack, unpack_from
 from typing import Final, NamedTuple
 
-from kvstore.apply.plain_txn import mapped_txns, without_map
+from kvstore.apply.mapped_txn import mapped_txns, without_map
 from kvstore.apply.requests import are_plain_puts
 from kvstore.auth import ANONYMOUS, Identity
 from kvstore.base.errors import CorruptWal

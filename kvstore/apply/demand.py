@@ -10,7 +10,7 @@ from typing import Final
 
 from kvstore.apply.command import OperationKind, decode_as_user
 from kvstore.apply.deep_txn import decode_txn
-from kvstore.apply.plain_txn import without_map
+from kvstore.apply.mapped_txn import without_map
 from kvstore.backend.backend import Reader
 from kvstore.backend.schema import Tree
 from kvstore.base.ids import LeaseId

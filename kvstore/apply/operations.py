@@ -101,11 +101,15 @@ class Operations:
         old_lease = self.writer.put(key, value, lease)
         self.meter.add(0, len(key) + len(value))
         if old_lease != lease:
-            if old_lease:
-                self.lessor.detach(self.txn, LeaseId(old_lease), key)
-            if lease:
-                self.lessor.attach(self.txn, LeaseId(lease), key)
+            self.move_lease(key, old_lease, lease)
         return previous
+
+    def move_lease(self, key: bytes, old_lease: int, lease: int) -> None:
+        """Detach `key` from `old_lease` and attach it to `lease`; 0 means no lease."""
+        if old_lease:
+            self.lessor.detach(self.txn, LeaseId(old_lease), key)
+        if lease:
+            self.lessor.attach(self.txn, LeaseId(lease), key)
 
     def delete_keys(
         self, request: rpc_pb2.DeleteRangeRequest

@@ -57,6 +57,19 @@ def are_plain_puts(requests: Iterable[bytes]) -> bool:
     return True
 
 
+def split_simple_puts(requests: list[bytes]) -> list[tuple[bytes, bytes]]:
+    """Return the key and value of each put for which `are_plain_puts` holds."""
+    puts = []
+    for raw in requests:
+        size, key = raw[1], 2
+        if size >= LENGTH_MORE:
+            size, key = size & 0x7F | raw[2] << 7, 3
+        key_end = key + size
+        value = key_end + (2 if raw[key_end + 1] < LENGTH_MORE else 3)
+        puts.append((raw[key:key_end], raw[value:]))
+    return puts
+
+
 def plain_range_keys(requests: list[bytes]) -> list[bytes] | None:
     """Return the key of each range request if none has another field, or None: then use upb."""
     keys = []

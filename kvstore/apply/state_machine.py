@@ -16,10 +16,11 @@ from kvstore.apply.auth_operations import AuthOperations
 from kvstore.apply.command import Batch, BatchId, OperationKind, decode_as_user, decode_entry
 from kvstore.apply.deep_txn import decode_txn
 from kvstore.apply.fast.operations import FastOperations
+from kvstore.apply.fast.runs import RUN_LENGTH_MAX, Run, split_runs
 from kvstore.apply.fast.short import ShortEntry
+from kvstore.apply.mapped_txn import without_map
 from kvstore.apply.operations import Operations
 from kvstore.apply.permits import check_operation
-from kvstore.apply.plain_txn import without_map
 from kvstore.apply.reply import Outcome, Reply
 from kvstore.apply.txn import apply_txn
 from kvstore.auth import ANONYMOUS, AuthStore, Identity
@@ -36,8 +37,6 @@ from kvstore.wire.protobuf import varint_field
 
 _MEMBER_ID: Final = Struct("<Q")
 _AS_USER: Final = int(OperationKind.AS_USER)
-_OPERATIONS_PER_STEP: Final = 64
-"""Applied between two looks at the clock: well under a millisecond of work."""
 
 
 @dataclass(slots=True)
@@ -137,10 +136,15 @@ class Turn:
 
         `read`: the entry, if somebody has read it already.
         """
-        if read is not None and self._fast is not None:
-            self._fast.plans = read.plans
-        for batch in decode_entry(command) if read is None else read.batches:
-            yield from self._apply_batch(batch)
+        if self._fast is None:
+            for batch in decode_entry(command):
+                yield from self._apply_batch(batch)
+        elif read is None:
+            for batch in decode_entry(command):
+                yield from self._apply_runs(self._fast, batch.id, split_runs(batch))
+        else:
+            for batch_id, runs in read.batches:
+                yield from self._apply_runs(self._fast, batch_id, runs)
         self.skip(index, term)
 
     def skip(self, index: LogIndex, term: Term) -> None:
@@ -156,8 +160,6 @@ class Turn:
 
     def commit(self) -> AppliedTurn:
         """Make the turn visible, and return its effects."""
-        if self._fast is not None:
-            self._fast.write_puts()
         machine, result = self._machine, self._result
         meta.set_applied(self._txn, self._applied)
         self._writer.finish()
@@ -169,35 +171,44 @@ class Turn:
         self._short = self._long = None
         return result
 
+    def _begin_batch(self, batch_id: BatchId) -> list[Sequence[Outcome]]:
+        """Return the list that collects the outcomes of the batch."""
+        self._operations.is_awaited = self._is_awaited(batch_id)
+        parts: list[Sequence[Outcome]] = []
+        self._result.batches.append((batch_id, parts))
+        return parts
+
     def _apply_batch(self, batch: Batch) -> Iterator[None]:
-        self._operations.is_awaited = self._is_awaited(batch.id)
-        done: list[Sequence[Outcome]] = []
+        """Apply a batch on the slow path, one operation at a time."""
+        outcomes: list[Outcome] = []
+        self._begin_batch(batch.id).append(outcomes)
         for kind, payloads in batch.operations:
-            for start in range(0, len(payloads), _OPERATIONS_PER_STEP):
-                if done:
+            for payload in payloads:
+                if outcomes and len(outcomes) % RUN_LENGTH_MAX == 0:
                     yield
-                some = payloads[start : start + _OPERATIONS_PER_STEP]
-                if self._fast is None:
-                    done.append((yield from self._apply_each(kind, some)))
-                else:
-                    done.append((yield from self._fast.apply(kind, some, self._apply_operation)))
-        self._result.batches.append((batch.id, done))
+                user, inner_kind, request = (
+                    decode_as_user(payload) if kind == _AS_USER else (ANONYMOUS, kind, payload)
+                )
+                outcome = yield from self._apply_operation(user, inner_kind, request)
+                outcomes.append(outcome)
 
-    def _apply_each(
-        self, kind: int, payloads: list[bytes]
-    ) -> Generator[None, None, Sequence[Outcome]]:
-        """Apply operations of one kind, one by one."""
-        outcomes = []
-        for payload in payloads:
-            outcome = yield from self._apply_operation(kind, payload)
-            outcomes.append(outcome)
-        return outcomes
+    def _apply_runs(
+        self, fast: FastOperations, batch_id: BatchId, runs: Iterable[Run]
+    ) -> Iterator[None]:
+        parts = self._begin_batch(batch_id)
+        for run in runs:
+            if parts:
+                yield
+            outcomes = yield from fast.apply(run, self._apply_operation)
+            parts.append(outcomes)
 
-    def _apply_operation(self, kind: int, payload: bytes) -> Generator[None, None, Outcome]:
+    def _apply_operation(
+        self, user: Identity, kind: int, payload: bytes
+    ) -> Generator[None, None, Outcome]:
         alarms, meter = self._machine.alarms, self._operations.meter
         if meter.is_full():
             yield
-        user, kind, payload = _unwrapped(kind, payload)
+        kind, payload = _general_form(kind, payload)
         try:
             if alarms.any_raised:
                 _check_alarms(kind, payload, alarms)
@@ -283,15 +294,13 @@ class Turn:
         return Reply(self._writer.revision, b"")
 
 
-def _unwrapped(kind: int, payload: bytes) -> tuple[Identity, int, bytes]:
-    """Return who asks for an operation, and the operation in its general form."""
-    if kind == _AS_USER:
-        return decode_as_user(payload)
+def _general_form(kind: int, payload: bytes) -> tuple[int, bytes]:
+    """Convert a simple put or a mapped transaction to an ordinary `PUT` or `TXN`."""
     if kind == OperationKind.PLAIN_PUT:
-        return ANONYMOUS, OperationKind.PUT, payload
+        return OperationKind.PUT, payload
     if kind == OperationKind.PLAIN_TXN:
-        return ANONYMOUS, OperationKind.TXN, without_map(payload)
-    return ANONYMOUS, kind, payload
+        return OperationKind.TXN, without_map(payload)
+    return kind, payload
 
 
 def _changes(writer: KeyspaceWriter, backend: Backend) -> Iterator[Changes]:

@@ -112,8 +112,18 @@ class AuthStore:
         Raises:
             UserNameEmpty, AuthRevisionOld, PermissionDenied: in this order.
         """
+        granted = self.restrictions(identity)
+        if granted is not None and not granted.allow(access, keys):
+            raise PermissionDenied
+
+    def restrictions(self, identity: Identity) -> UserPermissions | None:
+        """Return the permissions that the caller is limited to; None if it may use every key.
+
+        Raises:
+            UserNameEmpty, AuthRevisionOld, PermissionDenied: it may use no key; in this order.
+        """
         if not self.is_enabled:
-            return
+            return None
         if identity.revision == 0:
             raise UserNameEmpty
         if identity.revision < self.revision:
@@ -121,9 +131,8 @@ class AuthStore:
         if identity.name not in self._users:
             raise PermissionDenied
         if self.has_role(identity.name, ROOT_ROLE):
-            return
-        if not self._permissions_of(identity.name).allow(access, keys):
-            raise PermissionDenied
+            return None
+        return self._permissions_of(identity.name)
 
     def has_role(self, user: str, role: str) -> bool:
         """Whether the user exists and has this role."""

@@ -57,18 +57,6 @@ class ReadTxn(Reader, Protocol):
         ...
 
 
-class Cursor(Protocol):
-    """Reads and sets keys of one tree. It needs no search to set the key that it has read last."""
-
-    def get(self, key: bytes) -> bytes | None:
-        """Return the value at `key`, or None."""
-        ...
-
-    def put(self, key: bytes, value: bytes) -> None:
-        """Set `key`, replacing its value."""
-        ...
-
-
 class WriteTxn(Reader, Protocol):
     """The one writer: sees its own changes; nothing is visible to others before `commit`.
 
@@ -81,10 +69,6 @@ class WriteTxn(Reader, Protocol):
 
     def put_many(self, tree: Tree, items: Collection[tuple[bytes, bytes]]) -> None:
         """Set each key, as `put` does, in one step."""
-        ...
-
-    def cursor(self, tree: Tree) -> Cursor:
-        """Return a cursor for a moment: each change of `tree` has to move all of its cursors."""
         ...
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:

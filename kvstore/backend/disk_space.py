@@ -14,7 +14,7 @@ import errno
 import fcntl
 import os
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 from struct import Struct
 from typing import BinaryIO, Final
@@ -40,13 +40,10 @@ _EXTENT: Final = Struct("=Q8xQ16xI12x")
 _LAST, _NOT_OWN = 0x0001, 0x0002 | 0x0004 | 0x2000
 """The file's last extent; extents without a place yet (delayed, unknown), or with a shared one."""
 _KEEP_SIZE = 1
-_PIECE_BYTES = MIB
 _SETTLED_BYTES = 4 * MIB
 _FREED_BYTES = 4 * MIB
 _BLOCK_BYTES = 512
 """The unit of `st_blocks` on every filesystem."""
-_CONTAINER_LIMIT: Final = Path("/sys/fs/cgroup/memory.max")
-"""The memory that a container may use, or `max`; other machines have no such file."""
 
 
 def _fallocate(descriptor: int, mode: int, offset: int, size: int) -> int:
@@ -184,30 +181,6 @@ def write_through(file: BinaryIO, pieces: Iterable[bytes]) -> int:
     system_calls.sync(descriptor)
     system_calls.evict_from_cache(descriptor)
     return size
-
-
-def usable_memory_bytes() -> int:
-    """Return how much memory the machine has, or the container if that has less."""
-    machine = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    try:
-        limit = _CONTAINER_LIMIT.read_text().strip()
-    except OSError:  # this is no container, or another system
-        return machine
-    return min(machine, int(limit)) if limit.isdecimal() else machine
-
-
-def fetch(
-    descriptor: int, size: int, is_enough: Callable[[], bool] = lambda: False, *, start: int = 0
-) -> None:
-    """Read a file's bytes from `start` up to `size` into the page cache, until `is_enough`.
-
-    At most half of the usable memory, and a piece at a time, since the log needs the disk too.
-    """
-    end = min(size, usable_memory_bytes() // 2)
-    for offset in range(start, end, _PIECE_BYTES):
-        if is_enough():
-            return
-        system_calls.read_into_cache(descriptor, offset, min(_PIECE_BYTES, end - offset))
 
 
 def remove_in_steps(path: Path) -> None:

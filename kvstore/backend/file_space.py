@@ -1,10 +1,6 @@
 """The blocks of the data file: allocated before they are written, and released if they are not."""
 
 import os
-import sys
-from contextlib import ExitStack
-from queue import SimpleQueue
-from threading import Event, Thread
 from typing import Final
 
 from kvstore.backend.disk_space import (
@@ -12,20 +8,16 @@ from kvstore.backend.disk_space import (
     allocated_bytes,
     can_allocate,
     can_share,
-    fetch,
     free_bytes,
     own_bytes,
-    usable_memory_bytes,
     write_in_place,
 )
+from kvstore.backend.prefetch import Prefetcher
 from kvstore.base.errors import StorageFull
-from kvstore.base.limits import GIB, MIB
+from kvstore.base.limits import MIB
 
 _STRIDE_BYTES_MIN: Final = 8 * MIB
 _STRIDE_BYTES_MAX: Final = 64 * MIB
-
-_AMPLE_MEMORY_BYTES: Final = 16 * GIB
-"""With as much, the kernel does not hold up writers for what it counts as changed."""
 
 
 class FileSpace:
@@ -46,11 +38,7 @@ class FileSpace:
         """The file is known to have blocks of its own up to here."""
         self._peak = 0
         """The highest offset that was required since the last `release_unused`."""
-        self._to_fetch: SimpleQueue[tuple[int, int] | None] = SimpleQueue()
-        """Blocks to bring into the page cache: where they begin and end."""
-        self._fetches_new_blocks = (
-            sys.platform == "linux" and usable_memory_bytes() < _AMPLE_MEMORY_BYTES
-        )
+        self.prefetcher = Prefetcher(descriptor)
 
     def is_ready(self, end: int) -> bool:
         """Whether the file can be written up to `end`, without a system call to make sure."""
@@ -110,27 +98,6 @@ class FileSpace:
         os.ftruncate(self._file, kept)
         self._allocated = min(self._allocated, kept)
 
-    def start_fetching(self, opened: ExitStack) -> None:
-        """Bring the file into the page cache in a thread, and new blocks if memory is short.
-
-        docs/decisions/storage.md has the reasons.
-        """
-        is_closing = Event()
-        file, to_fetch = self._file, self._to_fetch
-        size = os.fstat(file).st_size
-
-        def work() -> None:
-            fetch(file, size, is_closing.is_set)
-            while (blocks := to_fetch.get()) is not None:
-                start, end = blocks
-                fetch(file, end, is_closing.is_set, start=start)
-
-        thread = Thread(target=work, name="keyspace-fetch", daemon=True)
-        thread.start()
-        opened.callback(thread.join)
-        opened.callback(to_fetch.put, None)
-        opened.callback(is_closing.set)
-
     def _held(self, size: int) -> int:
         """Return how many bytes of the file need no new blocks."""
         if not self.can_preallocate:
@@ -146,8 +113,8 @@ class FileSpace:
         is_large = start >= _STRIDE_BYTES_MAX
         allocate(self._file, start, end - start, is_longer=is_large)
         self._allocated = end
-        if is_large and self._fetches_new_blocks:  # a smaller file cannot have many changed pages
-            self._to_fetch.put((size, end))
+        if is_large:  # a smaller file cannot have many changed pages
+            self.prefetcher.blocks_allocated(size, end)
 
 
 def _stride(size: int) -> int:

@@ -25,11 +25,12 @@ from kvstore.backend.checkpoint import (
     restore,
 )
 from kvstore.backend.directory_lock import lock_directory
-from kvstore.backend.disk_space import fetch, free_bytes
+from kvstore.backend.disk_space import free_bytes
 from kvstore.backend.file_space import FileSpace
+from kvstore.backend.freelist_throttle import FreelistThrottle
 from kvstore.backend.lmdb_file import DATA_FILE, read_metas
 from kvstore.backend.lmdb_txn import LmdbReadTxn, LmdbWriteTxn, Trees
-from kvstore.backend.rationing import Rationing
+from kvstore.backend.prefetch import prefetch
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import CheckpointPending, MemberFailed, RoomLost, StorageFull
 from kvstore.base.full_disk import FULL, refusing_full
@@ -128,8 +129,8 @@ class LmdbBackend:
         # Before the trees are made, which writes: the last run's pins ended with it.
         self._checkpointer = Checkpointer(directory, self.env, self._file)
         opened.callback(self._checkpointer.close)
-        self._rationing = Rationing(self.env, self._file)
-        opened.callback(self._rationing.close)
+        self._throttle = FreelistThrottle(self.env, self._file)
+        opened.callback(self._throttle.close)
         self._trees: Trees = {}
         self._budget = Budget(self.env, self._file, self._trees, space, reserve_bytes)
         if self.env.stat()["entries"] < len(Tree):
@@ -138,7 +139,7 @@ class LmdbBackend:
         for tree in Tree:
             self._trees[tree] = self.env.open_db(tree.value)
         self._budget.ended()
-        space.start_fetching(opened)
+        space.prefetcher.start(opened)
 
     def begin_read(self) -> LmdbReadTxn:
         """Return a view that does not change; this commits the shared transaction."""
@@ -217,7 +218,7 @@ class LmdbBackend:
             # cannot.
             if self._writing is None:
                 self.commit_shared()
-                self._rationing.close()
+                self._throttle.close()
                 txn = None
             upcoming = budget.estimate(upcoming_bytes, changes, removals=removals)
             budget.reserve(txn, upcoming, is_promised=is_promised)
@@ -241,7 +242,7 @@ class LmdbBackend:
             # As in `reserve`: the shared transaction counts for its bound, and cannot use the
             # pages that were released after it began.
             self.commit_shared()
-            self._rationing.close()
+            self._throttle.close()
             return self._fits(upcoming_bytes, changes, deletes, frees_space=frees_space)
         return False
 
@@ -313,7 +314,7 @@ class LmdbBackend:
             adopt(directory)
         # The engine writes past the page cache: fetch the file, so that opening it is quick.
         with (directory / DATA_FILE).open("rb") as file:
-            fetch(file.fileno(), os.fstat(file.fileno()).st_size)
+            prefetch(file.fileno(), os.fstat(file.fileno()).st_size)
 
     def save(self) -> None:
         """Make the last commit durable for the next opening; waits for the disk.
@@ -354,7 +355,7 @@ class LmdbBackend:
         txn, self._engine_txn = self._engine_txn, None
         assert txn is not None
         pages = self._pages_in_memory(writing.changes)
-        self._rationing.taken_pages += pages
+        self._throttle.taken_pages += pages
         if writing.is_aborted:
             txn.abort()
             self._budget.ended()
@@ -414,8 +415,8 @@ class LmdbBackend:
         for look in looks:
             look.go_on_in(self.env.begin())
         self._budget.committed()
-        if self._rationing.is_due(self.shared_pages_max):
-            self._rationing.renew(self.shared_pages_max, self._trees)
+        if self._throttle.is_due(self.shared_pages_max):
+            self._throttle.renew(self.shared_pages_max, self._trees)
 
     def _check_whole(self) -> None:
         """Refuse to show half of a short transaction, or to go on without one that failed."""

@@ -187,10 +187,6 @@ class LmdbWriteTxn(_LmdbReader):
         tally.add_all(items)
         self._txn.cursor(self._trees[tree]).putmulti(items, dupdata=False)
 
-    def cursor(self, tree: Tree) -> "LmdbCursor":
-        """Return a cursor in `tree`."""
-        return LmdbCursor(self, self._tally(tree), self._txn.cursor(self._trees[tree]))
-
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
         """Set `key`, the highest of `tree`."""
         self._tally(tree).add(key, value)
@@ -228,26 +224,3 @@ class LmdbWriteTxn(_LmdbReader):
         if tree not in tallies:
             tallies[tree] = Tally(self._page_bytes)
         return tallies[tree]
-
-
-class LmdbCursor:
-    """The engine's cursor, whose changes count for its transaction."""
-
-    __slots__ = ("_get", "_owner", "_put", "_tally")
-
-    def __init__(self, owner: LmdbWriteTxn, tally: Tally, cursor: "lmdb.Cursor[bytes]") -> None:
-        self._tally = tally
-        self._owner = owner
-        self._get = cursor.get
-        self._put = cursor.put
-
-    def get(self, key: bytes) -> bytes | None:
-        """Return the value at `key`, or None."""
-        return self._get(key)
-
-    def put(self, key: bytes, value: bytes) -> None:
-        """Set `key`."""
-        self._owner.changes += 1
-        self._tally.puts += 1
-        self._tally.add(key, value)
-        self._put(key, value)

@@ -9,7 +9,7 @@ import sys
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator
 
-from kvstore.backend.backend import KEY_BYTES_MAX, SLICE, WriteTxn
+from kvstore.backend.backend import KEY_BYTES_MAX, SLICE
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import MemberFailed
 
@@ -193,10 +193,6 @@ class MemoryWriteTxn(_MemoryReader):
         for key, value in items:
             self.put(tree, key, value)
 
-    def cursor(self, tree: Tree) -> "PlainCursor":
-        """Return a cursor in `tree`."""
-        return PlainCursor(self, tree)
-
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
         """Set `key`, the highest of `tree`."""
         assert key > self._trees[tree].last_key(), f"append below the last key of {tree.name}"
@@ -227,22 +223,6 @@ class MemoryWriteTxn(_MemoryReader):
         if sorted_tree.owner is not self:
             sorted_tree = self._trees[tree] = sorted_tree.copy(self)
         return sorted_tree
-
-
-class PlainCursor:
-    """A cursor that remembers no place."""
-
-    def __init__(self, txn: WriteTxn, tree: Tree) -> None:
-        self._txn = txn
-        self._tree = tree
-
-    def get(self, key: bytes) -> bytes | None:
-        """Return the value at `key`, or None."""
-        return self._txn.get(self._tree, key)
-
-    def put(self, key: bytes, value: bytes) -> None:
-        """Set `key`."""
-        self._txn.put(self._tree, key, value)
 
 
 class MemoryCheckpoint:

@@ -42,6 +42,7 @@ unpack_head: Final[Callable[[bytes], tuple[int, int, int, int, int, int]]] = HEA
 HISTORY: Final = struct.Struct(">BQI")
 HISTORY_BYTES: Final = HISTORY.size
 """Where a REVISIONS record's KeyValue bytes start."""
+pack_history: Final[Callable[[int, int, int], bytes]] = HISTORY.pack
 
 CHUNK_BYTES: Final = 480
 """The length of a full chunk: with a lease id and a directory before it, it fits a tree key."""

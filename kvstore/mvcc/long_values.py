@@ -51,14 +51,7 @@ def abridged(head: bytes, bytes_max: int) -> bytes:
     """Return a head as it is stored: without its value if it is longer than `bytes_max`."""
     if len(head) <= bytes_max or head[0] != LIVE:
         return head
-    return live_head(head[1:HEAD_BYTES], head[HEAD_BYTES:], bytes_max)
-
-
-def live_head(fields: bytes, key_value: bytes, bytes_max: int) -> bytes:
-    """Return the head of a live key as it is stored; `fields` are all after its kind."""
-    if HEAD_BYTES + len(key_value) <= bytes_max:
-        return b"%b%b%b" % (_LIVE, fields, key_value)
-    return b"%b%b%b" % (_ABRIDGED, fields, without_value(key_value))
+    return _ABRIDGED + head[1:HEAD_BYTES] + without_value(head[HEAD_BYTES:])
 
 
 def whole(txn: Reader, head: bytes) -> bytes:

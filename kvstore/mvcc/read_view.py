@@ -6,10 +6,12 @@ from typing import Final
 from kvstore.backend.backend import ReadTxn
 from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import KeyRange
+from kvstore.mvcc.counts import Counts
 from kvstore.mvcc.event import Changes, Previous
-from kvstore.mvcc.fast.plan import Plan, Result, carry_out
+from kvstore.mvcc.fast.batch import WriteBatch
+from kvstore.mvcc.fast.plan import Plan, PlanResult, execute
 from kvstore.mvcc.fast.range_counts import RangeCounts, counted_slices
-from kvstore.mvcc.fast.recent_reads import RecentReads
+from kvstore.mvcc.fast.read_cache import ReadCache
 from kvstore.mvcc.hash import HashSlices, hash_all, hash_slices
 from kvstore.mvcc.history import changes, point_read
 from kvstore.mvcc.long_values import live_key_values
@@ -29,7 +31,7 @@ _SHORT_SLICES: Final = 16
 class ReadView:
     """A frozen keyspace: later writes and compactions do not show. Close it soon."""
 
-    __slots__ = ("_counts", "_recent", "_txn", "compact_revision", "revision")
+    __slots__ = ("_cache", "_counts", "_txn", "compact_revision", "revision")
 
     def __init__(
         self,
@@ -38,11 +40,11 @@ class ReadView:
         revision: int,
         compact_revision: int,
         counts: RangeCounts | None,
-        recent: RecentReads | None,
+        cache: ReadCache | None,
     ) -> None:
         self._txn = txn
         self._counts = counts
-        self._recent = recent
+        self._cache = cache
         self.revision = revision
         self.compact_revision = compact_revision
 
@@ -56,13 +58,14 @@ class ReadView:
 
     def key_values(self, keys: list[bytes]) -> list[bytes | None]:
         """Return `key_value` of each of `keys`."""
-        if self._recent is None or self._recent.revision != self.revision:
+        if self._cache is None or self._cache.revision != self.revision:
             return live_key_values(self._txn, keys)
-        return self._recent.key_values(self._txn, keys)
+        return self._cache.key_values(self._txn, keys)
 
-    def look_up(self, plan: Plan) -> Result:
-        """Carry out a plan that only reads."""
-        return carry_out(self._txn, [plan], self.revision + 1, bool, 0).results[0]
+    def read_plan(self, plan: Plan) -> PlanResult:
+        """Execute a read-only plan."""
+        assert not plan.is_write
+        return execute(plan, WriteBatch(self._txn, self.revision, Counts()), bool)
 
     def range(self, query: RangeQuery) -> RangeResult:
         """Execute a range at once.

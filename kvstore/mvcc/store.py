@@ -5,7 +5,7 @@ from kvstore.base import fast_paths
 from kvstore.mvcc import meta
 from kvstore.mvcc.compaction import Removal
 from kvstore.mvcc.fast.range_counts import RangeCounts
-from kvstore.mvcc.fast.recent_reads import RecentReads
+from kvstore.mvcc.fast.read_cache import ReadCache
 from kvstore.mvcc.history import find_key_value
 from kvstore.mvcc.long_values import head_bytes_max
 from kvstore.mvcc.read_view import ReadView
@@ -30,7 +30,7 @@ class Store:
         self._removal = Removal()
         txn.close()
         self._counts = RangeCounts() if fast_paths.ARE_ON else None
-        self._recent = RecentReads(self.revision) if fast_paths.ARE_ON else None
+        self._cache = ReadCache(self.revision) if fast_paths.ARE_ON else None
 
     def view(self) -> ReadView:
         """Return a view of the last commit."""
@@ -62,8 +62,8 @@ class Store:
         """Take over the revisions of `writer`, after its transaction was committed."""
         self.revision = writer.revision
         self.compact_revision = writer.compact_revision
-        if self._recent is not None:
-            self._recent.advance(writer.revision, writer.changed)
+        if self._cache is not None:
+            self._cache.advance(writer.revision, writer.changed)
 
     def _key_value_at(self, main: int, sub: int) -> bytes | None:
         txn = self._backend.look()
@@ -78,5 +78,5 @@ class Store:
             revision=self.revision,
             compact_revision=self.compact_revision,
             counts=self._counts,
-            recent=self._recent,
+            cache=self._cache,
         )

@@ -6,28 +6,24 @@ from functools import partial
 from typing import Final
 
 from kvstore.backend.backend import SLICE, Reader, WriteTxn
-from kvstore.backend.schema import KEYS, REVISIONS
+from kvstore.backend.schema import REVISIONS
 from kvstore.base.errors import Compacted, FutureRevision
-from kvstore.base.ids import LeaseId
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import meta
 from kvstore.mvcc.counts import Counts
 from kvstore.mvcc.event import Changes, Event, LazyEvent, Previous
-from kvstore.mvcc.fast import plan
-from kvstore.mvcc.fast.plain_put import PlainPut, Spliced
-from kvstore.mvcc.fast.plan import Plan
+from kvstore.mvcc.fast.batch import WriteBatch
 from kvstore.mvcc.history import find_key_value, point_read
 from kvstore.mvcc.key_value import encode_key_value, encode_tombstone, key_of
 from kvstore.mvcc.layout import (
     ABRIDGED,
-    CHUNK_BYTES,
     HEAD_BYTES,
-    HISTORY,
     LIVE,
     SLICE_BYTES,
     TOMBSTONE,
     get_head,
     pack_head,
+    pack_history,
     put_head,
     scan_heads,
     unpack_head,
@@ -37,9 +33,6 @@ from kvstore.mvcc.range import RangeQuery, RangeResult, RangeSlices, range_slice
 from kvstore.mvcc.revision import encode_revision
 from kvstore.wire.protobuf import encode_varint
 
-_pack_history: Final = HISTORY.pack
-_new: Final = tuple.__new__
-"""Makes a named tuple in less than half the time that calling its class takes."""
 _HELD_BYTES_MAX: Final = 512
 """An event holds the version that it replaced if that is no longer than this."""
 
@@ -112,7 +105,6 @@ class KeyspaceWriter:
         txn = self._txn
         main = self._main
         sub = self._sub
-        is_short = len(key) < CHUNK_BYTES
         head = get_head(txn, key)
         is_long = False
         before: bytes | None = None
@@ -134,11 +126,8 @@ class KeyspaceWriter:
         new_head = abridged(
             pack_head(LIVE, main, sub, create, version, lease) + key_value, self._head_bytes_max
         )
-        if is_short:
-            txn.put(KEYS, key, new_head)
-        else:
-            put_head(txn, key, new_head)
-        record = _pack_history(LIVE, old_main, old_sub) + key_value
+        put_head(txn, key, new_head)
+        record = pack_history(LIVE, old_main, old_sub) + key_value
         txn.append(REVISIONS, encode_revision(main, sub), record)
         self.changed.append((key, record))
         is_create = create == main
@@ -146,60 +135,30 @@ class KeyspaceWriter:
             replaced = (old_main, old_sub)
             self._events.append(LazyEvent(key, key_value, replaced, self._load, is_delete=False))
         else:
-            event = (False, key, key_value, None if is_create else before, is_create)
-            self._events.append(_new(Event, event))
+            previous = None if is_create else before
+            self._events.append(Event(False, key, key_value, previous, is_create))  # noqa: FBT003
         self._sub = sub + 1
         counts = self.counts
         counts.puts += 1
         counts.put_bytes += len(key) + len(value)
         return old_lease
 
-    def put_each(self, puts: list[PlainPut]) -> list[tuple[int, bytes]]:
-        """Set each key, without a lease, in a request of its own.
-
-        Return (lease, key) for each key that was attached to a lease.
-        """
+    def begin_batch(self) -> WriteBatch:
+        """Return an empty batch. Nothing else may be written until `store_batch`."""
         assert self._sub == 0, "a request was not ended"
-        spliced = Spliced(self._txn, puts, self._main)
-        self._main += len(puts)
+        return WriteBatch(self._txn, self._main - 1, self.counts)
+
+    def store_batch(self, batch: WriteBatch) -> None:
+        """Write a batch; the caller passes its `lease_changes` to the lessor."""
+        log = batch.log
+        assert (log.first, self._sub) == (self._main, 0), "a write bypassed the open batch"
+        if not log.records:
+            return
+        batch.store(self._txn, self._head_bytes_max)
+        self._main = batch.revision + 1
         self._main_varint = encode_varint(self._main)
-        self._txn.append_many(REVISIONS, spliced.records)
-        self._txn.put_many(KEYS, spliced.heads(self._head_bytes_max))
-        self.changed += spliced.changed()
-        self._changes.append(spliced.changes)
-        self.counts.puts += len(puts)
-        self.counts.put_bytes += spliced.put_bytes
-        return spliced.leased()
-
-    def carry_out(
-        self, plans: list[Plan], has_lease: Callable[[LeaseId], bool], read_bytes_max: int = 0
-    ) -> plan.Done:
-        """Carry out plans; the effect is that of one request after the other.
-
-        The caller attaches and detaches the keys whose leases changed. Plans are left out once the
-        results hold more than `read_bytes_max`.
-        """
-        assert self._sub == 0, "a request was not ended"
-        txn = self._txn
-        done = plan.carry_out(
-            txn,
-            plans,
-            self._main,
-            has_lease,
-            self._head_bytes_max,
-            writer=txn,
-            read_bytes_max=read_bytes_max,
-        )
-        if done.records:
-            self._main = done.main
-            self._main_varint = encode_varint(done.main)
-            txn.append_many(REVISIONS, done.records)
-            if done.heads:
-                txn.put_many(KEYS, done.heads.items())
-            self.changed += done.changed.records
-            self._changes.append(partial(done.changed.changes, self._load))
-        done.count(self.counts)
-        return done
+        self.changed += log.records
+        self._changes.append(partial(log.changes, self._load))
 
     def delete_range(self, keys: KeyRange) -> int:
         """Delete the live keys of `keys` in one step; return how many they were."""
@@ -302,7 +261,7 @@ class KeyspaceWriter:
         else:
             event = Event(True, key, key_value, before, False)  # noqa: FBT003
         put_head(txn, key, pack_head(TOMBSTONE, main, sub, 0, 0, 0) + key_value)
-        record = _pack_history(TOMBSTONE, old_main, old_sub) + key_value
+        record = pack_history(TOMBSTONE, old_main, old_sub) + key_value
         txn.append(REVISIONS, encode_revision(main, sub), record)
         self.changed.append((key, record))
         self._events.append(event)

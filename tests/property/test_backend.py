@@ -1,7 +1,6 @@
 """The contract of the `Backend` port: both backends beside a dictionary."""
 
 from collections.abc import Iterator, Mapping
-from itertools import cycle
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -66,17 +65,6 @@ class BackendMachine(RuleBasedStateMachine):
         items = [(b"%03d" % index, b"%d" % number) for index in range(first, first + number)]
         txn.put_many(tree, items)
         self.written[tree] |= dict(items)
-
-    @rule(tree=TREES, keys=st.lists(KEYS, max_size=12), values=st.lists(VALUES, min_size=1))
-    def put_by_cursors(self, tree: Tree, keys: list[bytes], values: list[bytes]) -> None:
-        """Each put may split the page of another cursor, or find its own cursor elsewhere."""
-        txn = self.writer()
-        cursors = list(zip(keys, cycle([txn.cursor(tree) for _ in range(4)])))
-        for key, cursor in cursors:
-            assert cursor.get(key) == self.written[tree].get(key)
-        for (key, cursor), value in zip(cursors, cycle(values)):
-            cursor.put(key, value)
-            self.written[tree][key] = value
 
     @rule(tree=TREES, value=st.binary(max_size=5000))
     def append(self, tree: Tree, value: bytes) -> None:

@@ -58,9 +58,6 @@ class _CountingTxn:
             self._work.add(values)
             yield values
 
-    def cursor(self, tree: Tree) -> "_CountingTxn":
-        return _CountingTxn(self._txn.cursor(tree), self._work)
-
     def put(self, *place_and_value: Any) -> None:
         self._work.add(place_and_value[-1:])
         self._txn.put(*place_and_value)

@@ -1,141 +1,127 @@
-"""Carries out frequent operations many at once: plain puts, and requests that have a plan.
+"""Applies runs of simple puts and plans in a `WriteBatch`.
 
-An operation takes this path while no alarm is raised and authentication is off, since nothing can
-then refuse it but a missing lease.
+This path never reports a permission error or an alarm. It takes a request only if the slow path
+would certainly permit it, and leaves every other request to the slow path.
 """
 
 from collections.abc import Callable, Generator, Sequence
-from typing import Final
 
 from kvstore.apply.alarms import Alarms
 from kvstore.apply.command import OperationKind
-from kvstore.apply.fast.planning import plan_put, plan_txn
 from kvstore.apply.fast.replies import PlanReplies
+from kvstore.apply.fast.runs import Run
 from kvstore.apply.operations import Operations
 from kvstore.apply.reply import Outcome, PutReplies
-from kvstore.apply.requests import are_plain_puts
-from kvstore.auth import AuthStore
+from kvstore.apply.requests import split_simple_puts
+from kvstore.auth import Access, AuthStore, Identity
+from kvstore.auth.permissions import UserPermissions
 from kvstore.backend.backend import SLICE
-from kvstore.base.ids import LeaseId
-from kvstore.mvcc.fast.plain_put import PlainPut
-from kvstore.mvcc.fast.plan import Plan
-from kvstore.wire.protobuf import LENGTH_MORE
+from kvstore.base.errors import RequestRefused
+from kvstore.base.key_range import KeyRange
+from kvstore.mvcc.fast.batch import WriteBatch
+from kvstore.mvcc.fast.plan import READ, Plan, PlanResult, execute
 
-_PUTS_TOGETHER: Final = 256
-"""Written at once: a millisecond of work, and less for each than in smaller portions."""
-
-_PLANNED: Final[dict[int, Callable[[bytes], Plan | None]]] = {
-    OperationKind.PUT: plan_put,
-    OperationKind.TXN: plan_txn,
-}
-"""Makes plans of operations, by kind."""
-
-ApplyOne = Callable[[int, bytes], Generator[None, None, Outcome]]
-"""Applies one operation, of a kind, by the plain way."""
+SlowPath = Callable[[Identity, int, bytes], Generator[None, None, Outcome]]
+"""Applies one request, given its user, kind and payload."""
 
 
 class FastOperations:
-    """The frequent operations of one turn."""
+    """The batch write path of one apply transaction."""
 
-    __slots__ = ("_alarms", "_auth", "_on", "_puts", "plans")
+    __slots__ = ("_alarms", "_auth", "_on")
 
     def __init__(self, on: Operations, alarms: Alarms, auth: AuthStore) -> None:
-        """`on` carries out the turn's other operations."""
         self._on = on
         self._alarms = alarms
         self._auth = auth
-        self._puts: list[bytes] = []
-        """Plain puts that are not written yet; they are written before any other operation."""
-        self.plans: list[Plan | None] = []
-        """Plans that were made before, of the transactions that come next."""
 
-    def apply(
-        self, kind: int, payloads: list[bytes], apply_one: ApplyOne
-    ) -> Generator[None, None, Sequence[Outcome]]:
-        """Apply operations of one kind: together where that is possible, else by `apply_one`."""
-        is_free = not self._alarms.any_raised and not self._auth.is_enabled
-        if is_free and (
-            kind == OperationKind.PLAIN_PUT
-            or (kind == OperationKind.PUT and are_plain_puts(payloads))
-        ):
-            return self._put_later(payloads)
-        self.write_puts()
-        found = self._plans_of(kind, payloads)
-        if not is_free:
-            found = [None] * len(payloads)
+    def apply(self, run: Run, slow_path: SlowPath) -> Generator[None, None, Sequence[Outcome]]:
+        """Apply a run: in batches where possible, otherwise through `slow_path`."""
+        # Puts and transactions change neither alarms nor roles, so one check holds for the run.
+        try:
+            granted = self._auth.restrictions(run.user)
+            can_batch = not self._alarms.any_raised
+        except RequestRefused:
+            granted, can_batch = None, False
+        if can_batch and run.are_simple_puts:
+            puts = split_simple_puts(run.requests)
+            if granted is None or all(_allows(granted, Access.WRITE, key) for key, _ in puts):
+                return self._put_each(puts)
         outcomes: list[Outcome] = []
-        index = 0
-        while index < len(payloads):
-            plans = _leading_plans(found, index) if self._on.spare_read_bytes > 0 else []
-            if not plans:
-                outcome = yield from apply_one(kind, payloads[index])
+        while len(outcomes) < len(run.requests):
+            start = len(outcomes)
+            results = self._execute(run.plans[start:], granted) if can_batch else []
+            if not results:
+                outcome = yield from slow_path(run.user, run.kind, run.requests[start])
                 outcomes.append(outcome)
-                index += 1
                 continue
-            done = self._carry_out(kind, plans)
-            if len(done) == len(payloads):
-                return done
-            outcomes += done if self._on.is_awaited else done.without_bodies()
-            index += len(done)
+            replies = PlanReplies(results, are_txns=run.kind == OperationKind.TXN)
+            if len(results) == len(run.requests):
+                return replies
+            outcomes += replies if self._on.is_awaited else replies.without_bodies()
             if self._on.meter.is_full():
                 yield
         return outcomes
 
-    def _plans_of(self, kind: int, payloads: list[bytes]) -> list[Plan | None]:
-        """Return the plan of each operation, if it has one."""
-        if kind == OperationKind.TXN and self.plans:
-            known = self.plans[: len(payloads)]
-            del self.plans[: len(payloads)]
-            return known
-        make_plan = _PLANNED.get(kind)
-        return [None] * len(payloads) if make_plan is None else list(map(make_plan, payloads))
+    def _put_each(self, puts: list[tuple[bytes, bytes]]) -> PutReplies:
+        batch = self._on.writer.begin_batch()
+        first = batch.revision + 1
+        for key, value in puts:
+            batch.put(key, value, 0)
+            batch.end_request()
+        self._store(batch)
+        return PutReplies(range(first, batch.revision + 1))
 
-    def write_puts(self) -> None:
-        """Write the plain puts that were taken; the turn's commit needs it, too."""
-        if not self._puts:
-            return
+    def _execute(
+        self, plans: list[Plan | None], granted: UserPermissions | None
+    ) -> list[PlanResult]:
+        """Execute the leading plans in one batch.
+
+        Stop at a request for the slow path, after a slice of work, or when the read budget for
+        responses is used up.
+        """
         on = self._on
-        for lease, key in on.writer.put_each(split_puts(self._puts)):
-            on.lessor.detach(on.txn, LeaseId(lease), key)
-        self._puts = []
+        batch = on.writer.begin_batch()
+        has_lease = on.lessor.exists
+        results = []
+        steps = read_bytes = 0
+        for plan in plans:
+            if plan is None or steps >= SLICE or read_bytes >= on.spare_read_bytes:
+                break
+            if granted is not None and not _is_permitted(plan, granted):
+                break
+            result = execute(plan, batch, has_lease)
+            results.append(result)
+            steps += plan.longest
+            read_bytes += result.read_bytes
+        on.spare_read_bytes -= read_bytes
+        on.meter.add(len(batch.log.records), read_bytes)
+        self._store(batch)
+        return results
 
-    def _put_later(self, puts: list[bytes]) -> Sequence[Outcome]:
-        """Take plain puts, to write them with others; their answers are known already."""
-        first = self._on.writer.revision + 1 + len(self._puts)
-        self._puts += puts
-        if len(self._puts) >= _PUTS_TOGETHER:
-            self.write_puts()
-        return PutReplies(range(first, first + len(puts)))
-
-    def _carry_out(self, kind: int, plans: list[Plan]) -> PlanReplies:
-        """Carry out the plans, up to the one with which the turn has read enough for responses."""
+    def _store(self, batch: WriteBatch) -> None:
         on = self._on
-        done = on.writer.carry_out(plans, on.lessor.exists, on.spare_read_bytes)
-        on.spare_read_bytes -= done.read_bytes
-        on.meter.add(len(done.records), done.read_bytes)
-        for key, before, now in done.leases:
-            if before:
-                on.lessor.detach(on.txn, LeaseId(before), key)
-            if now:
-                on.lessor.attach(on.txn, LeaseId(now), key)
-        return PlanReplies(done.results, are_txns=kind == OperationKind.TXN)
+        on.writer.store_batch(batch)
+        for key, old_lease, lease in batch.lease_changes:
+            on.move_lease(key, old_lease, lease)
 
 
-def _leading_plans(found: list[Plan | None], start: int) -> list[Plan]:
-    """Return the plans from `start` on, up to the first operation without one or a slice's work."""
-    plans: list[Plan] = []
-    steps = 0
-    for plan in found[start:]:
-        if plan is None or steps >= SLICE:
-            break
-        plans.append(plan)
-        steps += plan.longest
-    return plans
+def _is_permitted(plan: Plan, granted: UserPermissions) -> bool:
+    """Whether `Permits` would pass the plan for a user who is not root.
+
+    A put with a lease needs permission on all keys of that lease, and is left to the slow path.
+    """
+    for condition in plan.conditions:  # this also covers `reads_compared`
+        if not _allows(granted, Access.READ, condition.key):
+            return False
+    for step in plan.steps + plan.otherwise:
+        is_read = step.action == READ
+        if step.lease or not (is_read or _allows(granted, Access.WRITE, step.key)):
+            return False
+        if (is_read or step.wants_previous) and not _allows(granted, Access.READ, step.key):
+            return False
+    return True
 
 
-def split_puts(plain: list[bytes]) -> list[PlainPut]:
-    """Return the keys and values of plain puts, in a tenth of the time of `decode_put`."""
-    ends = [
-        raw[1] + 2 if raw[1] < LENGTH_MORE else (raw[1] & 0x7F | raw[2] << 7) + 3 for raw in plain
-    ]
-    return [(raw[: ends[index]], raw[ends[index] + 1 :]) for index, raw in enumerate(plain)]
+def _allows(granted: UserPermissions, access: Access, key: bytes) -> bool:
+    return granted.allow(access, KeyRange.single(key))

@@ -45,6 +45,8 @@ _SERIALIZABLE: Final = b"\x38\x01"
 _DELETE_PREVIOUS: Final = b"\x18\x01"
 """The last field of DeleteRangeRequest."""
 _INT64_MAX: Final = 2**63 - 1
+_LENGTH_BYTES_MAX: Final = 5
+"""The protobuf library rejects a length whose varint is padded to more bytes than this."""
 
 _LIST_MAX: Final = 256
 """A plan is made and carried out in one step, so it has no more conditions or steps than this,"""
@@ -84,22 +86,19 @@ def _txn(raw: bytes) -> Plan:
     if len(conditions) > _VALUES_MAX and _compared_values(conditions) > _VALUES_MAX:
         raise _OtherShape
     steps, position = _steps(raw, position, _SUCCESS)
-    for index in range(min(len(conditions), len(steps))):
-        if steps[index].key == conditions[index].key:
-            steps[index].key = conditions[index].key  # one object is hashed once, and found at once
     if (
         position < end
         and len(conditions) <= _VALUES_MAX
         and _reads_compared(raw, position, conditions)
     ):
         plan = Plan(conditions, steps, [])
-        plan.changes, plan.reads_compared = _change(steps), True
+        plan.is_write, plan.reads_compared = _is_write(steps), True
         return plan
     otherwise, position = _steps(raw, position, _FAILURE)
     if position != end:
         raise _OtherShape
     plan = Plan(conditions, steps, otherwise)
-    plan.changes = _change(steps) | _change(otherwise)
+    plan.is_write = _is_write(steps) | _is_write(otherwise)
     return plan
 
 
@@ -131,10 +130,12 @@ def _condition(raw: bytes, position: int, end: int) -> Condition:
     if position != end:
         if raw[position] != _OPERANDS[target]:
             raise _OtherShape
-        number, position = decode_varint(raw, position + 1)
         if target == VALUE:
-            value = raw[position : position + number]
-            position += number
+            size, start = _length(raw, position + 1)
+            position = start + size
+            value = raw[start:position]
+        else:
+            number, position = decode_varint(raw, position + 1)
         if position != end or number > _INT64_MAX:
             raise _OtherShape
     return Condition(key, target, relation, number, value)
@@ -196,30 +197,21 @@ def _step(raw: bytes, position: int, end: int, kind: int) -> Step:
         return Step(DELETE, key, wants_previous)
     if kind != _PUT:
         raise _OtherShape
-    return _put(raw, start, key_end, end, key)
+    return _put(raw, key_end, end, key)
 
 
-def _put(raw: bytes, start: int, position: int, end: int, key: bytes) -> Step:
-    """Read the PutRequest whose key is at [start, position), and which ends at `end`.
-
-    Value and lease are copied into records, so each varint in them must be as short as possible.
-    """
+def _put(raw: bytes, position: int, end: int, key: bytes) -> Step:
+    """Decode the fields of a PutRequest that follow its key, at [position, end)."""
     step = Step(PUT, key, False)  # noqa: FBT003
-    step.size = position - start
     if position < end and raw[position] == _VALUE:
-        size, value = _length(raw, position + 1)
-        if raw[value - 1] == 0:
-            raise _OtherShape
-        step.request, step.value_start, step.value_end = raw, position + 1, value + size
-        step.size += size
-        position = value + size
+        size, start = _length(raw, position + 1)
+        position = start + size
+        step.value = raw[start:position]
     if position < end and raw[position] == _LEASE:
-        lease, lease_end = decode_varint(raw, position + 1)
-        if raw[lease_end - 1] == 0 or lease > _INT64_MAX:
+        lease, position = decode_varint(raw, position + 1)
+        if lease > _INT64_MAX:
             raise _OtherShape
         step.lease = LeaseId(lease)
-        step.lease_field = b"\x30" + raw[position + 1 : lease_end]
-        position = lease_end
     if position < end and raw[position] == _PREVIOUS:
         step.wants_previous = raw[position + 1] == 1
         position += 2
@@ -238,10 +230,13 @@ def _length(raw: bytes, position: int) -> tuple[int, int]:
     high = raw[position + 1]
     if high < LENGTH_MORE:
         return low - LENGTH_MORE + high * LENGTH_MORE, position + 2
-    return decode_varint(raw, position)
+    size, end = decode_varint(raw, position)
+    if end - position > _LENGTH_BYTES_MAX:
+        raise _OtherShape
+    return size, end
 
 
-def _change(steps: list[Step]) -> bool:
+def _is_write(steps: list[Step]) -> bool:
     """Whether the steps change anything; no key may be changed twice."""
     if len(steps) == 1:
         return steps[0].action != READ

@@ -12,12 +12,11 @@ from kvstore.apply.reply import (
     response_op,
 )
 from kvstore.base.errors import LeaseNotFound
-from kvstore.mvcc.fast.plan import PUT, READ, Result
+from kvstore.mvcc.fast.plan import PUT, READ, PlanResult
 from kvstore.wire.protobuf import encode_varint, message_field
 
 _COUNT_ONE: Final = b"\x20\x01"
 _SUCCEEDED: Final = b"\x10\x01"
-_new: Final = tuple.__new__
 
 
 class PlanReplies(Sequence[Outcome]):
@@ -25,7 +24,7 @@ class PlanReplies(Sequence[Outcome]):
 
     __slots__ = ("_are_txns", "_results")
 
-    def __init__(self, results: Sequence[Result], *, are_txns: bool) -> None:
+    def __init__(self, results: Sequence[PlanResult], *, are_txns: bool) -> None:
         """`are_txns`: the requests are transactions, not puts."""
         self._results = results
         self._are_txns = are_txns
@@ -48,7 +47,7 @@ class PlanReplies(Sequence[Outcome]):
             if result.is_refused:
                 yield LeaseNotFound()
             else:
-                yield _new(Reply, (result.revision, encode(result), ()))
+                yield Reply(result.revision, encode(result))
 
     def without_bodies(self) -> list[Outcome]:
         """Return the outcomes for a member on which nobody waits for them."""
@@ -58,13 +57,12 @@ class PlanReplies(Sequence[Outcome]):
         ]
 
 
-def _put_body(result: Result) -> bytes:
+def _put_body(result: PlanResult) -> bytes:
     """Return PutResponse without its header."""
-    (step,), (found,) = result.steps, result.found
-    return put_body(found if step.wants_previous else None)
+    return put_body(result.found[0])
 
 
-def _txn_body(result: Result) -> bytes:
+def _txn_body(result: PlanResult) -> bytes:
     """Return TxnResponse without its header."""
     parts = [_SUCCEEDED] if result.succeeded else []
     revision = result.revision - (1 if result.writes else 0)
@@ -74,7 +72,7 @@ def _txn_body(result: Result) -> bytes:
             body = b"" if found is None else range_kvs((found,)) + _COUNT_ONE
         elif step.action == PUT:
             revision = result.revision
-            if found is None or not step.wants_previous:
+            if found is None:
                 parts.append(_put_done(revision))
                 continue
             body = put_body(found)

@@ -1,24 +1,21 @@
-"""Tells which entries are short: applied in one step, and writing little more than their bytes.
+"""Recognizes short entries: those that apply in one step and write little more than their size.
 
-Short entries share a transaction of the storage engine. Entries that may take long (deletes of a
-range, the ends of leases, copies of values) run in slices, and readers see the state before them
-meanwhile.
+Short entries share an LMDB transaction. Entries that may take long (range deletes, lease
+revocations, puts with `ignore_value`) are applied in slices, in a transaction of their own, and
+readers see the previous state in the meantime.
 """
 
-from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from kvstore.apply.command import Batch, BatchId, OperationKind, decode_as_user, decode_entry
+from kvstore.apply.command import BatchId, OperationKind, decode_entry
 from kvstore.apply.deep_txn import decode_txn
-from kvstore.apply.fast.planning import plan_txn
-from kvstore.apply.requests import are_plain_puts
-from kvstore.mvcc.fast.plan import Plan
+from kvstore.apply.fast.runs import Run, split_runs
 from kvstore.wire.pb import rpc_pb2
 
 _TXN_STEPS_MAX: Final = 16
-"""Of a transaction without a plan: each step may read a long value."""
+"""The limit for a transaction without a plan, in which each step may read a long value."""
 
-_ALWAYS: Final = frozenset(
+_ALWAYS_SHORT: Final = frozenset(
     {
         int(kind)
         for kind in OperationKind
@@ -30,82 +27,56 @@ _ALWAYS: Final = frozenset(
             OperationKind.LEASE_REVOKE,
             OperationKind.LEASE_EXPIRE,
             OperationKind.AS_USER,
-            # Of an earlier release's members only; the number of its steps is not at hand.
-            OperationKind.PLAIN_TXN,
+            OperationKind.PLAIN_TXN,  # only version 0.1.0 writes it; its steps are not counted
         }
     }
 )
 
 
 class ShortEntry(NamedTuple):
-    """What was found out about a short entry: whoever applies it need not read it again."""
+    """A decoded short entry, which `Turn.apply` does not need to decode again."""
 
-    batches: list[Batch]
-    plans: list[Plan | None]
-    """The plan of each operation of the kind `TXN`, if it has one."""
+    batches: list[tuple[BatchId, list[Run]]]
     changes: int
-    """The most keys that it changes."""
+    """An upper bound on the number of keys that the entry changes."""
 
 
-KnownPlans = Callable[[BatchId], list[Plan] | None]
-"""Returns the plans of all transactions of a batch, if this member made them as it took these."""
-
-
-def read_short(entry: bytes, known: KnownPlans = lambda _: None) -> ShortEntry | None:
-    """Read an entry with few operations; None if it is not short."""
-    batches = list(decode_entry(entry))
-    plans: list[Plan | None] = []
+def read_short(entry: bytes) -> ShortEntry | None:
+    """Decode an entry that has few operations; return None if it is not short."""
+    batches = []
     changes = 0
-    for batch in batches:
-        txns: list[bytes] = []
-        for kind, payloads in batch.operations:
-            if kind == OperationKind.TXN:
-                txns += payloads
-            elif kind in _ALWAYS or (kind == OperationKind.PUT and are_plain_puts(payloads)):
-                changes += len(payloads)
-            else:
-                for payload in payloads:
-                    if (steps := _short_steps(kind, payload)) is None:
-                        return None
-                    changes += steps
-        if not txns:
-            continue
-        known_plans = known(batch.id)
-        assert known_plans is None or len(known_plans) == len(txns), "plans of other transactions"
-        for index, payload in enumerate(txns):
-            plan = plan_txn(payload) if known_plans is None else known_plans[index]
-            if (steps := _short_txn_steps(payload, plan)) is None:
-                return None
-            changes += steps
-            plans.append(plan)
-    return ShortEntry(batches, plans, changes)
+    for batch in decode_entry(entry):
+        runs = list(split_runs(batch))
+        batches.append((batch.id, runs))
+        for run in runs:
+            if run.are_simple_puts:
+                changes += len(run.requests)
+                continue
+            for index, plan in enumerate(run.plans):
+                most = _changes_max(run.kind, run.requests[index]) if plan is None else plan.longest
+                if most is None:
+                    return None
+                changes += most
+    return ShortEntry(batches, changes)
 
 
-def _short_steps(kind: int, payload: bytes) -> int | None:
-    """Return the most keys that an operation changes; None if it is not short."""
-    if kind == OperationKind.AS_USER:
-        _, kind, payload = decode_as_user(payload)
+def _changes_max(kind: int, request: bytes) -> int | None:
+    """Return the most keys that a request without a plan changes; None if it is not short."""
     if kind == OperationKind.DELETE_RANGE:
-        return None if rpc_pb2.DeleteRangeRequest.FromString(payload).range_end else 1
-    if kind == OperationKind.TXN:
-        return _short_txn_steps(payload, plan_txn(payload))
+        return None if rpc_pb2.DeleteRangeRequest.FromString(request).range_end else 1
     if kind == OperationKind.PUT:
-        return None if rpc_pb2.PutRequest.FromString(payload).ignore_value else 1
-    return 1 if kind in _ALWAYS else None
-
-
-def _short_txn_steps(payload: bytes, plan: Plan | None) -> int | None:
-    if plan is not None:
-        return plan.longest
-    request = decode_txn(payload)
-    steps = max(len(request.compare), len(request.success), len(request.failure))
-    return steps if steps <= _TXN_STEPS_MAX and _is_short_txn(request) else None
+        return None if rpc_pb2.PutRequest.FromString(request).ignore_value else 1
+    if kind == OperationKind.TXN:
+        txn = decode_txn(request)
+        steps = max(len(txn.compare), len(txn.success), len(txn.failure))
+        return steps if steps <= _TXN_STEPS_MAX and _is_short_txn(txn) else None
+    return 1 if kind in _ALWAYS_SHORT else None
 
 
 def _is_short_txn(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether it neither compares nor deletes a range, copies a value, or nests.
+    """Whether it has no range compare, range delete, `ignore_value` or nested transaction.
 
-    Ranges that it returns are read after the turn.
+    Range reads do not matter, because they are deferred until after the commit.
     """
     if any(compare.range_end for compare in request.compare):
         return False

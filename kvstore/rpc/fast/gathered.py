@@ -43,46 +43,55 @@ class GatheredCalls:
             call.fail(code, text)
 
 
-Handle = Callable[[UnaryCalls, list[bytes]], None]
-"""Serves calls of one kind together; an error that it raises is the answer of all of them."""
+Propose = Callable[[UnaryCalls, int, list[bytes], int], None]
+"""Proposes writes, given their calls, operation kind, payloads and the most keys they change."""
 
 
-class Gathering:
-    """Gathers calls until the member's next turn, in the order in which they came."""
+class _Writes:
+    """Consecutive writes of one operation kind."""
 
-    __slots__ = ("_asked", "_calls", "_groups", "_handle", "_member")
+    __slots__ = ("calls", "changes", "kind", "payloads")
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, kind: int) -> None:
+        self.kind = kind
+        self.calls: list[UnaryCall] = []
+        self.payloads: list[bytes] = []
+        self.changes = 0
+
+
+class GatheredWrites:
+    """Collects writes until the member's next loop iteration, in the order of their arrival."""
+
+    __slots__ = ("_groups", "_member", "_propose")
+
+    def __init__(self, member: Member, propose: Propose) -> None:
         self._member = member
-        self._groups: list[tuple[Handle, list[UnaryCall], list[bytes]]] = []
-        self._handle: Handle | None = None
-        """The handler of the last group; None without groups."""
-        self._calls: list[UnaryCall] = []
-        self._asked: list[bytes] = []
+        self._propose = propose
+        self._groups: list[_Writes] = []
 
-    def add(self, handle: Handle, call: UnaryCall, asked: bytes) -> None:
-        """Take a call that has passed its own checks."""
-        is_first = self._handle is None
-        if handle is not self._handle:
-            self._handle, self._calls, self._asked = handle, [], []
-            self._groups.append((handle, self._calls, self._asked))
-        self._calls.append(call)
-        self._asked.append(asked)
+    def add(self, call: UnaryCall, kind: int, payload: bytes, changes: int) -> None:
+        """Add a validated write that changes at most `changes` keys."""
+        groups = self._groups
+        is_first = not groups
+        if is_first or groups[-1].kind != kind:
+            groups.append(_Writes(kind))
+        group = groups[-1]
+        group.calls.append(call)
+        group.payloads.append(payload)
+        group.changes += changes
         if is_first:
-            self._member.before_turn(self.hand_over)
+            self._member.before_turn(self.flush)
 
-    def hand_over(self) -> None:
-        """Serve the gathered calls. Called before any work that must not overtake them."""
-        if self._handle is None:
-            return
-        groups, self._groups, self._handle = self._groups, [], None
-        for handle, calls, asked in groups:
-            gathered = GatheredCalls(calls)
+    def flush(self) -> None:
+        """Propose the collected writes. Call it before any write that must not overtake them."""
+        groups, self._groups = self._groups, []
+        for group in groups:
+            calls = GatheredCalls(group.calls)
             try:
-                handle(gathered, asked)
-            except Exception as cause:  # any error ends these calls, not the turn
+                self._propose(calls, group.kind, group.payloads, group.changes)
+            except Exception as cause:  # an error fails these calls, not the member
                 failure = request_failed(cause)
-                gathered.fail(failure.code, failure.message)
+                calls.fail(failure.code, failure.message)
 
 
 ReplyKeys = Callable[[UnaryCalls, list[bytes], RpcError | None], None]

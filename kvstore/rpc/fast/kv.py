@@ -7,13 +7,13 @@ together. Every other request is left to `KvService`, which is also the model.
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final
 
 from kvstore.apply import Outcome, PutReplies, Reply
-from kvstore.apply.command import OperationKind
-from kvstore.apply.fast.planning import plan_txn
+from kvstore.apply.command import OperationKind, as_user
+from kvstore.apply.fast.planning import plan_put, plan_txn
 from kvstore.apply.fast.replies import PlanReplies
 from kvstore.apply.requests import are_plain_puts, plain_range_keys
+from kvstore.auth import ANONYMOUS
 from kvstore.base.errors import RpcError
 from kvstore.base.key_range import KeyRange
 from kvstore.member import Housekeeping, Member
@@ -23,7 +23,7 @@ from kvstore.rpc import kv_checks
 from kvstore.rpc.access import PROPOSAL_OVERHEAD_BYTES, AccessControl
 from kvstore.rpc.call import Method, UnaryCall, UnaryCalls, UnaryMethod
 from kvstore.rpc.fast import requests
-from kvstore.rpc.fast.gathered import GatheredReads, Gathering, Handle
+from kvstore.rpc.fast.gathered import GatheredReads, GatheredWrites
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.kv_checks import PUT_COST_BYTES
 from kvstore.rpc.pipeline import Pipeline
@@ -34,8 +34,7 @@ from kvstore.wire.protobuf import encode_varint
 
 logger = logging.getLogger(__name__)
 
-_GATHERED_PLANS_MAX: Final = 1024
-"""A plan takes more memory than its request, and any number of clients may send in one turn."""
+_HandleEach = Callable[[UnaryCalls, list[bytes]], None]
 
 
 class FastKvService(KvService):
@@ -52,19 +51,13 @@ class FastKvService(KvService):
         access: AccessControl,
     ) -> None:
         super().__init__(member, headers, pipeline, quota, housekeeping, access=access)
-        self._gathering = Gathering(member)
+        self._writes = GatheredWrites(member, self._propose_each)
         self._reads = GatheredReads(member, self._reply_keys)
-        # Bound once, since `Gathering` compares handlers with `is`.
-        self._plain_puts_gathered = self._propose_plain_puts
-        self._puts_gathered = self._propose_puts
-        self._txn_gathered = self._propose_gathered_txns
-        self._gathered_plans: dict[bytes, Plan] = {}
-        """The plans of gathered transactions, by request."""
 
     def methods(self) -> dict[str, Method]:
         """Return the routes of this service."""
         methods = super().methods()
-        together: dict[str, tuple[Handle, bool]] = {
+        together: dict[str, tuple[_HandleEach, bool]] = {
             "/etcdserverpb.KV/Range": (self._range_each, True),
             "/etcdserverpb.KV/Put": (self._put_each, False),
             "/etcdserverpb.KV/Txn": (self._txn_each, False),
@@ -76,15 +69,19 @@ class FastKvService(KvService):
         return methods
 
     def _checked_each(
-        self, handle: Callable[[UnaryCall, bytes], None], handle_each: Handle, *, only_reads: bool
+        self,
+        handle: Callable[[UnaryCall, bytes], None],
+        handle_each: _HandleEach,
+        *,
+        only_reads: bool,
     ) -> UnaryMethod:
         """Return a method whose calls that came together pass the pipeline's checks as one.
 
-        With authentication, or a token that is not known here yet, `handle` takes each by itself.
+        If their token is not known here yet, `handle` takes each call separately.
         """
 
         def checked_each(calls: UnaryCalls, messages: list[bytes]) -> None:
-            if self._access.is_on or self._access.must_wait(calls.metadata):
+            if self._access.must_wait(calls.metadata):
                 for index, message in enumerate(messages):
                     handle(calls.one(index), message)
                 return
@@ -176,52 +173,33 @@ class FastKvService(KvService):
     # --- writes
 
     def _put(self, call: UnaryCall, raw: bytes) -> None:
-        if self._may_gather(raw):
+        if self._fits(len(raw)):
             if are_plain_puts((raw,)):
                 self._quota.check(PUT_COST_BYTES + len(raw))
-                self._gathering.add(self._plain_puts_gathered, call, raw)
+                self._gather(call, OperationKind.PLAIN_PUT, raw, 1)
                 return
-            cost = requests.cost_of_planned_puts((raw,))
-            if cost is not None:
-                self._quota.check(cost)
-                self._gathering.add(self._puts_gathered, call, raw)
+            plan = plan_put(raw)
+            if plan is not None:
+                self._quota.check(requests.cost_of_plan(plan))
+                self._gather(call, OperationKind.PUT, raw, 1)
                 return
         super()._put(call, raw)
 
     def _put_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
-        """Take puts that came together; plain ones need no check one by one."""
-        longest = max(map(len, raw)) + PROPOSAL_OVERHEAD_BYTES
-        if longest > self._limits.request_bytes_max or not are_plain_puts(raw):
+        """Handle puts that arrived together; simple puts need no further validation."""
+        if not self._fits(max(map(len, raw))) or not are_plain_puts(raw):
             _one_by_one(calls, raw, self._put)
             return
         self._quota.check(PUT_COST_BYTES * len(raw) + sum(map(len, raw)))
-        self._gathering.hand_over()
-        self._propose_plain_puts(calls, raw)
-
-    def _propose_plain_puts(self, calls: UnaryCalls, raw: list[bytes]) -> None:
-        finish = partial(self._finish_puts, calls)
-        self._member.propose_each(OperationKind.PLAIN_PUT, raw, finish)
-
-    def _propose_puts(self, calls: UnaryCalls, raw: list[bytes]) -> None:
-        finish = partial(self._finish_each, calls)
-        self._member.propose_each(OperationKind.PUT, raw, finish)
-
-    def _finish_puts(self, calls: UnaryCalls, first: int, outcomes: Sequence[Outcome]) -> None:
-        if isinstance(outcomes, PutReplies):
-            headers = self._headers.fields(outcomes.revisions, self._member.consensus.term)
-            calls.reply_each(first, headers)
-        else:
-            self._finish_each(calls, first, outcomes)
+        self._propose_now(calls, OperationKind.PLAIN_PUT, raw, len(raw))
 
     def _txn(self, call: UnaryCall, raw: bytes) -> None:
-        plan = plan_txn(raw) if self._may_gather(raw) else None
+        plan = plan_txn(raw) if self._fits(len(raw)) else None
         if plan is None or plan.longest > self._limits.txn_ops_max:
             super()._txn(call, raw)
-        elif plan.changes:
+        elif plan.is_write:
             self._check_quota(requests.cost_of_plan(plan))
-            if len(self._gathered_plans) < _GATHERED_PLANS_MAX:
-                self._gathered_plans[raw] = plan
-            self._gathering.add(self._txn_gathered, call, raw)
+            self._gather(call, OperationKind.TXN, raw, plan.longest)
         elif plan.is_serializable:
             self._reply_plan(call, raw, plan, None)
         else:
@@ -236,33 +214,48 @@ class FastKvService(KvService):
         self._counts.ranges += reads
         self._counts.txns += reads > 1
         view = self._keyspace.view()
-        self._finish(call, PlanReplies([view.look_up(plan)], are_txns=True)[0])
+        self._finish(call, PlanReplies([view.read_plan(plan)], are_txns=True)[0])
 
     def _txn_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Take transactions that came together; those with a plan need no other check."""
-        planned = None
-        if max(map(len, raw)) + PROPOSAL_OVERHEAD_BYTES <= self._limits.request_bytes_max:
-            planned = requests.planned_txns(raw, self._limits.txn_ops_max)
-        if planned is None:
+        checked = None
+        if self._fits(max(map(len, raw))):
+            checked = requests.check_txns(raw, self._limits.txn_ops_max)
+        if checked is None:
             _one_by_one(calls, raw, self._txn)
             return
-        plans, cost = planned
+        cost, changes = checked
         self._check_quota(cost)
-        self._gathering.hand_over()
-        self._propose_txns(calls, raw, plans)
+        self._propose_now(calls, OperationKind.TXN, raw, changes)
 
-    def _propose_gathered_txns(self, calls: UnaryCalls, raw: list[bytes]) -> None:
-        """Propose them with their plans; later groups of this turn are planned again."""
-        known, self._gathered_plans = self._gathered_plans, {}
-        plans = [known[one] for one in raw if one in known]
-        self._propose_txns(calls, raw, plans if len(plans) == len(raw) else None)
+    def _gather(self, call: UnaryCall, kind: int, raw: bytes, changes: int) -> None:
+        if self._access.is_on:
+            kind, (raw,) = self._as_caller(call, kind, [raw])
+        self._writes.add(call, kind, raw, changes)
 
-    def _propose_txns(self, calls: UnaryCalls, raw: list[bytes], plans: list[Plan] | None) -> None:
-        finish = partial(self._finish_each, calls)
-        changes = None if plans is None else sum([plan.longest for plan in plans])
-        self._member.propose_each(OperationKind.TXN, raw, finish, changes=changes)
+    def _propose_now(self, calls: UnaryCalls, kind: int, raw: list[bytes], changes: int) -> None:
+        if self._access.is_on:  # the calls share a connection and metadata, and so a caller
+            kind, raw = self._as_caller(calls.one(0), kind, raw)
+        self._writes.flush()
+        self._propose_each(calls, kind, raw, changes)
+
+    def _as_caller(self, call: UnaryCall, kind: int, raw: list[bytes]) -> tuple[int, list[bytes]]:
+        """Return the kind and payloads that `AccessControl.propose` would put in the log."""
+        user = self._access.identity(call)
+        if user is ANONYMOUS:
+            return kind, raw
+        if kind == OperationKind.PLAIN_PUT:
+            kind = OperationKind.PUT  # released versions do not accept it inside AS_USER
+        return OperationKind.AS_USER, [as_user(user, kind, request) for request in raw]
+
+    def _propose_each(self, calls: UnaryCalls, kind: int, raw: list[bytes], changes: int) -> None:
+        self._member.propose_each(kind, raw, partial(self._finish_each, calls), changes=changes)
 
     def _finish_each(self, calls: UnaryCalls, first: int, outcomes: Sequence[Outcome]) -> None:
+        if isinstance(outcomes, PutReplies):
+            headers = self._headers.fields(outcomes.revisions, self._member.consensus.term)
+            calls.reply_each(first, headers)
+            return
         replies = [
             outcome for outcome in outcomes if isinstance(outcome, Reply) and not outcome.parts
         ]
@@ -275,12 +268,8 @@ class FastKvService(KvService):
         for index, outcome in enumerate(outcomes, first):
             self._finish(calls.one(index), outcome)
 
-    def _may_gather(self, raw: bytes) -> bool:
-        """Whether a write may be proposed together with those of other clients."""
-        return (
-            not self._keyspace.is_auth_enabled
-            and len(raw) + PROPOSAL_OVERHEAD_BYTES <= self._limits.request_bytes_max
-        )
+    def _fits(self, request_bytes: int) -> bool:
+        return request_bytes + PROPOSAL_OVERHEAD_BYTES <= self._limits.request_bytes_max
 
     def _propose(
         self,
@@ -289,7 +278,7 @@ class FastKvService(KvService):
         raw: bytes,
         finish: Callable[[UnaryCall, Outcome], None] | None = None,
     ) -> None:
-        self._gathering.hand_over()  # what came before is proposed before
+        self._writes.flush()  # earlier writes are proposed first
         super()._propose(kind, call, raw, finish)
 
 

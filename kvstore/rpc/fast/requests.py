@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
-from kvstore.apply.fast.planning import plan_put, plan_txn
+from kvstore.apply.fast.planning import plan_txn
 from kvstore.apply.requests import plain_range_keys
 from kvstore.mvcc.fast.plan import PUT, Plan
 from kvstore.rpc.kv_checks import PUT_COST_BYTES
@@ -19,30 +19,19 @@ def plain_serializable_keys(requests: list[bytes]) -> list[bytes] | None:
     return plain_range_keys(plain) if len(plain) == len(requests) else None
 
 
-def planned_txns(requests: Iterable[bytes], ops_max: int) -> tuple[list[Plan], int] | None:
-    """Return the plans of transactions that nothing refuses, and the bytes that they may add.
+def check_txns(requests: Iterable[bytes], ops_max: int) -> tuple[int, int] | None:
+    """Return the quota cost of write transactions, and the most keys that they change.
 
-    None: one has no plan, or changes nothing, so that somebody has to look at it.
+    Return None if one of them has no plan, is too long or is read-only.
     """
-    plans, cost = [], 0
+    cost = changes = 0
     for raw in requests:
         plan = plan_txn(raw)
-        if plan is None or plan.longest > ops_max or not plan.changes:
-            return None
-        plans.append(plan)
-        cost += cost_of_plan(plan)
-    return plans, cost
-
-
-def cost_of_planned_puts(requests: Iterable[bytes]) -> int | None:
-    """Return the bytes that puts may add to the keyspace; None if one has no plan."""
-    cost = 0
-    for raw in requests:
-        plan = plan_put(raw)
-        if plan is None:
+        if plan is None or plan.longest > ops_max or not plan.is_write:
             return None
         cost += cost_of_plan(plan)
-    return cost
+        changes += plan.longest
+    return cost, changes
 
 
 def cost_of_plan(plan: Plan) -> int:
@@ -52,7 +41,6 @@ def cost_of_plan(plan: Plan) -> int:
         cost = 0
         for step in steps:
             if step.action == PUT:
-                cost += PUT_COST_BYTES + step.size
-        if cost > costlier:  # noqa: PLR1730 - `max` is a call more for each write
-            costlier = cost
+                cost += PUT_COST_BYTES + len(step.key) + len(step.value)
+        costlier = max(costlier, cost)
     return costlier

@@ -15,7 +15,7 @@ from kvstore.apply.command import (
     encode_entry,
     stored_kind,
 )
-from kvstore.apply.plain_txn import mapped_txns
+from kvstore.apply.mapped_txn import mapped_txns
 from kvstore.auth import Identity
 from kvstore.base.errors import CorruptWal
 from kvstore.base.ids import MemberId

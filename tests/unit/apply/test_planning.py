@@ -1,25 +1,30 @@
 """Requests that are planned and carried out together do what they do one by one."""
 
+from itertools import groupby
+
 import pytest
+from google.protobuf.message import DecodeError, Message
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvstore.apply import Outcome, Reply, StateMachine, joined
-from kvstore.apply.command import BatchId, OperationKind, encode_entry
+from kvstore.apply import Outcome, PutReplies, Reply, StateMachine, joined
+from kvstore.apply.command import BatchId, OperationKind, as_user, encode_batch, encode_entry
 from kvstore.apply.deferred import MeasuredBody
 from kvstore.apply.fast.planning import plan_put, plan_txn
 from kvstore.apply.fast.replies import PlanReplies
-from kvstore.apply.plain_txn import mapped_txns
+from kvstore.apply.mapped_txn import mapped_txns
 from kvstore.apply.txn import read_txn
+from kvstore.auth import Identity
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import Tree
-from kvstore.base.errors import RpcError
+from kvstore.base.errors import AuthRevisionOld, RpcError
 from kvstore.base.ids import LogIndex, MemberId, Term
-from kvstore.mvcc import ReadView
-from kvstore.mvcc.fast.plan import DELETE, PUT, READ, Plan, Step, carry_out
+from kvstore.mvcc import Counts, ReadView
+from kvstore.mvcc.fast.batch import WriteBatch
+from kvstore.mvcc.fast.plan import DELETE, PUT, READ, Plan, Step, execute
 from kvstore.rpc import kv_checks
 from kvstore.rpc.fast import requests
-from kvstore.wire.pb import rpc_pb2
+from kvstore.wire.pb import auth_pb2, rpc_pb2
 from tests.support.entries import batch_of
 from tests.support.keyspace import with_previous
 from tests.support.slices import finished
@@ -159,10 +164,7 @@ def _say(step: Step, operation: rpc_pb2.RequestOp) -> None:
         operation.request_delete_range.prev_kv = step.wants_previous
     else:
         assert step.action == PUT
-        value = step.request[step.value_start : step.value_end]
-        put = rpc_pb2.PutRequest.FromString(value and b"\x12" + value)
-        put.key = step.key
-        assert step.size == len(put.key) + len(put.value)
+        put = rpc_pb2.PutRequest(key=step.key, value=step.value)
         put.lease, put.prev_kv = step.lease, step.wants_previous
         operation.request_put.CopyFrom(put)
 
@@ -231,17 +233,19 @@ def is_proposed(request: rpc_pb2.TxnRequest) -> bool:
 
 @given(st.one_of(PLANNED, any_txn()))
 def test_what_needs_no_check_would_pass_all_and_costs_the_same(request: rpc_pb2.TxnRequest) -> None:
-    planned = requests.planned_txns([request.SerializeToString()], OPS_MAX)
+    planned = requests.check_txns([request.SerializeToString()], OPS_MAX)
 
     if planned is not None:
-        _, cost = planned
+        cost, _ = planned
         assert is_proposed(request)
         assert cost == finished(kv_checks.txn_cost(request))
 
 
 @given(PUTS)
 def test_a_put_costs_what_a_transaction_costs_that_holds_it(put: rpc_pb2.PutRequest) -> None:
-    cost = requests.cost_of_planned_puts([put.SerializeToString()])
+    plan = plan_put(put.SerializeToString())
+    assert plan is not None
+    cost = requests.cost_of_plan(plan)
 
     txn = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_put=put)])
     assert cost == finished(kv_checks.txn_cost(txn))
@@ -298,7 +302,11 @@ def apply(machine: StateMachine, batches: list[list[Step_]]) -> list[object]:
     for batch in [[(OperationKind.LEASE_GRANT, lease)], *batches]:
         index = LogIndex(machine.applied.index + 1)
         turn = machine.begin_turn(0, len(batch))
-        encoded = batch_of(BatchId(MemberId(7), 1, index), batch)
+        groups = [
+            (kind, [payload for _, payload in group])
+            for kind, group in groupby(batch, lambda step: step[0])
+        ]
+        encoded = encode_batch(BatchId(MemberId(7), 1, index), groups)
         for _ in turn.apply(index, Term(1), encode_entry([encoded])):
             pass
         result = turn.commit()
@@ -314,6 +322,128 @@ def test_requests_that_are_carried_out_together_leave_what_they_leave_one_by_one
     batches: list[list[Step_]],
 ) -> None:
     assert applied(batches) == applied(batches, has_fast_paths=False)
+
+
+def step_of(kind: OperationKind, request: Message) -> Step_:
+    return kind, request.SerializeToString()
+
+
+def grant(key: bytes, access: str) -> Step_:
+    permission = auth_pb2.Permission(permType=access, key=key)
+    request = rpc_pb2.AuthRoleGrantPermissionRequest(name="role", perm=permission)
+    return step_of(OperationKind.AUTH_ROLE_GRANT_PERMISSION, request)
+
+
+ENABLE_AUTH = [
+    step_of(OperationKind.AUTH_ROLE_ADD, rpc_pb2.AuthRoleAddRequest(name="role")),
+    *(
+        step
+        for user, role in (("root", "root"), ("user", "role"))
+        for step in (
+            step_of(OperationKind.AUTH_USER_ADD, rpc_pb2.AuthUserAddRequest(name=user)),
+            step_of(
+                OperationKind.AUTH_USER_GRANT_ROLE,
+                rpc_pb2.AuthUserGrantRoleRequest(user=user, role=role),
+            ),
+        )
+    ),
+    grant(b"a", "READWRITE"),
+    grant(b"b", "WRITE"),
+    grant(b"c", "READ"),
+    grant(b"long" * 12, "READWRITE"),
+    (OperationKind.AUTH_ENABLE, b""),
+]
+AUTH_REVISION = 10
+"""The auth revision after `ENABLE_AUTH`."""
+ROOT, USER = Identity("root", 99), Identity("user", 99)
+"""Identities that no change of roles in these tests makes stale."""
+
+
+def by(user: Identity, step: Step_) -> Step_:
+    return OperationKind.AS_USER, as_user(user, *step)
+
+
+SIMPLE_PUTS = st.builds(rpc_pb2.PutRequest, key=KEYS, value=st.just(b"x")).map(
+    lambda request: step_of(OperationKind.PUT, request)
+)
+AUTH_CHANGES = st.one_of(
+    st.builds(grant, KEYS, st.sampled_from(["READ", "WRITE", "READWRITE"])),
+    st.sampled_from(
+        [
+            (OperationKind.AUTH_DISABLE, b""),
+            (OperationKind.AUTH_ENABLE, b""),
+            step_of(OperationKind.AUTH_USER_DELETE, rpc_pb2.AuthUserDeleteRequest(name="user")),
+        ]
+    ),
+)
+IDENTITIES = st.sampled_from(
+    [USER, USER, USER, ROOT, Identity("user", AUTH_REVISION), Identity("unknown", 99)]
+)
+RUNS = st.one_of(
+    st.builds(
+        lambda user, steps: [by(user, step) for step in steps],
+        IDENTITIES,
+        st.one_of(st.lists(SIMPLE_PUTS, max_size=3), st.lists(REQUESTS, max_size=3)),
+    ),
+    st.one_of(AUTH_CHANGES.map(lambda step: [by(ROOT, step)]), SIMPLE_PUTS.map(lambda one: [one])),
+)
+
+
+@given(st.lists(RUNS, min_size=1, max_size=8))
+def test_the_batch_path_matches_the_slow_path_while_users_and_permissions_change(
+    runs: list[list[Step_]],
+) -> None:
+    batches = [ENABLE_AUTH, [step for run in runs for step in run]]
+
+    assert applied(batches) == applied(batches, has_fast_paths=False)
+
+
+@pytest.mark.parametrize("key", [b"a", b"b", b"c", b"d"])
+def test_each_part_of_a_plan_needs_the_same_permission_as_on_the_slow_path(key: bytes) -> None:
+    put = rpc_pb2.RequestOp(request_put={"key": b"a", "value": b"x"})
+    operations = [
+        rpc_pb2.RequestOp(request_range={"key": key}),
+        *(rpc_pb2.RequestOp(request_put={"key": key, "prev_kv": flag}) for flag in (False, True)),
+        rpc_pb2.RequestOp(request_delete_range={"key": key}),
+        rpc_pb2.RequestOp(request_delete_range={"key": key, "prev_kv": True}),
+        rpc_pb2.RequestOp(request_put={"key": b"a", "lease": GRANTED}),
+    ]
+    txns = [
+        rpc_pb2.TxnRequest(compare=[{"key": key}], success=[put]),
+        *(rpc_pb2.TxnRequest(success=[one]) for one in operations),
+        *(rpc_pb2.TxnRequest(success=[put], failure=[one]) for one in operations),
+    ]
+    leased = step_of(OperationKind.PUT, rpc_pb2.PutRequest(key=b"leased", lease=GRANTED))
+    simple = step_of(OperationKind.PUT, rpc_pb2.PutRequest(key=key, value=b"x"))
+    steps = [simple, *(step_of(OperationKind.TXN, txn) for txn in txns)]
+    batches = [[leased], ENABLE_AUTH, [by(USER, step) for step in steps]]
+
+    assert applied(batches) == applied(batches, has_fast_paths=False)
+
+
+def test_a_change_of_roles_between_proposal_and_apply_refuses_the_later_puts() -> None:
+    machine = StateMachine(MemoryBackend(), has_fast_paths=True)
+    apply(machine, [ENABLE_AUTH])
+    assert machine.auth.revision == AUTH_REVISION
+    put = step_of(OperationKind.PUT, rpc_pb2.PutRequest(key=b"a", value=b"x"))
+    puts = [by(Identity("user", AUTH_REVISION), put)] * 2
+    payloads = [payload for _, payload in [*puts, by(ROOT, grant(b"a", "READ")), *puts]]
+    batch = encode_batch(BatchId(MemberId(7), 1, 1), [(OperationKind.AS_USER, payloads)])
+    turn = machine.begin_turn(0, len(payloads))
+    list(turn.apply(LogIndex(machine.applied.index + 1), Term(1), encode_entry([batch])))
+
+    batched, _, refused = turn.commit().batches[0][1]
+
+    assert isinstance(batched, PutReplies)
+    assert [type(outcome) for outcome in refused] == [AuthRevisionOld] * 2
+
+
+def test_a_length_that_the_library_rejects_as_overlong_has_no_plan() -> None:
+    put = b"\x0a\x81\x80\x80\x80\x80\x00a"
+
+    with pytest.raises(DecodeError):
+        rpc_pb2.PutRequest.FromString(put)
+    assert plan_put(put) is None
 
 
 @pytest.mark.parametrize("lease", [0, GRANTED])
@@ -375,8 +505,8 @@ def test_plans_that_read_one_long_value_share_it() -> None:
     apply(machine, [[(OperationKind.PUT, put.SerializeToString())]])
     plan = Plan([], [Step(READ, b"a", wants_previous=False)], [])
 
-    done = carry_out(machine.backend.look(), [plan, plan], 3, bool, 0, read_bytes_max=30_000)
-    first, second = done.results
+    batch = WriteBatch(machine.backend.look(), 2, Counts())
+    first, second = (execute(plan, batch, bool) for _ in range(2))
 
     assert first.found[0] is not None
     assert first.found[0] is second.found[0]
@@ -419,10 +549,10 @@ def test_a_transaction_that_reads_finds_by_its_plan_what_it_finds_in_the_plain_w
     view = machine.store.look()
     plan = plan_txn(request.SerializeToString())
     assert plan is not None
-    assert not plan.changes
+    assert not plan.is_write
     assert plan.is_serializable == kv_checks.is_serializable(request)
     expected = with_body(finished(read_txn(request, view)), view)
-    assert PlanReplies([view.look_up(plan)], are_txns=True)[0] == expected
+    assert PlanReplies([view.read_plan(plan)], are_txns=True)[0] == expected
 
 
 @given(st.one_of(READS, PLANNED, any_txn()), st.data())
@@ -433,7 +563,7 @@ def test_only_transactions_that_read_are_planned_as_such(
     if raw and data.draw(st.booleans()):
         raw[data.draw(st.integers(0, len(raw) - 1))] = data.draw(st.integers(0, 255))
     plan = plan_txn(bytes(raw))
-    if plan is not None and not plan.changes:
+    if plan is not None and not plan.is_write:
         read = rpc_pb2.TxnRequest.FromString(bytes(raw))
         assert kv_checks.is_read_only(read)
         assert plan.is_serializable == kv_checks.is_serializable(read)

@@ -2,13 +2,12 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvstore.apply.fast.operations import split_puts
 from kvstore.apply.requests import (
     are_plain_puts,
     decode_put,
     plain_range_keys,
+    split_simple_puts,
 )
-from kvstore.mvcc.key_value import decode_key_value, encode_key_value
 from kvstore.rpc.fast.requests import plain_serializable_keys
 from kvstore.wire.pb import rpc_pb2
 
@@ -20,12 +19,7 @@ def plain_put(raw: bytes) -> tuple[bytes, bytes] | None:
     """The key and the value of a put that can be read by hand."""
     if not are_plain_puts([raw]):
         return None
-    ((field, sized_value),) = split_puts([raw])
-    stored = decode_key_value(field + b"\x2a" + sized_value)
-    assert encode_key_value(stored.key, b"", b"", 0, stored.value, 0) == b"".join(
-        (field, b"\x10\x18\x20\x00\x2a", sized_value)
-    )
-    return stored.key, stored.value
+    return split_simple_puts([raw])[0]
 
 
 @given(keys, values)

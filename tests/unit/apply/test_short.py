@@ -7,7 +7,6 @@ from kvstore.apply.command import BatchId, OperationKind, as_user, encode_entry
 from kvstore.apply.fast.short import read_short
 from kvstore.auth import Identity
 from kvstore.base.ids import MemberId
-from kvstore.mvcc.fast.plan import Plan
 from kvstore.wire.pb import rpc_pb2
 from tests.support.entries import batch_of
 
@@ -68,17 +67,3 @@ def test_what_may_take_long_is_not_short(name: str, *, is_of_user: bool) -> None
 def test_an_entry_without_operations_is_short() -> None:
     assert read_short(encode_entry([])) is not None
     assert read_short(entry_of()) is not None
-
-
-def test_known_plans_stand_between_those_that_are_made_for_other_batches() -> None:
-    ids = [BatchId(MemberId(member), 1, 1) for member in (1, 2, 3)]
-    operations: list[tuple[int, bytes]] = [SHORT["a transaction"], SHORT["a put"]] * 2
-    operations[0] = (OperationKind.TXN, txn_of(PUT))
-    known = [Plan([], [], []), Plan([], [], [])]
-
-    read = read_short(encode_entry([batch_of(one, operations) for one in ids]), {ids[1]: known}.get)
-
-    assert read is not None
-    assert read.plans[2:4] == known
-    # The second transaction changes a key twice, and has no plan.
-    assert [plan and plan.longest for plan in read.plans[:2] + read.plans[4:]] == [1, None] * 2

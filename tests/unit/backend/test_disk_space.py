@@ -8,11 +8,10 @@ import pytest
 from kvstore.backend.disk_space import (
     allocate,
     can_allocate,
-    fetch,
     remove_in_steps,
-    usable_memory_bytes,
     write_through,
 )
+from kvstore.backend.prefetch import prefetch, usable_memory_bytes
 from kvstore.base.limits import GIB, MIB
 from tests.support.page_cache import cached_pages
 
@@ -44,9 +43,9 @@ def test_what_was_fetched_is_in_memory() -> None:
         os.fsync(file.fileno())
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         assert cached_pages(file.fileno()).cached < 3 * MIB // PAGE
-        fetch(file.fileno(), 3 * MIB, is_enough=lambda: True)
+        prefetch(file.fileno(), 3 * MIB, is_enough=lambda: True)
         assert cached_pages(file.fileno()).cached < 3 * MIB // PAGE
-        fetch(file.fileno(), 3 * MIB)
+        prefetch(file.fileno(), 3 * MIB)
         assert cached_pages(file.fileno()).cached == 3 * MIB // PAGE
 
 
@@ -56,7 +55,7 @@ def test_of_blocks_that_were_fetched_each_page_changes_alone() -> None:
         if not can_allocate(descriptor):
             pytest.skip("the filesystem cannot allocate blocks")
         allocate(descriptor, 0, MIB, is_longer=True)
-        fetch(descriptor, MIB)
+        prefetch(descriptor, MIB)
         os.pwrite(descriptor, b"x" * (MIB // 4), 0)
         os.fsync(descriptor)
         assert cached_pages(descriptor).unwritten == 0
@@ -69,7 +68,7 @@ def test_a_container_can_use_less_memory_than_its_machine(
 ) -> None:
     machine = os.sysconf("SC_PHYS_PAGES") * PAGE
     limit = tmp_path / "memory.max"
-    monkeypatch.setattr("kvstore.backend.disk_space._CONTAINER_LIMIT", limit)
+    monkeypatch.setattr("kvstore.backend.prefetch._CONTAINER_LIMIT", limit)
     assert usable_memory_bytes() == machine
     for content, usable in (("max\n", machine), (f"{64 * MIB}\n", 64 * MIB)):
         limit.write_text(content)

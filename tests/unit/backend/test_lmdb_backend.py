@@ -245,7 +245,7 @@ def test_a_new_page_comes_into_memory_alone(tmp_path: Path) -> None:
 def test_where_memory_is_short_new_blocks_are_in_it_before_they_are_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvstore.backend.file_space.usable_memory_bytes", lambda: 4 * GIB)
+    monkeypatch.setattr("kvstore.backend.prefetch.usable_memory_bytes", lambda: 4 * GIB)
     backend = filled(tmp_path)
     backend.reserve(32 * MIB, 1)
     backend.reserve(64 * MIB, 1)
@@ -266,9 +266,9 @@ def test_new_blocks_are_read_only_where_memory_is_short(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, memory_bytes: int, *, are_read: bool
 ) -> None:
     read_from: list[int] = []
-    monkeypatch.setattr("kvstore.backend.file_space.usable_memory_bytes", lambda: memory_bytes)
+    monkeypatch.setattr("kvstore.backend.prefetch.usable_memory_bytes", lambda: memory_bytes)
     monkeypatch.setattr(
-        "kvstore.backend.file_space.fetch", lambda *_, start=0: read_from.append(start)
+        "kvstore.backend.prefetch.prefetch", lambda *_, start=0: read_from.append(start)
     )
     backend = filled(tmp_path)
     backend.reserve(32 * MIB, 1)

@@ -7,7 +7,6 @@ from kvstore.backend.schema import Tree
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import MIB
 from kvstore.mvcc.event import Event
-from kvstore.mvcc.fast.plan import DELETE, Plan, Step
 from kvstore.mvcc.key_value import KeyValue
 from kvstore.mvcc.range import RangeQuery
 from kvstore.mvcc.store import Store
@@ -67,7 +66,7 @@ def test_a_put_returns_the_lease_that_its_key_had(keyspace: Keyspace) -> None:
         assert writer.put(b"k", b"", 0) == 7
 
 
-@pytest.mark.parametrize("way", ["delete", "put", "plan"])
+@pytest.mark.parametrize("way", ["delete", "put", "batch"])
 def test_long_values_that_are_replaced_are_read_only_when_a_watcher_asks(way: str) -> None:
     work, value = Work(), bytes(100_000)
     keyspace = Keyspace(counting(MemoryBackend(), work))
@@ -80,9 +79,12 @@ def test_long_values_that_are_replaced_are_read_only_when_a_watcher_asks(way: st
     with keyspace.request() as writer:
         if way == "delete":
             writer.delete_range(EVERYTHING)
-        elif way == "plan":
-            steps = [Step(DELETE, key, wants_previous=False) for key in keys]
-            writer.carry_out([Plan([], steps, [])], bool)
+        elif way == "batch":
+            batch = writer.begin_batch()
+            for key in keys:
+                batch.delete(key)
+            batch.end_request()
+            writer.store_batch(batch)
         else:
             for key in keys:
                 writer.put(key, b"short", 0)

@@ -13,7 +13,7 @@ from kvstore.base.limits import GIB
 
 KEYS = 60_000
 """With their values they fill some 4,000 pages."""
-RATION = 200
+ALLOWANCE = 200
 PUTS_TOGETHER = 10
 
 
@@ -22,7 +22,7 @@ class Filled:
 
     def __init__(self, directory: Path) -> None:
         self.backend = backend = LmdbBackend(directory, quota_bytes=GIB)
-        backend.shared_pages_max = RATION
+        backend.shared_pages_max = ALLOWANCE
         self._rng = Random(1)
         txn = backend.begin_write()
         txn.append_many(Tree.KEYS, [(b"%08d" % number, bytes(250)) for number in range(KEYS)])
@@ -71,7 +71,7 @@ def test_what_a_checkpoint_frees_comes_into_reach_bit_by_bit(filled: Filled) -> 
         filled.put(100)
         in_reach, free = filled.free()
         assert free > 1500
-        assert in_reach < 2 * RATION
+        assert in_reach < 2 * ALLOWANCE
     assert filled.backend.size_bytes == size, "each commit found enough"
 
 

@@ -19,11 +19,11 @@ from kvstore.backend.lmdb_txn import Trees
 
 _PINS_MAX: Final = 256
 """Each takes one of the places for readers that clients cannot have."""
-_LOOKS_PER_RATION: Final = 4
+_RENEWALS_PER_ALLOWANCE: Final = 4
 _SHORT_PAGES_PER_LONG: Final = 100
 
 
-class Rationing:
+class FreelistThrottle:
     """Owns the pins that keep free pages out of the engine's reach."""
 
     def __init__(self, env: "lmdb.Environment", data_file: int) -> None:
@@ -34,20 +34,20 @@ class Rationing:
         self.taken_pages = 0
         """The most pages that writes can have taken since the last `renew`; they add to it."""
 
-    def is_due(self, ration_pages: int) -> bool:
+    def is_due(self, allowance_pages: int) -> bool:
         """Whether so much of the ration may be used up that it is time to `renew` it."""
-        return self.taken_pages * _LOOKS_PER_RATION >= ration_pages
+        return self.taken_pages * _RENEWALS_PER_ALLOWANCE >= allowance_pages
 
-    def renew(self, ration_pages: int, trees: Trees) -> None:
-        """Bring `ration_pages` into reach, and keep the rest back; call it right after a commit."""
+    def renew(self, allowance_pages: int, trees: Trees) -> None:
+        """Make `allowance_pages` reusable and hold back the rest; call it right after a commit."""
         self.taken_pages = 0
         pins = self._pins
         pin = self._env.begin()
         pins.append(pin)
         _, meta = read_last_meta(self._file, pin.id(), self._env.stat()["psize"])
         needed = meta.txn_id
-        if _is_worth_rationing(pin, trees, meta):
-            needed = self._commit_that_fills(ration_pages, meta)
+        if _is_worth_throttling(pin, trees, meta):
+            needed = self._commit_that_fills(allowance_pages, meta)
         while pins and (pins[0].id() <= needed or len(pins) > _PINS_MAX):
             pins.popleft().abort()
 
@@ -56,17 +56,17 @@ class Rationing:
         while self._pins:
             self._pins.pop().abort()
 
-    def _commit_that_fills(self, ration_pages: int, meta: Meta) -> int:
+    def _commit_that_fills(self, allowance_pages: int, meta: Meta) -> int:
         """Return the first commit up to which so many pages were freed, or else the last one."""
         pages = 0
         for freed in free_lists(self._file, meta):
             pages += freed.pages
-            if pages >= ration_pages:
+            if pages >= allowance_pages:
                 return freed.txn_id
         return meta.txn_id
 
 
-def _is_worth_rationing(txn: "lmdb.Transaction[bytes]", trees: Trees, meta: Meta) -> bool:
+def _is_worth_throttling(txn: "lmdb.Transaction[bytes]", trees: Trees, meta: Meta) -> bool:
     """Whether free pages lie apart, and next to nothing needs them in a row.
 
     Long values do, and make the file grow if their ration has none. Even a few of them would do so

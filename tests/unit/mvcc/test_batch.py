@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import Tree
 from kvstore.mvcc.event import Changes
-from kvstore.mvcc.fast.plain_put import PlainPut
-from kvstore.wire.protobuf import bytes_field, encode_varint
+from kvstore.mvcc.fast.batch import WriteBatch
+from kvstore.mvcc.write_txn import KeyspaceWriter
 from tests.support.keyspace import Keyspace, with_previous
 
 KEYS = st.sampled_from([b"a", b"b", b"c", b"d" * 127, b"e" * 128, b"f" * 479])
@@ -22,9 +22,13 @@ EARLIER = st.lists(
 )
 
 
-def plain(puts: list[tuple[bytes, bytes]]) -> list[PlainPut]:
-    """As they stand in a request."""
-    return [(bytes_field(1, key), encode_varint(len(value)) + value) for key, value in puts]
+def put_each(writer: KeyspaceWriter, puts: list[tuple[bytes, bytes]]) -> WriteBatch:
+    batch = writer.begin_batch()
+    for key, value in puts:
+        batch.put(key, value, 0)
+        batch.end_request()
+    writer.store_batch(batch)
+    return batch
 
 
 def keyspace_after(earlier: list[tuple[str, bytes, int]], idle_revisions: int) -> Keyspace:
@@ -52,7 +56,7 @@ def test_puts_in_one_step_leave_the_same_trees_events_and_answers(
     events: list[list[Changes]] = []
     with together.request() as writer:
         first = writer.revision + 1
-        detached = writer.put_each(plain(puts))
+        detached = put_each(writer, puts).lease_changes
         assert writer.revision == first + len(puts) - 1
     events.append(with_previous(writer.changes(together.backend.look())))
     counts = writer.counts
@@ -61,7 +65,7 @@ def test_puts_in_one_step_leave_the_same_trees_events_and_answers(
         revisions = []
         for key, value in puts:
             if lease := writer.put(key, value, 0):
-                expected_detached.append((lease, key))
+                expected_detached.append((key, lease, 0))
             revisions.append(writer.end_request())
     events.append(with_previous(writer.changes(apart.backend.look())))
 
@@ -77,7 +81,7 @@ def test_requests_after_many_puts_go_on_from_the_last_of_them() -> None:
     keyspace = Keyspace(MemoryBackend())
     with keyspace.request() as writer:
         first = writer.revision + 1
-        writer.put_each(plain([(b"a", b"1"), (b"a", b"2")]))
+        put_each(writer, [(b"a", b"1"), (b"a", b"2")])
         previous = writer.get(b"a")
         writer.put(b"a", b"3", 0)
         writer.end_request()

@@ -1,0 +1,196 @@
+"""The batch write path: buffers the puts and deletes of many requests and stores them together.
+
+`KeyspaceWriter.put` and `KeyspaceWriter.delete_range` are the model: a batch stores the same bytes
+and produces the same events. It is faster because it reads and writes the head of each key once,
+appends all records in one call, and builds events only if a watcher needs them.
+
+Keys must be shorter than `CHUNK_BYTES`, and a request may change each key at most once.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from kvstore.backend.backend import Reader, WriteTxn
+from kvstore.backend.schema import KEYS, REVISIONS
+from kvstore.mvcc.counts import Counts
+from kvstore.mvcc.event import Changes, Event, LazyEvent
+from kvstore.mvcc.key_value import encode_key_value, encode_tombstone
+from kvstore.mvcc.layout import (
+    ABRIDGED,
+    HISTORY,
+    HISTORY_BYTES,
+    LIVE,
+    TOMBSTONE,
+    pack_head,
+    pack_history,
+    unpack_head,
+)
+from kvstore.mvcc.long_values import abridged, key_value_of
+from kvstore.mvcc.revision import encode_revision
+from kvstore.wire.protobuf import encode_varint
+
+_EAGER_WRITES_MAX: Final = 16
+"""A revision with more changes than this loads the long values that it replaced on demand."""
+
+
+class KeyState:
+    """The latest version of a key, including the changes buffered in a batch."""
+
+    __slots__ = ("create", "head", "key_value", "lease", "main", "record", "sub", "version")
+
+    def __init__(self, head: bytes | None) -> None:
+        self.head = head
+        """The stored head, from before the batch."""
+        self.main = self.sub = 0
+        """The revision of the latest record, which may be a tombstone."""
+        self.create = self.version = self.lease = 0
+        """All zero if the key is not live."""
+        self.record = b""
+        """The latest record if the batch changed the key, otherwise empty."""
+        self.key_value: bytes | None = None
+        """Cached by `WriteBatch.read`, so that requests that read one long value share it."""
+        if head is not None:
+            _, self.main, self.sub, self.create, self.version, self.lease = unpack_head(head)
+
+
+class ChangeLog:
+    """The changes of a batch, from which watch events are built on demand."""
+
+    __slots__ = ("first", "old_heads", "records", "writes")
+
+    def __init__(self, first: int) -> None:
+        self.first = first
+        """The revision of the first change."""
+        self.writes: list[int] = []
+        """The number of keys that each revision changed."""
+        self.records: list[tuple[bytes, bytes]] = []
+        """The key and the record of each change."""
+        self.old_heads: list[bytes | None] = []
+        """The head of each key before the batch, in the order of the keys' first changes."""
+
+    def changes(self, load: Callable[[int, int], bytes | None], txn: Reader) -> Iterator[Changes]:
+        """Yield the events of each revision.
+
+        Replaced long values are read from `txn`, or later by `load` (see `LazyEvent`).
+        """
+        latest: dict[bytes, bytes | None] = {}
+        heads, start = iter(self.old_heads), 0
+        for index, writes in enumerate(self.writes):
+            events: list[Event | LazyEvent] = []
+            for key, record in self.records[start : start + writes]:
+                is_delete, key_value = record[0] == TOMBSTONE, record[HISTORY_BYTES:]
+                head = None if key in latest else next(heads)
+                if writes > _EAGER_WRITES_MAX and head is not None and head[0] == ABRIDGED:
+                    _kind, main, sub = HISTORY.unpack_from(record)
+                    events.append(LazyEvent(key, key_value, (main, sub), load, is_delete=is_delete))
+                else:
+                    before = latest.get(key) if head is None else key_value_of(txn, head)
+                    events.append(Event(is_delete, key, key_value, before, before is None))
+                latest[key] = None if is_delete else key_value
+            start += writes
+            yield self.first + index, events
+
+
+class WriteBatch:
+    """Buffered changes on top of `txn`, which must not be written before `store`."""
+
+    __slots__ = (
+        "_keys",
+        "_main_varint",
+        "_records",
+        "_sub",
+        "_txn",
+        "counts",
+        "lease_changes",
+        "log",
+        "revision",
+    )
+
+    def __init__(self, txn: Reader, revision: int, counts: Counts) -> None:
+        self.revision = revision
+        """The store's revision after the last ended request."""
+        self.counts = counts
+        self.log = ChangeLog(revision + 1)
+        self.lease_changes: list[tuple[bytes, int, int]] = []
+        """(key, old lease, new lease) for the caller to pass to the lessor; 0 means no lease."""
+        self._txn = txn
+        self._main_varint = encode_varint(revision + 1)
+        self._sub = 0
+        self._keys: dict[bytes, KeyState] = {}
+        self._records: list[tuple[bytes, bytes]] = []
+        """The new items of REVISIONS."""
+
+    def state(self, key: bytes) -> KeyState:
+        """Return the latest version of `key`."""
+        state = self._keys.get(key)
+        if state is None:
+            state = self._keys[key] = KeyState(self._txn.get(KEYS, key))
+        return state
+
+    def read(self, key: bytes) -> bytes | None:
+        """Return the KeyValue of `key`, or None if the key is not live."""
+        state = self.state(key)
+        if state.key_value is None and state.version:
+            record = state.record
+            state.key_value = (
+                record[HISTORY_BYTES:] if record else key_value_of(self._txn, state.head)
+            )
+        return state.key_value
+
+    def put(self, key: bytes, value: bytes, lease: int) -> None:
+        """Set `key`."""
+        state = self.state(key)
+        if not state.version:
+            state.create = self.revision + 1
+        state.version += 1
+        key_value = encode_key_value(
+            key, encode_varint(state.create), self._main_varint, state.version, value, lease
+        )
+        self._append(key, state, LIVE, key_value, lease)
+        self.counts.puts += 1
+        self.counts.put_bytes += len(key) + len(value)
+
+    def delete(self, key: bytes) -> bool:
+        """Delete `key`; return whether it was live."""
+        self.counts.deletes += 1
+        state = self.state(key)
+        if not state.version:
+            return False
+        state.create = state.version = 0
+        self._append(key, state, TOMBSTONE, encode_tombstone(key, self._main_varint), 0)
+        return True
+
+    def end_request(self) -> int:
+        """End a request: its changes become one revision. Return the number of changes."""
+        writes, self._sub = self._sub, 0
+        if writes:
+            self.log.writes.append(writes)
+            self.revision += 1
+            self._main_varint = encode_varint(self.revision + 1)
+        return writes
+
+    def store(self, txn: WriteTxn, head_bytes_max: int) -> None:
+        """Write the records and the new heads; heads longer than `head_bytes_max` are abridged."""
+        assert self._sub == 0, "a request was not ended"
+        heads = []
+        for key, state in self._keys.items():
+            if record := state.record:
+                fields = pack_head(
+                    record[0], state.main, state.sub, state.create, state.version, state.lease
+                )
+                heads.append((key, abridged(fields + record[HISTORY_BYTES:], head_bytes_max)))
+        txn.append_many(REVISIONS, self._records)
+        txn.put_many(KEYS, heads)
+
+    def _append(self, key: bytes, state: KeyState, kind: int, key_value: bytes, lease: int) -> None:
+        if not state.record:
+            self.log.old_heads.append(state.head)
+        if state.lease != lease:
+            self.lease_changes.append((key, state.lease, lease))
+        state.record = record = pack_history(kind, state.main, state.sub) + key_value
+        state.main = main = self.revision + 1
+        state.sub = sub = self._sub
+        state.lease, state.key_value = lease, None
+        self._records.append((encode_revision(main, sub), record))
+        self.log.records.append((key, record))
+        self._sub = sub + 1

@@ -1,0 +1,157 @@
+"""What was read lately is answered from memory, and always as the keyspace has it."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kvstore.backend.backend import Reader
+from kvstore.backend.memory_backend import MemoryBackend
+from kvstore.mvcc.fast import read_cache
+from kvstore.mvcc.fast.read_cache import ReadCache
+from kvstore.mvcc.long_values import live_key_values
+from tests.support.fast_paths import needs_fast_paths
+from tests.support.keyspace import Keyspace
+
+KEYS = [b"a", b"b", b"c", b"long" * 200]
+WAYS = st.sampled_from(["put", "batch", "delete"])
+
+
+def write(keyspace: Keyspace, way: str, key: bytes, value: bytes) -> None:
+    """Write in one of the ways that change a key."""
+    with keyspace.request() as writer:
+        if way == "put" or (way != "delete" and len(key) > 100):
+            writer.put(key, value, 0)
+        elif way == "batch":
+            batch = writer.begin_batch()
+            batch.put(key, value, 0)
+            batch.end_request()
+            writer.store_batch(batch)
+    if way == "delete":
+        keyspace.delete(key)
+
+
+def found_one_by_one(keyspace: Keyspace, keys: list[bytes]) -> list[bytes | None]:
+    """Read keys from the trees alone."""
+    view = keyspace.store.view()
+    found = [view.get(key) for key in keys]
+    view.close()
+    return [None if each is None else each.key_value for each in found]
+
+
+@given(
+    st.lists(
+        st.tuples(
+            WAYS,
+            st.sampled_from(KEYS),
+            st.sampled_from([b"short", b"x" * 5000]),
+            st.lists(st.sampled_from([*KEYS, b"never"]), min_size=1, max_size=6),
+        ),
+        max_size=20,
+    )
+)
+def test_keys_are_read_as_they_are_after_every_kind_of_write(
+    steps: list[tuple[str, bytes, bytes, list[bytes]]],
+) -> None:
+    keyspace = Keyspace(MemoryBackend())
+    for way, key, value, asked in steps:
+        write(keyspace, way, key, value)
+        view = keyspace.store.view()
+        for _ in range(2):
+            assert view.key_values(asked) == found_one_by_one(keyspace, asked)
+        view.close()
+
+
+def test_an_older_view_keeps_its_values() -> None:
+    keyspace = Keyspace(MemoryBackend())
+    keyspace.put(b"k", b"old")
+    old = keyspace.store.view()
+    before = old.key_value(b"k")
+    keyspace.put(b"k", b"new")
+    new = keyspace.store.view()
+    after = new.key_value(b"k")
+    assert before is not None
+    assert after is not None
+    assert (before[-3:], after[-3:]) == (b"old", b"new")
+    assert (old.key_value(b"k"), new.key_value(b"k")) == (before, after)
+
+
+@needs_fast_paths
+def test_a_key_is_looked_up_once() -> None:
+    keyspace = Keyspace(MemoryBackend())
+    keyspace.put(b"k")
+    keyspace.put(b"other")
+    view = keyspace.store.look()
+    first = view.key_value(b"k")
+    assert view.key_value(b"k") is first
+    keyspace.put(b"other")
+    view = keyspace.store.look()
+    assert view.key_value(b"k") is first
+    keyspace.put(b"k")
+    assert keyspace.store.look().key_value(b"k") != first
+
+
+@needs_fast_paths
+@pytest.mark.parametrize("way", ["put", "batch"])
+def test_a_key_that_is_written_stays_known_with_its_new_value(
+    way: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    keyspace = Keyspace(MemoryBackend())
+    keyspace.put(b"k", b"old")
+    assert keyspace.store.look().key_value(b"k")
+    write(keyspace, way, b"k", b"new")
+    stored = found_one_by_one(keyspace, [b"k"])
+    monkeypatch.delattr(read_cache, "live_key_values")
+    assert keyspace.store.look().key_values([b"k"]) == stored
+
+
+@pytest.mark.parametrize(("value_bytes", "known"), [(10, 100), (1800, 49), (100_000, 0)])
+def test_values_that_grow_stay_within_the_bounds(value_bytes: int, known: int) -> None:
+    keyspace = Keyspace(MemoryBackend())
+    keys = [b"%05d" % number for number in range(100)]
+    for key in keys:
+        keyspace.put(key, b"v")
+    cache = ReadCache(keyspace.store.revision, bytes_max=100_000)
+    cache.key_values(keyspace.backend.look(), keys)
+    with keyspace.request() as writer:
+        for key in [*keys, b"never read"]:
+            writer.put(key, b"v" * value_bytes, 0)
+    cache.advance(writer.revision, writer.changed)
+    assert len(cache) == known
+    txn = keyspace.backend.look()
+    assert cache.key_values(txn, keys) == live_key_values(txn, keys)
+
+
+@pytest.mark.parametrize("value_bytes", range(65_515, 65_530))
+def test_a_write_keeps_the_values_that_a_read_would(value_bytes: int) -> None:
+    keyspace, txn = stored([b"k"])
+    written, read = (ReadCache(keyspace.store.revision) for _ in range(2))
+    written.key_values(txn, [b"k"])
+    with keyspace.request() as writer:
+        writer.put(b"k", bytes(value_bytes), 0)
+    written.advance(writer.revision, writer.changed)
+    read.key_values(keyspace.backend.look(), [b"k"])
+    assert len(written) == len(read)
+
+
+def test_memory_is_bounded_and_long_values_are_not_kept() -> None:
+    keyspace = Keyspace(MemoryBackend())
+    keys = [b"%05d" % number for number in range(5000)]
+    for key in keys:
+        keyspace.put(key, b"v" * 100)
+    keyspace.put(b"long", b"v" * 100_000)
+    txn = keyspace.backend.begin_read()
+    cache = ReadCache(keyspace.store.revision, bytes_max=200_000)
+    for key in [*keys, b"long"]:
+        assert cache.key_values(txn, [key]) == live_key_values(txn, [key])
+    assert 300 < len(cache) < 200_000 / 300
+    assert cache.key_values(txn, keys) == live_key_values(txn, keys)
+    assert 300 < len(cache) < 200_000 / 300, "many that are read at once are bounded, too"
+    txn.close()
+
+
+def stored(keys: list[bytes]) -> tuple[Keyspace, Reader]:
+    keyspace = Keyspace(MemoryBackend())
+    with keyspace.request() as writer:
+        for key in keys:
+            writer.put(key, b"v", 0)
+    return keyspace, keyspace.backend.look()
