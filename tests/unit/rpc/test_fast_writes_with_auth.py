@@ -1,0 +1,61 @@
+"""Batched writes carry their caller's identity through the log."""
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+from google.protobuf.message import Message
+
+from kvstore.wire.pb import auth_pb2, rpc_pb2
+from tests.support.hot_path import HotPath
+
+Run = Callable[[Callable[[HotPath], Awaitable[None]]], None]
+
+
+async def call_auth(member: HotPath, method: str, request: Message) -> bytes:
+    (response,) = await member.calls(f"/etcdserverpb.Auth/{method}", [request.SerializeToString()])
+    return response.message
+
+
+async def log_in(member: HotPath) -> str:
+    """Enable authentication; return the token of a user who may only use the key `own`."""
+    own = auth_pb2.Permission(permType=auth_pb2.Permission.READWRITE, key=b"own")
+    await call_auth(member, "RoleAdd", rpc_pb2.AuthRoleAddRequest(name="role"))
+    grant = rpc_pb2.AuthRoleGrantPermissionRequest(name="role", perm=own)
+    await call_auth(member, "RoleGrantPermission", grant)
+    for user, role in (("root", "root"), ("user", "role")):
+        await call_auth(member, "UserAdd", rpc_pb2.AuthUserAddRequest(name=user, password="x"))
+        grant_role = rpc_pb2.AuthUserGrantRoleRequest(user=user, role=role)
+        await call_auth(member, "UserGrantRole", grant_role)
+    await call_auth(member, "AuthEnable", rpc_pb2.AuthEnableRequest())
+    login = rpc_pb2.AuthenticateRequest(name="user", password="x")
+    response = await call_auth(member, "Authenticate", login)
+    return rpc_pb2.AuthenticateResponse.FromString(response).token
+
+
+def write(method: str, key: bytes) -> bytes:
+    put = rpc_pb2.PutRequest(key=key, value=b"v")
+    request = put if method == "Put" else rpc_pb2.TxnRequest(success=[{"request_put": put}])
+    return request.SerializeToString()
+
+
+@pytest.mark.parametrize("method", ["Put", "Txn"])
+def test_each_write_of_a_batch_is_authorized_for_its_caller(run: Run, method: str) -> None:
+    async def test(member: HotPath) -> None:
+        path = f"/etcdserverpb.KV/{method}"
+        token = await log_in(member)
+        member.set_token(token)
+        revision = member.member.keyspace.revision
+        for keys in ([b"own"], [b"other"], [b"own", b"own", b"other", b"own"]):
+            responses = await member.calls(path, [write(method, key) for key in keys])
+            for key, response in zip(keys, responses, strict=True):
+                if key == b"own":
+                    assert response.message
+                else:
+                    assert response.refusal == "etcdserver: permission denied"
+        member.set_token("wrong" + token)
+        responses = await member.calls(path, [write(method, b"own")] * 4)
+
+        assert {response.refusal for response in responses} == {"etcdserver: invalid auth token"}
+        assert member.member.keyspace.revision == revision + 4
+
+    run(test)
