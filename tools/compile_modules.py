@@ -29,7 +29,7 @@ C_FOLDER = f"c-{sysconfig.get_config_var('SOABI')}-mypy-{metadata.version('mypy'
 MODULES = {
     "apply": "alarms command deferred demand meta operations reply requests slicing"
     " state_machine txn",
-    "apply/fast": "operations planning replies short",
+    "apply/fast": "operations planning replies runs short",
     "backend": "budget file_space footprint lmdb_backend lmdb_txn",
     "base": "histogram",
     "lease": "expiry_queue lessor",
@@ -37,7 +37,7 @@ MODULES = {
     "member/loop": "admission agenda announcements applier forwarding proposals"
     " proposed_room proposer publisher reads syncer",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
-    "mvcc/fast": "plain_put plan recent_reads",
+    "mvcc/fast": "batch plan read_cache",
     "raft": "consensus following journal leading messages pre_vote raft read_index state transfer",
     "rpc": "access header kv_checks list_reply pipeline quota step_queue streams txn_overlaps",
     "rpc/fast": "gathered kv requests",

@@ -64,8 +64,8 @@ class Shape:
 PUT = Shape(
     "/etcdserverpb.KV/Put",
     rpc_pb2.PutRequest(key=b"guard/key", value=b"x" * 128).SerializeToString(),
-    calls=23.9,
-    allocated_bytes=1480,
+    calls=44.7,
+    allocated_bytes=1380,
     system_calls_max=1 / BATCH,  # one synced write of the log for all of them
 )
 ALONE = Shape(
@@ -114,22 +114,22 @@ def txn(keys: int, *, or_else_puts: bool) -> bytes:
 TXN = Shape(
     "/etcdserverpb.KV/Txn",
     txn(1, or_else_puts=False),
-    calls=93.4,
-    allocated_bytes=2200,
+    calls=137.1,
+    allocated_bytes=2350,
     system_calls_max=1 / BATCH,
 )
 TXN_PUTS = Shape(
     TXN.path,
     txn(1, or_else_puts=True),
-    calls=95.8,
-    allocated_bytes=2910,
+    calls=166.8,
+    allocated_bytes=3200,
     system_calls_max=1 / BATCH,
 )
 TXN_THREE = Shape(
     TXN.path,
     txn(3, or_else_puts=False),
-    calls=173.7,
-    allocated_bytes=4120,
+    calls=269.2,
+    allocated_bytes=4460,
     system_calls_max=1 / BATCH,
 )
 

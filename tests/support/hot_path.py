@@ -267,6 +267,7 @@ class HotPath:
         self._encoder = hpack.Encoder()
         self._decoder = hpack.Decoder()
         self._blocks: dict[str, bytes] = {}
+        self._metadata: list[tuple[str, str]] = []
         self._failure: BaseException | None = None
 
     async def start(self) -> None:
@@ -281,6 +282,10 @@ class HotPath:
         self.connection.data_received(PREFACE + window + window_update_frame(0, 2**30))
         await self._iterate()
         self.clock.stop()
+
+    def set_token(self, token: str) -> None:
+        """Send this auth token with all later calls."""
+        self._metadata, self._blocks = [("token", token)], {}
 
     def requests(self, path: str, messages: list[bytes]) -> bytes:
         """End the round before; return the bytes of these calls, each on a stream of its own."""
@@ -357,6 +362,7 @@ class HotPath:
             (":authority", "bench"),
             ("content-type", "application/grpc"),
             ("te", "trailers"),
+            *self._metadata,
         ]
         first, then = self._encoder.encode(fields), self._encoder.encode(fields)
         self._blocks = {path: then}  # what was put into the tables has moved the others
