@@ -1,29 +1,33 @@
-"""A Kubernetes API server: stateless, over the store or a real etcd; several may run side by side.
+"""A stateless Kubernetes API server on kvstore or etcd. Several replicas may share one store.
 
-A request passes these files and folders, in this order:
+The layers, from the top; imports only point down (see the contract in pyproject.toml):
 
-    server           listens, and passes each request on
-    endpoints/       reads the request and writes the answer
-    authentication/  finds the user
-    flow_control/    lets it wait if there are too many
-    authorization/   checks what the user may do: RBAC
-    registry/        the verbs, once for all kinds; a kind is a `Resource` (data, in `catalogue`),
-                     and a special one has a `Strategy` of hooks in `registry/strategies`
-    admission/       plugins that change or refuse an object before it is stored
-    storage/         transactions on etcd keys; a cache of all objects, and the watches on them
-    proxy/           requests that kubelets, pods, services and other API servers answer
+    server               wires up the parts, listens, and runs each request through the filters
+    proxy/               requests served by kubelets, pods, services and aggregated API servers
+    endpoints/           HTTP handlers: resources, subresources, watches, reviews, discovery
+    admission/           the admission plugins and their order
+    crd_controller       establishes CRDs and serves their resources
+    bootstrap            creates the objects that every cluster has
+    registry/            the verbs, written once for all kinds, with a `Strategy` for special ones
+    authentication/      identifies the user of a request
+    flow_control/        API Priority and Fairness
+    context              the state shared by all requests
+    authorization/       RBAC
+    admission_interface  `Plugin` and `Attributes`: all that the registry knows of admission
+    conversion_webhooks  converts custom resources between versions
+    serviceaccount/      signs and verifies service account tokens
+    webhook_client       calls webhooks, at endpoints that `service_resolver` finds
+    storage/             transactions on etcd keys, and the watch cache
+    request/             parses a request: path, options, media types, body
 
-`context` is what all of them share. `bootstrap` creates the objects that every cluster has;
-`custom` and `conversions` serve custom resources; `webhook_client` calls webhooks, and
-`service_backends` finds the endpoints of services.
+Invariants:
 
-Invariants
-- An object is JSON under etcd's key layout of kube-apiserver, without its resourceVersion: that is
-  the key's mod_revision. A write is one transaction that compares it.
-- The cache is never ahead of the store, and never skips a revision. For a consistent list, the
-  server asks the store for its revision, waits until the cache has it, and answers from memory.
-- Objects in the cache are shared and never changed; to change one, decode a new copy.
-- A watcher gets each change that it selects once, in order. If it cannot keep up, its watch ends,
-  and it comes back with its last resourceVersion.
-- Errors are `ApiError`s, raised where the reason is known, and written as a Status in one place.
+- An object is stored as JSON in kube-apiserver's key layout. Its resourceVersion is not stored:
+  it is the key's mod_revision. Every write is one transaction that compares that revision.
+- The watch cache is never ahead of the store and never skips a revision. A consistent list reads
+  the store's revision, waits for the cache to reach it, and is then served from memory.
+- Cached objects are shared and immutable. To modify one, decode a new copy.
+- A watcher receives each matching change exactly once, in order. A watcher that cannot keep up
+  is terminated, and the client resumes from its last resourceVersion.
+- Errors are raised as `ApiError` where the cause is known, and rendered as a Status in one place.
 """

@@ -1,6 +1,6 @@
-"""Creates the objects that every cluster has. Existing ones stay as they are.
+"""Creates the objects that every cluster has, and leaves existing ones unchanged.
 
-Only roles and bindings get additions: a newer server may need more than an older one has created.
+Only roles and bindings are reconciled, because a newer server may need additional rules.
 """
 
 import asyncio
@@ -60,7 +60,7 @@ _GROUP_PRIORITIES = {
     "discovery.k8s.io": 16200,
     "flowcontrol.apiserver.k8s.io": 16100,
 }
-"""If several groups have a kind, the one with the highest priority comes first."""
+"""The groupPriorityMinimum of each API group, which orders the groups in discovery."""
 _VERSION_PRIORITIES = {
     ("", "v1"): 1,
     ("flowcontrol.apiserver.k8s.io", "v1"): 21,
@@ -70,15 +70,15 @@ _VERSION_PRIORITY_DEFAULT = 15
 
 
 def namespaces() -> Iterable[JsonObject]:
-    """Return the namespaces, which have to exist before their objects."""
+    """Yield the system namespaces, which must be created before the objects in them."""
     for name in NAMESPACES:
         yield {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
 
 
 def objects(network: IPv4Network, port: int) -> Iterable[JsonObject]:
-    """Return all other objects, in no order.
+    """Yield the ServiceCIDR, the `kubernetes` Service and the system PriorityClasses.
 
-    `network` is the range of services' addresses; the server listens on `port`, or on any if 0.
+    `network` is the service IP range. `port` is the server's port, or 0 if it is not chosen yet.
     """
     yield {
         "apiVersion": "networking.k8s.io/v1",
@@ -114,12 +114,12 @@ def objects(network: IPv4Network, port: int) -> Iterable[JsonObject]:
 
 
 def default_accounts() -> Iterable[JsonObject]:
-    """Return each namespace's account. Older data has namespaces without one."""
+    """Return the default service account of each system namespace; older data may lack them."""
     return map(default_account, NAMESPACES)
 
 
 def default_account(namespace: str) -> JsonObject:
-    """Return the account of pods that name none."""
+    """Return the `default` service account of a namespace."""
     return {
         "apiVersion": "v1",
         "kind": "ServiceAccount",
@@ -128,27 +128,27 @@ def default_account(namespace: str) -> JsonObject:
 
 
 async def ensure(context: ServerContext, wanted: Iterable[JsonObject]) -> None:
-    """Create missing objects, all at once. Several servers may do so at the same time."""
+    """Create the missing objects concurrently. Safe to run on several servers at the same time."""
     async with asyncio.TaskGroup() as tasks:
         for obj in wanted:
             tasks.create_task(_if_admitted(ensure_one(context, obj)))
 
 
 async def _if_admitted(writing: Awaitable[None]) -> None:
-    """Ignore a refusal by admission: people can only repair its cause if the server runs."""
+    """Log and ignore a rejected write: an administrator needs a running server to fix the cause."""
     try:
         await writing
     except ApiError as error:
-        logger.warning("an object of the server's own was refused: %s", error.message)
+        logger.warning("a bootstrap object was rejected: %s", error.message)
 
 
 async def complete(context: ServerContext, wanted: Iterable[JsonObject]) -> None:
-    """Create objects that can wait until the server runs; try again while some are refused."""
+    """Create the objects that startup need not wait for, retrying until all of them exist."""
     missing = list(wanted)
     while missing:
         missing = [obj for obj in missing if not await _is_ensured(context, obj)]
         if missing:
-            logger.warning("objects of the server's own are missing yet: %d", len(missing))
+            logger.warning("%d bootstrap objects are still missing; retrying", len(missing))
             await asyncio.sleep(RETRY_PAUSE_S)
 
 
@@ -176,7 +176,7 @@ async def ensure_one(context: ServerContext, obj: JsonObject) -> None:
 
 
 def _lacking(wanted: JsonObject, live: JsonObject) -> JsonObject:
-    """Return missing rules and subjects, unless an annotation says that they stay away."""
+    """Return the rules and subjects that `live` lacks, unless its autoupdate annotation is off."""
     if string_at(live, "metadata", "annotations", AUTOUPDATE) != "true":
         return {}
     lacking = {
@@ -205,7 +205,7 @@ def _call(context: ServerContext, obj: JsonObject) -> Call:
 
 
 async def advertise(context: ServerContext, host: str, port: int) -> None:
-    """Write the endpoint of the `kubernetes` service: this server, as the last one started."""
+    """Point the `kubernetes` Service at this server. The last server to start wins."""
     head = {"name": "kubernetes", "namespace": "default"}
     endpoints = {
         "apiVersion": "v1",
@@ -230,7 +230,7 @@ async def advertise(context: ServerContext, host: str, port: int) -> None:
 
 
 async def write(context: ServerContext, wanted: Sequence[JsonObject]) -> None:
-    """Create objects, or replace all but their metadata."""
+    """Create the objects, or replace everything but their metadata."""
     await ensure(context, wanted)
     for one in wanted:
         await _if_admitted(_replace(context, one))

@@ -1,4 +1,4 @@
-"""The objects that all requests share: store, cache, clock, random numbers, resources."""
+"""The state shared by all requests: store, cache, clock, RNG and served resources."""
 
 import ssl
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -24,17 +24,17 @@ READ_TIMEOUT_S = 3.0
 
 
 class Resources:
-    """The served resources: built-in ones, and custom ones, which come and go."""
+    """The served resources: the built-in ones, and the custom ones that CRDs add and remove."""
 
     def __init__(self, built_in: Iterable[Resource]) -> None:
         self._built_in = tuple(built_in)
         self._custom: tuple[CustomResource, ...] = ()
         self.remote: Mapping[tuple[str, str], tuple[Resource, ...]] = {}
-        """What other API servers serve, by group and version; only discovery tells of it."""
+        """The resources of aggregated API servers, by group and version; for discovery only."""
         self._by_path: dict[tuple[str, str, str], Resource] = {}
         self._by_prefix: dict[str, list[Resource]] = {}
         self.generation = 0
-        """Counts the changes of the set, so that others know when to update."""
+        """Incremented whenever the set of resources changes, to invalidate derived data."""
         self._index()
 
     def __iter__(self) -> Iterator[Resource]:
@@ -42,14 +42,14 @@ class Resources:
         yield from (resource for resource in self._custom if resource.is_served)
 
     def discovered(self) -> Iterator[Resource]:
-        """Yield everything that clients can ask this server for."""
+        """Yield all resources listed in discovery, including those of aggregated API servers."""
         yield from self
         for place, resources in self.remote.items():
             if not self.has_version(*place):
                 yield from resources
 
     def find(self, group: str, version: str, plural: str) -> Resource | None:
-        """Return a resource by its place in a URL."""
+        """Return the resource with this group, version and plural name."""
         return self._by_path.get((group, version, plural))
 
     def has_version(self, group: str, version: str) -> bool:
@@ -57,7 +57,7 @@ class Resources:
         return any(key[:2] == (group, version) for key in self._by_path)
 
     def by_kind(self, api_version: str, kind: str) -> Resource | None:
-        """Return a resource by the type of its objects."""
+        """Return the resource for an apiVersion and kind."""
         return next((r for r in self if r.api_version == api_version and r.kind == kind), None)
 
     def versions(self, resource: Resource) -> Sequence[Resource]:
@@ -70,7 +70,7 @@ class Resources:
         self._index()
 
     def set_remote(self, remote: Mapping[tuple[str, str], tuple[Resource, ...]]) -> None:
-        """Replace what other API servers serve."""
+        """Replace the resources of aggregated API servers."""
         if remote != self.remote:
             self.remote = remote
             self.generation += 1
@@ -85,7 +85,7 @@ class Resources:
 
 @dataclass(slots=True, kw_only=True)
 class ServerContext:
-    """The shared objects, one of each, for the life of the server."""
+    """The components that all requests share for the lifetime of the server."""
 
     store: Store
     cache: WatchCache
@@ -95,22 +95,21 @@ class ServerContext:
     root: str = "/registry/"
     plugins: list[Plugin] = field(default_factory=list)
     signer: TokenSigner | None = None
-    """Makes the tokens of service accounts, if there is a key for it."""
+    """Signs service account tokens; None if no signing key is configured."""
     rbac: Rbac = field(init=False)
-    """Checks users' rights."""
     converter: Converter = field(init=False)
-    """Converts custom resources by their webhooks."""
+    """Calls the conversion webhooks of custom resources."""
     kubelet_tls: ssl.SSLContext | None = None
-    """The TLS context for kubelets; None: without TLS."""
+    """The TLS context for connecting to kubelets; None means cleartext."""
     service_network: IPv4Network = field(default_factory=lambda: IPv4Network("10.96.0.0/12"))
 
     def __post_init__(self) -> None:
-        """Build the parts that need the others."""
+        """Build the components that depend on the others."""
         self.rbac = Rbac(self.cache, root=self.root)
         self.converter = Converter(WebhookClient(self.find), self.uid)
 
     def find(self, resource: Resource, namespace: str, name: str) -> Entry | None:
-        """Return an object as the cache has it."""
+        """Return an object from the watch cache."""
         return self.cache.get(self.key(resource, namespace, name))
 
     def prefix(self, resource: Resource, namespace: str = "") -> str:
@@ -123,7 +122,7 @@ class ServerContext:
         return f"{self.prefix(resource, namespace if resource.is_namespaced else '')}{name}"
 
     def now(self) -> str:
-        """Return the present time as a timestamp for objects."""
+        """Return the current time as a Kubernetes timestamp."""
         return timestamp(self.clock.unix())
 
     def uid(self) -> str:
@@ -141,7 +140,7 @@ class ServerContext:
         return generated(base, rng)
 
     async def mutate(self, attributes: Attributes) -> None:
-        """Let every plugin change the object; once more if webhooks changed it."""
+        """Run mutating admission, and run it again if a webhook changed the object."""
         for plugin in self.plugins:
             await plugin.mutate(attributes)
         if attributes.left_by_webhooks:
@@ -150,16 +149,16 @@ class ServerContext:
                 await plugin.mutate(attributes)
 
     async def validate(self, attributes: Attributes) -> None:
-        """Let every plugin refuse the request."""
+        """Run validating admission."""
         for plugin in self.plugins:
             await plugin.validate(attributes)
 
     async def admit(self, attributes: Attributes) -> None:
-        """Run all plugins for an action that stores no object."""
+        """Run both admission phases, for a request that stores no object."""
         await self.mutate(attributes)
         await self.validate(attributes)
 
     async def created(self, attributes: Attributes) -> None:
-        """Let every plugin create objects that belong to a new one."""
+        """Let the plugins create the objects that accompany a new object."""
         for plugin in self.plugins:
             await plugin.created(attributes)

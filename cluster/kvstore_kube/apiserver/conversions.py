@@ -1,4 +1,4 @@
-"""Converts custom resources to other versions than the stored one, by their webhooks."""
+"""Converts custom resources between versions by calling their conversion webhooks."""
 
 import asyncio
 from collections import OrderedDict
@@ -14,17 +14,19 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at
 
 TIMEOUT_S = 30.0
 BATCH = 500
-"""Objects in one request to a webhook."""
+"""The maximum number of objects in one ConversionReview."""
 KEPT_BYTES_MAX = 64 * 1024 * 1024
 
 
 _Place = tuple[str, int, str, int]
-"""Key and revision of an object, the version it was converted to, and the generation of the
-definition, since another webhook may convert differently."""
+"""The object's key and revision, the target version, and the CRD's generation.
+
+The generation is included because a different webhook may convert differently.
+"""
 
 
 class Converter:
-    """Calls conversion webhooks, and keeps their results for stored objects for a while."""
+    """Calls conversion webhooks, and caches the results for stored objects."""
 
     def __init__(self, client: WebhookClient, draw_uid: Callable[[], str]) -> None:
         self._client = client
@@ -32,15 +34,15 @@ class Converter:
         self._kept: OrderedDict[_Place, Entry] = OrderedDict()
         self._kept_bytes = 0
         self._turns: dict[str, asyncio.Lock] = {}
-        """Each webhook gets one request at a time: after the wait, the result is mostly known."""
+        """One lock per resource, so that concurrent readers find the first one's results cached."""
 
     async def objects(
         self, resource: CustomResource, objects: Sequence[JsonObject], api_version: str
     ) -> list[JsonObject]:
-        """Return objects in a version of the resource's group.
+        """Convert objects to another version of the resource.
 
         Raises:
-            ApiError: 500, the webhook did not convert them.
+            ApiError: 500, the webhook failed.
         """
         made = list(objects)
         places = [at for at, obj in enumerate(made) if obj["apiVersion"] != api_version]
@@ -54,7 +56,7 @@ class Converter:
         return made
 
     async def entries(self, resource: CustomResource, entries: Sequence[Entry]) -> list[Entry]:
-        """Return stored objects as entries of the version that the resource is served in.
+        """Convert stored objects to the served version of `resource`.
 
         Raises:
             ApiError: see `objects`.

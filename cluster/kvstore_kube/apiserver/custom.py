@@ -1,4 +1,4 @@
-"""Serves custom resources as soon as the names in their definitions are accepted."""
+"""Establishes CRDs, serves their custom resources, and finalizes deleted CRDs."""
 
 import logging
 from functools import cached_property
@@ -25,11 +25,11 @@ logger = logging.getLogger(__name__)
 DEFINITIONS = BY_PLURAL["apiextensions.k8s.io", "v1", "customresourcedefinitions"]
 IDLE_S = 3600.0
 RECHECK_S = 0.5
-"""How often to check a definition that waits for its last objects, or for admission."""
+"""How often to retry a CRD that still has objects to delete, or whose update was rejected."""
 
 
 class _Definition:
-    """A definition as it is stored. To read it and to make its schemas takes long."""
+    """A parsed CRD, cached because decoding it and building its schemas is expensive."""
 
     def __init__(self, entry: Entry) -> None:
         self.entry = entry
@@ -37,12 +37,12 @@ class _Definition:
 
     @cached_property
     def served(self) -> list[CustomResource]:
-        """What it defines, if its names are accepted."""
+        """The resources that the CRD defines; empty until it is established."""
         return custom_resources(self.content) if is_established(self.content) else []
 
 
 class CustomResources:
-    """Follows the definitions in the cache. Several servers may do so at once."""
+    """Reconciles the CRDs in the watch cache. Safe to run on several servers concurrently."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
@@ -50,7 +50,7 @@ class CustomResources:
         self._is_unfinished = False
 
     async def run(self) -> None:
-        """Follow for ever."""
+        """Reconcile on every change until cancelled."""
         cache = self._context.cache
         while True:
             watcher = cache.watch(self._context.prefix(DEFINITIONS), after=None)
@@ -62,7 +62,7 @@ class CustomResources:
                     await self.refresh()
 
     async def refresh(self) -> None:
-        """Serve established definitions, establish new ones, and clean up after deleted ones."""
+        """Serve established CRDs, establish new ones, and finalize deleted ones."""
         self._is_unfinished = False
         definitions = [one.content for one in self._definitions()]
         if any(map(_is_going, definitions)):
@@ -75,8 +75,8 @@ class CustomResources:
                     await self._establish(definition, definitions)
             except ApiError as error:
                 if error.reason in {"NotFound", "Conflict"}:
-                    continue  # somebody else has changed it: the next run sees that
-                logger.warning("a definition waits: %s", error.message)  # admission refuses
+                    continue  # changed concurrently: the next pass sees the change
+                logger.warning("cannot update a CRD: %s", error.message)  # rejected by admission
                 self._is_unfinished = True
         self._serve()
 
@@ -86,7 +86,7 @@ class CustomResources:
         )
 
     def _definitions(self) -> list[_Definition]:
-        """Return all definitions; those that have not changed are the same objects as before."""
+        """Return all CRDs, reusing the parsed form of those that have not changed."""
         before = self._read
         self._read = {}
         for entry in self._context.cache.range(self._context.prefix(DEFINITIONS)):
@@ -111,12 +111,14 @@ class CustomResources:
         await writing.modify(call, change)
 
     async def _clean_up(self, definition: JsonObject) -> None:
-        """Delete the objects of a deleted definition, then remove its finalizer."""
+        """Delete the custom objects of a terminating CRD, then remove its finalizer."""
         if CLEANUP_FINALIZER not in list_at(definition, "metadata", "finalizers"):
             return
         stored = [one for one in custom_resources(definition) if one.is_stored]
         left = False
-        for resource in stored:  # all versions share their objects; this one needs no webhook
+        for (
+            resource
+        ) in stored:  # all versions share their objects; the storage version needs no webhook
             for entry in list(self._context.cache.range(self._context.prefix(resource))):
                 obj = entry.decoded()
                 call = Call(
@@ -130,7 +132,7 @@ class CustomResources:
                 left = left or not is_gone
         if left:
             self._is_unfinished = True
-            return  # some have finalizers: `run` checks again until they are gone
+            return  # some have finalizers: `run` retries until they are gone
 
         async def change(live: JsonObject) -> JsonObject:
             kept = [

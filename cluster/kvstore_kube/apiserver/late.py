@@ -1,11 +1,9 @@
-"""Delays the import of libraries that only some requests need.
+"""Lazy imports of libraries that only some requests need, to shorten the server's startup.
 
-    if TYPE_CHECKING:
-        import yaml
-    else:
-        yaml = Late("yaml")
-
-They would take a tenth of the server's start, for which every test of an operator waits.
+if TYPE_CHECKING:
+    import yaml
+else:
+    yaml = LazyModule("yaml")
 """
 
 from importlib import import_module
@@ -18,6 +16,6 @@ class Late:
         self._name = name
 
     def __getattr__(self, attribute: str) -> object:
-        """Import the module, and keep the attribute for the next time."""
+        """Import the module, and cache the attribute."""
         found = vars(self)[attribute] = getattr(import_module(self._name), attribute)
         return found

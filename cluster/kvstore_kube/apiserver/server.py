@@ -1,4 +1,4 @@
-"""Builds all parts of the server, listens, and passes each request to its handler."""
+"""Wires up the API server, listens, and dispatches each request to its handler."""
 
 import asyncio
 import logging
@@ -68,7 +68,7 @@ SHUTDOWN_S = 2.0
 
 
 class ApiServer:
-    """One API server, while `running`."""
+    """An API server, which serves inside the `running` context."""
 
     def __init__(
         self, config: Config, *, clock: Clock | None = None, entropy: Entropy | None = None
@@ -168,7 +168,7 @@ class ApiServer:
             try:
                 yield
             finally:
-                self.context.cache.end_watchers()  # or the next line would wait
+                self.context.cache.end_watchers()  # otherwise cleanup would wait for open watches
                 await runner.cleanup()
                 following.cancel()
                 following_custom.cancel()
@@ -206,7 +206,7 @@ class ApiServer:
         return response
 
     async def _answer(self, request: web.BaseRequest, flow: dict[str, str]) -> web.StreamResponse:
-        """Return the answer; put headers with the request's schema and level into `flow`."""
+        """Run the filters and the handler; add the flow control headers to `flow`."""
         info = RequestInfo(verb="", path="")
         try:
             info = read(request.method, request.rel_url.raw_path, request.query)
@@ -268,14 +268,14 @@ class ApiServer:
     async def _answer_of_another(
         self, request: web.BaseRequest, info: RequestInfo, user: User
     ) -> web.StreamResponse:
-        """Let another API server answer for what this one does not serve."""
+        """Proxy the request to an aggregated API server, or return 404 if none serves it."""
         service = self._aggregation.service_for(info)
         if service is None:
             return not_found_text()
         return await self._aggregation.serve(request, user, service)
 
     def _user(self, request: web.BaseRequest) -> User:
-        """Return the user.
+        """Authenticate the request and apply impersonation.
 
         Raises:
             ApiError: 401, 403.
@@ -286,7 +286,7 @@ class ApiServer:
 
 
 def _store_error(info: RequestInfo, failure: RpcError) -> ApiError:
-    """Return the client's error for a failure of the store."""
+    """Translate a storage error into an API error."""
     if isinstance(failure, TooManyRequests):
         return too_many_requests(failure.message)
     if isinstance(failure, OutcomeUnknown):

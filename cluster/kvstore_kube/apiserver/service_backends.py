@@ -1,4 +1,4 @@
-"""Finds the endpoints of services: this process cannot use the services' own addresses."""
+"""Resolves a service to one of its endpoints, since this process cannot reach cluster IPs."""
 
 import socket
 from collections.abc import Callable
@@ -17,20 +17,20 @@ _SERVICES = BY_PLURAL["", "v1", "services"]
 
 
 class NoBackend(Exception):
-    """A service leads nowhere."""
+    """A service does not exist, lacks the port, or has no ready endpoint."""
 
     def __init__(self, message: str, *, reason: str, condition: str) -> None:
         super().__init__(message)
         self.reason = reason
         self.condition = condition
-        """What an APIService's condition says of it, under `reason`."""
+        """The message for an APIService's Available condition."""
 
 
 def backend(find: Find, namespace: str, name: str, port: int) -> tuple[str, int]:
-    """Return address and port of a ready endpoint of a service's port.
+    """Return the address and port of a ready endpoint for a service port.
 
     Raises:
-        NoBackend: there is none.
+        NoBackend: there is no such endpoint.
     """
     service = find(_SERVICES, namespace, name)
     shown = f'service/{name} in "{namespace}"'
@@ -76,4 +76,4 @@ class OneAddress(AbstractResolver):
         return [found]
 
     async def close(self) -> None:
-        """Do nothing."""
+        """Do nothing: the resolver holds no resources."""

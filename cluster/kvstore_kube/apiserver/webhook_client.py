@@ -27,12 +27,12 @@ class WebhookClient:
     async def post(
         self, client: JsonObject, body: bytes, *, timeout_s: float, tells_timeout: bool = False
     ) -> bytes:
-        """Post `body` to the webhook of a `clientConfig`; return its answer.
+        """POST `body` to the webhook of a `clientConfig`, and return the response body.
 
-        With `tells_timeout`, the URL includes the timeout.
+        `sends_timeout` adds the timeout to the URL's query.
 
         Raises:
-            CallFailed: it was not reached, did not answer in time, or not with 200.
+            CallFailed: the webhook is unreachable, timed out, or did not respond with 200.
         """
         try:
             url = url_of(client)
@@ -83,9 +83,9 @@ class WebhookClient:
 
 
 def url_of(client: JsonObject) -> URL:
-    """Return the URL of a webhook; for a service, its host is the service's name.
+    """Return the URL of a webhook; for a service, the host is the service's DNS name.
 
-    Double slashes are removed, as in Go's clients: webhooks would answer with a redirect.
+    Double slashes are removed, as in client-go, because webhooks would respond with a redirect.
     """
     if string_at(client, "url"):
         url = URL(string_at(client, "url"))
@@ -103,7 +103,7 @@ def _port(service: JsonObject) -> int:
 
 
 def _context(bundle: str) -> ssl.SSLContext:
-    """Return the TLS context for a webhook: with its own CA bundle, or the machine's."""
+    """Return the TLS context for a webhook: its CA bundle, or else the system's trust store."""
     return client_context(pem=base64.b64decode(bundle) if bundle else None)
 
 
@@ -112,5 +112,5 @@ async def _bounded(response: aiohttp.ClientResponse) -> bytes:
     async for chunk in response.content.iter_chunked(64 * 1024):
         body += chunk
         if len(body) > ANSWER_BYTES_MAX:
-            raise CallFailed(f"its answer is longer than {ANSWER_BYTES_MAX} bytes")
+            raise CallFailed(f"the response is longer than {ANSWER_BYTES_MAX} bytes")
     return body

@@ -1,4 +1,11 @@
-"""`kvstore kube`: kubeconfigs, the API server as a process, the history of objects.
+"""The `kvstore kube` commands, registered in the entry-point group `kvstore.commands`.
 
-Found by the entry-point group `kvstore.commands`. Flags in, printing out; no logic.
+kube               the command group, which imports each command lazily
+apiserver          the API server; `kube_apiserver` runs it with upstream's flags, for envtest
+controller_manager, scheduler, kubelet, proxy, dns    the other components
+component, logs    what the components share: kubeconfig, signals, leader election, logging
+nodes              supervises the components of a local cluster
+assets             writes the envtest binaries
+kubeconfigs        prints or merges a local cluster's kubeconfig
+history            `history` and `diff`, which read past revisions with `object_history`
 """

@@ -24,50 +24,100 @@ _count = click.IntRange(min=0)
 
 @click.command(epilog="Example: `kvstore kube apiserver --endpoints 127.0.0.1:2379 --insecure`")
 @click.option(
-    "--endpoints", default="127.0.0.1:2379", show_default=True, help="The store's members."
+    "--endpoints",
+    default="127.0.0.1:2379",
+    show_default=True,
+    help="Comma-separated kvstore or etcd endpoints.",
 )
-@click.option("--host", default="127.0.0.1", show_default=True, help="Where to listen.")
-@click.option("--port", default=6443, show_default=True, help="0: a free one.")
-@click.option("--etcd-prefix", default="/registry", show_default=True, help="What keys begin with.")
-@click.option("--etcd-cafile", type=_file, help="Who vouches for the store's members.")
-@click.option("--etcd-certfile", type=_file, help="Who we are to the store.")
-@click.option("--etcd-keyfile", type=_file, help="The key of that certificate.")
-@click.option("--tls-cert-file", type=_file, help="The server's certificate.")
-@click.option("--tls-private-key-file", type=_file, help="The key of that certificate.")
-@click.option("--client-ca-file", type=_file, help="Whose certificates make users.")
-@click.option("--service-account-key-file", type=_file, help="The key that signs tokens.")
+@click.option("--host", default="127.0.0.1", show_default=True, help="Address to listen on.")
+@click.option(
+    "--port", default=6443, show_default=True, help="Port to listen on; 0 picks a free port."
+)
+@click.option(
+    "--etcd-prefix", default="/registry", show_default=True, help="Prefix of all keys in etcd."
+)
+@click.option(
+    "--etcd-cafile", type=_file, help="CA bundle that verifies etcd's server certificates."
+)
+@click.option("--etcd-certfile", type=_file, help="Client certificate for connecting to etcd.")
+@click.option("--etcd-keyfile", type=_file, help="Private key for --etcd-certfile.")
+@click.option("--tls-cert-file", type=_file, help="Server certificate for HTTPS.")
+@click.option("--tls-private-key-file", type=_file, help="Private key for --tls-cert-file.")
+@click.option(
+    "--client-ca-file",
+    type=_file,
+    help="CA bundle that verifies client certificates; the CN is the user name.",
+)
+@click.option(
+    "--service-account-key-file", type=_file, help="Private key that signs service account tokens."
+)
 @click.option(
     "--service-account-issuer",
     multiple=True,
     default=(ISSUER,),
     show_default=True,
-    help="Who issues tokens; those of further ones are believed.",
+    help="Issuer of service account tokens. If repeated, the first issues and all are accepted.",
 )
-@click.option("--service-account-jwks-uri", default="", help="Where others find the issuer's keys.")
-@click.option("--token-auth-file", type=_file, help='CSV of tokens: token,user,uid,"groups".')
-@click.option("--kubelet-certificate-authority", type=_file, help="Who vouches for kubelets.")
-@click.option("--kubelet-client-certificate", type=_file, help="Who we are to kubelets.")
-@click.option("--kubelet-client-key", type=_file, help="The key of that certificate.")
-@click.option("--proxy-client-cert-file", type=_file, help="Who we are to other API servers.")
-@click.option("--proxy-client-key-file", type=_file, help="The key of that certificate.")
-@click.option("--requestheader-client-ca-file", type=_file, help="Who vouches for it.")
-@click.option("--service-cluster-ip-range", default="10.96.0.0/12", show_default=True)
+@click.option(
+    "--service-account-jwks-uri",
+    default="",
+    help="JWKS URL to publish in the OIDC discovery document.",
+)
+@click.option(
+    "--token-auth-file", type=_file, help='CSV file of static tokens: token,user,uid,"groups".'
+)
+@click.option(
+    "--kubelet-certificate-authority",
+    type=_file,
+    help="CA bundle that verifies kubelet certificates.",
+)
+@click.option(
+    "--kubelet-client-certificate",
+    type=_file,
+    help="Client certificate for connecting to kubelets.",
+)
+@click.option(
+    "--kubelet-client-key", type=_file, help="Private key for --kubelet-client-certificate."
+)
+@click.option(
+    "--proxy-client-cert-file",
+    type=_file,
+    help="Front-proxy client certificate for connecting to aggregated API servers.",
+)
+@click.option(
+    "--proxy-client-key-file", type=_file, help="Private key for --proxy-client-cert-file."
+)
+@click.option(
+    "--requestheader-client-ca-file",
+    type=_file,
+    help="CA bundle that verifies the front proxy's client certificate.",
+)
+@click.option(
+    "--service-cluster-ip-range",
+    default="10.96.0.0/12",
+    show_default=True,
+    help="IPv4 CIDR from which services get their cluster IPs.",
+)
 @click.option(
     "--max-requests-inflight",
     type=_count,
     default=400,
     show_default=True,
-    help="Requests at once, which priority levels divide between them.",
+    help="Concurrency limit, shared by the API Priority and Fairness levels.",
 )
 @click.option(
     "--max-mutating-requests-inflight",
     type=_count,
     default=200,
     show_default=True,
-    help="So many more; with 0 for both there is no limit.",
+    help="Added to --max-requests-inflight. If both are 0, there is no limit.",
 )
-@click.option("--insecure", is_flag=True, help="No TLS; everybody may do everything.")
-def apiserver(  # noqa: PLR0913  a flag each
+@click.option(
+    "--insecure",
+    is_flag=True,
+    help="Disable authentication and authorization, and allow serving without TLS.",
+)
+def apiserver(  # noqa: PLR0913  # one parameter per flag
     *,
     endpoints: str,
     host: str,
@@ -94,12 +144,12 @@ def apiserver(  # noqa: PLR0913  a flag each
     max_mutating_requests_inflight: int,
     insecure: bool,
 ) -> None:
-    """Serve the Kubernetes API from the store, until SIGINT or SIGTERM.
+    """Run the Kubernetes API server until SIGINT or SIGTERM.
 
-    Prints `ready: URL` when it serves.
+    Prints `ready: URL` once it accepts requests.
     """
     if (tls_cert_file is None) != (tls_private_key_file is None):
-        raise click.UsageError("--tls-cert-file and --tls-private-key-file go together")
+        raise click.UsageError("--tls-cert-file and --tls-private-key-file must be used together")
     tls = None
     if tls_cert_file is not None and tls_private_key_file is not None:
         tls = TlsFiles(
@@ -150,8 +200,8 @@ def serve(config: Config) -> None:
     """Serve until SIGINT or SIGTERM.
 
     Raises:
-        click.UsageError: something is wrong with the configuration or with the keys it names.
-        click.ClickException: the port is taken, or a file cannot be used.
+        click.UsageError: the configuration or one of its keys is invalid.
+        click.ClickException: the port is in use, or a file cannot be read.
     """
     if problems := [*config.problems(), *_unusable_keys(config)]:
         raise click.UsageError("\n".join(problems))
@@ -185,7 +235,7 @@ def _unusable_keys(config: Config) -> Iterator[str]:
     for path, read in readers:
         try:
             read(path.read_bytes())
-        except (OSError, ValueError, TypeError) as error:  # TypeError: it has a pass phrase
+        except (OSError, ValueError, TypeError) as error:  # TypeError: the key is encrypted
             yield f"{path}: {error}"
 
 
@@ -201,7 +251,7 @@ async def _serve(config: Config) -> None:
             _collect_garbage_seldom()
             await asyncio.Event().wait()
 
-    # The start waits for the store, perhaps for long. A signal cancels it at any moment.
+    # Startup may wait indefinitely for the store, so a signal must be able to cancel it.
     async with asyncio.TaskGroup() as tasks:
         serving = tasks.create_task(serve())
         loop = asyncio.get_running_loop()
@@ -211,10 +261,10 @@ async def _serve(config: Config) -> None:
 
 @contextmanager
 def _quick_imports() -> Iterator[None]:
-    """Skip two useless things in the block that would take a quarter of the time of imports.
+    """Speed up the imports in the block by skipping work that is of no use.
 
-    One is garbage collection: modules make no garbage. The other is aiohttp's default TLS contexts,
-    for which it reads the system's authorities. The API server makes its own contexts.
+    Garbage collection is paused, since imports create little garbage. The system's CA bundle is
+    hidden from aiohttp's default TLS contexts, which the API server does not use.
     """
     before = os.environ.get(_AUTHORITIES)
     os.environ[_AUTHORITIES] = os.devnull
@@ -234,5 +284,5 @@ def _collect_garbage_seldom() -> None:
     gc.set_threshold(_YOUNG_OBJECTS, _GENERATIONS_RATIO, _GENERATIONS_RATIO)
 
 
-if __name__ == "__main__":  # launchers start it so: it loads no other commands
+if __name__ == "__main__":  # launchers run this module directly, which loads no other commands
     apiserver()

@@ -1,4 +1,4 @@
-"""The command `kvstore kube assets`: programs for tests that would download Kubernetes' own."""
+"""`kvstore kube assets`: replacements for the binaries that envtest would download."""
 
 from pathlib import Path
 
@@ -12,18 +12,19 @@ from kvstore_kube.launcher import envtest_programs
     "--dir",
     "directory",
     type=click.Path(file_okay=False, path_type=Path),
-    help="Write the programs here; by default, into the user's cache.",
+    help="Directory to write to. Default: under the user's cache directory.",
 )
 def assets(directory: Path | None) -> None:
-    """Print a folder with etcd, kube-apiserver and kubectl, for envtest.
+    """Write etcd, kube-apiserver and kubectl for envtest, and print their directory.
 
-    Two of them are kvstore; kubectl is the one that is installed.
+    The etcd and kube-apiserver scripts run kvstore. The kubectl script runs the kubectl on your
+    PATH.
     """
     folder = (directory or envtest_programs.default_folder()).absolute()
     try:
         envtest_programs.write(folder)
     except OSError as error:
         raise click.ClickException(
-            f"{error.filename or folder}: {error.strerror}; name another folder with --dir"
+            f"{error.filename or folder}: {error.strerror}; choose another directory with --dir"
         ) from error
     click.echo(folder)

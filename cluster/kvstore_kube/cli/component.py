@@ -1,4 +1,4 @@
-"""Functions that the commands of all components share: connect, run, and stop in order."""
+"""Shared by the component commands: connecting, leader election and graceful shutdown."""
 
 import asyncio
 import signal
@@ -23,17 +23,17 @@ kubeconfig_option = click.option(
     "--kubeconfig",
     type=file_option,
     envvar="KUBECONFIG",
-    help="Where the API server is and who we are to it; in a pod, its service account will do.",
+    help="Path to a kubeconfig. Default: $KUBECONFIG, or in a pod, its service account.",
 )
 
 Work = Callable[[Environment, SharedInformers], Awaitable[None]]
 
 
 def connection(kubeconfig: Path | None) -> Connection:
-    """Return where the API server is.
+    """Return the API server's address and credentials.
 
     Raises:
-        click.ClickException: no kubeconfig or service account says it.
+        click.ClickException: there is no usable kubeconfig or in-cluster service account.
     """
     try:
         return from_kubeconfig(kubeconfig) if kubeconfig is not None else from_pod()
@@ -49,7 +49,7 @@ def run_component(
     fields: dict[str, str] | None = None,
     host: str = "",
 ) -> None:
-    """Do `work` until SIGINT or SIGTERM; losing the leadership ends the process with 1."""
+    """Run `work` until SIGINT or SIGTERM. Exit with status 1 if leadership is lost."""
     log_to_standard_error()
     is_lost = False
     try:
@@ -82,7 +82,7 @@ async def _ended(work: Awaitable[None]) -> None:
 async def while_leading(
     environment: Environment, lease: str, work: Callable[[], Awaitable[None]], *, elects: bool
 ) -> None:
-    """Do `work` while the lease is held, or at once if there is to be no election."""
+    """Run `work` while holding the lease, or immediately if leader election is off."""
     if not elects:
         await work()
         return
@@ -93,7 +93,7 @@ async def while_leading(
 
 
 async def with_informers(informers: SharedInformers, work: Callable[[], Awaitable[None]]) -> None:
-    """Do `work` beside running informers, once they are filled."""
+    """Start the informers, and run `work` once they have synced."""
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(informers.run())
         await informers.synced()

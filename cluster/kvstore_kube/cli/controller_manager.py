@@ -31,21 +31,30 @@ from kvstore_kube.informer.informers import SharedInformers
     "--controllers",
     default="*",
     show_default=True,
-    help="Which: names with commas between; `*` is all, `-name` all but that one.",
+    help="Comma-separated controllers to run: `*` enables all, `-name` disables one.",
 )
 @click.option(
     "--hostpath-provisioner-directory",
     type=click.Path(file_okay=False, path_type=Path),
-    help="Make volumes of provisioner kubernetes.io/host-path here; by default nobody does.",
+    help="Directory for kubernetes.io/host-path volumes. Without it, none are provisioned.",
 )
 @click.option(
     "--cluster-signing-cert-file",
     type=file_option,
-    help="The authority that signs approved certificate requests; by default nobody does.",
+    help="CA certificate for signing approved CSRs. Without it, none are signed.",
 )
-@click.option("--cluster-signing-key-file", type=file_option, help="Its key.")
-@click.option("--leader-elect/--no-leader-elect", default=True, show_default=True)
-def controller_manager(  # noqa: PLR0913  a flag each
+@click.option(
+    "--cluster-signing-key-file",
+    type=file_option,
+    help="Private key for --cluster-signing-cert-file.",
+)
+@click.option(
+    "--leader-elect/--no-leader-elect",
+    default=True,
+    show_default=True,
+    help="Run only while holding the leader lease.",
+)
+def controller_manager(  # noqa: PLR0913  # one parameter per flag
     *,
     kubeconfig: Path | None,
     controllers: str,
@@ -54,7 +63,7 @@ def controller_manager(  # noqa: PLR0913  a flag each
     cluster_signing_key_file: Path | None,
     leader_elect: bool,
 ) -> None:
-    """Bring what is to what should be, for every kind of object that asks for it."""
+    """Run the built-in controllers, which reconcile actual state with desired state."""
     try:
         names = selected(controllers)
     except UnknownControllers as error:
@@ -88,7 +97,7 @@ def _authority(certificate: Path | None, key: Path | None) -> CertificateAuthori
         return None
     if certificate is None or key is None:
         raise click.UsageError(
-            "--cluster-signing-cert-file and --cluster-signing-key-file go together"
+            "--cluster-signing-cert-file and --cluster-signing-key-file must be used together"
         )
     try:
         return CertificateAuthority(certificate.read_bytes(), key.read_bytes())

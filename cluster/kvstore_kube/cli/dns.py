@@ -1,4 +1,4 @@
-"""`kvstore kube dns`: answers for the names of services."""
+"""`kvstore kube dns`: the cluster DNS server."""
 
 import asyncio
 from pathlib import Path
@@ -17,20 +17,30 @@ from kvstore_kube.kubelet.sandbox.dns import RESOLV_CONF, read
 
 @click.command(epilog="Example: `kvstore kube dns --address 127.0.0.53 --port 10053`")
 @kubeconfig_option
-@click.option("--address", default="127.0.0.1", show_default=True)
-@click.option("--port", default=53, show_default=True, help="Below 1024 it needs privileges.")
-@click.option("--cluster-domain", default="cluster.local", show_default=True)
+@click.option("--address", default="127.0.0.1", show_default=True, help="Address to listen on.")
+@click.option(
+    "--port",
+    default=53,
+    show_default=True,
+    help="Port to listen on; ports below 1024 need privileges.",
+)
+@click.option(
+    "--cluster-domain",
+    default="cluster.local",
+    show_default=True,
+    help="DNS domain of the cluster.",
+)
 @click.option(
     "--resolv-conf",
     type=click.Path(dir_okay=False, path_type=Path),
     default=Path(RESOLV_CONF),
     show_default=True,
-    help="Names the servers that are asked about all other names.",
+    help="File that lists the upstream name servers for all other names.",
 )
 def dns(
     *, kubeconfig: Path | None, address: str, port: int, cluster_domain: str, resolv_conf: Path
 ) -> None:
-    """Answer for NAME.NAMESPACE.svc and what is below it, over UDP and TCP."""
+    """Run the cluster DNS server, which resolves NAME.NAMESPACE.svc over UDP and TCP."""
     machine = read(resolv_conf.read_text() if resolv_conf.exists() else "")
     others = [Upstream(server) for server in machine.servers if server != address]
     domain = f"{cluster_domain.rstrip('.')}."
@@ -41,7 +51,7 @@ def dns(
         made: list[Zone] = []
 
         def zone() -> Zone:
-            """Return the zone, made anew at the first question after a change."""
+            """Return the zone, rebuilding it on the first query after a change."""
             if not made:
                 made.append(zone_of(services.all(), slices.all(), domain))
             return made[0]

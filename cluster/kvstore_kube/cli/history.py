@@ -1,8 +1,7 @@
-"""`kvstore kube history` and `diff`: the versions of an object, revision by revision.
+"""Reads the past versions of an object from the store, for `kvstore kube history` and `diff`.
 
-Kubernetes itself cannot show them: its store is compacted within minutes, and closed to users. Here
-a watch of the store that begins in the past returns all versions that are not compacted, and
-deletions.
+The Kubernetes API does not expose them. A watch on the store that starts at a past revision returns
+every version and deletion that has not been compacted.
 """
 
 import asyncio
@@ -29,18 +28,18 @@ class UnknownResource(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """An object as one revision left it; `obj` is None where that deleted it."""
+    """An object as of one revision; `obj` is None if that revision deleted it."""
 
     revision: int
     obj: JsonObject | None
 
 
 def read(endpoints: str, tls: Tls | None, resource: str, namespace: str, name: str) -> list[Moment]:
-    """Return the versions of an object, newest first, as far back as the store has them.
+    """Return the uncompacted versions of an object, newest first.
 
     Raises:
         UnknownResource: there is no resource with this name.
-        RpcError: the store does not answer.
+        RpcError: the store is unreachable.
     """
 
     async def work() -> list[Moment]:
@@ -52,13 +51,13 @@ def read(endpoints: str, tls: Tls | None, resource: str, namespace: str, name: s
 
 
 async def key_of(store: Store, resource: str, namespace: str, name: str) -> str:
-    """Return the key of an object, by any name that kubectl takes for its resource.
+    """Return the key of an object; `resource` is any name that kubectl accepts.
 
-    A custom resource is named by PLURAL.GROUP. Its definition, which may be deleted by now, says
-    whether its objects have namespaces.
+    A custom resource is named PLURAL.GROUP. Its scope is read from its CRD, which may have been
+    deleted since.
 
     Raises:
-        UnknownResource: there is none.
+        UnknownResource: there is no such resource.
     """
     found = next((one for one in BUILT_IN if resource.lower() in _names(one)), None)
     if found is not None:
@@ -80,7 +79,7 @@ def _names(resource: Resource) -> set[str]:
 
 
 async def moments(store: Store, key: str) -> list[Moment]:
-    """Return the values of a key, newest first, as far back as the store has them."""
+    """Return the uncompacted values of a key, newest first."""
     first = 0
     while True:
         try:
@@ -90,10 +89,10 @@ async def moments(store: Store, key: str) -> list[Moment]:
 
 
 async def _since(store: Store, key: str, first: int) -> list[Moment]:
-    """Return a key's value at a revision (0: before all), and all later ones.
+    """Return a key's value at revision `first` (0: the beginning), and all later values.
 
     Raises:
-        Compacted: this revision is compacted.
+        Compacted: that revision is compacted.
     """
     found = []
     if first and (held := await store.get(key, revision=first)) is not None:
@@ -104,7 +103,7 @@ async def _since(store: Store, key: str, first: int) -> list[Moment]:
         try:
             async for batch in watch.batches():
                 for event in batch.events:
-                    if event.kv.key == key.encode():  # and no longer key that begins so
+                    if event.kv.key == key.encode():  # the prefix watch also matches longer keys
                         obj = None if event.is_delete else decode(event.kv.value)
                         found.append(Moment(event.kv.mod_revision, obj))
                 if batch.revision >= last:
@@ -115,14 +114,14 @@ async def _since(store: Store, key: str, first: int) -> list[Moment]:
 
 
 async def _ask(watch: StoreWatch) -> None:
-    """Keep asking for the watch's progress: the store answers once it has sent everything."""
+    """Keep requesting progress, which the store reports once it has sent all past events."""
     while True:
         watch.request_progress()
         await asyncio.sleep(PROGRESS_PAUSE_S)
 
 
 def difference(older: Moment, newer: Moment) -> str:
-    """Return what changed between two moments, as a unified diff of their YAML."""
+    """Return a unified diff of two versions as YAML."""
     return "".join(
         difflib.unified_diff(
             _lines(older), _lines(newer), f"revision {older.revision}", f"revision {newer.revision}"

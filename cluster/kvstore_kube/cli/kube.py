@@ -9,27 +9,30 @@ from kvstore.local import extras
 COMMANDS = {
     "apiserver": (
         "kvstore_kube.cli.apiserver:apiserver",
-        "Serve the Kubernetes API from the store.",
+        "Run the Kubernetes API server.",
     ),
-    "assets": ("kvstore_kube.cli.assets:assets", "Print a folder of programs for envtest."),
+    "assets": ("kvstore_kube.cli.assets:assets", "Write envtest binaries; print their directory."),
     "controller-manager": (
         "kvstore_kube.cli.controller_manager:controller_manager",
-        "Bring what is to what should be.",
+        "Run the built-in controllers.",
     ),
-    "diff": ("kvstore_kube.cli.looking_back:diff", "Show what a write of an object changed."),
-    "dns": ("kvstore_kube.cli.dns:dns", "Answer for the names of services."),
+    "diff": ("kvstore_kube.cli.looking_back:diff", "Diff an object against its previous revision."),
+    "dns": ("kvstore_kube.cli.dns:dns", "Run the cluster DNS server."),
     "history": ("kvstore_kube.cli.looking_back:history", "List the revisions of an object."),
     "kubeconfig": (
         "kvstore_kube.cli.kubeconfigs:kubeconfig",
         "Print or merge a cluster's kubeconfig.",
     ),
-    "kubelet": ("kvstore_kube.cli.kubelet:kubelet", "Run pods as processes of this machine."),
+    "kubelet": ("kvstore_kube.cli.kubelet:kubelet", "Run a node whose pods are local processes."),
     "nodes": (
         "kvstore_kube.cli.nodes:run_nodes",
         "Run the control plane and nodes on this machine.",
     ),
-    "proxy": ("kvstore_kube.cli.proxy:proxy", "Make the addresses of services work on a node."),
-    "scheduler": ("kvstore_kube.cli.scheduler:scheduler", "Give each pod a node."),
+    "proxy": ("kvstore_kube.cli.proxy:proxy", "Run a node's service proxy (kube-proxy)."),
+    "scheduler": (
+        "kvstore_kube.cli.scheduler:scheduler",
+        "Run the scheduler, which assigns pods to nodes.",
+    ),
 }
 
 
@@ -39,10 +42,10 @@ class _Commands(click.Group):
         return sorted({*super().list_commands(ctx), *COMMANDS})
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Import the command.
+        """Import a command.
 
         Raises:
-            click.ClickException: packages are missing that it needs.
+            click.ClickException: the `kube` extra is not installed.
         """
         if cmd_name not in COMMANDS:
             return super().get_command(ctx, cmd_name)
@@ -63,4 +66,4 @@ class _Commands(click.Group):
 
 @click.group(cls=_Commands)
 def kube() -> None:
-    """Use the cluster as Kubernetes does."""
+    """Run and inspect a Kubernetes control plane backed by kvstore."""

@@ -1,7 +1,7 @@
-"""Serves the Kubernetes API by kube-apiserver's own command line.
+"""A stand-in for the kube-apiserver binary: our API server with upstream's command line.
 
-`kvstore kube assets` puts it in a folder, as a program that envtest starts instead of the real one.
-Those folders name this module: it keeps its place.
+`kvstore kube assets` writes a script that envtest starts instead of the real binary. Existing
+scripts refer to this module by name, so it must not be moved.
 """
 
 import sys
@@ -31,70 +31,160 @@ _switch: dict[str, Any] = {"is_flag": False, "flag_value": "true", "type": click
 
 
 @click.command(
-    epilog="Every other flag of kube-apiserver 1.33 is taken, too, but has no effect.",
+    epilog="All other flags of kube-apiserver 1.33 are accepted and ignored.",
     context_settings={"token_normalize_func": lambda name: name.replace("_", "-")},
 )
-@click.option("--etcd-servers", multiple=True, required=True, help="The store's members.")
-@click.option("--etcd-prefix", default="/registry", show_default=True, help="What keys begin with.")
-@click.option("--etcd-cafile", type=_file, help="Vouches for the store's members.")
-@click.option("--etcd-certfile", type=_file, help="Our certificate for the store.")
-@click.option("--etcd-keyfile", type=_file, help="The key of that certificate.")
+@click.option(
+    "--etcd-servers",
+    multiple=True,
+    required=True,
+    help="Comma-separated kvstore or etcd endpoints.",
+)
+@click.option(
+    "--etcd-prefix", default="/registry", show_default=True, help="Prefix of all keys in etcd."
+)
+@click.option(
+    "--etcd-cafile", type=_file, help="CA bundle that verifies etcd's server certificates."
+)
+@click.option("--etcd-certfile", type=_file, help="Client certificate for connecting to etcd.")
+@click.option("--etcd-keyfile", type=_file, help="Private key for --etcd-certfile.")
 @click.option(
     "--bind-address",
     default="127.0.0.1",
     show_default=True,
-    help="Where to listen; kube-apiserver's default is every address of the machine.",
+    help="Address to listen on. (Upstream defaults to all interfaces.)",
 )
-@click.option("--secure-port", type=click.IntRange(1, 65535), default=6443, show_default=True)
-@click.option("--advertise-address", help="Where the service `kubernetes` leads.")
+@click.option(
+    "--secure-port",
+    type=click.IntRange(1, 65535),
+    default=6443,
+    show_default=True,
+    help="HTTPS port.",
+)
+@click.option(
+    "--advertise-address",
+    help="Endpoint address of the `kubernetes` Service. Default: --bind-address.",
+)
 @click.option(
     "--cert-dir",
     type=click.Path(file_okay=False, path_type=Path),
     default=Path("/var/run/kubernetes"),
     show_default=True,
-    help="Has apiserver.crt and apiserver.key; they are made if they are missing.",
+    help="Directory for apiserver.crt and apiserver.key, which are generated if missing.",
 )
-@click.option("--tls-cert-file", type=_file, help="The server's certificate, if it is elsewhere.")
-@click.option("--tls-private-key-file", type=_file, help="The key of that certificate.")
-@click.option("--client-ca-file", type=_file, help="Vouches for the certificates of users.")
-@click.option("--token-auth-file", type=_file, help='CSV of tokens: token,user,uid,"groups".')
-@click.option("--anonymous-auth", default=True, help="Serve clients that show nothing.", **_switch)
+@click.option("--tls-cert-file", type=_file, help="Server certificate; overrides --cert-dir.")
+@click.option("--tls-private-key-file", type=_file, help="Private key for --tls-cert-file.")
+@click.option(
+    "--client-ca-file",
+    type=_file,
+    help="CA bundle that verifies client certificates; the CN is the user name.",
+)
+@click.option(
+    "--token-auth-file", type=_file, help='CSV file of static tokens: token,user,uid,"groups".'
+)
+@click.option(
+    "--anonymous-auth",
+    default=True,
+    help="Accept requests without credentials as system:anonymous.",
+    **_switch,
+)
 @click.option(
     "--authorization-mode",
     multiple=True,
     default=("RBAC",),
     show_default=True,
-    help="RBAC, Node (which is the role `system:node`) or AlwaysAllow.",
+    help="RBAC, AlwaysAllow, or Node (implemented by the `system:node` role).",
 )
-@click.option("--service-account-issuer", multiple=True, default=(ISSUER,), show_default=True)
-@click.option("--service-account-signing-key-file", type=_file, help="Signs tokens.")
+@click.option(
+    "--service-account-issuer",
+    multiple=True,
+    default=(ISSUER,),
+    show_default=True,
+    help="Issuer of service account tokens. If repeated, the first issues and all are accepted.",
+)
+@click.option(
+    "--service-account-signing-key-file",
+    type=_file,
+    help="Private key that signs service account tokens.",
+)
 @click.option(
     "--service-account-key-file",
     type=_file,
     multiple=True,
-    help="Tokens of these keys or certificates are believed.",
+    help="Keys or certificates that verify service account tokens. Repeatable.",
 )
-@click.option("--service-account-jwks-uri", default="", help="Where others find the issuer's keys.")
-@click.option("--service-cluster-ip-range", default="10.0.0.0/24", show_default=True)
-@click.option("--enable-admission-plugins", multiple=True, help="What is not built here stays off.")
-@click.option("--disable-admission-plugins", multiple=True, help="Names with commas between.")
-@click.option("--kubelet-certificate-authority", type=_file, help="Vouches for kubelets.")
-@click.option("--kubelet-client-certificate", type=_file, help="Our certificate for kubelets.")
-@click.option("--kubelet-client-key", type=_file, help="The key of that certificate.")
-@click.option("--proxy-client-cert-file", type=_file, help="Our certificate for API servers.")
-@click.option("--proxy-client-key-file", type=_file, help="The key of that certificate.")
-@click.option("--requestheader-client-ca-file", type=_file, help="Vouches for that certificate.")
-@click.option("--requestheader-allowed-names", multiple=True, help="Names that it may have.")
-@click.option("--max-requests-inflight", type=click.IntRange(min=0), default=400, show_default=True)
 @click.option(
-    "--max-mutating-requests-inflight", type=click.IntRange(min=0), default=200, show_default=True
+    "--service-account-jwks-uri",
+    default="",
+    help="JWKS URL to publish in the OIDC discovery document.",
+)
+@click.option(
+    "--service-cluster-ip-range",
+    default="10.0.0.0/24",
+    show_default=True,
+    help="IPv4 CIDR from which services get their cluster IPs.",
+)
+@click.option(
+    "--enable-admission-plugins",
+    multiple=True,
+    help="Comma-separated admission plugins to enable; unimplemented ones are ignored.",
+)
+@click.option(
+    "--disable-admission-plugins",
+    multiple=True,
+    help="Comma-separated admission plugins to disable.",
+)
+@click.option(
+    "--kubelet-certificate-authority",
+    type=_file,
+    help="CA bundle that verifies kubelet certificates.",
+)
+@click.option(
+    "--kubelet-client-certificate",
+    type=_file,
+    help="Client certificate for connecting to kubelets.",
+)
+@click.option(
+    "--kubelet-client-key", type=_file, help="Private key for --kubelet-client-certificate."
+)
+@click.option(
+    "--proxy-client-cert-file",
+    type=_file,
+    help="Front-proxy client certificate for connecting to aggregated API servers.",
+)
+@click.option(
+    "--proxy-client-key-file", type=_file, help="Private key for --proxy-client-cert-file."
+)
+@click.option(
+    "--requestheader-client-ca-file",
+    type=_file,
+    help="CA bundle that verifies the front proxy's client certificate.",
+)
+@click.option(
+    "--requestheader-allowed-names",
+    multiple=True,
+    help="Common names allowed in the front proxy's client certificate.",
+)
+@click.option(
+    "--max-requests-inflight",
+    type=click.IntRange(min=0),
+    default=400,
+    show_default=True,
+    help="Concurrency limit, shared by the API Priority and Fairness levels.",
+)
+@click.option(
+    "--max-mutating-requests-inflight",
+    type=click.IntRange(min=0),
+    default=200,
+    show_default=True,
+    help="Added to --max-requests-inflight. If both are 0, there is no limit.",
 )
 @click.version_option(VERSION, message="Kubernetes %(version)s")
 @click.option("-v", "--v", is_flag=False, flag_value="0", hidden=True)
 def kube_apiserver(**flags: Any) -> None:
-    """Serve the Kubernetes API from the store, until SIGINT or SIGTERM."""
+    """Run kvstore's Kubernetes API server with kube-apiserver's flags, until SIGINT or SIGTERM."""
     if unused := list(_without_effect(flags)):
-        click.echo(f"without effect here: {' '.join(unused)}", err=True)
+        click.echo(f"ignoring unsupported flags: {' '.join(unused)}", err=True)
     serve(_config(flags))
 
 
@@ -105,7 +195,7 @@ for _name in WITHOUT_EFFECT:
 
 
 def main() -> None:
-    """Run the program; it reports mistakes as kube-apiserver does."""
+    """Run the command, reporting usage errors in kube-apiserver's format."""
     try:
         sys.exit(kube_apiserver.main(prog_name="kube-apiserver", standalone_mode=False))
     except click.NoSuchOption as error:
@@ -130,12 +220,12 @@ def _config(flags: Mapping[str, Any]) -> Config:
     """Return the configuration that the flags describe.
 
     Raises:
-        click.UsageError: they contradict each other, or need something that is missing here.
+        click.UsageError: the flags conflict, or require an unsupported feature.
     """
     modes = _listed(flags["authorization_mode"])
     if others := [mode for mode in modes if mode not in _MODES]:
         raise click.UsageError(
-            f"--authorization-mode: {', '.join(others)} is not served here; "
+            f"--authorization-mode: {', '.join(others)} is not supported; "
             f"use {' or '.join(sorted(_MODES))}"
         )
     for flag in ("enable_admission_plugins", "disable_admission_plugins"):
@@ -188,16 +278,16 @@ def _config(flags: Mapping[str, Any]) -> Config:
 
 
 def _advertised_host(flags: Mapping[str, Any]) -> str:
-    """Return an address at which clients reach us; 0.0.0.0 is none."""
+    """Return the address to advertise to clients; a wildcard address becomes loopback."""
     host = flags["advertise_address"] or flags["bind_address"]
     return "127.0.0.1" if host in ("0.0.0.0", "::") else str(host)  # noqa: S104 - nothing listens
 
 
 def _serving_files(flags: Mapping[str, Any]) -> TlsFiles:
-    """Return the server's certificate; without one, make a self-signed one."""
+    """Return the serving certificate; generate a self-signed one if none is given."""
     certificate, key = flags["tls_cert_file"], flags["tls_private_key_file"]
     if (certificate is None) != (key is None):
-        raise click.UsageError("--tls-cert-file and --tls-private-key-file go together")
+        raise click.UsageError("--tls-cert-file and --tls-private-key-file must be used together")
     if certificate is None:
         stem: Path = flags["cert_dir"] / CERTIFICATE_STEM
         certificate, key = stem.with_suffix(".crt"), stem.with_suffix(".key")
@@ -217,7 +307,7 @@ def _make_certificate(stem: Path, hosts: Sequence[str]) -> None:
 
 
 def _listed(values: Iterable[str]) -> list[str]:
-    """Return the names of a flag that may be repeated, and may hold several with commas between."""
+    """Return the values of a flag that may be repeated and comma-separated."""
     return [name for value in values for name in value.split(",") if name]
 
 

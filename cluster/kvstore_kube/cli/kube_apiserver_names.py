@@ -1,4 +1,4 @@
-"""Lists names that the command line of kube-apiserver 1.33 knows: admission plugins, and flags."""
+"""The admission plugin and flag names that kube-apiserver 1.33 accepts."""
 
 
 def _names(text: str) -> frozenset[str]:
@@ -68,4 +68,4 @@ WITHOUT_EFFECT = _names("""
     tls-cipher-suites tls-min-version tls-sni-cert-key tracing-config-file vmodule watch-cache
     watch-cache-sizes
 """)
-"""Flags that are accepted, and have no effect here."""
+"""Flags that are accepted but ignored."""

@@ -1,4 +1,4 @@
-"""The command `kvstore kube kubeconfig`: where it is, and into which file it goes."""
+"""`kvstore kube kubeconfig`: prints a local cluster's kubeconfig, or merges it into the user's."""
 
 from pathlib import Path
 
@@ -21,13 +21,15 @@ DIRECTORY_DEFAULT = Path(".kvstore") / "local"
     show_default=True,
     help="The directory of the local cluster.",
 )
-@click.option("--merge", is_flag=True, help="Add it to your own kubeconfig, and make it current.")
-@click.option("--remove", is_flag=True, help="Take it out of your own kubeconfig.")
+@click.option(
+    "--merge", is_flag=True, help="Add the cluster to your kubeconfig and switch to its context."
+)
+@click.option("--remove", is_flag=True, help="Remove the cluster from your kubeconfig.")
 def kubeconfig(directory: Path, *, merge: bool, remove: bool) -> None:
-    """Print the kubeconfig of a local cluster, or change your own."""
+    """Print a local cluster's kubeconfig, or merge it into your own."""
     path = kubeconfig_of(directory.resolve())
     if not path.exists():
-        raise click.ClickException(f"{path} is not there; `kvstore local up --kube` makes it")
+        raise click.ClickException(f"{path} does not exist; `kvstore local up --kube` creates it")
     if not merge and not remove:
         click.echo(path.read_text(), nl=False)
         return
@@ -41,13 +43,13 @@ def _change_own(cluster: Document, path: Path, *, is_removed: bool) -> None:
     own_path = default_path()
     if own_path.resolve() == path.resolve():
         raise click.ClickException(
-            f"KUBECONFIG names the cluster's own file, {path}; `unset KUBECONFIG`, and try again"
+            f"KUBECONFIG points to the cluster's own file, {path}; `unset KUBECONFIG` and retry"
         )
     own = OwnKubeconfig.open(own_path)
     if not is_removed:
         name = own.add(cluster)
         own.save()
-        click.echo(f"{own_path} has {name}, and it is the current context")
+        click.echo(f"added {name} to {own_path} as the current context")
     elif (removed := own.remove(cluster)) is not None:
         own.save()
         click.echo(f"removed {removed} from {own_path}")

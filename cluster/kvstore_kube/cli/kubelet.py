@@ -1,4 +1,4 @@
-"""`kvstore kube kubelet`: a node, whose containers are processes of this machine."""
+"""`kvstore kube kubelet`: a node whose containers are local processes."""
 
 import asyncio
 import socket
@@ -32,40 +32,63 @@ from kvstore_kube.kubelet.server.server import KubeletServer, ServingFiles
 
 @click.command(epilog="Example: `kvstore kube kubelet --node-name n1 --root-dir /tmp/n1`")
 @kubeconfig_option
-@click.option("--node-name", default=socket.gethostname, help="Default: this machine's name.")
-@click.option("--root-dir", type=click.Path(file_okay=False, path_type=Path), required=True)
+@click.option(
+    "--node-name", default=socket.gethostname, help="Name of the node. Default: the hostname."
+)
+@click.option(
+    "--root-dir",
+    type=click.Path(file_okay=False, path_type=Path),
+    required=True,
+    help="Directory for the kubelet's state, pod volumes and logs.",
+)
 @click.option(
     "--pod-manifest-path",
     type=click.Path(file_okay=False, path_type=Path),
     default=None,
-    help="Directory of static pods, which run whoever deletes them. Default: ROOT_DIR/manifests.",
+    help="Directory of static pod manifests. Default: ROOT_DIR/manifests.",
 )
 @click.option(
     "--cgroup-root",
     default="/",
     show_default=True,
-    help="Where containers get control groups (v2) of their own, if they may.",
+    help="Parent cgroup (v2) for containers, used if it is writable.",
 )
-@click.option("--images-dir", type=click.Path(file_okay=False, path_type=Path), default=None)
-@click.option("--address", default="127.20.1.1", show_default=True, help="The node's own.")
-@click.option("--port", default=10250, show_default=True, help="Where logs and exec are served.")
+@click.option(
+    "--images-dir",
+    type=click.Path(file_okay=False, path_type=Path),
+    default=None,
+    help="Directory of images. Default: ROOT_DIR/images.",
+)
+@click.option("--address", default="127.20.1.1", show_default=True, help="IP address of the node.")
+@click.option(
+    "--port", default=10250, show_default=True, help="Port of the kubelet API (logs, exec)."
+)
 @click.option(
     "--pod-cidr",
     default="127.20.1.0/24",
     show_default=True,
-    help="Addresses for pods: on one machine without privileges, of the loopback range.",
+    help="CIDR for pod IPs. Without privileges, it must be within 127.0.0.0/8.",
 )
 @click.option(
     "--pod-networks",
     is_flag=True,
-    help="Give each pod a network namespace; its address is then of no loopback.",
+    help="Give each pod its own network namespace. Requires a non-loopback --pod-cidr.",
 )
-@click.option("--cluster-dns", default="", help="The DNS server of pods; it needs privileges.")
-@click.option("--cluster-domain", default="cluster.local", show_default=True)
-@click.option("--tls-cert-file", type=file_option, help="The certificate of its server.")
-@click.option("--tls-private-key-file", type=file_option, help="The key of that certificate.")
-@click.option("--client-ca-file", type=file_option, help="Whose certificates get in.")
-def kubelet(  # noqa: PLR0913 - a flag each
+@click.option(
+    "--cluster-dns", default="", help="IP address of the DNS server for pods. Needs privileges."
+)
+@click.option(
+    "--cluster-domain",
+    default="cluster.local",
+    show_default=True,
+    help="DNS domain of the cluster.",
+)
+@click.option("--tls-cert-file", type=file_option, help="Server certificate for the kubelet API.")
+@click.option("--tls-private-key-file", type=file_option, help="Private key for --tls-cert-file.")
+@click.option(
+    "--client-ca-file", type=file_option, help="CA bundle that verifies client certificates."
+)
+def kubelet(  # noqa: PLR0913  # one parameter per flag
     *,
     kubeconfig: Path | None,
     node_name: str,
@@ -83,10 +106,10 @@ def kubelet(  # noqa: PLR0913 - a flag each
     tls_private_key_file: Path | None,
     client_ca_file: Path | None,
 ) -> None:
-    """Run the pods that are bound to this node as processes of this machine.
+    """Run a kubelet, which runs the pods bound to its node as local processes.
 
-    Which program stands behind an image name: see docs/control_plane.md. A container listens at its
-    pod's own address, which is in the variable that it asks for by `fieldRef: status.podIP`.
+    See docs/control_plane.md for how image names map to executables. A container should listen on
+    its pod's IP, which it can get in an environment variable with `fieldRef: status.podIP`.
     """
     files = None
     if (
@@ -96,7 +119,9 @@ def kubelet(  # noqa: PLR0913 - a flag each
     ):
         files = ServingFiles(tls_cert_file, tls_private_key_file, client_ca_file)
     elif (tls_cert_file, tls_private_key_file, client_ca_file) != (None, None, None):
-        raise click.UsageError("the server's certificate, key and client CA go together")
+        raise click.UsageError(
+            "--tls-cert-file, --tls-private-key-file and --client-ca-file must be used together"
+        )
     root_dir.mkdir(parents=True, exist_ok=True)
     config = NodeConfig(
         name=node_name,

@@ -18,14 +18,14 @@ class LineWithFields(logging.Formatter):
 
 
 def log_to_standard_error() -> None:
-    """Log all of this process from `info` on."""
+    """Send this process's log records of level INFO and above to stderr."""
     handler = logging.StreamHandler()
     handler.setFormatter(LineWithFields())
     logging.basicConfig(level=logging.INFO, handlers=[handler])
 
 
 def _quoted(value: str) -> str:
-    """Return a value as one word, so that users' text cannot begin a new line in the log."""
+    """Quote and escape a value if necessary, so that user input cannot forge log lines."""
     if value and value.isprintable() and not any(character in value for character in ' "='):
         return value
     escaped = value.encode("unicode_escape").decode("ascii").replace('"', r"\"")

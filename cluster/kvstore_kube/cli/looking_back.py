@@ -1,4 +1,4 @@
-"""The commands `history` and `diff` of `kvstore kube`."""
+"""`kvstore kube history` and `kvstore kube diff`."""
 
 from collections.abc import Callable
 from functools import wraps
@@ -16,22 +16,26 @@ _file = click.Path(exists=True, dir_okay=False, path_type=Path)
 _PARAMETERS = (
     click.argument("resource"),
     click.argument("name"),
-    click.option("-n", "--namespace", default="default", show_default=True),
+    click.option(
+        "-n", "--namespace", default="default", show_default=True, help="Namespace of the object."
+    ),
     click.option(
         "--endpoints",
-        help="The store's members; default: as kvstorectl finds them, with their certificates.",
+        help="Comma-separated kvstore endpoints. Default: kvstorectl's endpoints and TLS settings.",
     ),
-    click.option("--cacert", type=_file, help="Who vouches for the store's members."),
-    click.option("--cert", type=_file, help="Who we are to the store."),
-    click.option("--key", type=_file, help="The key of that certificate."),
+    click.option(
+        "--cacert", type=_file, help="CA bundle that verifies the store's server certificates."
+    ),
+    click.option("--cert", type=_file, help="Client certificate for connecting to the store."),
+    click.option("--key", type=_file, help="Private key for --cert."),
 )
 
 
 def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the arguments that name an object, and call the command with its versions instead."""
+    """Add the arguments that identify an object, and pass its versions to the command."""
 
     @wraps(command)
-    def run(  # noqa: PLR0913  a flag each
+    def run(  # noqa: PLR0913  # one parameter per flag
         *,
         resource: str,
         name: str,
@@ -43,7 +47,7 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
         **own: int | None,
     ) -> None:
         if (cert is None) != (key is None):
-            raise click.UsageError("--cert and --key go together")
+            raise click.UsageError("--cert and --key must be used together")
         flags = {"endpoints": endpoints, "cacert": cacert, "cert": cert, "key": key}
         try:
             found = settings_from({flag: str(value) for flag, value in flags.items() if value})
@@ -60,12 +64,12 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
             moments = past.read(",".join(found.endpoints), tls, resource, namespace, name)
         except past.UnknownResource:
             raise click.ClickException(
-                f"no resource is called {resource}; a custom one is PLURAL.GROUP"
+                f"unknown resource {resource}; name a custom resource as PLURAL.GROUP"
             ) from None
         except RpcError as error:
-            raise click.ClickException(f"the store does not answer: {error}") from error
+            raise click.ClickException(f"cannot read from the store: {error}") from error
         if not moments:
-            raise click.ClickException(f"the store remembers no {resource} {name}")
+            raise click.ClickException(f"no history found for {resource} {name}")
         command(moments, **own)
 
     for parameter in reversed(_PARAMETERS):
@@ -80,10 +84,10 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
     type=click.IntRange(min=1),
     default=50,
     show_default=True,
-    help="How many revisions, at most.",
+    help="Maximum number of revisions to list.",
 )
 def history(moments: list[past.Moment], *, limit: int) -> None:
-    """List the revisions of an object, newest first, with who wrote last."""
+    """List an object's revisions, newest first, with the field manager that wrote last."""
     for moment in moments[:limit]:
         if moment.obj is None:
             click.echo(f"{moment.revision}\tdeleted")
@@ -97,12 +101,14 @@ def history(moments: list[past.Moment], *, limit: int) -> None:
 
 @click.command(epilog="Example: `kvstore kube diff deployment web`")
 @_of_an_object
-@click.option("--revision", type=int, help="The newer one; default: the last.")
+@click.option(
+    "--revision", type=int, help="Revision to compare with its predecessor. Default: the latest."
+)
 def diff(moments: list[past.Moment], *, revision: int | None) -> None:
-    """Show what the last write of an object changed, or the one at a revision."""
+    """Diff an object against its previous revision."""
     if revision is not None:
         moments = [one for one in moments if one.revision <= revision]
     if not moments:
-        raise click.ClickException("there is no such revision, or it is forgotten")
+        raise click.ClickException("the revision does not exist or has been compacted")
     older = moments[1] if len(moments) > 1 else past.Moment(0, None)
     click.echo(past.difference(older, moments[0]), nl=False)

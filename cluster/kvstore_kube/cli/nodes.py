@@ -28,17 +28,30 @@ _POLL_S = 0.2
     "--directory",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
     required=True,
+    help="Directory with the cluster's certificates and kubeconfigs.",
 )
-@click.option("--base-port", type=int, required=True, help="Of the store: it tells addresses.")
-@click.option("--nodes", "count", type=int, default=1, show_default=True)
-@click.option("--network", type=click.Choice([str(one) for one in Network]), default="loopback")
-@click.option("--without", multiple=True, help="A component that somebody else runs: `scheduler`.")
+@click.option(
+    "--base-port",
+    type=int,
+    required=True,
+    help="Base port of the store, which determines the IP ranges.",
+)
+@click.option("--nodes", "count", type=int, default=1, show_default=True, help="Number of nodes.")
+@click.option(
+    "--network",
+    type=click.Choice([str(one) for one in Network]),
+    default="loopback",
+    help="Pod networking: loopback addresses, or one network namespace per pod.",
+)
+@click.option(
+    "--without", multiple=True, help="Do not start this component, e.g. `scheduler`. Repeatable."
+)
 def run_nodes(
     *, directory: Path, base_port: int, count: int, network: str, without: tuple[str, ...]
 ) -> None:
-    """Run controllers, scheduler, and a kubelet and a proxy for each node.
+    """Run the controllers, scheduler and DNS server, plus a kubelet and proxy for each node.
 
-    Prints `ready: ` and the names of the nodes when all are ready. Ends all containers at the end.
+    Prints `ready: ` and the node names once all nodes are ready. Stops all containers on exit.
     """
     addresses = Addresses(base_port, Network(network))
     programs = nodes.programs(directory, addresses, count)
@@ -57,7 +70,7 @@ def run_nodes(
             finally:
                 _end_containers(directory, addresses, count)
     except CannotSetUp as error:
-        raise click.ClickException(f"pods cannot have networks of their own: {error}") from error
+        raise click.ClickException(f"cannot set up pod networks: {error}") from error
 
 
 def _announce(directory: Path, count: int, stopping: threading.Event) -> None:
@@ -101,6 +114,6 @@ async def _ensure_storage_class(api: HttpApi) -> None:
 
 
 def _end_containers(directory: Path, addresses: Addresses, count: int) -> None:
-    """End the containers: kubelets leave them running, but the cluster ends."""
+    """Stop all containers, which would otherwise outlive their kubelets."""
     for node in addresses.nodes(count):
         ProcessRuntime(nodes.node_directory(directory, node.name)).end_all()

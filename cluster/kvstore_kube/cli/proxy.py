@@ -1,4 +1,4 @@
-"""`kvstore kube proxy`: makes the addresses of services work on one node."""
+"""`kvstore kube proxy`: the service proxy of one node."""
 
 import logging
 import socket
@@ -19,25 +19,30 @@ logger = logging.getLogger(__name__)
 
 @click.command(epilog="Example: `kvstore kube proxy --node-name n1 --node-address 127.20.1.1`")
 @kubeconfig_option
-@click.option("--node-name", default=socket.gethostname, help="Default: this machine's name.")
 @click.option(
-    "--node-address", multiple=True, default=["127.0.0.1"], help="Where node ports are opened."
+    "--node-name", default=socket.gethostname, help="Name of the node. Default: the hostname."
+)
+@click.option(
+    "--node-address",
+    multiple=True,
+    default=["127.0.0.1"],
+    help="Address on which node ports listen. Repeatable.",
 )
 @click.option(
     "--proxy-mode",
     type=click.Choice(["auto", "nftables", "userspace"]),
     default="auto",
     show_default=True,
-    help="Who carries connections: the kernel, sockets of this process, or the first that may.",
+    help="How to forward traffic; `auto` uses nftables if available, else userspace.",
 )
 def proxy(
     *, kubeconfig: Path | None, node_name: str, node_address: tuple[str, ...], proxy_mode: str
 ) -> None:
-    """Lead connections to services to their endpoints.
+    """Run a node's service proxy, which routes service traffic to endpoints.
 
-    With nftables the kernel rewrites their destinations; that needs `nft` and the right to change
-    the network (CAP_NET_ADMIN). Without, sockets of this process listen on the services' addresses,
-    which are of the loopback range then.
+    In nftables mode, the kernel rewrites destination addresses; this requires `nft` and
+    CAP_NET_ADMIN. In userspace mode, this process listens on the cluster IPs, which must be
+    loopback addresses.
     """
 
     async def work(environment: Environment, informers: SharedInformers) -> None:
@@ -54,16 +59,16 @@ def proxy(
 
 
 async def _plane(mode: str, environment: Environment, *, table: str) -> DataPlane:
-    """Return the data plane of a mode.
+    """Return the data plane for a proxy mode.
 
     Raises:
-        click.ClickException: nftables were asked for, and cannot be used here.
+        click.ClickException: nftables mode was requested but is unavailable.
     """
     reason = "" if mode == "userspace" else await nftables.why_not()
     if mode == "nftables" and reason:
         raise click.ClickException(f"nftables cannot be used here: {reason}")
     if mode == "userspace" or reason:
-        logger.info("sockets carry connections%s", f", not nftables: {reason}" if reason else "")
+        logger.info("using userspace mode%s", f" (no nftables: {reason})" if reason else "")
         return Relay(environment.clock, environment.entropy)
-    logger.info("nftables carry connections, by the table %s", table)
+    logger.info("using nftables mode, table %s", table)
     return NfTables(table)

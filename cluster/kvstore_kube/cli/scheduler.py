@@ -1,4 +1,4 @@
-"""`kvstore kube scheduler`: gives each pod a node."""
+"""`kvstore kube scheduler`: assigns pods to nodes."""
 
 from pathlib import Path
 
@@ -18,10 +18,20 @@ from kvstore_kube.scheduler.scheduler import DEFAULT_NAME, Scheduler
 
 @click.command(epilog="Example: `kvstore kube scheduler --kubeconfig admin.conf`")
 @kubeconfig_option
-@click.option("--scheduler-name", default=DEFAULT_NAME, show_default=True, help="Whose pods.")
-@click.option("--leader-elect/--no-leader-elect", default=True, show_default=True)
+@click.option(
+    "--scheduler-name",
+    default=DEFAULT_NAME,
+    show_default=True,
+    help="Schedule the pods with this spec.schedulerName.",
+)
+@click.option(
+    "--leader-elect/--no-leader-elect",
+    default=True,
+    show_default=True,
+    help="Run only while holding the leader lease.",
+)
 def scheduler(*, kubeconfig: Path | None, scheduler_name: str, leader_elect: bool) -> None:
-    """Give each pod that names this scheduler the best node that can have it."""
+    """Run the scheduler, which binds each pending pod to the best feasible node."""
     lease = "kube-scheduler" if scheduler_name == DEFAULT_NAME else scheduler_name
 
     async def work(environment: Environment, informers: SharedInformers) -> None:

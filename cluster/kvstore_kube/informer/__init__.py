@@ -1,22 +1,25 @@
-"""The base of all controllers: a local copy of objects, and a queue of keys to reconcile.
+"""The client library for controllers, modeled on client-go: informers and work queues.
 
-    api            the port to an API server; `http_api` is its adapter over HTTP
-    reflector      list, then watch, for ever: keeps a `Store` equal to a collection of the server
-    store          the copy, with indexes
-    informers      one reflector a resource, shared by all subscribers
-    work_queue     keys that wait for a worker: each once, and later after failures
-    controller     takes keys from the queue and reconciles them
-    leader_election    lets one of several equal processes act
-    recorder           writes Events, which people see in `kubectl describe`
-    process_identity   shows whether the holder of a lease has ended
-    service_selection  which pods a service selects, for controllers and scheduler
-    volume_matching    which volumes fit a claim, for the same
+    api                the interface to an API server, which `http_api` implements
+    connection         reads a kubeconfig or the in-cluster configuration
+    resources          the built-in resources; `discovery` lists those that a server has
+    reflector          lists and watches a resource to keep a `Store` in sync
+    store              the local cache, with indexes
+    informers          one reflector per resource, shared by all subscribers
+    work_queue         a deduplicating, rate-limited queue of keys
+    controller         workers that reconcile keys; `environment` has their dependencies
+    leader_election    Lease-based leader election; `process_identity` detects dead holders
+    recorder           records Events
+    conditions         updates status conditions
+    service_selection  matches services and pods, for the controllers and the scheduler
+    volume_matching    matches volumes and claims, for the controllers and the scheduler
 
-Invariants
-- Objects in a store are shared: nobody changes one.
-- A handler only puts keys into queues. A worker then decides from the store what to do, so a
-  missed, doubled or late event changes nothing.
-- A store never goes back: if the server sends an older list, it is asked again.
+Invariants:
+
+- Objects in a store are shared and must not be modified.
+- Event handlers only enqueue keys. A worker decides what to do from the store's current state,
+  so missed, duplicate or late events are harmless.
+- A store never goes back in time: every relist is a consistent read.
 """
 
 from kvstore_kube.informer.api import Api, ObjectList, PatchKind, WatchEvent, WatchEventType

@@ -1,7 +1,7 @@
-"""The port to an API server, for controllers: verbs on JSON objects.
+"""The client interface to an API server: verbs on JSON objects.
 
-Every method raises `ApiError` if the server refuses, with its code and reason, and `Unreachable` if
-it does not answer. After `Unreachable`, a write may have taken effect.
+Every method raises `ApiError` if the server rejects the request, and `Unreachable` if there is no
+response. After `Unreachable`, a write may or may not have taken effect.
 """
 
 from collections.abc import AsyncIterator
@@ -34,7 +34,7 @@ __all__ = [
 
 
 class Unreachable(Exception):
-    """The server gave no answer; whether a write took effect is unknown."""
+    """The server did not respond; whether a write took effect is unknown."""
 
 
 class PatchKind(Enum):
@@ -87,7 +87,7 @@ def ref_to(resource: Resource, value: JsonObject) -> Ref:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeleteOptions:
-    """Conditions for a deletion, and what becomes of dependents."""
+    """The preconditions, propagation policy and grace period of a delete."""
 
     uid: str = ""
     resource_version: str = ""
@@ -108,17 +108,17 @@ class Api(Protocol):
     async def list(
         self, resource: Resource, *, namespace: str = "", labels: str = "", fields: str = ""
     ) -> ObjectList:
-        """Return a whole collection, as it is now; an empty namespace means all."""
+        """Return the current objects of a resource; an empty namespace means all namespaces."""
         ...
 
     def watch(
         self, resource: Resource, *, resource_version: str, labels: str = "", fields: str = ""
     ) -> AsyncIterator[WatchEvent]:
-        """Yield changes after `resource_version` in all namespaces, until the server ends it."""
+        """Yield changes after `resource_version` in all namespaces, until the watch is closed."""
         ...
 
     async def create(self, resource: Resource, body: JsonObject) -> JsonObject:
-        """Create an object in the namespace that it names; return it."""
+        """Create an object in its `metadata.namespace`, and return the stored object."""
         ...
 
     async def post(self, ref: Ref, subresource: str, body: JsonObject) -> JsonObject:
@@ -139,11 +139,11 @@ class Api(Protocol):
         kind: PatchKind = PatchKind.STRATEGIC,
         subresource: str = "",
     ) -> JsonObject:
-        """Change a part of an object; return the whole."""
+        """Patch an object, and return the result."""
         ...
 
     async def delete(self, ref: Ref, options: DeleteOptions = ANYHOW) -> None:
-        """Delete an object; finalizers may delay its end."""
+        """Delete an object; finalizers may delay its removal."""
         ...
 
     async def delete_collection(self, resource: Resource, namespace: str) -> None:
@@ -178,5 +178,5 @@ def is_already_exists(error: ApiError) -> bool:
 
 
 def is_expired(error: ApiError) -> bool:
-    """Whether the resourceVersion asked for is too old: list again."""
+    """Whether the requested resourceVersion is too old, so that the client must relist."""
     return error.code == 410  # noqa: PLR2004 - HTTP 410 Gone, with either reason

@@ -1,4 +1,4 @@
-"""Changes the conditions in an object's status, and when they last changed. Pure."""
+"""Updates status conditions and their transition times. Pure."""
 
 from collections.abc import Iterable
 
@@ -7,7 +7,7 @@ from kvstore_kube.kube_api.times import timestamp
 
 
 def turned(new: JsonObject, old: JsonObject | None, now: float) -> JsonObject:
-    """Return `new` with its `lastTransitionTime`: that of `old` while the status is the same."""
+    """Return `new` with a `lastTransitionTime`, which is kept from `old` if the status is equal."""
     is_same = old is not None and string_at(old, "status") == string_at(new, "status")
     since = string_at(old or {}, "lastTransitionTime") if is_same else ""
     return {**new, "lastTransitionTime": since or timestamp(now)}
@@ -16,7 +16,7 @@ def turned(new: JsonObject, old: JsonObject | None, now: float) -> JsonObject:
 def with_conditions(
     before: Iterable[JsonObject], news: Iterable[JsonObject], now: float
 ) -> list[JsonObject]:
-    """Return all conditions, some of them with a new state, in the same order."""
+    """Return the conditions in `before` with the given ones updated or appended."""
     found = {string_at(one, "type"): one for one in before}
     for new in news:
         kind = string_at(new, "type")

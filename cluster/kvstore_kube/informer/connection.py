@@ -20,12 +20,12 @@ _IN_POD = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
 
 class BadKubeconfig(Exception):
-    """A kubeconfig lacks something; the text says what."""
+    """A kubeconfig is invalid or incomplete."""
 
 
 @dataclass(frozen=True, slots=True)
 class Connection:
-    """An address with credentials. `token_file` is read for each request: tokens are renewed."""
+    """An API server's address and credentials. `token_file` is reread for each request."""
 
     server: str
     tls: ssl.SSLContext | None = None
@@ -33,27 +33,27 @@ class Connection:
     token_file: Path | None = None
     namespace: str = "default"
     certificate_authority: str = ""
-    """The authority of the server's certificate, in PEM; empty: the system's authorities."""
+    """The PEM CA bundle that verifies the server; empty means the system's trust store."""
 
     def authorization(self) -> str:
-        """Return the Authorization header, or an empty text."""
+        """Return the value of the Authorization header, or "" if there is no token."""
         token = self.token_file.read_text().strip() if self.token_file else self.token
         return f"Bearer {token}" if token else ""
 
 
 def from_kubeconfig(path: Path, *, context: str = "") -> Connection:
-    """Read a kubeconfig; `context` defaults to its current one.
+    """Read a kubeconfig; `context` defaults to its current context.
 
     Raises:
-        BadKubeconfig: it is no kubeconfig, or names an entry that it does not have.
-        OSError: it, or a file that it names, cannot be read.
+        BadKubeconfig: the file is not a kubeconfig, or refers to a missing entry.
+        OSError: the file, or a file that it refers to, cannot be read.
     """
     try:
         config = load_yaml(text_of(path.read_bytes()), has_numbers=False)
     except (NotText, yaml.YAMLError) as error:
-        raise BadKubeconfig(f"{path} is no YAML: {error}") from error
+        raise BadKubeconfig(f"{path} is not valid YAML: {error}") from error
     if not isinstance(config, Mapping):
-        raise BadKubeconfig(f"{path} is no kubeconfig")
+        raise BadKubeconfig(f"{path} is not a kubeconfig")
     name = context or string_at(config, "current-context")
     chosen = _named(config, "contexts", name, "context", path)
     cluster = _named(config, "clusters", string_at(chosen, "cluster"), "cluster", path)
@@ -73,10 +73,10 @@ def from_kubeconfig(path: Path, *, context: str = "") -> Connection:
 
 
 def from_pod() -> Connection:
-    """Use the service account of the pod that this process runs in.
+    """Return the in-cluster configuration, which uses the pod's service account.
 
     Raises:
-        BadKubeconfig: this is no pod, or it has no service account.
+        BadKubeconfig: this process is not in a pod with a service account.
     """
     host, port = (
         os.environ.get("KUBERNETES_SERVICE_HOST"),
@@ -102,7 +102,7 @@ def _named(config: Mapping[str, Any], section: str, name: str, part: str, path: 
 
 
 def _tls(cluster: JsonObject, user: JsonObject, folder: Path) -> ssl.SSLContext:
-    """Return a context that trusts the cluster's authority and shows the user's certificate."""
+    """Return a TLS context that trusts the cluster's CA and presents the user's certificate."""
     if member(cluster, "insecure-skip-tls-verify") is True:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
@@ -118,7 +118,7 @@ def _tls(cluster: JsonObject, user: JsonObject, folder: Path) -> ssl.SSLContext:
 
 
 def _material(part: JsonObject, name: str, folder: Path) -> bytes:
-    """Return the content of `name`-data, or of the file that `name` names."""
+    """Return the inline `<name>-data` field, or else the file that the `<name>` field points to."""
     if data := string_at(part, f"{name}-data"):
         return base64.b64decode(data)
     file = string_at(part, name)

@@ -16,10 +16,10 @@ logger = logging.getLogger(__name__)
 
 
 class Controller(ABC):
-    """A level-triggered loop: for each key, it brings the present state to the wanted one.
+    """A level-triggered control loop that drives each key's actual state to its desired state.
 
-    `reconcile` reads stores, decides, and writes through the API. It may be called at any time and
-    any number of times, but never twice at once for the same key. It may raise the API's errors.
+    `reconcile` reads from stores and writes through the API. It may be called at any time and any
+    number of times, but never concurrently for the same key. It may raise the API's errors.
     """
 
     name: str = ""
@@ -32,26 +32,26 @@ class Controller(ABC):
 
     @abstractmethod
     async def reconcile(self, key: str) -> None:
-        """Bring the objects behind `key` to the wanted state."""
+        """Drive the objects identified by `key` to their desired state."""
 
     def enqueue(self, key: str) -> None:
-        """Let a worker look at `key` soon."""
+        """Queue `key` for reconciliation."""
         self.queue.add(key)
         self._wake.set()
 
     def enqueue_after(self, key: str, delay_s: float) -> None:
-        """Let a worker look at `key` in `delay_s` seconds."""
+        """Queue `key` for reconciliation in `delay_s` seconds."""
         self.queue.add_at(key, self.clock.monotonic() + delay_s)
         self._wake.set()
 
     def follow(self, informers: Informers, resource: Resource) -> None:
-        """Look at every object of `resource` that changes, by its own key."""
+        """Enqueue the key of every object of `resource` that changes."""
         informers.subscribe(resource, lambda change: self.enqueue(key_of(change.object)))
 
     def reconciled(self, key: str, error: Exception | None) -> None:
-        """Note the result of `reconcile`: after a failure, the key comes back, later each time.
+        """Record the result of `reconcile`, and requeue a failed key with exponential backoff.
 
-        The cause, such as a quota or a webhook, may vanish without a change of the object.
+        The cause, such as a quota or a webhook, may go away without any change to the object.
         """
         if error is None:
             self.queue.forget(key)
@@ -63,7 +63,7 @@ class Controller(ABC):
         self._wake.set()
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Run the workers until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             for _ in range(self.workers):
                 tasks.create_task(self._work())
@@ -78,7 +78,7 @@ class Controller(ABC):
                 await self.reconcile(key)
             except (ApiError, Unreachable) as error:
                 self.reconciled(key, error)
-            except Exception as error:  # a bug about one object must not stop the others
+            except Exception as error:  # a bug triggered by one object must not stop the others
                 logger.exception("reconcile failed", extra={"controller": self.name, "key": key})
                 self.reconciled(key, error)
             else:
@@ -95,7 +95,7 @@ class Controller(ABC):
 
 
 async def run_controllers(controllers: Iterable[Controller]) -> None:
-    """Run controllers whose stores are filled, until cancelled."""
+    """Run controllers until cancelled. Their informers must have synced."""
     async with asyncio.TaskGroup() as tasks:
         for controller in controllers:
             tasks.create_task(controller.run())
@@ -103,4 +103,4 @@ async def run_controllers(controllers: Iterable[Controller]) -> None:
 
 def _log(name: str, key: str, error: Exception) -> None:
     extra = {"controller": name, "key": key, "error": str(error)}
-    logger.warning("reconcile failed and will be tried again", extra=extra)
+    logger.warning("reconcile failed and will be retried", extra=extra)

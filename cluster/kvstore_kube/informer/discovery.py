@@ -1,4 +1,4 @@
-"""Asks a server for all its resources, for controllers that need every one."""
+"""API discovery, for the controllers that handle every resource."""
 
 from typing import Protocol
 
@@ -8,7 +8,7 @@ from kvstore_kube.kube_api.resource import Resource
 
 
 class RawReader(Protocol):
-    """Reads paths outside of resources."""
+    """Reads non-resource paths."""
 
     async def raw(self, path: str) -> JsonObject:
         """GET a path."""
@@ -29,8 +29,8 @@ async def discover(reader: RawReader) -> list[Resource]:
     """Return every resource once, in the preferred version of its group.
 
     Raises:
-        IncompleteDiscovery: some groups cannot be read now.
-        ApiError, Unreachable: none can be read.
+        IncompleteDiscovery: some groups are unavailable.
+        ApiError, Unreachable: the list of groups is unavailable.
     """
     groups = await reader.raw("/apis")
     versions = ["v1"]

@@ -1,4 +1,4 @@
-"""The objects that every controller, and the scheduler, needs."""
+"""The dependencies that every controller and the scheduler share."""
 
 from dataclasses import dataclass
 
@@ -11,7 +11,7 @@ from kvstore_kube.informer.recorder import EventSink
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """The server, the local copies, the clock and the source of random numbers."""
+    """The API client, informers, event recorder, clock and RNG."""
 
     api: Api
     informers: Informers

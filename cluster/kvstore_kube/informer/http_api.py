@@ -1,4 +1,4 @@
-"""The port to an API server, over HTTP."""
+"""The HTTP implementation of `Api`."""
 
 from collections.abc import AsyncIterator
 from types import TracebackType
@@ -34,7 +34,7 @@ from kvstore_kube.kube_api.resource import Resource
 
 _LINE_BYTES_MAX = 16 << 20
 _REQUESTS_MAX = 100
-"""Requests at the same time; further ones wait. Watches do not count: each kind has one."""
+"""The maximum number of concurrent requests; more are queued. Watches are not counted."""
 _LEASES = "/apis/coordination.k8s.io/"
 _REQUEST_TIMEOUT_S = 60
 _WATCH_TIMEOUT_S = 300
@@ -43,9 +43,10 @@ _encode = msgspec.json.encode
 
 
 class HttpApi:
-    """Speaks to one API server; `async with` closes its connections.
+    """A client of one API server. Use it with `async with`, which closes its connections.
 
-    `field_manager` becomes the owner, in managedFields, of the fields that this client changes.
+    `field_manager` is recorded in managedFields as the owner of the fields that this client
+    changes.
     """
 
     def __init__(self, connection: Connection, *, field_manager: str) -> None:
@@ -54,7 +55,7 @@ class HttpApi:
         self._requests: aiohttp.ClientSession | None = None
         self._watches: aiohttp.ClientSession | None = None
         self._leases: aiohttp.ClientSession | None = None
-        """Separate connections for leases: a renewal that waits for other requests may be late."""
+        """A separate pool for leases, so that a renewal never queues behind other requests."""
 
     async def __aenter__(self) -> Self:
         self._requests = self._session(_REQUESTS_MAX)
@@ -98,7 +99,7 @@ class HttpApi:
     async def watch(
         self, resource: Resource, *, resource_version: str, labels: str = "", fields: str = ""
     ) -> AsyncIterator[WatchEvent]:
-        """Yield changes after `resource_version`, until the server ends it."""
+        """Yield changes after `resource_version`, until the server closes the watch."""
         query = _without_empty(
             watch="true",
             allowWatchBookmarks="true",
@@ -120,7 +121,7 @@ class HttpApi:
             raise Unreachable(f"watch of {resource.plural}: {error!r}") from error
 
     async def create(self, resource: Resource, body: JsonObject) -> JsonObject:
-        """Create an object in the namespace that it names."""
+        """Create an object in its `metadata.namespace`."""
         path = path_of(resource, string_at(body, "metadata", "namespace"))
         return await self._call("POST", path, self._owned(), body)
 
@@ -143,7 +144,7 @@ class HttpApi:
         kind: PatchKind = PatchKind.STRATEGIC,
         subresource: str = "",
     ) -> JsonObject:
-        """Change a part of an object."""
+        """Patch an object."""
         path = path_of(*ref, subresource)
         return await self._call("PATCH", path, self._owned(), patch, media_type=kind.value)
 
@@ -165,7 +166,7 @@ class HttpApi:
         await self._call("DELETE", path_of(resource, namespace), {}, body)
 
     async def raw(self, path: str) -> JsonObject:
-        """GET a path that is no resource: discovery, versions."""
+        """GET a non-resource path, such as a discovery document."""
         return await self._call("GET", path)
 
     async def _call(
@@ -194,7 +195,7 @@ class HttpApi:
         try:
             decoded = _decode(content)
         except msgspec.DecodeError as error:
-            raise Unreachable(f"{method} {path}: no JSON in the answer") from error
+            raise Unreachable(f"{method} {path}: the response is not JSON") from error
         return decoded if isinstance(decoded, dict) else {}
 
     def _url(self, path: str) -> str:
@@ -230,11 +231,11 @@ def _without_empty(**values: str) -> dict[str, str]:
 
 
 def _event(line: bytes) -> WatchEvent:
-    """Read one line of a watch.
+    """Parse one line of a watch.
 
     Raises:
-        ApiError: the line is an error, with which the server ends the watch.
-        ValueError: it is no event.
+        ApiError: the line is an ERROR event, which terminates the watch.
+        ValueError: the line is not an event.
     """
     decoded = _decode(line)
     if string_at(decoded, "type") == "ERROR":

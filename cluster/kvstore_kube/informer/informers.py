@@ -12,14 +12,14 @@ from kvstore_kube.informer.store import Change, Store
 from kvstore_kube.kube_api.resource import Resource
 
 Handler = Callable[[Change], None]
-"""Called after the store has a change; may only put keys into queues."""
+"""Called after a change has been applied to the store. It should only enqueue keys."""
 
 
 class Informers(Protocol):
-    """Gives controllers their copies of collections."""
+    """Provides controllers with local caches of resources."""
 
     def store(self, resource: Resource) -> Store:
-        """Return the copy of all objects of `resource`."""
+        """Return the local cache of `resource`."""
         ...
 
     def subscribe(self, resource: Resource, handler: Handler) -> None:
@@ -40,9 +40,9 @@ class _Shared:
 
 
 class SharedInformers:
-    """Informers over an API server. Everything is subscribed to before `run`.
+    """Informers backed by an API server. All subscriptions must be made before `run`.
 
-    `fields` narrows what a resource's copy holds, by plural: `{"pods": "spec.nodeName=n1"}`.
+    `fields` maps plural resource names to field selectors: `{"pods": "spec.nodeName=n1"}`.
     """
 
     def __init__(self, api: Api, entropy: Entropy, *, fields: dict[str, str] | None = None) -> None:
@@ -54,21 +54,21 @@ class SharedInformers:
         self._is_running = asyncio.Event()
 
     def store(self, resource: Resource) -> Store:
-        """Return the copy of all objects of `resource`."""
+        """Return the local cache of `resource`."""
         return self._of(resource).store
 
     def subscribe(self, resource: Resource, handler: Handler) -> None:
-        """Call `handler` for every change from `run` on."""
+        """Call `handler` for every change once `run` has started."""
         self._of(resource).handlers.append(handler)
 
     async def synced(self) -> None:
-        """Wait until every store has held its whole collection."""
+        """Wait until every store has completed its initial list."""
         await self._is_running.wait()
         for reflector in self._reflectors:
             await reflector.synced.wait()
 
     async def run(self) -> None:
-        """Follow every collection until cancelled."""
+        """Run all reflectors until cancelled."""
         self._reflectors = [
             Reflector(
                 self._api,

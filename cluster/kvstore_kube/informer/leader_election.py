@@ -1,9 +1,9 @@
-"""Lets one of several equal processes act: the one that holds a Lease (coordination.k8s.io).
+"""Leader election with a Lease (coordination.k8s.io): only the holder does the work.
 
-`Election` decides, and is pure; `lead` is the loop around it. A lease is free when a candidate has
-seen no renewal for its duration, *by the candidate's own clock*: clocks of different machines are
-never compared. A holder that cannot renew in time stops acting before others may start. If its
-process is known to have ended, the lease is free at once.
+`Election` is the pure decision logic, and `lead` is the loop around it. A lease expires when a
+candidate has observed no renewal for its duration, by the candidate's own clock: clocks of
+different machines are never compared. A holder that cannot renew in time stops before another may
+start. If the holder's process is known to have exited, the lease is free immediately.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ _GIVE_BACK_TIMEOUT_S = 5.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ElectionTimes:
-    """All in seconds. `renew_within_s` must be less than `lease_s`, or two may act at once."""
+    """Election timing. `renew_within_s` must be less than `lease_s`, or two leaders may overlap."""
 
     lease_s: float = 15.0
     renew_within_s: float = 10.0
@@ -32,11 +32,11 @@ class ElectionTimes:
 
 
 class LeadershipLost(Exception):
-    """The lease could not be renewed in time: somebody else may act now."""
+    """The lease could not be renewed in time; another candidate may now be the leader."""
 
 
 class Election:
-    """A candidate's view of the lease, and its decision what to write next. Pure."""
+    """A candidate's view of the lease, which determines its next write. Pure."""
 
     def __init__(
         self,
@@ -51,12 +51,12 @@ class Election:
         self._seen_at = 0.0
 
     def observe(self, spec: JsonObject, now: float) -> None:
-        """Take the lease's present content; its time runs from the last change seen."""
+        """Record the lease's current spec. Expiry is measured from the last observed change."""
         if spec != self._seen:
             self._seen, self._seen_at = spec, now
 
     def next_spec(self, now: float, unix: float) -> JsonObject | None:
-        """Return the spec to write in order to hold the lease, or None: another holds it."""
+        """Return the spec that acquires or renews the lease; None if another candidate holds it."""
         holder = string_at(self._seen, "holderIdentity")
         stamp = micro_timestamp(unix)
         if holder == self._identity:
@@ -75,7 +75,7 @@ class Election:
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A process that wants a lease."""
+    """A process that competes for a lease."""
 
     api: Api
     clock: Clock
@@ -84,19 +84,19 @@ class Candidate:
     namespace: str = "kube-system"
     times: ElectionTimes = ElectionTimes()
     has_ended: Callable[[str], bool] = lambda _identity: False
-    """Tells whether the process with an identity has certainly ended."""
+    """Returns whether the process with the given identity has definitely exited."""
 
     @property
     def ref(self) -> Ref:
-        """The lease."""
+        """The reference to the Lease object."""
         return Ref(LEASES, self.namespace, self.lease_name)
 
 
 async def lead(candidate: Candidate, work: Callable[[], Awaitable[None]]) -> None:
-    """Wait for the lease, then do `work` while it is held; give it back at the end.
+    """Acquire the lease, run `work` while holding it, and release it afterwards.
 
     Raises:
-        LeadershipLost: the lease could not be renewed; `work` was cancelled before.
+        LeadershipLost: the lease could not be renewed; `work` has been cancelled.
     """
     election = Election(candidate.identity, candidate.times, candidate.has_ended)
     asked_at = candidate.clock.monotonic()
@@ -124,7 +124,7 @@ async def _do(work: Callable[[], Awaitable[None]]) -> None:
 
 
 async def _renew(candidate: Candidate, election: Election, renewed_at: float) -> None:
-    """Keep renewing; raise `LeadershipLost` if the last success was requested too long ago."""
+    """Renew until the last successful renewal was sent too long ago; then raise `LeadershipLost`."""
     clock, times = candidate.clock, candidate.times
     while (left_s := renewed_at + times.renew_within_s - clock.monotonic()) > 0:
         await asyncio.sleep(min(times.retry_s, left_s))
@@ -169,13 +169,13 @@ async def _write(candidate: Candidate, election: Election) -> bool:
 
 
 async def _give_back(candidate: Candidate) -> None:
-    """Release the lease if it is still ours, so that the next process starts at once."""
+    """Release the lease if we still hold it, so that the next candidate need not wait."""
     try:
         async with asyncio.timeout(_GIVE_BACK_TIMEOUT_S):
             while not await _gave_back(candidate):
-                pass  # our own last renewal came first
+                pass  # conflict with our own last renewal: retry
     except (ApiError, Unreachable, TimeoutError) as error:
-        logger.info("lease not given back", extra={"why": str(error)})
+        logger.info("lease not released", extra={"why": str(error)})
 
 
 async def _gave_back(candidate: Candidate) -> bool:

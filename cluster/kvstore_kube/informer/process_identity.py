@@ -1,4 +1,4 @@
-"""Names processes so that others on the same machine can tell whether one has ended."""
+"""Process identities that let other processes on the same machine detect an exit."""
 
 import os
 import secrets
@@ -7,7 +7,7 @@ from pathlib import Path
 
 _PROC = Path("/proc")
 _START_TIME = 19
-"""The index of the start time among the fields after the program's name in `/proc/PID/stat`."""
+"""The index of the start time among the fields after the command name in `/proc/PID/stat`."""
 
 
 def own_identity() -> str:
@@ -16,7 +16,7 @@ def own_identity() -> str:
 
 
 def has_ended(identity: str) -> bool:
-    """Whether it names a process of this machine that has ended; False if unknown."""
+    """Whether `identity` is a process on this machine that has exited; False if unknown."""
     life = identity.rpartition("_")[2]
     parts = life.split(".")
     if len(parts) != len(("boot", "namespace", "pid", "start")) or not parts[2].isdecimal():
@@ -26,7 +26,7 @@ def has_ended(identity: str) -> bool:
 
 
 def _here(pid: int) -> str:
-    """Return a text that, unlike a pid, no other process ever gets; empty without /proc."""
+    """Return a process ID that, unlike a pid, is never reused; empty without /proc."""
     try:
         boot = (_PROC / "sys/kernel/random/boot_id").read_text().strip()
         namespace = (_PROC / "self/ns/pid").stat().st_ino

@@ -1,7 +1,7 @@
-"""Writes Events, which tell people in `kubectl describe` and `kubectl events` what was done.
+"""Records Events, as shown by `kubectl describe` and `kubectl events`.
 
-A repeated event is one object with a count. Recording never fails and never waits: an event that
-cannot be written is only logged, and if there are too many, the newest are dropped.
+A repeated event is one object with a count. Recording never fails or blocks: an event that cannot
+be written is only logged, and new events are dropped while the queue is full.
 """
 
 import asyncio
@@ -23,14 +23,14 @@ _REMEMBERED_MAX = 4096
 
 
 class EventSink(Protocol):
-    """Takes the events of a component."""
+    """Receives the events of a component."""
 
     def normal(self, involved: JsonObject, reason: str, message: str) -> None:
-        """Tell of something that went as it should."""
+        """Record an event of type Normal."""
         ...
 
     def warning(self, involved: JsonObject, reason: str, message: str) -> None:
-        """Tell of something that somebody should look at."""
+        """Record an event of type Warning."""
         ...
 
 
@@ -47,7 +47,7 @@ class _Written(NamedTuple):
 
 
 class Recorder:
-    """Writes core/v1 Events for one component; `run` carries them."""
+    """Queues the core/v1 Events of one component; `run` writes them."""
 
     def __init__(
         self, api: Api, clock: Clock, entropy: Entropy, component: str, *, host: str = ""
@@ -60,11 +60,11 @@ class Recorder:
         self._written: OrderedDict[tuple[str, ...], _Written] = OrderedDict()
 
     def normal(self, involved: JsonObject, reason: str, message: str) -> None:
-        """Tell of something that went as it should."""
+        """Record an event of type Normal."""
         self._note(_Note(reference_to(involved), "Normal", reason, message))
 
     def warning(self, involved: JsonObject, reason: str, message: str) -> None:
-        """Tell of something that somebody should look at."""
+        """Record an event of type Warning."""
         self._note(_Note(reference_to(involved), "Warning", reason, message))
 
     async def run(self) -> None:
@@ -77,7 +77,7 @@ class Recorder:
                 logger.warning("event lost", extra={"reason": note.reason, "error": str(error)})
 
     async def drain(self) -> None:
-        """Write what is pending now, and return."""
+        """Write all queued events, then return."""
         while not self._pending.empty():
             await self.write(self._pending.get_nowait())
 
@@ -85,10 +85,10 @@ class Recorder:
         try:
             self._pending.put_nowait(note)
         except asyncio.QueueFull:
-            logger.warning("event dropped: too many wait", extra={"reason": note.reason})
+            logger.warning("event dropped: the queue is full", extra={"reason": note.reason})
 
     async def write(self, note: _Note) -> None:
-        """Write one event, or raise its count if it was written before."""
+        """Write one event, or increment its count if it was written before."""
         namespace = string_at(note.involved, "namespace") or "default"
         key = (string_at(note.involved, "uid"), note.type, note.reason, note.message)
         written = self._written.get(key)
@@ -135,7 +135,7 @@ class Recorder:
 
 
 def reference_to(value: JsonObject) -> JsonObject:
-    """Return an ObjectReference to an object that contains its kind."""
+    """Return an ObjectReference to an object, which must include its apiVersion and kind."""
     reference = {
         "apiVersion": string_at(value, "apiVersion"),
         "kind": string_at(value, "kind"),

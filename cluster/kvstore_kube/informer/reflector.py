@@ -1,4 +1,4 @@
-"""Keeps a store equal to a collection of the server: lists it, then watches it, for ever."""
+"""Keeps a store in sync with the API server by listing and then watching a resource."""
 
 import asyncio
 import logging
@@ -24,7 +24,7 @@ _DELAY_MAX_S = 10.0
 
 
 class Backoff:
-    """The wait after failures in a row: it doubles each time, and has a random part."""
+    """Exponential backoff with jitter."""
 
     def __init__(self, entropy: Entropy, *, first_s: float, max_s: float) -> None:
         self._entropy = entropy
@@ -33,20 +33,20 @@ class Backoff:
         self._failures = 0
 
     def next_delay_s(self) -> float:
-        """Return the wait after one more failure."""
+        """Record a failure, and return the delay before the next attempt."""
         delay = min(self._first_s * float(1 << min(self._failures, 30)), self._max_s)
         self._failures += 1
         return delay * (1 + self._entropy.fraction() / 2)
 
     def reset(self) -> None:
-        """Begin again with the shortest wait, after a success."""
+        """Reset the delay after a success."""
         self._failures = 0
 
 
 class Reflector:
-    """One collection: `notify` is called with what changed, after the store has it."""
+    """Mirrors one resource into a store, and calls `notify` after applying each change."""
 
-    def __init__(  # noqa: PLR0913 - one of each
+    def __init__(  # noqa: PLR0913  # one parameter per dependency
         self,
         api: Api,
         resource: Resource,
@@ -64,10 +64,10 @@ class Reflector:
         self._backoff = Backoff(entropy, first_s=_FIRST_DELAY_S, max_s=_DELAY_MAX_S)
         self._resource_version = ""
         self.synced = asyncio.Event()
-        """Set once the store has held the whole collection."""
+        """Set once the initial list is in the store."""
 
     async def run(self) -> None:
-        """Follow the collection until cancelled."""
+        """List and watch until cancelled."""
         while True:
             try:
                 if not self._resource_version:
@@ -82,7 +82,7 @@ class Reflector:
                 await self._wait(error)
 
     async def _relist(self) -> None:
-        """Make the store equal to the server's list, and report the differences as changes."""
+        """Replace the store's contents with a fresh list, and report the differences as changes."""
         found = await self._api.list(self._resource, fields=self._fields)
         changes = self._store.replace(found.items)
         self._resource_version = found.resource_version
@@ -90,7 +90,7 @@ class Reflector:
         self.synced.set()
 
     async def _follow(self) -> bool:
-        """Take changes until the server ends the watch; return whether there were any."""
+        """Apply events until the server closes the watch; return whether there were any."""
         events = self._api.watch(
             self._resource,
             resource_version=self._resource_version,
@@ -117,7 +117,7 @@ class Reflector:
     async def _wait(self, error: Exception) -> None:
         delay_s = self._backoff.next_delay_s()
         logger.warning(
-            "cannot follow a collection",
+            "list or watch failed",
             extra={"resource": self._resource.plural, "error": str(error), "retry_s": delay_s},
         )
         await asyncio.sleep(delay_s)

@@ -1,4 +1,4 @@
-"""The resources that controllers name, from the catalogue."""
+"""Constants for the built-in resources that controllers use."""
 
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.resource import Resource

@@ -1,6 +1,7 @@
-"""Which pods a Service selects, and the other way round.
+"""Finds the pods that a Service selects, and the Services that select a pod.
 
-Both are found by a label, so that a thousand services cost each change of a pod nothing.
+Both directions use a label index, so the cost of a pod change does not grow with the number of
+services.
 """
 
 from kvstore_kube.informer.store import Change, Store, key_of
@@ -9,19 +10,19 @@ from kvstore_kube.kube_api.selectors import equality_selector
 
 
 def has_selector(service: JsonObject) -> bool:
-    """Whether a service selects its endpoints; otherwise somebody writes them."""
+    """Whether a service's endpoints come from a selector, rather than being managed by hand."""
     is_alias = string_at(service, "spec", "type") == "ExternalName"
     return bool(member(service, "spec", "selector")) and not is_alias
 
 
 def selects(service: JsonObject, pod: JsonObject) -> bool:
-    """Whether a pod's labels are those that the service asks for."""
+    """Whether the service's selector matches the pod's labels."""
     selector = equality_selector(member(service, "spec", "selector"))
     return selector.matches(member(pod, "metadata", "labels") or {})
 
 
 def services_of(change: Change, services: Store) -> set[str]:
-    """Return the keys of services that selected a pod before a change, or do so after it."""
+    """Return the keys of the services that select a pod before or after a change."""
     return {
         key_of(service)
         for pod in (change.old, change.new)
@@ -32,7 +33,7 @@ def services_of(change: Change, services: Store) -> set[str]:
 
 
 def services_for(pod: JsonObject, services: Store) -> list[JsonObject]:
-    """Return the services that ask for the labels of a pod, whatever their type."""
+    """Return the services, of any type, whose selector matches the pod."""
     services.add_index("wanted label", _wanted_label)
     return [
         service
@@ -43,13 +44,13 @@ def services_for(pod: JsonObject, services: Store) -> list[JsonObject]:
 
 
 def pods_of(service: JsonObject, pods: Store) -> list[JsonObject]:
-    """Return the pods that a service selects, and perhaps others."""
+    """Return a superset of the pods that a service selects."""
     pods.add_index("label", _labels)
     return [pod for label in _wanted_label(service) for pod in pods.by_index("label", label)]
 
 
 def _wanted_label(service: JsonObject) -> list[str]:
-    """Return one of the labels that a service asks for: a long value tells most pods apart."""
+    """Return the selector label to index by: the longest value, as the likeliest to be selective."""
     wanted = member(service, "spec", "selector")
     if not wanted:
         return []

@@ -1,4 +1,4 @@
-"""A local copy of a collection, with indexes. Pure: the reflector fills it."""
+"""A local cache of one resource's objects, with indexes. Pure: the reflector fills it."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 
 IndexFunction = Callable[[JsonObject], Iterable[str]]
-"""Returns the values under which the index finds an object."""
+"""Returns the index values of an object."""
 
 
 def key_of(value: JsonObject) -> str:
@@ -31,14 +31,14 @@ class Change:
 
     @property
     def object(self) -> JsonObject:
-        """Its latest known state."""
+        """The last known state of the object."""
         found = self.new if self.new is not None else self.old
-        assert found is not None, "a change of nothing"
+        assert found is not None, "a change has an old or a new object"
         return found
 
 
 class Store:
-    """Objects by key. Invariant: each index has, for each object, the values of its function."""
+    """Objects by key. Every index is kept consistent with its function on each write."""
 
     def __init__(self) -> None:
         self._objects: dict[str, JsonObject] = {}
@@ -49,7 +49,7 @@ class Store:
         return len(self._objects)
 
     def get(self, key: str) -> JsonObject | None:
-        """Return an object, not to be changed."""
+        """Return an object, which the caller must not modify."""
         return self._objects.get(key)
 
     def all(self) -> list[JsonObject]:
@@ -96,7 +96,7 @@ class Store:
         return Change(old, None)
 
     def replace(self, values: Iterable[JsonObject]) -> list[Change]:
-        """Hold just `values` from now on; return what differs from before."""
+        """Replace the contents with `values`, and return the resulting changes."""
         wanted: Mapping[str, JsonObject] = {key_of(value): value for value in values}
         gone = [change for key in set(self._objects) - set(wanted) if (change := self.remove(key))]
         changes = [self.put(value) for value in wanted.values()]

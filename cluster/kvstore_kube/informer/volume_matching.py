@@ -1,6 +1,6 @@
-"""Decides which volume fits a claim, and on which nodes. Pure.
+"""Matches PersistentVolumes to claims and nodes. Pure.
 
-The controller that binds claims and the scheduler both use it, so they agree.
+The volume binding controller and the scheduler share this code, so that they agree.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -58,7 +58,7 @@ def chosen(
 
 
 def requested(claim: JsonObject) -> Quantity:
-    """Return the size that a claim asks for."""
+    """Return a claim's storage request."""
     requests = object_at(claim, "spec", "resources", "requests")
     return parse_quantity(str(requests.get("storage", "0")))
 
@@ -81,7 +81,7 @@ def _size(volume: JsonObject) -> Quantity:
 
 
 def reserved(volume: JsonObject, claim: JsonObject) -> JsonObject:
-    """Return the volume, reserved for a claim."""
+    """Return the volume with its `claimRef` set to the claim."""
     metadata = object_at(claim, "metadata")
     reference: JsonObject = {
         "apiVersion": "v1",
@@ -95,7 +95,7 @@ def reserved(volume: JsonObject, claim: JsonObject) -> JsonObject:
 
 
 def is_reserved(volume: JsonObject) -> bool:
-    """Whether `reserved` has reserved a volume, and not a person."""
+    """Whether the volume's `claimRef` was set by `reserved`, rather than by a user."""
     return BOUND_BY_US in object_at(volume, "metadata", "annotations")
 
 
@@ -112,7 +112,7 @@ def freed(volume: JsonObject) -> JsonObject:
 
 
 def annotated(value: JsonObject, marks: Mapping[str, str]) -> JsonObject:
-    """Return an object with more annotations."""
+    """Return a copy of an object with additional annotations."""
     metadata = object_at(value, "metadata")
     annotations = {**object_at(metadata, "annotations"), **marks}
     return {**value, "metadata": {**metadata, "annotations": annotations}}

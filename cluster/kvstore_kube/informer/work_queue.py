@@ -1,8 +1,8 @@
-"""Keys that wait for a worker. Pure: time is an argument.
+"""A deduplicating, rate-limited work queue of keys. Pure: time is an argument.
 
-A key waits only once, however often it is added. While a worker has it, it waits until that worker
-is done. After each failure, a key comes back later than before. All failed keys together come back
-at a bounded rate, so that a failing server is not asked a thousand times a second.
+A key is queued at most once, however often it is added. A key that is being processed is not handed
+out again until its worker is done. Failed keys are retried with per-key exponential backoff and an
+overall token-bucket rate limit, which protects a failing server.
 """
 
 import heapq
@@ -15,7 +15,7 @@ _RETRIES_BURST = 100.0
 
 
 class WorkQueue:
-    """Invariant: `_ready` has each key at most once, and no key that a worker has."""
+    """A work queue. `_ready` holds each key at most once, and never one that is being processed."""
 
     def __init__(self) -> None:
         self._ready: deque[str] = deque()
@@ -31,7 +31,7 @@ class WorkQueue:
         return len(self._ready)
 
     def add(self, key: str) -> None:
-        """Let a worker look at `key` soon."""
+        """Queue `key`, unless it is already queued."""
         if key in self._waiting:
             return
         self._waiting.add(key)
@@ -39,20 +39,20 @@ class WorkQueue:
             self._ready.append(key)
 
     def add_at(self, key: str, due: float) -> None:
-        """Let a worker look at `key` at `due`; if it has two such times, the earlier counts."""
+        """Queue `key` at time `due`. If it is already scheduled, the earlier time wins."""
         if due < self._due.get(key, float("inf")):
             self._due[key] = due
             heapq.heappush(self._later, (due, key))
 
     def retry(self, key: str, now: float) -> None:
-        """Let a worker look at `key` again after a failure: later with each one."""
+        """Requeue `key` after a failure, with backoff."""
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
         own = min(_FIRST_DELAY_S * 2 ** min(failures, 30), _DELAY_MAX_S)
         self.add_at(key, now + max(own, self._take_token(now)))
 
     def failures(self, key: str) -> int:
-        """Return how often in a row `key` has failed."""
+        """Return the number of consecutive failures of `key`."""
         return self._failures.get(key, 0)
 
     def forget(self, key: str) -> None:
@@ -60,7 +60,7 @@ class WorkQueue:
         self._failures.pop(key, None)
 
     def take(self, now: float) -> str | None:
-        """Hand out the next key, or None; `done` must follow."""
+        """Return the next ready key, or None. The caller must call `done` after processing it."""
         self._advance(now)
         if not self._ready:
             return None
@@ -70,20 +70,20 @@ class WorkQueue:
         return key
 
     def done(self, key: str) -> None:
-        """Note that a worker has finished with `key`."""
+        """Mark `key` as processed, and requeue it if it was added meanwhile."""
         self._active.discard(key)
         if key in self._waiting:
             self._ready.append(key)
 
     def next_due(self) -> float | None:
-        """Return when the next delayed key is to be looked at, if any waits."""
+        """Return when the next delayed key is due, or None."""
         while self._later and self._due.get(self._later[0][1]) != self._later[0][0]:
-            heapq.heappop(self._later)  # an earlier time has replaced it
+            heapq.heappop(self._later)  # superseded by an earlier time
         return self._later[0][0] if self._later else None
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing is ready and no worker is at work."""
+        """Whether no key is ready or being processed."""
         return not self._ready and not self._active
 
     def _advance(self, now: float) -> None:
@@ -93,7 +93,7 @@ class WorkQueue:
             self.add(key)
 
     def _take_token(self, now: float) -> float:
-        """Take a token of the shared rate, and return how long to wait for it."""
+        """Take a token from the shared bucket, and return how long to wait for it."""
         elapsed = max(now - self._tokens_at, 0.0)
         self._tokens = min(self._tokens + elapsed * _RETRIES_PER_S, _RETRIES_BURST) - 1.0
         self._tokens_at = now

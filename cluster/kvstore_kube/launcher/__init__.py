@@ -1,6 +1,10 @@
-"""The parts of a local cluster beside the store's members: keys, kubeconfigs, processes.
+"""Sets up and runs the Kubernetes components of a local cluster.
 
-`pki` makes the authority and the certificates; `kubeconfig` and `own_kubeconfig` write the files
-that clients use; `companion` and `nodes` say which programs run beside the members, and with which
-flags; `supervisor` keeps them running.
+addon             plans the API server process of `kvstore local up --kube`
+nodes             plans the other components, for `--nodes`
+supervisor        keeps those components running
+addresses         the IP ranges; `host_network` configures the host for pod namespaces
+pki               the CA, certificates and keys
+kubeconfig        writes kubeconfigs; `own_kubeconfig` edits the user's own
+envtest_programs  writes the scripts that stand in for envtest's binaries
 """

@@ -1,8 +1,7 @@
-"""The addresses of a local cluster. Its base port decides them, so that clusters do not overlap.
+"""The IP ranges of a local cluster, derived from its base port so that clusters do not overlap.
 
-Without privileges, nodes, pods and services have addresses in 127.0.0.0/8, which this machine has
-without any set-up. If each pod has a network namespace, they are in 10.0.0.0/8, since a namespace
-has its own loopback.
+By default, nodes, pods and services use 127.0.0.0/8, which needs no privileges or setup. With a
+network namespace per pod they use 10.0.0.0/8, since each namespace has its own loopback.
 """
 
 from dataclasses import dataclass
@@ -50,12 +49,12 @@ class Addresses:
 
     @property
     def service_range(self) -> str:
-        """The range of the services' addresses."""
+        """The service CIDR."""
         return f"{self._services}.0.0/16"
 
     @property
     def pod_range(self) -> str:
-        """The range of the addresses of nodes and pods."""
+        """The CIDR of nodes and pods."""
         return f"{self._pods}.0.0/16"
 
     @property

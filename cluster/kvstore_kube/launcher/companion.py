@@ -1,4 +1,4 @@
-"""`kvstore local up --kube`: an API server beside the members, and an admin's kubeconfig."""
+"""The add-on for `kvstore local up --kube`: an API server and an admin kubeconfig."""
 
 import shlex
 import sys
@@ -29,7 +29,7 @@ KUBECONFIG = "kubeconfig"
 
 
 def names(addresses: Addresses) -> tuple[str, ...]:
-    """Return every name and address that the API server's certificate is for."""
+    """Return the subject alternative names of the API server's certificate."""
     return (*_NAMES, addresses.api_service)
 
 
@@ -39,12 +39,12 @@ def port_of(base_port: int) -> int:
 
 
 def kubeconfig_of(directory: Path) -> Path:
-    """Return where the kubeconfig of the cluster in `directory` lies."""
+    """Return the path of the admin kubeconfig of the cluster in `directory`."""
     return directory / DIRECTORY / KUBECONFIG
 
 
 def plan(place: Place) -> Plan:
-    """Make the keys and the kubeconfig; return how the API server is started."""
+    """Create the keys and the kubeconfig, and return the plan for starting the API server."""
     port = port_of(place.base_port)
     addresses = Addresses(place.base_port, Network(place.argument or Network.LOOPBACK))
     files, authority = pki.ensure(place.directory / DIRECTORY, names(addresses))
@@ -61,7 +61,8 @@ def plan(place: Place) -> Plan:
         place.directory / DIRECTORY / "apiserver-kubelet-client",
         lambda: authority.user("kube-apiserver-kubelet-client", ["system:masters"]),
     )
-    # An authority of its own: whom it vouches for, other API servers believe in all that they say.
+    # A separate CA, because aggregated API servers trust the identity headers of any client that it
+    # has signed.
     front = pki.keep(
         place.directory / DIRECTORY / "front-proxy-ca",
         lambda: pki.Authority.make("front-proxy-ca").pair,

@@ -1,7 +1,7 @@
-"""Writes the folder of programs that envtest starts: `etcd`, `kube-apiserver` and `kubectl`.
+"""Writes the `etcd`, `kube-apiserver` and `kubectl` scripts that envtest runs as its binaries.
 
-Each is a script with the full path of its Python, since envtest may start it in any directory and
-with any environment. It refers to modules only, so it still works after an upgrade of the package.
+Each script has the interpreter's absolute path, since envtest may run it in any directory and
+environment. It refers only to module names, so it survives an upgrade of the package.
 """
 
 import hashlib
@@ -18,18 +18,18 @@ _MODULES = {"etcd": "kvstore.cli.server", "kube-apiserver": "kvstore_kube.cli.ku
 
 
 def default_folder() -> Path:
-    """Return the folder in the user's cache; each Python has its own, with other packages."""
+    """Return the default directory in the user's cache, which is specific to this interpreter."""
     cache = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     python = hashlib.sha256(sys.executable.encode()).hexdigest()[:12]
     return Path(cache) / "kvstore" / "kube-assets" / python
 
 
 def write(folder: Path) -> None:
-    """Write the programs.
+    """Write the scripts.
 
     Raises:
-        click.ClickException: packages are missing that the API server needs.
-        OSError: the folder cannot be written.
+        click.ClickException: the `kube` extra is not installed.
+        OSError: the directory cannot be written.
     """
     extras.require("kube")
     folder.mkdir(parents=True, exist_ok=True)
@@ -37,8 +37,8 @@ def write(folder: Path) -> None:
     for name, module in _MODULES.items():
         _write_program(
             folder / name,
-            f"[ -x {python} ] || {{ echo {name}: {python} is gone: "
-            "call kvstore kube assets again >&2; exit 1; }",
+            f"[ -x {python} ] || {{ echo {name}: {python} no longer exists: "
+            "run kvstore kube assets again >&2; exit 1; }",
             f'exec {python} -P -m {module} "$@"',
         )
     if (kubectl := _kubectl()) is not None:
@@ -46,7 +46,7 @@ def write(folder: Path) -> None:
     else:
         _write_program(
             folder / "kubectl",
-            "echo kubectl was not installed: install it, and call kvstore kube assets again >&2",
+            "echo kubectl was not installed: install it, and run kvstore kube assets again >&2",
             "exit 1",
         )
 
@@ -66,7 +66,7 @@ def _beginning(path: Path) -> bytes:
 
 
 def _write_program(path: Path, *lines: str) -> None:
-    """Replace a script in one step: other processes may write or start it at the same time."""
+    """Replace a script atomically: other processes may be writing or running it."""
     fresh = path.with_name(f".{path.name}.{os.getpid()}")
     fresh.write_text("\n".join(("#!/bin/sh", _MARK, *lines, "")))
     fresh.chmod(0o755)

@@ -1,8 +1,8 @@
-"""Sets up this machine's network, so that pods in their own namespaces reach it and each other.
+"""Configures the host's network so that pods in network namespaces reach it and each other.
 
-The machine itself gets the addresses of nodes and services, and the proxies forward what arrives
-there. Packets from pods to the outside get the machine's address, if it forwards packets at all
-(net.ipv4.ip_forward). Everything is set up at each start, and removed at the end.
+The host takes the node and service addresses, and the service proxies forward the traffic that
+arrives there. Outbound pod traffic is masqueraded, if net.ipv4.ip_forward is on. The configuration
+is applied on each start and removed on exit.
 """
 
 import subprocess
@@ -13,7 +13,7 @@ from ipaddress import ip_address, ip_network
 from kvstore_kube.launcher.addresses import Addresses, Network
 
 _NAMESPACE = "pod-"
-"""The kubelet names a pod's namespace by this and the pod's address."""
+"""The prefix of a pod's network namespace name; the pod's IP follows it."""
 _MASQUERADE = """\
 add table ip {table}
 delete table ip {table}
@@ -24,7 +24,7 @@ add rule ip {table} postrouting ip saddr {pods} ip daddr != {pods} oifname != "l
 
 
 class CannotSetUp(Exception):
-    """The machine's network cannot be changed; the text says why."""
+    """The host's network cannot be configured."""
 
 
 @contextmanager
@@ -32,7 +32,7 @@ def host_network(addresses: Addresses, count: int) -> Iterator[None]:
     """Set up addresses and routes for a cluster with `count` nodes; remove them after the block.
 
     Raises:
-        CannotSetUp: a program is missing, or the right to change the network.
+        CannotSetUp: `ip` or `nft` is missing, or the process lacks CAP_NET_ADMIN.
     """
     if addresses.network is Network.LOOPBACK:
         yield

@@ -1,4 +1,4 @@
-"""Makes kubeconfigs: the address of a cluster, and the credentials of a user."""
+"""Generates kubeconfigs."""
 
 import base64
 from dataclasses import dataclass
@@ -15,10 +15,10 @@ Document = dict[str, Any]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Access:
-    """One cluster, and one user of it."""
+    """A cluster's address and one user's credentials for it."""
 
     name: str
-    """The name of the cluster and its context; the user has it with `-admin`."""
+    """The name of the cluster and context; the user entry is named `<name>-admin`."""
     server: str
     ca: bytes | None = None
     client: Pair | None = None
@@ -50,7 +50,7 @@ def _encoded(data: bytes) -> str:
 
 
 def write(path: Path, document: Document) -> None:
-    """Write a kubeconfig whole or not at all; only its owner can read it."""
+    """Write a kubeconfig atomically, readable only by its owner."""
     path.parent.mkdir(parents=True, exist_ok=True)
     text: str = yaml.dump(document, Dumper=yaml.CSafeDumper, sort_keys=False)
     write_whole(path, text.encode(), is_secret=True)

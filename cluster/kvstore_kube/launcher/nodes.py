@@ -1,4 +1,4 @@
-"""`kvstore local up --kube --nodes N`: the control plane, and a kubelet and a proxy a node."""
+"""The add-on for `kvstore local up --nodes N`: controllers, scheduler, DNS, kubelets and proxies."""
 
 import os
 import sys
@@ -18,13 +18,13 @@ _KVSTORE = (sys.executable, "-P", "-m", "kvstore.cli.umbrella", "kube")
 
 
 def plan(place: Place) -> Plan:
-    """Make a kubeconfig for each component; return how their supervisor is started."""
+    """Create each component's kubeconfig, and return the plan for starting their supervisor."""
     directory = place.directory / companion.DIRECTORY
     wanted, _, network = place.argument.partition(":")
     count, addresses = int(wanted), Addresses(place.base_port, Network(network or Network.LOOPBACK))
     _, authority = pki.ensure(directory, companion.names(addresses))
     users: dict[str, tuple[str, list[str]]] = {
-        # One identity for all controllers: it may do what any of them has to.
+        # All controllers share one identity, so it needs all of their permissions.
         "controller-manager": ("system:kube-controller-manager", ["system:masters"]),
         "scheduler": ("system:kube-scheduler", []),
         "proxy": ("system:kube-proxy", []),
@@ -59,12 +59,12 @@ def plan(place: Place) -> Plan:
 
 
 def kubeconfig_of(directory: Path, component: str) -> Path:
-    """Return where a component's kubeconfig lies."""
+    """Return the path of a component's kubeconfig."""
     return directory / f"{component}.kubeconfig"
 
 
 def node_directory(directory: Path, name: str) -> Path:
-    """Return where a kubelet keeps its pods."""
+    """Return a kubelet's root directory."""
     return directory / name
 
 
@@ -73,14 +73,14 @@ def _serving(directory: Path, name: str) -> Path:
 
 
 def dns_port() -> int:
-    """Return the DNS server's port: 53 if this user may listen on it, else another one."""
+    """Return the DNS server's port: 53 if this user may bind it, else an unprivileged port."""
     file = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
     first = int(file.read_text()) if file.exists() else _PRIVILEGED_BELOW
     return DNS_PORT if os.geteuid() == 0 or first <= DNS_PORT else DNS_PORT_ELSE
 
 
 def programs(directory: Path, addresses: Addresses, count: int) -> list[Program]:
-    """Return every process of the control plane and the nodes, in the order of their start."""
+    """Return the processes of the control plane and the nodes, in startup order."""
 
     def program(name: str, component: str, *flags: str) -> Program:
         config = f"--kubeconfig={kubeconfig_of(directory, component)}"
@@ -99,7 +99,7 @@ def programs(directory: Path, addresses: Addresses, count: int) -> list[Program]
         program("scheduler", "scheduler", "scheduler"),
         program(
             "dns",
-            "proxy",  # who may see services and slices
+            "proxy",  # kube-proxy's identity may read Services and EndpointSlices
             "dns",
             f"--address={addresses.dns}",
             f"--port={dns_port()}",

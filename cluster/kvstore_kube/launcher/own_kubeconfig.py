@@ -1,7 +1,7 @@
-"""Adds a cluster's entries to a user's own kubeconfig, and removes them. Nothing else changes.
+"""Adds a cluster's entries to the user's own kubeconfig, or removes them, preserving the rest.
 
-Comments, order and the form of values stay. All values are read as text, since YAML would take
-`password: 1:20` for a number. A copy of the old file is kept beside the new one.
+Comments, order and quoting are preserved. All scalars are read as strings, since YAML would parse
+`password: 1:20` as a number. A backup of the old file is kept in the same directory.
 """
 
 import os
@@ -26,7 +26,7 @@ COPY_SUFFIX = ".before-kvstore"
 
 
 class BadKubeconfig(Exception):
-    """A file cannot be changed; the text says why."""
+    """The user's kubeconfig is invalid and cannot be edited."""
 
 
 def default_path() -> Path:
@@ -46,10 +46,10 @@ class OwnKubeconfig:
 
     @classmethod
     def open(cls, path: Path) -> "OwnKubeconfig":
-        """Read a file; a missing one counts as an empty kubeconfig.
+        """Read a kubeconfig; a missing file counts as an empty one.
 
         Raises:
-            BadKubeconfig: it is no kubeconfig.
+            BadKubeconfig: the file is not a kubeconfig.
         """
         saved = path.read_bytes() if path.exists() else b""
         try:
@@ -61,18 +61,18 @@ class OwnKubeconfig:
         if document in (None, ""):
             document = {"apiVersion": "v1", "kind": "Config"}
         if not isinstance(document, dict) or document.get("kind", "Config") != "Config":
-            raise BadKubeconfig(f"{path} is no kubeconfig")
+            raise BadKubeconfig(f"{path} is not a kubeconfig")
         for section in _SECTIONS:
             entries = document.get(section) or []
             if not isinstance(entries, list) or not all(isinstance(e, dict) for e in entries):
-                raise BadKubeconfig(f"{path}: {section} is no list of entries")
+                raise BadKubeconfig(f"{path}: {section} is not a list of entries")
         return cls(path, encoding_of(saved), yaml, document)
 
     def add(self, cluster: Document) -> str:
-        """Add a cluster's kubeconfig and make it current; return the name of its context.
+        """Merge a cluster's kubeconfig and make it current; return the name of its context.
 
-        Old entries of this cluster are replaced. If another cluster has the name already, this one
-        gets a number.
+        Existing entries of this cluster are replaced. If another cluster already has the name, a
+        numeric suffix is added.
         """
         name = self.name_of(cluster) or self._free_name(cluster["current-context"])
         for section, part in _SECTIONS.items():
@@ -100,13 +100,13 @@ class OwnKubeconfig:
         return name
 
     def name_of(self, cluster: Document) -> str | None:
-        """Return the cluster's name in this file: the entry with its address and authority."""
+        """Return the name of the entry with the cluster's server address and CA, if any."""
         wanted = _identity(cluster["clusters"][0])
         names = (one["name"] for one in self._entries("clusters") if _identity(one) == wanted)
         return next(names, None)
 
     def save(self) -> None:
-        """Write the file whole or not at all. If it is a link, write the file behind it."""
+        """Write the file atomically, following a symlink."""
         path = self.path.resolve()
         path.parent.mkdir(parents=True, exist_ok=True)
         if path.exists():
@@ -152,12 +152,12 @@ def _round_trip(text: str) -> YAML:
 
 
 class _EverythingIsText(VersionedResolver):
-    """Reads all values as text, and none as a number, date or truth value."""
+    """Resolves every scalar as a string, never as a number, date or boolean."""
 
     def add_version_implicit_resolver(self, *_: object) -> None:
-        """Ignore the patterns of values that are not text."""
+        """Do not register implicit resolvers."""
 
     @property
     def versioned_resolver(self) -> dict[str, Any]:
-        """No patterns."""
+        """The implicit resolvers, of which there are none."""
         return {}

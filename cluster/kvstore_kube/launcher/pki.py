@@ -1,8 +1,7 @@
-"""The keys of a local cluster: one authority, the server's certificate, users' certificates.
+"""The PKI of a local cluster: a CA, the server's certificate, and client certificates.
 
-Certificates have elliptic-curve keys, which are made quickly. Tokens are signed with RSA, and
-people's keys are RSA, because every client reads them: fabric8, in Java, needs another library for
-others.
+Certificates use elliptic-curve keys, which are fast to generate. The token signing key and the keys
+of human users are RSA, which every client supports: fabric8 (Java) needs an extra library for EC.
 """
 
 from collections.abc import Callable, Sequence
@@ -31,27 +30,27 @@ class Pair:
 
 
 class Authority:
-    """The authority that signs the certificates of a cluster."""
+    """The CA that signs a cluster's certificates."""
 
     def __init__(self, pair: Pair) -> None:
         self.pair = pair
         key = serialization.load_pem_private_key(pair.key, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise ValueError("the authority's key is not of an elliptic curve")  # noqa: TRY004
+            raise ValueError("the CA key is not an elliptic-curve key")  # noqa: TRY004
         self._own = KeyPair(x509.load_pem_x509_certificate(pair.certificate), key)
 
     @classmethod
     def make(cls, name: str = "kvstore-kube-ca") -> "Authority":
-        """Return a new authority."""
+        """Generate a new CA."""
         own = authority(_name(name), now=datetime.now(UTC), days=_DAYS, path_length=None)
         return cls(_in_pem(own))
 
     def user(
         self, name: str, groups: Sequence[str] = (), *, key: rsa.RSAPrivateKey | None = None
     ) -> Pair:
-        """Return the certificate of a user: CN is the name, each O a group.
+        """Issue a client certificate: the CN is the user name, and each O is a group.
 
-        Without a `key`, it gets a new elliptic-curve one.
+        Without `key`, a new elliptic-curve key is generated.
         """
         made = signed(
             self._own, _name(name, groups), [], now=datetime.now(UTC), days=_DAYS, key=key
@@ -59,7 +58,7 @@ class Authority:
         return _in_pem(made)
 
     def server(self, hosts: Sequence[str]) -> Pair:
-        """Return the certificate of a server that is reached by these names and addresses."""
+        """Issue a server certificate for these host names and IP addresses."""
         now = datetime.now(UTC)
         return _in_pem(
             signed(self._own, _name(hosts[0]), hosts, now=now, days=_DAYS, is_client=False)
@@ -67,29 +66,29 @@ class Authority:
 
 
 def alone(hosts: Sequence[str]) -> Pair:
-    """Return a self-signed certificate for a server without an authority."""
+    """Return a server certificate, chained to a throwaway CA of its own."""
     authority = Authority.make(f"{hosts[0]}-ca")
     server = authority.server(list(dict.fromkeys(hosts)))
     return Pair(server.certificate + authority.pair.certificate, server.key)
 
 
 def rsa_key() -> rsa.RSAPrivateKey:
-    """Return a new RSA key, which takes a while to make."""
+    """Generate an RSA key, which is slow."""
     return rsa.generate_private_key(65537, _RSA_BITS)
 
 
 def kept_rsa_key(path: Path) -> rsa.RSAPrivateKey:
-    """Return the RSA key in a file; make it if it is missing."""
+    """Load the RSA key from a file, generating the file if it is missing."""
     if not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True)
         write_whole(path, _key_pem(rsa_key()), is_secret=True)
     key = serialization.load_pem_private_key(path.read_bytes(), None)
-    assert isinstance(key, rsa.RSAPrivateKey), f"nobody else writes {path}"
+    assert isinstance(key, rsa.RSAPrivateKey), f"{path} holds an RSA key"
     return key
 
 
 def signing_key() -> bytes:
-    """Return a new key that signs tokens, as PEM."""
+    """Generate a PEM key for signing service account tokens."""
     return _key_pem(rsa_key())
 
 
@@ -101,12 +100,12 @@ class Files:
 
     @property
     def ca(self) -> Path:
-        """The authority's certificate."""
+        """The CA certificate."""
         return self.directory / "ca.crt"
 
     @property
     def ca_key(self) -> Path:
-        """The authority's key."""
+        """The CA's private key."""
         return self.directory / "ca.key"
 
     @property
@@ -116,7 +115,7 @@ class Files:
 
     @property
     def server_key(self) -> Path:
-        """Its key."""
+        """The API server's private key."""
         return self.directory / "apiserver.key"
 
     @property
@@ -126,7 +125,7 @@ class Files:
 
 
 def ensure(directory: Path, hosts: Sequence[str]) -> tuple[Files, Authority]:
-    """Return the keys of a cluster; make them the first time."""
+    """Return a cluster's key files and CA, generating them on first use."""
     files = Files(directory)
     if not files.signing_key.exists():  # written last
         directory.mkdir(parents=True, exist_ok=True)
@@ -151,7 +150,7 @@ def _in_pem(made: KeyPair) -> Pair:
 
 
 def _key_pem(key: Key) -> bytes:
-    """Return a key as PEM in kubeadm's form, whose first line names the kind of key."""
+    """Encode a key as traditional OpenSSL PEM, as kubeadm does."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,
@@ -168,12 +167,12 @@ class KeptPair:
 
     @property
     def pair(self) -> Pair:
-        """What they hold."""
+        """The contents of the files."""
         return Pair(self.certificate.read_bytes(), self.key.read_bytes())
 
 
 def keep(stem: Path, make: Callable[[], Pair]) -> KeptPair:
-    """Return the files `STEM.crt` and `STEM.key`; they are made if one is missing."""
+    """Return the files `STEM.crt` and `STEM.key`, generating both if either is missing."""
     kept = KeptPair(stem.with_name(f"{stem.name}.crt"), stem.with_name(f"{stem.name}.key"))
     if not (kept.certificate.exists() and kept.key.exists()):
         pair = make()

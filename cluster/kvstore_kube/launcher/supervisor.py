@@ -1,4 +1,4 @@
-"""Keeps a set of processes running: restarts those that die, and ends all of them at the end."""
+"""Supervises a set of processes: restarts those that exit, and stops them all on shutdown."""
 
 import os
 import signal
@@ -25,7 +25,7 @@ _STOP_TIMEOUT_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """One process to be kept running."""
+    """A process to supervise."""
 
     name: str
     command: tuple[str, ...]
@@ -33,9 +33,9 @@ class Program:
 
 
 class Supervisor:
-    """Starts programs in their order, and ends them in the reverse order.
+    """Starts processes in order, and stops them in reverse order.
 
-    While they run, a list of them is in `directory`.
+    While they run, their pids are listed in a file in `directory`.
     """
 
     def __init__(self, programs: Sequence[Program], directory: Path) -> None:
@@ -44,7 +44,7 @@ class Supervisor:
         self._kept: dict[str, KeptProcess] = {}
 
     def run(self, stopping: threading.Event) -> None:
-        """Keep everything running until `stopping` is set; then end it."""
+        """Keep all processes running until `stopping` is set, then stop them."""
         self._end_what_was_left()
         try:
             for program in self._programs:
@@ -57,7 +57,7 @@ class Supervisor:
             self._stop()
 
     def _end_what_was_left(self) -> None:
-        """End the processes of an earlier supervisor that was killed, or two of each would run."""
+        """Kill the processes left by a supervisor that was killed, so that none runs twice."""
         commands = {program.name: program.command for program in self._programs}
         for name, pid, _ in read_list(self._list_file):
             if tuple(command_line(pid)) == commands.get(name):
@@ -65,7 +65,7 @@ class Supervisor:
                     os.kill(pid, signal.SIGKILL)
 
     def _stop(self) -> None:
-        """Ask each process to end, the last one first; kill those that do not end in time."""
+        """Terminate the processes in reverse order, killing any that do not exit in time."""
         for kept in reversed(self._kept.values()):
             stop_processes([kept.process], timeout_s=_STOP_TIMEOUT_S)
         self._list_file.unlink(missing_ok=True)

@@ -1,8 +1,8 @@
-"""The protocols of exec, attach and port-forward between clients, API servers and kubelets.
+"""The transport of exec, attach and port-forward between clients, API servers and kubelets.
 
-    spdy         SPDY/3.1: frames, header blocks, streams; pure
-    takeover     a request's socket, taken from the HTTP server that read the request
+    spdy      SPDY/3.1 frames, header blocks and streams; pure
+    takeover  hijacks a request's socket from the HTTP server, for upgrades
 
-API servers only copy the bytes of an upgraded connection. Kubelets speak the protocols: WebSocket,
-SPDY, and SPDY within a WebSocket.
+The API server only copies the bytes of an upgraded connection. The kubelet implements the
+protocols: WebSocket, SPDY, and SPDY tunneled over WebSocket.
 """

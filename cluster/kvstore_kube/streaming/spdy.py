@@ -1,8 +1,8 @@
-"""SPDY/3.1 as far as Kubernetes speaks it: streams that the client opens. Pure.
+"""The subset of SPDY/3.1 that Kubernetes uses: client-initiated streams. Pure.
 
-Kubernetes takes SPDY as a multiplexer: a stream is told by its headers (`streamtype`), and carries
-bytes both ways until each side has said that it is done. Windows are not kept, as its other
-implementations do not keep them either: the connection beneath slows a sender down.
+Kubernetes uses SPDY as a multiplexer. A stream is identified by its `streamtype` header, and
+carries bytes in both directions until each side sends FIN. As in Kubernetes' own implementation,
+there are no flow control windows: TCP provides the back-pressure.
 """
 
 import struct
@@ -15,7 +15,7 @@ HEADER_BLOCK_BYTES_MAX = 64 * 1024
 CONTROL_BYTES_MAX = 64 * 1024
 STREAMS_MAX = 512
 _DATA_BYTES_MAX = 32 * 1024
-"""Of a frame that we send; those that we receive are handed on as they come."""
+"""The maximum payload of an outgoing data frame. Incoming frames are delivered incrementally."""
 _HEAD_BYTES = 8
 _FIN = 0x01
 _CONTROL = 0x80000000
@@ -25,7 +25,7 @@ PROTOCOL_ERROR = 1
 REFUSED_STREAM = 3
 CANCEL = 5
 
-# What SPDY/3 presets its compression with: words with their length in front, then plain text.
+# SPDY/3's preset compression dictionary: length-prefixed words, followed by raw text.
 _WORDS = (
     "options head post put delete trace accept accept-charset accept-encoding accept-language"
     " accept-ranges age allow authorization cache-control connection content-base content-encoding"
@@ -54,7 +54,7 @@ DICTIONARY = (
 
 
 class SpdyError(Exception):
-    """The peer broke the protocol: the connection cannot go on."""
+    """The peer violated the protocol; the connection must be closed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,21 +76,21 @@ class Received:
 
 @dataclass(frozen=True, slots=True)
 class Reset:
-    """The peer gave a stream up, both ways."""
+    """The peer reset a stream in both directions."""
 
     stream: int
 
 
 @dataclass(frozen=True, slots=True)
 class GoneAway:
-    """The peer opens no more streams."""
+    """The peer sent GOAWAY and will open no more streams."""
 
 
 Event = Opened | Received | Reset | GoneAway
 
 
 class HeaderBlocks:
-    """Compresses and reads header blocks; one dictionary each way for a connection's whole life."""
+    """Encodes and decodes header blocks, with one zlib context per direction and connection."""
 
     def __init__(self) -> None:
         self._out = zlib.compressobj(zdict=DICTIONARY)
@@ -105,10 +105,10 @@ class HeaderBlocks:
         return self._out.compress(b"".join(parts)) + self._out.flush(zlib.Z_SYNC_FLUSH)
 
     def read(self, block: bytes) -> dict[str, str]:
-        """Return the headers of a compressed block; of several values of a name, all, with NULs.
+        """Decode a compressed header block. Multiple values of a header stay NUL-separated.
 
         Raises:
-            SpdyError: it is none, or too large.
+            SpdyError: the block is malformed or too large.
         """
         try:
             plain = self._in.decompress(block, HEADER_BLOCK_BYTES_MAX)
@@ -135,7 +135,7 @@ def _texts(plain: bytes) -> Iterator[str]:
 
 
 class ServerSession:
-    """One connection, as the side sees it that streams are opened to."""
+    """The server side of one SPDY connection."""
 
     def __init__(self) -> None:
         self._blocks = HeaderBlocks()
@@ -145,19 +145,19 @@ class ServerSession:
         self._own_open: set[int] = set()
         self._last_stream = 0
         self._data_left: tuple[int, int, int] | None = None
-        """Of a data frame whose bytes are still coming: stream, how many, flags."""
+        """The partially received data frame: its stream, remaining bytes and flags."""
 
     def receive(self, data: bytes) -> list[Event]:
-        """Take bytes; return what they say. An opened stream is answered here.
+        """Consume received bytes and return the resulting events. New streams are accepted here.
 
         Raises:
-            SpdyError: they are no SPDY.
+            SpdyError: the bytes violate the protocol.
         """
         self._unread += data
         return list(self._events())
 
     def send(self, stream: int, data: bytes, *, is_last: bool = False) -> None:
-        """Send bytes on a stream; nothing if it is closed already."""
+        """Send bytes on a stream; a no-op if our side of the stream is closed."""
         if stream not in self._own_open:
             return
         pieces = [data[at : at + _DATA_BYTES_MAX] for at in range(0, len(data), _DATA_BYTES_MAX)]
@@ -168,13 +168,13 @@ class ServerSession:
             self._own_open.discard(stream)
 
     def reset(self, stream: int, status: int = CANCEL) -> None:
-        """Give a stream up, both ways."""
+        """Reset a stream in both directions."""
         if stream in self._own_open or stream in self._peer_open:
             self._unsent.append(_control(_RST_STREAM, struct.pack(">II", stream, status)))
             self._forget(stream)
 
     def data_to_send(self) -> bytes:
-        """Return what is to be sent now."""
+        """Return and clear the pending output."""
         data = b"".join(self._unsent)
         self._unsent.clear()
         return data
@@ -195,17 +195,17 @@ class ServerSession:
                 self._data_left = (word & _STREAM_MASK, size, flags)
                 continue
             if size > CONTROL_BYTES_MAX:
-                raise SpdyError(f"a control frame of {size} bytes")
+                raise SpdyError(f"control frame too large: {size} bytes")
             if len(self._unread) < _HEAD_BYTES + size:
                 return
             body = bytes(self._unread[_HEAD_BYTES : _HEAD_BYTES + size])
             del self._unread[: _HEAD_BYTES + size]
             if word >> 16 & 0x7FFF != VERSION:
-                raise SpdyError(f"version {word >> 16 & 0x7FFF} is not spoken here")
+                raise SpdyError(f"unsupported SPDY version {word >> 16 & 0x7FFF}")
             yield from self._control_frame(word & 0xFFFF, flags, body)
 
     def _data(self) -> Iterator[Event]:
-        """Hand on as much of a data frame as is here."""
+        """Deliver the part of the current data frame that has arrived."""
         assert self._data_left is not None, "in a data frame"
         stream, left, flags = self._data_left
         piece = bytes(self._unread[:left])
@@ -228,12 +228,12 @@ class ServerSession:
                 self._forget(stream)
                 yield Reset(stream)
         elif kind == _PING:
-            if _word(body) % 2:  # an even one answers a ping of ours, which there is none of
+            if _word(body) % 2:  # even IDs are replies to server pings, which we never send
                 self._unsent.append(_control(_PING, body[:4]))
         elif kind == _GOAWAY:
             yield GoneAway()
         elif kind in (_SYN_REPLY, _HEADERS):
-            self._blocks.read(body[4:])  # or later blocks could not be read
+            self._blocks.read(body[4:])  # keeps the shared zlib context in sync
 
     def _opened(self, flags: int, body: bytes) -> Iterator[Event]:
         stream = _word(body) & _STREAM_MASK

@@ -1,4 +1,4 @@
-"""A request's socket, taken from the HTTP server that read the request: for upgrades."""
+"""Hijacks a request's socket from the HTTP server, for protocol upgrades."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -10,37 +10,37 @@ BUFFER_BYTES = 64 * 1024
 
 
 class Pipe:
-    """Bytes both ways; each side of a relay."""
+    """A bidirectional byte stream: one side of a relay."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
 
     async def read(self) -> bytes:
-        """Return some bytes; none at the end."""
+        """Return the next available bytes; empty at EOF."""
         return await self._reader.read(BUFFER_BYTES)
 
     async def write(self, data: bytes) -> None:
-        """Send bytes, and wait while too many are unsent."""
+        """Send bytes, waiting while the write buffer is full."""
         self._writer.write(data)
         await self._writer.drain()
 
     def end(self) -> None:
-        """Close, once everything is sent."""
+        """Close the stream after flushing it."""
         self._writer.close()
 
 
 @asynccontextmanager
 async def taken_over(request: web.BaseRequest) -> AsyncIterator[Pipe]:
-    """Take the socket of `request` during the block; it is closed afterwards.
+    """Hijack the socket of `request` for the duration of the block, and close it afterwards.
 
-    The HTTP server no longer reads from it, and must get a `Gone` as the answer. Bytes that the
-    client sent before the upgrade are lost: in all protocols here, the client waits for the answer
-    first.
+    The HTTP server stops reading from it, and the handler must return `Gone`. Bytes that the client
+    sent before the upgrade are lost, which is safe because all supported protocols wait for the
+    response.
     """
     transport, server = request.transport, request.protocol
     if transport is None:
-        raise ConnectionResetError("the client has gone")
+        raise ConnectionResetError("the client disconnected")
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader(limit=BUFFER_BYTES, loop=loop)
     protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
@@ -56,17 +56,17 @@ async def taken_over(request: web.BaseRequest) -> AsyncIterator[Pipe]:
 
 
 class Gone(web.StreamResponse):
-    """What a handler returns to the HTTP server when the socket that it took over is closed."""
+    """The placeholder response of a handler that hijacked its connection."""
 
     async def prepare(self, request: web.BaseRequest) -> None:
-        """Send nothing: there is nobody to send it to."""
+        """Send nothing: the connection is already closed."""
 
     async def write_eof(self, data: bytes = b"") -> None:
         """Send nothing."""
 
 
 async def relay(one: Pipe, other: Pipe) -> None:
-    """Copy bytes both ways until either side ends or fails."""
+    """Copy bytes in both directions until either side closes or fails."""
 
     async def copy(source: Pipe, sink: Pipe) -> None:
         while data := await source.read():

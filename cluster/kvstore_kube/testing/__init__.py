@@ -1,13 +1,13 @@
-"""A Kubernetes API for tests: a real API server over a real store, and kubeconfigs to reach it.
+"""A Kubernetes API for tests: a real API server on a real store, and kubeconfigs to reach it.
 
-    def test_my_operator(kubeconfig): ...        # a path; its context is a namespace of this test
+    def test_my_operator(kubeconfig): ...        # a path; its context uses a per-test namespace
     def test_many_things(kube_cluster): ...      # the cluster itself
 
     with KubeCluster() as cluster:               # without pytest
         os.environ["KUBECONFIG"] = str(cluster.kubeconfig())
 
-It is what envtest is for Go: no node, no controllers, nothing that runs pods; but all of the
-API, users and roles included. The fixtures share one cluster a test process.
+Like Go's envtest, it serves the whole API, including authentication and RBAC, but has no nodes or
+controllers, so pods never run. The fixtures in `plugin` share one cluster per test process.
 """
 
 from kvstore_kube.testing.kube_cluster import KubeCluster

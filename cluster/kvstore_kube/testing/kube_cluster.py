@@ -1,4 +1,4 @@
-"""One store of one member, one API server in front of it, and the files that clients need."""
+"""A test cluster: a single-member store, one API server, and kubeconfigs for clients."""
 
 import http.client
 import json
@@ -28,14 +28,14 @@ _numbers = count(1)
 
 
 class ApiServerDidNotStart(Exception):
-    """Holds what it printed."""
+    """The API server did not become ready. The message is its log."""
 
 
 class KubeCluster:
     """A cluster without nodes and controllers, in a temporary directory; use as a context manager.
 
-    Making keys takes longest, so they are kept for later clusters of this user. They are good only
-    for servers on this machine's loopback.
+    Key generation is slow, so keys are cached per user and reused by later clusters. The server
+    certificate is only valid for loopback.
     """
 
     def __init__(self, *, program: Program = KVSTORED, flags: Sequence[str] = ()) -> None:
@@ -45,21 +45,21 @@ class KubeCluster:
         self._process: subprocess.Popen[bytes] | None = None
         self._files, self._authority = pki.ensure(_key_directory(), [HOST, "localhost"])
         self._key = pki.kept_rsa_key(_key_directory() / "users.key")
-        """The key of all users: making one for each would take longer than most tests."""
+        """One key for all users, because generating a key takes longer than most tests."""
         self._admin = self._user("kubernetes-admin", ["system:masters"])
         self.url = ""
-        """Where the API server listens."""
+        """The API server's URL."""
 
     @property
     def endpoints(self) -> str:
-        """The store behind it."""
+        """The store's endpoints, comma-separated."""
         return ",".join(self._store.endpoints)
 
     def __enter__(self) -> Self:
         try:
             for member in self._store.members:
                 member.start()
-            self._start()  # it waits for the store by itself, while both are loading
+            self._start()  # the API server waits for the store, so both start in parallel
         except BaseException:
             self.close()
             raise
@@ -74,7 +74,7 @@ class KubeCluster:
         self.close()
 
     def close(self) -> None:
-        """Stop both and remove what they wrote."""
+        """Stop the API server and the store, and delete their files."""
         if self._process is not None:
             self._process.terminate()
             try:
@@ -88,7 +88,7 @@ class KubeCluster:
 
     def restart(self) -> None:
         """Stop the API server and start it again, on the same port."""
-        assert self._process is not None, "only what runs is restarted"
+        assert self._process is not None, "the API server is running"
         self._process.terminate()
         self._process.wait(STOP_TIMEOUT_S)
         self._start(port=urlsplit(self.url).port or 0)
@@ -96,7 +96,7 @@ class KubeCluster:
     def kubeconfig(
         self, *, user: str | None = None, groups: Sequence[str] = (), namespace: str = "default"
     ) -> Path:
-        """Return a new kubeconfig: of the administrator, or of a user with these groups."""
+        """Write a new kubeconfig for the administrator, or for `user` in `groups`."""
         client = self._admin if user is None else self._user(user, groups)
         access = kubeconfig.Access(
             name=CONTEXT,
@@ -113,16 +113,16 @@ class KubeCluster:
         return self._authority.user(name, groups, key=self._key)
 
     def create_namespace(self, prefix: str = "test") -> str:
-        """Create a namespace of a new name; return the name."""
+        """Create a namespace with a unique name, and return the name."""
         name = f"{prefix}-{next(_numbers)}-{os.getpid()}"
         self.request("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
         return name
 
     def request(self, method: str, path: str, body: Any = None) -> Any:
-        """Send one request as the administrator; return what was answered.
+        """Send one request as the administrator, and return the decoded JSON response.
 
         Raises:
-            RuntimeError: it was refused.
+            RuntimeError: the server responded with an error.
         """
         url = urlsplit(self.url)
         context = client_context(pem=self._authority.pair.certificate)
@@ -152,7 +152,7 @@ class KubeCluster:
         log_file = self.directory / "apiserver.log"
         command = (
             sys.executable,
-            "-P",  # modules of the folder that this is called in are not ours
+            "-P",  # do not import modules from the working directory
             "-m",
             "kvstore_kube.cli.apiserver",
             f"--endpoints={self.endpoints}",
@@ -181,6 +181,6 @@ class KubeCluster:
 
 
 def _key_directory() -> Path:
-    """Return where the keys of test clusters are kept: in the user's cache."""
+    """Return the directory in the user's cache that holds the keys of test clusters."""
     cache = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     return Path(cache) / "kvstore" / "kube-test-keys"

@@ -1,6 +1,6 @@
-"""The pytest plugin: a cluster that all tests of a process share, a namespace for each test.
+"""The pytest plugin: one cluster per test process, and one namespace per test.
 
-Nothing of the cluster is imported before a fixture is used.
+The cluster's modules are imported only when a fixture is used.
 """
 
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="session")
 def kube_cluster() -> Iterator["KubeCluster"]:
-    """A Kubernetes API, started by the first test that asks for it."""
+    """A Kubernetes API server, started on first use and shared by the session."""
     from kvstore_kube.testing.kube_cluster import KubeCluster
 
     with KubeCluster() as cluster:
@@ -30,5 +30,5 @@ def kube_namespace(kube_cluster: "KubeCluster") -> str:
 
 @pytest.fixture
 def kubeconfig(kube_cluster: "KubeCluster", kube_namespace: str) -> Path:
-    """The path of an administrator's kubeconfig; its context is a namespace of this test."""
+    """The path of an admin kubeconfig whose context uses this test's namespace."""
     return kube_cluster.kubeconfig(namespace=kube_namespace)

@@ -1,9 +1,13 @@
-"""Plugins that change or refuse an object before it is stored.
+"""Admission plugins, which mutate or reject an object before it is stored.
 
-Each is a `Plugin`. `mutate` may change `Attributes.obj`, the request's own copy, before the object
-is validated. `validate` comes after that, and can only refuse, by raising an `ApiError`.
+Each implements `admission_interface.Plugin`. `mutate` runs before the object is validated and may
+change `Attributes.obj`, the request's own copy. `validate` runs afterwards and can only reject, by
+raising an `ApiError`.
 
-`chain.py` has the order: mutating plugins, mutating webhooks, validation of the object, validating
-plugins, validating webhooks. If a webhook changed the object, the mutating plugins run once more,
-so that a container which a webhook adds also gets its token and its limits.
+`chain` defines the order: mutating plugins, mutating webhooks, object validation, validating
+plugins, validating webhooks. If a webhook changed the object, the mutating plugins are reinvoked,
+so that an injected container also gets its token and default limits.
+
+`requests` builds the admission request for `webhooks` and `policies`. Every other module holds the
+plugins for the topic it is named after.
 """

@@ -1,4 +1,4 @@
-"""Checks who approves and signs certificates, and refuses some subjects."""
+"""Admission for CertificateSigningRequests: signer permissions and subject restrictions."""
 
 from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.authentication.users import MASTERS
@@ -18,7 +18,7 @@ class CertificateRequests(Plugin):
         self._rbac = rbac
 
     async def validate(self, attributes: Attributes) -> None:
-        """Refuse users without rights on the signer, and certificates for administrators."""
+        """Reject approval or signing without permission on the signer, and system:masters CSRs."""
         resource = attributes.resource
         if (resource.group, resource.plural) != (GROUP, "certificatesigningrequests"):
             return

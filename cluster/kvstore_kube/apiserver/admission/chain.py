@@ -1,4 +1,4 @@
-"""Lists the admission plugins in their order."""
+"""The order of the admission plugins."""
 
 from collections.abc import Collection
 
@@ -25,7 +25,7 @@ from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
 
 ALWAYS_ASKED = ""
-"""The name of plugins that Kubernetes does not have, or has as several: they cannot be disabled."""
+"""Stands for plugins that have no single upstream name and so cannot be disabled."""
 SERVICE_ACCOUNT = "ServiceAccount"
 
 
@@ -50,7 +50,7 @@ def plugins(context: ServerContext, rbac: Rbac, *, without: Collection[str] = ()
         ("MutatingAdmissionWebhook", MutatingWebhooks(context, rbac)),
         ("ValidatingAdmissionPolicy", AdmissionPolicies(context, rbac)),
         ("ValidatingAdmissionWebhook", ValidatingWebhooks(context, rbac)),
-        # Last: no other plugin may refuse an object after it was charged to a quota.
+        # Last, so that no other plugin rejects an object after it was charged to a quota.
         ("ResourceQuota", ResourceQuota(context)),
     ]
     return [plugin for name, plugin in named if name not in without]

@@ -8,16 +8,16 @@ from kvstore_kube.kube_api.resource import Resource
 
 
 class _DefaultClass(Plugin):
-    """Gives objects without a class the newest one that is marked as default."""
+    """Assigns the newest default class to objects that specify no class."""
 
     about: Resource
     classes: Resource
     field: str
     """The field of `spec` with the name of the class."""
     older: str
-    """The annotation that was used before the field existed."""
+    """The legacy annotation that predates the field."""
     marks: tuple[str, ...]
-    """Annotations that mark the default class; one with "true" is enough."""
+    """Annotations that mark a class as the default; any one set to "true" suffices."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
@@ -49,7 +49,7 @@ class _DefaultClass(Plugin):
 
 
 class DefaultStorageClass(_DefaultClass):
-    """DefaultStorageClass: for volume claims."""
+    """Assigns the default StorageClass to PersistentVolumeClaims."""
 
     about = BY_PLURAL["", "v1", "persistentvolumeclaims"]
     classes = BY_PLURAL["storage.k8s.io", "v1", "storageclasses"]
@@ -62,7 +62,7 @@ class DefaultStorageClass(_DefaultClass):
 
 
 class DefaultIngressClass(_DefaultClass):
-    """DefaultIngressClass: for ingresses."""
+    """Assigns the default IngressClass to Ingresses."""
 
     about = BY_PLURAL["networking.k8s.io", "v1", "ingresses"]
     classes = BY_PLURAL["networking.k8s.io", "v1", "ingressclasses"]

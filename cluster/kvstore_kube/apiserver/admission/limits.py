@@ -17,7 +17,7 @@ _QUOTAS = BY_PLURAL["", "v1", "resourcequotas"]
 _PODS = BY_PLURAL["", "v1", "pods"]
 _CLAIMS = BY_PLURAL["", "v1", "persistentvolumeclaims"]
 ATTEMPTS = 16
-"""How often to try a charge again because another request was faster."""
+"""How many times to attempt a quota update that conflicts with other requests."""
 
 
 def _in_namespace(
@@ -44,20 +44,20 @@ def _is_sized(attributes: Attributes) -> bool:
 
 
 class LimitRanger(Plugin):
-    """Gives a new pod's containers default resources, and refuses too small or large ones."""
+    """Applies a namespace's LimitRanges: default resources, minimums and maximums."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
     async def mutate(self, attributes: Attributes) -> None:
-        """Set the resources that the containers of a pod do not state."""
+        """Set default requests and limits on the containers of a new pod."""
         if attributes.obj is None or attributes.subresource or not _is(attributes, _PODS):
             return
         if attributes.operation is Operation.CREATE:
             limits.give_defaults(attributes.obj, self._limit_ranges(attributes))
 
     async def validate(self, attributes: Attributes) -> None:
-        """Refuse resources outside the limits."""
+        """Reject resources outside the limits."""
         if attributes.obj is None:
             return
         violations: list[str] = []
@@ -74,13 +74,13 @@ class LimitRanger(Plugin):
 
 
 class ResourceQuota(Plugin):
-    """Charges new objects to the quotas of their namespace, and refuses those that exceed one."""
+    """Charges objects to their namespace's quotas, and rejects those that exceed one."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
     async def validate(self, attributes: Attributes) -> None:
-        """Charge the object; in a dry run, only check whether there is room."""
+        """Charge the object; in a dry run, only check that it fits the quotas."""
         obj, is_sized = attributes.obj, _is_sized(attributes)
         is_counted = attributes.operation in (Operation.CREATE, Operation.UPDATE)
         is_counted = is_counted and (is_sized or not attributes.subresource)
@@ -99,7 +99,7 @@ class ResourceQuota(Plugin):
             if missing := quotas.unspecified(quota, obj):
                 name = string_at(quota, "metadata", "name")
                 raise self._refusal(attributes, f"failed quota: {name}: must specify {missing}")
-        if len(concerned) > 1:  # if one refuses, the others must not be charged
+        if len(concerned) > 1:  # if one quota rejects, the others must not be charged
             for key, _ in concerned:
                 await self._charge(key, attributes, asked, is_trial=True)
         for key, _ in concerned:
@@ -108,7 +108,7 @@ class ResourceQuota(Plugin):
     async def _charge(
         self, key: str, attributes: Attributes, asked: quotas.Usage, *, is_trial: bool
     ) -> None:
-        """Add the object to the status of one quota, exactly once, by compare and swap."""
+        """Add the object's usage to one quota's status, exactly once, by compare-and-swap."""
         resource = attributes.resource
         for _ in range(ATTEMPTS):
             stored = await self._context.store.get(key)
@@ -119,7 +119,7 @@ class ResourceQuota(Plugin):
             if not counted:
                 return
             used = quotas.used_of(quota)
-            if used is None:  # no controller has counted it yet
+            if used is None:  # the quota controller has not computed the usage yet
                 used = quotas.total(quota, self._objects(attributes.namespace))
             why = quotas.exceeded(quota, used, counted)
             if why:

@@ -1,4 +1,4 @@
-"""Plugins for namespaces: what may be created in them, and the account that each has."""
+"""Namespace plugins: the lifecycle check, and the default service account."""
 
 from kvstore_kube.apiserver import bootstrap
 from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
@@ -13,16 +13,16 @@ NAMESPACES = BY_PLURAL["", "v1", "namespaces"]
 
 
 class NamespaceLifecycle(Plugin):
-    """Refuses new objects in namespaces that are missing or being deleted.
+    """Rejects new objects in namespaces that do not exist or are terminating.
 
-    It looks for the namespace in the cache, and then in the store.
+    A namespace that is not in the cache is looked up in the store.
     """
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
     async def mutate(self, attributes: Attributes) -> None:
-        """Refuse the request before other plugins do any work."""
+        """Reject the request before other plugins do any work."""
         resource = attributes.resource
         if resource.plural == "namespaces" and not resource.group:
             if attributes.operation is Operation.DELETE and attributes.name in PROTECTED:
@@ -49,17 +49,17 @@ class NamespaceLifecycle(Plugin):
 
 
 class DefaultAccounts(Plugin):
-    """Creates the service account `default` together with its namespace.
+    """Creates the `default` service account together with its namespace.
 
-    In Kubernetes, a controller creates it a moment later. Here, pods can be created at once, and
-    also where no controllers run.
+    Kubernetes leaves this to a controller. Here, pods can be created immediately, even where no
+    controllers run.
     """
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
     async def created(self, attributes: Attributes) -> None:
-        """Create the account of a new namespace."""
+        """Create the default service account of a new namespace."""
         resource = attributes.resource
         if (resource.group, resource.plural) == ("", "namespaces"):
             await bootstrap.ensure_one(self._context, bootstrap.default_account(attributes.name))

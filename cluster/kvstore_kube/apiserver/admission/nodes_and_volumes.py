@@ -1,4 +1,4 @@
-"""Small plugins: taints of new nodes; finalizers and sizes of volumes."""
+"""Small plugins: the taint on new nodes, volume protection finalizers, and PVC resizing."""
 
 from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
@@ -31,10 +31,10 @@ class TaintNodesByCondition(Plugin):
 
 
 class StorageObjectInUseProtection(Plugin):
-    """Keeps a deleted volume or claim until it is unused."""
+    """Delays the removal of a PersistentVolume or PVC until it is no longer in use."""
 
     async def mutate(self, attributes: Attributes) -> None:
-        """Add the finalizer that a controller removes."""
+        """Add the protection finalizer, which a controller removes."""
         finalizer = _PROTECTION.get(attributes.resource.plural)
         obj = attributes.obj
         if finalizer is None or attributes.resource.group or obj is None:
@@ -45,13 +45,13 @@ class StorageObjectInUseProtection(Plugin):
 
 
 class PersistentVolumeClaimResize(Plugin):
-    """Lets claims grow only if their class allows expansion; otherwise nothing expands them."""
+    """Allows a PVC to grow only if its StorageClass allows volume expansion."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
     async def validate(self, attributes: Attributes) -> None:
-        """Refuse to enlarge a claim whose volume cannot grow."""
+        """Reject a larger size for a claim whose volume cannot be expanded."""
         resource, claim, old = attributes.resource, attributes.obj, attributes.old
         place = resource.group, resource.plural, attributes.subresource
         if place != ("", "persistentvolumeclaims", "") or claim is None or old is None:

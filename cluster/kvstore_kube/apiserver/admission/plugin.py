@@ -1,4 +1,4 @@
-"""The interface of admission plugins, and what they know of a request."""
+"""The interface between the registry and the admission plugins."""
 
 from dataclasses import dataclass, field
 from enum import Enum
@@ -20,13 +20,13 @@ class Operation(Enum):
 
 @dataclass(slots=True, kw_only=True)
 class Attributes:
-    """One request, as admission sees it."""
+    """The attributes of a request that admission plugins see."""
 
     operation: Operation
     resource: Resource
     namespace: str
     name: str
-    """As errors tell it: while it is to be generated, what it begins with."""
+    """The name to use in errors: the `generateName` prefix until a name is generated."""
     user: User
     subresource: str = ""
     obj: JsonObject | None = None
@@ -37,30 +37,30 @@ class Attributes:
     warnings: list[str] = field(default_factory=list)
     """Sent to the client as Warning headers."""
     left_by_webhooks: dict[str, JsonObject | None] = field(default_factory=dict)
-    """The object after each webhook, once one of them has changed it."""
+    """The object as each mutating webhook left it; empty unless a webhook changed it."""
     is_asked_again: bool = False
-    """Whether this is the second round of the plugins."""
+    """Whether the mutating plugins are being reinvoked."""
 
     @property
     def is_unnamed(self) -> bool:
-        """Whether the object gets its name later."""
+        """Whether the object's name has yet to be generated."""
         is_new = self.operation is Operation.CREATE and not self.subresource
         return is_new and not string_at(self.obj, "metadata", "name")
 
     @property
     def is_dry_run(self) -> bool:
-        """Whether nothing may be changed anywhere."""
+        """Whether the request is a dry run, which must have no side effects."""
         return self.options.is_dry_run
 
 
 class Plugin:
-    """The base class, which does nothing; plugins override what they need."""
+    """Base class of admission plugins. Every hook defaults to a no-op."""
 
     async def mutate(self, attributes: Attributes) -> None:
         """Change the object, or raise an `ApiError`."""
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise an `ApiError` if the request must not go on."""
+        """Raise an `ApiError` to reject the request."""
 
     async def created(self, attributes: Attributes) -> None:
-        """Create other objects that belong to a new one. Not called for a dry run."""
+        """Create the objects that accompany a new object. Not called for a dry run."""

@@ -1,4 +1,4 @@
-"""PodSecurity: the labels of a namespace forbid its pods some privileges."""
+"""PodSecurity: enforces the Pod Security Standards that a namespace's labels select."""
 
 import asyncio
 import logging
@@ -21,9 +21,9 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at
 logger = logging.getLogger(__name__)
 
 PODS_JUDGED_MAX = 3000
-"""The most pods that are checked when the level of a namespace changes."""
+"""The maximum number of existing pods to check when a namespace's level changes."""
 _PODS_AT_ONCE = 50
-"""After this many pods, let other requests run."""
+"""Yield to the event loop after checking this many pods."""
 _NAMESPACES = BY_PLURAL["", "v1", "namespaces"]
 _PODS = BY_PLURAL["", "v1", "pods"]
 _TEMPLATES: Mapping[tuple[str, str], tuple[str, ...]] = {
@@ -42,13 +42,13 @@ _SECCOMP = ("seccomp.security.alpha.kubernetes.io/", "container.seccomp.security
 
 
 class PodSecurity(Plugin):
-    """Refuses pods that their namespace's level forbids; warns of such pods and templates."""
+    """Rejects pods that violate the enforced level; warns about or audits pods and templates."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
     async def validate(self, attributes: Attributes) -> None:
-        """Refuse forbidden pods, and labels with an invalid level."""
+        """Reject violating pods, and namespaces with invalid PodSecurity labels."""
         obj, resource = attributes.obj, attributes.resource
         place = (resource.group, resource.plural)
         if obj is None or attributes.operation not in (Operation.CREATE, Operation.UPDATE):
@@ -71,7 +71,7 @@ class PodSecurity(Plugin):
         if broken := violations(pod, policy.audit):
             said = f"would violate PodSecurity {_told(policy.audit, broken)}"
             about = {"resource": attributes.resource.plural, "object": attributes.name}
-            logger.info("a note for the audit log: %s", said, extra=about)
+            logger.info("PodSecurity audit annotation: %s", said, extra=about)
         if broken := violations(pod, policy.warn):
             attributes.warnings.append(f"would violate PodSecurity {_told(policy.warn, broken)}")
 
@@ -129,7 +129,7 @@ def _named(pods: list[str]) -> str:
 
 
 def _is_new(pod: JsonObject, old: JsonObject | None) -> bool:
-    """Whether the request changes a part of a pod that a level may forbid."""
+    """Whether the request changes a pod field that the standards cover."""
     return old is None or list(_judged(pod)) != list(_judged(old))
 
 

@@ -1,4 +1,4 @@
-"""Plugins that give new pods an account and its token, tolerations, and a priority."""
+"""Plugins that set a new pod's service account, token volume, tolerations and priority."""
 
 from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
@@ -18,7 +18,7 @@ _CLASSES = BY_PLURAL["scheduling.k8s.io", "v1", "priorityclasses"]
 
 
 class PodPlugin(Plugin):
-    """The base of plugins that change new pods."""
+    """Base class of plugins that mutate new pods."""
 
     def __init__(self, context: ServerContext) -> None:
         self.context = context
@@ -28,17 +28,17 @@ class PodPlugin(Plugin):
             await self.give(attributes, attributes.obj, attributes.obj.setdefault("spec", {}))
 
     def is_about(self, attributes: Attributes) -> bool:
-        """Whether a pod is created."""
+        """Whether the request creates a pod."""
         resource = attributes.resource
         place = resource.group, resource.plural, attributes.subresource
         return place == ("", "pods", "") and attributes.operation is Operation.CREATE
 
     async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
-        """Change the pod."""
+        """Mutate the pod in place."""
         raise NotImplementedError
 
     async def find(self, key: str) -> JsonObject | None:
-        """Return an object: from the cache, or if it is very new, from the store."""
+        """Return an object from the cache, or from the store if the cache does not have it yet."""
         entry = self.context.cache.get(key)
         if entry is not None:
             return entry.decoded()
@@ -47,7 +47,7 @@ class PodPlugin(Plugin):
 
 
 class ServiceAccount(PodPlugin):
-    """ServiceAccount: each pod gets an account of its namespace, and the account's token."""
+    """Assigns each pod a service account and mounts that account's token."""
 
     async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Set the account, and mount its token unless the pod or the account forbids it."""
@@ -94,7 +94,7 @@ def _names(spec: JsonObject, part: str) -> list[str]:
 
 
 def _is_access(volume: str) -> bool:
-    """Whether a volume is for the token: a pod that was copied from another one has it."""
+    """Whether this is the token volume, which a pod copied from another pod already has."""
     return volume.startswith(ACCESS)
 
 
@@ -114,7 +114,7 @@ def _token_volume(name: str) -> JsonObject:
 
 
 class DefaultTolerationSeconds(PodPlugin):
-    """DefaultTolerationSeconds: a pod stays on a lost node for five minutes."""
+    """Lets pods tolerate a not-ready or unreachable node for five minutes by default."""
 
     async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Add the tolerations that are missing."""
@@ -135,7 +135,7 @@ def _tolerates(toleration: JsonObject, key: str) -> bool:
 
 
 class Priority(PodPlugin):
-    """Priority: sets the number that belongs to the priority class."""
+    """Resolves a pod's PriorityClass to a numeric priority."""
 
     async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Set the priority of the named class, or of the default class, or 0."""

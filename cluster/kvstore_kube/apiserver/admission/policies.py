@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicy: checks requests by expressions that are objects of the cluster."""
+"""ValidatingAdmissionPolicy: validates requests with CEL expressions stored in the cluster."""
 
 import logging
 from collections.abc import Iterator, Sequence
@@ -22,13 +22,13 @@ _BINDINGS = BY_PLURAL[GROUP, "v1", "validatingadmissionpolicybindings"]
 
 
 class _Misconfigured(Exception):
-    """A policy or a binding cannot be applied; the text says why."""
+    """A policy or its binding is misconfigured."""
 
 
 class AdmissionPolicies(Plugin):
-    """Evaluates all policies with a binding; the client sees the first one that denies.
+    """Evaluates every bound policy, and reports the first denial to the client.
 
-    There is no audit log here: policies' audit annotations go to the server's own log.
+    There is no audit log, so audit annotations go to the server's log.
     """
 
     def __init__(self, context: ServerContext, rbac: Rbac) -> None:
@@ -39,7 +39,7 @@ class AdmissionPolicies(Plugin):
         """Evaluate all policies, then raise the error of the first one that denies."""
         bindings = list(self._all(_BINDINGS))
         if not bindings or attributes.resource.group == GROUP:
-            return  # policies do not apply to policies, or one could lock everybody out
+            return  # policies are exempt from policies, or a bad one could never be removed
         request = request_of(self._context, attributes)
         refusals: list[ApiError] = []
         for policy in self._all(_POLICIES):
@@ -92,10 +92,10 @@ class AdmissionPolicies(Plugin):
     def _params(
         self, policy: JsonObject, reference: JsonObject, request: Request
     ) -> Sequence[JsonObject | None]:
-        """Return the parameter objects; the policy is evaluated with each.
+        """Return the parameter objects; the policy is evaluated once for each.
 
         Raises:
-            _Misconfigured: their kind does not exist, or a required one is missing.
+            _Misconfigured: the paramKind does not exist, or a required parameter is missing.
         """
         kind = object_at(policy, "spec", "paramKind")
         if not kind or not reference:
@@ -150,4 +150,4 @@ def _is_in_force(binding: JsonObject, policy: JsonObject, request: Request) -> b
 
 def _note(request: Request, said: JsonObject) -> None:
     about = {"resource": request.resource.plural, "object": request.name, "said": said}
-    logger.info("a policy's note for the audit log: %s", said, extra=about)
+    logger.info("admission policy audit annotation: %s", said, extra=about)

@@ -1,4 +1,4 @@
-"""Prevents escalation: users can put only their own rights into roles and bindings."""
+"""Prevents privilege escalation: users can only grant permissions that they hold."""
 
 from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac, Rule, escalation, rule_of
@@ -15,7 +15,7 @@ _ROLES, _BINDINGS = (
 )
 _EVERYTHING = (Rule(("*",), ("*",), ("*",)), Rule(("*",), paths=("*",)))
 _OF_COLLECTORS = ("finalizers", "ownerReferences", "managedFields")
-"""Metadata that the garbage collector may change without having the rights in a role."""
+"""Metadata that the garbage collector may change without holding the role's permissions."""
 
 
 class RbacEscalation(Plugin):
@@ -26,7 +26,7 @@ class RbacEscalation(Plugin):
         self._rbac = rbac
 
     async def validate(self, attributes: Attributes) -> None:
-        """Refuse roles and bindings that give more than the user has."""
+        """Reject roles and bindings that grant more than the user holds."""
         obj, resource = attributes.obj, attributes.resource
         if resource.group != GROUP or obj is None:
             return
@@ -37,7 +37,7 @@ class RbacEscalation(Plugin):
 
     def _check_role(self, attributes: Attributes, role: JsonObject) -> None:
         """Check the whole role at each change: even a new label may aggregate it into another."""
-        # A create has no name in its URL, so rights for a single name do not count.
+        # A create has no name in its URL, so rules with resourceNames do not apply.
         name = "" if attributes.operation is Operation.CREATE else attributes.name
         if self._may(attributes, "escalate", attributes.resource.plural, name):
             return
@@ -61,7 +61,7 @@ class RbacEscalation(Plugin):
         name = string_at(reference, "name")
         if self._may(attributes, "bind", plural, name) or _is_left_to_collectors(attributes):
             return
-        # Ask the store, since a role is often created just before its binding.
+        # Read from the store: a role is often created just before its binding.
         key = self._rbac.role_key(reference, attributes.namespace)
         stored = await self._context.store.get(key)
         if stored is None:
@@ -96,7 +96,7 @@ def _aggregates(role: JsonObject | None) -> bool:
 
 
 def _is_left_to_collectors(attributes: Attributes) -> bool:
-    """Whether only metadata changes that the garbage collector handles."""
+    """Whether the update only changes metadata that the garbage collector manages."""
     if attributes.obj is None or attributes.old is None:
         return False
     return same(_without_their_fields(attributes.obj), _without_their_fields(attributes.old))

@@ -1,4 +1,4 @@
-"""Describes requests for webhooks and policies, and lets policies check users' rights."""
+"""Builds the admission request and the CEL authorizer for webhooks and policies."""
 
 from dataclasses import replace
 
@@ -56,7 +56,7 @@ def _equivalents(context: ServerContext, attributes: Attributes) -> list[Resourc
 
 
 async def seen_as(context: ServerContext, request: Request, resource: Resource) -> Request:
-    """Return a request with its objects in the version of `resource`.
+    """Return the request with its objects converted to the version of `resource`.
 
     Raises:
         ApiError: 500, a conversion webhook failed.
@@ -64,10 +64,8 @@ async def seen_as(context: ServerContext, request: Request, resource: Resource) 
     own, part = request.resource, request.resource.subresource(request.subresource)
     if resource is own:
         return request
-    if part is not None and part.kind != own.gvk:
-        return replace(
-            request, resource=resource, sent_as=own
-        )  # a Scale is the same in every version
+    if part is not None and part.kind != own.gvk:  # a Scale is the same in every version
+        return replace(request, resource=resource, sent_as=own)
     objects = [obj for obj in (request.obj, request.old) if obj is not None]
     made = iter(await converted(context, objects, own, resource))
     obj = None if request.obj is None else next(made)
@@ -78,9 +76,10 @@ async def seen_as(context: ServerContext, request: Request, resource: Resource) 
 async def changed_in(
     context: ServerContext, request: Request, seen: Request, patched: JsonObject
 ) -> JsonObject:
-    """Return the object of `request` with the changes made to it in the version `seen`.
+    """Return the object of `request` with the changes that a webhook made in another version.
 
-    Fields that the other version does not have stay as they are.
+    `seen` is the request as the webhook received it. Fields missing from that version are
+    preserved.
 
     Raises:
         ApiError: 500, a conversion webhook failed.
@@ -95,7 +94,7 @@ async def changed_in(
 
 
 def authorizer_of(rbac: Rbac, user: User) -> Functions:
-    """Return the functions with which expressions check other rights of the user."""
+    """Return the CEL `authorizer` functions, which check the user's permissions."""
 
     def allows(question: JsonObject) -> bool:
         who = user

@@ -1,4 +1,4 @@
-"""RuntimeClass: a pod with a runtime class gets the class' overhead and scheduling rules."""
+"""RuntimeClass: applies a runtime class's overhead and scheduling constraints to its pods."""
 
 from kvstore_kube.apiserver.admission.plugin import Attributes
 from kvstore_kube.apiserver.admission.pods import PodPlugin
@@ -11,10 +11,10 @@ _CLASSES = BY_PLURAL["node.k8s.io", "v1", "runtimeclasses"]
 
 
 class RuntimeClass(PodPlugin):
-    """Sets a pod's overhead, node selector and tolerations by its class."""
+    """Sets a pod's overhead, node selector and tolerations from its RuntimeClass."""
 
     async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
-        """Copy the fields of the class; refuse a pod that contradicts them."""
+        """Copy the fields of the class; reject a pod that conflicts with them."""
         found = await self._class(attributes, spec)
         overhead = member(found, "overhead", "podFixed")
         if overhead is not None:
@@ -36,7 +36,7 @@ class RuntimeClass(PodPlugin):
             spec["tolerations"] = merged_tolerations(wanted)
 
     async def validate(self, attributes: Attributes) -> None:
-        """Refuse an overhead that differs from the class': a webhook may have changed it."""
+        """Reject an overhead that differs from the class's: a webhook may have changed it."""
         if not self.is_about(attributes):
             return
         spec = object_at(attributes.obj, "spec")

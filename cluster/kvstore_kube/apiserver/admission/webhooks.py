@@ -33,13 +33,13 @@ TIMEOUT_S = 10
 
 @dataclass(frozen=True, slots=True)
 class _Asked:
-    """A webhook to call for a request."""
+    """A webhook whose rules match a request."""
 
     name: str
-    """A unique name; names in configurations are not unique."""
+    """A unique name: webhook names can repeat across configurations."""
     webhook: JsonObject
     resource: Resource
-    """The resource in the version that the webhook wants."""
+    """The resource in the version that the webhook expects."""
 
 
 class _Webhooks(Plugin):
@@ -59,10 +59,10 @@ class _Webhooks(Plugin):
                     yield _Asked(f"{entry.key}/{string_at(webhook, 'name')}", webhook, resource)
 
     async def _ask(self, asked: _Asked, attributes: Attributes) -> Answer | None:
-        """Return a webhook's answer; None if it failed and its policy is Ignore.
+        """Call a webhook; return None if it was skipped, or failed with failurePolicy Ignore.
 
         Raises:
-            ApiError: 400, it does not support dry runs; 500, it or a conversion failed.
+            ApiError: 400, it does not support dry runs; 500, the call or a conversion failed.
         """
         webhook = asked.webhook
         own = request_of(self._context, attributes)
@@ -97,10 +97,10 @@ class _Webhooks(Plugin):
 
 
 def _typed(patched: JsonObject, resource: Resource, subresource: str) -> JsonObject:
-    """Return a webhook's result as an object of its kind, with defaults and without unknown fields.
+    """Decode a webhook's patched object: apply defaults and drop unknown fields.
 
     Raises:
-        ApiError: 400, a field has a wrong type.
+        ApiError: 400, a field has the wrong type.
     """
     part = resource.subresource(subresource)
     kind = resource.gvk if part is None else part.kind
@@ -110,13 +110,13 @@ def _typed(patched: JsonObject, resource: Resource, subresource: str) -> JsonObj
 
 
 class MutatingWebhooks(_Webhooks):
-    """Calls webhooks one after the other; each sees the changes of those before."""
+    """Calls mutating webhooks serially; each sees the changes of the previous ones."""
 
     def __init__(self, context: ServerContext, rbac: Rbac) -> None:
         super().__init__(context, rbac, _MUTATING)
 
     async def mutate(self, attributes: Attributes) -> None:
-        """Let webhooks patch the object; in the second round, only those with reinvocation."""
+        """Apply the webhooks' patches. On reinvocation, call only those with policy IfNeeded."""
         left, is_changed = dict(attributes.left_by_webhooks), False
         for asked in list(self._asked(request_of(self._context, attributes))):
             if attributes.is_asked_again and not _wishes(asked, left, attributes):
@@ -133,7 +133,7 @@ class MutatingWebhooks(_Webhooks):
 
 
 def _wishes(asked: _Asked, left: Mapping[str, JsonObject | None], attributes: Attributes) -> bool:
-    """Whether a webhook wants a second call, because the object has changed since."""
+    """Whether a webhook must be reinvoked because the object changed after its first call."""
     return (
         string_at(asked.webhook, "reinvocationPolicy") == "IfNeeded"
         and asked.name in left
@@ -142,13 +142,13 @@ def _wishes(asked: _Asked, left: Mapping[str, JsonObject | None], attributes: At
 
 
 class ValidatingWebhooks(_Webhooks):
-    """Calls all webhooks at once; one refusal is enough."""
+    """Calls validating webhooks concurrently; any one of them can reject the request."""
 
     def __init__(self, context: ServerContext, rbac: Rbac) -> None:
         super().__init__(context, rbac, _VALIDATING)
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise the error of the first webhook that refuses the request."""
+        """Raise the error of the first webhook that rejects the request."""
         asked = self._asked(request_of(self._context, attributes))
         answers = await asyncio.gather(
             *(self._ask(webhook, attributes) for webhook in asked), return_exceptions=True

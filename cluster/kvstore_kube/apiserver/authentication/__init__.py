@@ -1,5 +1,5 @@
-"""Who asks: `requests` finds the user by certificate, by token, or as anonymous.
+"""Authentication.
 
-`tokens` signs and verifies tokens of service accounts with the keys that `token_keys` reads;
-`token_file` reads tokens that an administrator hands out; `users` names users and groups.
+`authenticator` identifies a request's user by client certificate or bearer token, and handles
+impersonation. `token_file` reads the static token file.
 """

@@ -1,4 +1,4 @@
-"""Finds the user of a request: by certificate, by token, or as anonymous; then impersonation."""
+"""Authenticates requests by client certificate, bearer token or as anonymous; impersonation."""
 
 import base64
 import binascii
@@ -27,14 +27,14 @@ from kvstore_kube.kube_api.times import unix_of
 
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
 DELETED_S = 60.0
-"""How long tokens still work when their account, or what they are bound to, is being deleted."""
+"""How long a token stays valid after the deletionTimestamp of its account or bound object."""
 _WEBSOCKET_PREFIX = "base64url.bearer.authorization.k8s.io."
 _ACCOUNTS = BY_PLURAL["", "v1", "serviceaccounts"]
 _BOUND = {kind: BY_PLURAL["", "v1", f"{kind}s"] for kind in ("pod", "secret", "node")}
 
 
 class Authenticator:
-    """Finds the user of a request."""
+    """Identifies the user of a request."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class Authenticator:
         self._static = static_tokens
 
     def user(self, request: web.BaseRequest) -> User:
-        """Return the user; without credentials, the anonymous one.
+        """Return the authenticated user, or the anonymous user if there are no credentials.
 
         Raises:
             ApiError: 401, the credentials are invalid, or missing where they are required.
@@ -72,24 +72,24 @@ class Authenticator:
             raise unauthorized() from None
 
     def user_of_token(self, token: str, audiences: Sequence[str]) -> tuple[User, list[str]]:
-        """Return the user of a token, and its audiences.
+        """Return a token's user, and those of `audiences` that the token is valid for.
 
         Raises:
-            BadToken: it is invalid.
+            BadToken: the token is invalid.
         """
         if not token.isascii():
-            raise BadToken("a token is ASCII")  # RFC 6750; a header may contain any bytes
+            raise BadToken("the token is not ASCII")  # RFC 6750; a header may contain any bytes
         for known, user in self._static.items():
             if hmac.compare_digest(known.encode(), token.encode()):
                 return user, self._for_us(audiences)
         if self._context.signer is None:
-            raise BadToken("no tokens are known")
+            raise BadToken("no service account key is configured")
         account, fitting = self._context.signer.verify(token, audiences=audiences)
         self._check_exists(account)
         return _account_user(account), fitting
 
     def _for_us(self, audiences: Sequence[str]) -> list[str]:
-        """Return this server's own audience, which tokens without an audience are for."""
+        """Return the API server's own audience, which is implied for static tokens."""
         if audiences and self._issuer not in audiences:
             raise BadToken(f"the token is for {self._issuer}")
         return [self._issuer]
@@ -101,28 +101,28 @@ class Authenticator:
             raise BadToken("the service account does not exist")
         found = entry.decoded()
         if string_at(found, "metadata", "uid") != account.uid:
-            raise BadToken("the service account is another one of the same name")
+            raise BadToken("the service account's UID does not match the token")
         if self._is_deleted(found):
             raise BadToken("the service account is being deleted")
         for kind, bound in (account.bound or {}).items():
             if kind == "node" and "pod" in (account.bound or {}):
-                continue  # only informative: the token is bound to the pod
+                continue  # informational only: the token is bound to the pod
             held = context.cache.get(context.key(_BOUND[kind], account.namespace, bound["name"]))
             if held is None or string_at(held.decoded(), "metadata", "uid") != bound["uid"]:
-                raise BadToken(f"the {kind} that the token is bound to is gone")
+                raise BadToken(f"the {kind} that the token is bound to no longer exists")
             if self._is_deleted(held.decoded()):
                 raise BadToken(f"the {kind} that the token is bound to is being deleted")
 
     def _is_deleted(self, obj: JsonObject) -> bool:
-        """Whether an object counts as deleted, though a finalizer may still keep it."""
+        """Whether an object counts as deleted, even if a finalizer still delays its removal."""
         deleted = string_at(obj, "metadata", "deletionTimestamp")
         return bool(deleted) and self._context.clock.unix() > unix_of(deleted) + DELETED_S
 
     def impersonated(self, user: User, request: web.BaseRequest) -> User:
-        """Return the user whom this one impersonates; without impersonation, the same one.
+        """Return the user that the request impersonates, or `user` if it does not impersonate.
 
         Raises:
-            ApiError: 403, the user may not do that.
+            ApiError: 403, the user may not impersonate.
         """
         wanted = list(impersonations(request.headers.items()))
         if not wanted:

@@ -1,6 +1,6 @@
-"""Reads the file of tokens that an administrator hands out (`--token-auth-file`).
+"""Reads the static token file (`--token-auth-file`).
 
-A line is `token,user,uid` and, if there are any, the groups in one quoted column: `"a,b"`.
+Each CSV line is `token,user,uid`, optionally followed by the groups in one quoted column: `"a,b"`.
 """
 
 import csv
@@ -17,10 +17,10 @@ _TITLES = (["token", "user"], ["token", "username"], ["token", "user name"], ["t
 
 
 def read(path: Path) -> Mapping[str, User]:
-    """Return the user of each token.
+    """Return a mapping from token to user.
 
     Raises:
-        ValueError: a line is invalid; the text names the line, without its token.
+        ValueError: a line is invalid. The message has the line number, but never the token.
     """
     users: dict[str, User] = {}
     try:
@@ -30,7 +30,7 @@ def read(path: Path) -> Mapping[str, User]:
     first = text.partition("\n")[0]
     if "," not in first.partition('"')[0] and (found := re.search("[;\t]", first)):
         used = "semicolons" if found[0] == ";" else "tabs"
-        raise ValueError(f"{path}, line 1: {used} separate its columns; commas are needed")
+        raise ValueError(f"{path}, line 1: columns are separated by {used}, expected commas")
     lines = csv.reader(StringIO(text, newline=""), strict=True)
     try:
         for columns in lines:
@@ -43,18 +43,18 @@ def read(path: Path) -> Mapping[str, User]:
 
 def _add(users: dict[str, User], columns: list[str]) -> None:
     while len(columns) > _COLUMNS.stop - 1 and not columns[-1]:
-        columns = columns[:-1]  # spreadsheets give all lines the same number of columns
+        columns = columns[:-1]  # spreadsheets pad all lines to the same number of columns
     if len(columns) not in _COLUMNS:
-        wanted = "token, user, uid and perhaps groups"
-        raise ValueError(f"{wanted} are needed, not {len(columns)} columns")
+        wanted = "token, user, uid and optional groups"
+        raise ValueError(f"expected {wanted}, found {len(columns)} columns")
     token, name, uid, *rest = columns
     if not users and [token.lower(), name.lower()] in _TITLES:
-        raise ValueError("this line has the titles of the columns, not a user: remove it")
+        raise ValueError("this line is a header row, not a user: remove it")
     if not token or not name:
         raise ValueError("the token or its user is empty")
     if not token.isascii():
         raise ValueError("the token is not ASCII")
     if token in users:
-        raise ValueError("the token is there already")
+        raise ValueError("duplicate token")
     groups = [group for group in map(str.strip, "".join(rest).split(",")) if group]
     users[token] = User(name, tuple(dict.fromkeys([*groups, AUTHENTICATED])), uid)

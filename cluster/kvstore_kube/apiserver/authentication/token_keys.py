@@ -1,6 +1,6 @@
-"""Reads the keys that sign the tokens of service accounts, and those that verify them.
+"""Reads the keys that sign and verify service account tokens.
 
-They are RSA or ECDSA keys, as kube-apiserver takes them: private keys, public keys or certificates.
+As in kube-apiserver, these are RSA or ECDSA private keys, public keys or certificates.
 """
 
 import base64
@@ -42,23 +42,23 @@ class BelievedKey:
 
     public: PublicKey
     algorithm: str
-    """The name of its signatures in tokens: `RS256`, `ES256`, `ES384` or `ES512`."""
+    """The JWS algorithm: `RS256`, `ES256`, `ES384` or `ES512`."""
     key_id: str
-    """Tokens name their key by it."""
+    """The `kid` header of the tokens that this key verifies."""
 
     @classmethod
     def of(cls, public: object) -> "BelievedKey":
-        """Describe a public key.
+        """Wrap a public key.
 
         Raises:
-            ValueError: tokens cannot be signed with keys of this kind.
+            ValueError: the key type is not supported.
         """
         if isinstance(public, RSAPublicKey):
             algorithm = "RS256"
         elif isinstance(public, EllipticCurvePublicKey) and public.curve.name in _CURVES:
             algorithm = _ALGORITHMS[_CURVES[public.curve.name]]
         else:
-            raise ValueError("the key is neither of RSA nor of the curves P-256, P-384 and P-521")
+            raise ValueError("the key must be RSA, or ECDSA on curve P-256, P-384 or P-521")
         der = public.public_bytes(
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
         )
@@ -80,28 +80,28 @@ class BelievedKey:
 
 
 def private_key(pem: bytes) -> PrivateKey:
-    """Read the key that signs tokens.
+    """Read the token signing key.
 
     Raises:
-        ValueError: there is none, or it is of another kind.
+        ValueError: there is no private key, or its type is not supported.
     """
-    # Do not check for primes at each start: an attacker who can change the file could also put a
-    # valid key there.
+    # Skip the slow RSA primality check: an attacker who can change the file could just as well put
+    # a valid key there.
     key = serialization.load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
     if not isinstance(key, PrivateKey):
-        raise ValueError("tokens are signed with a key of RSA or ECDSA")  # noqa: TRY004  the file is wrong
+        raise ValueError("the signing key must be RSA or ECDSA")  # noqa: TRY004  the file is wrong
     return key
 
 
 def believed_keys(pem: bytes) -> Sequence[BelievedKey]:
-    """Return the public key of every private key, public key and certificate in a file.
+    """Return the public key of every private key, public key and certificate in a PEM file.
 
     Raises:
-        ValueError: there is none, or one is of another kind.
+        ValueError: the file has no key, or a key of an unsupported type.
     """
     found = [BelievedKey.of(_public(match[1], match[0])) for match in _BLOCK.finditer(pem)]
     if not found:
-        raise ValueError("it holds no key and no certificate in PEM form")
+        raise ValueError("no PEM key or certificate found")
     return found
 
 

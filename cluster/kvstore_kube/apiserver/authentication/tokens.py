@@ -1,4 +1,4 @@
-"""Signs and verifies the tokens of service accounts, which are JSON Web Tokens."""
+"""Signs and verifies service account tokens (JWTs)."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -17,16 +17,16 @@ else:
 TOKEN_CHARS_MAX = 64 * 1024
 KEY_SET_PATH = "/openid/v1/jwks"
 PRIVATE = "kubernetes.io"
-"""The claim with the account, and the objects to which the token is bound."""
+"""The private claim that names the service account and the token's bound objects."""
 
 
 class BadToken(Exception):
-    """A token is invalid; the text says why."""
+    """A token is invalid."""
 
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """The account of a token, and the objects to which it is bound."""
+    """The service account that a token identifies, and the objects that the token is bound to."""
 
     namespace: str
     name: str
@@ -37,9 +37,10 @@ class Account:
 
 
 class TokenSigner:
-    """One key, its issuer and its audience.
+    """Issues tokens with one key, issuer and audience, and verifies tokens.
 
-    Tokens of other `issuers`, and those signed by the `believed` keys, are valid, too.
+    Tokens from any of `issuers`, and tokens signed with one of the `trusted` keys, are also
+    accepted.
     """
 
     def __init__(
@@ -65,7 +66,7 @@ class TokenSigner:
     def sign(
         self, account: Account, *, audiences: Sequence[str], lifetime_s: int
     ) -> tuple[str, int]:
-        """Return a token, and the Unix time of its end."""
+        """Return a token and its expiration as Unix time."""
         now = int(self._clock.unix())
         private: JsonObject = {
             "namespace": account.namespace,
@@ -85,12 +86,12 @@ class TokenSigner:
         return token, now + lifetime_s
 
     def verify(self, token: str, *, audiences: Sequence[str] = ()) -> tuple[Account, list[str]]:
-        """Return the account of a token, and which of the audiences it is for.
+        """Return a token's service account, and those of `audiences` that it is valid for.
 
-        It does not check whether the account and the bound objects still exist.
+        The caller must check that the account and the bound objects still exist.
 
         Raises:
-            BadToken: it is invalid or expired.
+            BadToken: the token is invalid or expired.
         """
         wanted = list(audiences) or [self.audience]
         if len(token) > TOKEN_CHARS_MAX:
@@ -112,24 +113,24 @@ class TokenSigner:
         except jwt.PyJWTError as error:
             raise BadToken(str(error)) from error
         if claims["iss"] not in self._issuers:
-            raise BadToken("the token is of another issuer")
+            raise BadToken("the token has an unknown issuer")
         self._check_time(claims)
         given = claims["aud"] if isinstance(claims["aud"], list) else [claims["aud"]]
         return _account(claims), [one for one in wanted if one in given]
 
     def _key_of(self, header: Mapping[str, Any]) -> BelievedKey:
-        """Return the key that a token names; ours, if it names none."""
+        """Return the key that the `kid` header names; without one, the signing key."""
         try:
             return self._believed[header.get("kid") or self.key_id]
         except KeyError:
-            raise BadToken("the token is signed with a key that is not known here") from None
+            raise BadToken("the token is signed with an unknown key") from None
 
     def _check_time(self, claims: Mapping[str, Any]) -> None:
-        """Check the token's times by our own clock, which tests control."""
+        """Check `nbf` and `exp` against the injected clock, which tests control."""
         now = self._clock.unix()
         end, start = claims.get("exp"), claims.get("nbf", 0)
         if not isinstance(end, int) or not isinstance(start, int) or not start <= now < end:
-            raise BadToken("the token's time is over, or has not come")
+            raise BadToken("the token has expired or is not yet valid")
 
     def key_set(self) -> JsonObject:
         """Return all keys that verify tokens, as a JSON Web Key Set."""
@@ -153,7 +154,7 @@ def _account(claims: Mapping[str, Any]) -> Account:
     account = object_at(private, "serviceaccount")
     namespace, name = string_at(private, "namespace"), string_at(account, "name")
     if claims["sub"] != f"system:serviceaccount:{namespace}:{name}" or not name:
-        raise BadToken("the token does not say whose it is")
+        raise BadToken("the token's subject does not match its service account")
     bound: dict[str, Mapping[str, str]] = {
         kind: {"name": string_at(private, kind, "name"), "uid": string_at(private, kind, "uid")}
         for kind in ("pod", "secret", "node")

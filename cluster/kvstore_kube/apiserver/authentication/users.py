@@ -1,4 +1,4 @@
-"""Users, and the names of service accounts."""
+"""Users, well-known groups, and the user names of service accounts."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -15,7 +15,7 @@ SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user, as found by authentication."""
+    """An authenticated identity."""
 
     name: str
     groups: tuple[str, ...] = ()
@@ -35,7 +35,7 @@ class User:
 
 NOBODY = User(ANONYMOUS, (UNAUTHENTICATED,))
 ITSELF = User("system:apiserver", (MASTERS, AUTHENTICATED))
-"""The server, when it writes on its own behalf."""
+"""The identity of the API server when it writes on its own behalf."""
 
 
 def service_account_name(namespace: str, name: str) -> str:
@@ -44,7 +44,7 @@ def service_account_name(namespace: str, name: str) -> str:
 
 
 def service_account_of(user: str) -> tuple[str, str] | None:
-    """Return namespace and name of the service account with this user name; None if it is none."""
+    """Return the namespace and name in a service account's user name; None for other users."""
     namespace, _, name = user.removeprefix(SERVICE_ACCOUNT_PREFIX).partition(":")
     is_account = user.startswith(SERVICE_ACCOUNT_PREFIX) and namespace and name and ":" not in name
     return (namespace, name) if is_account else None

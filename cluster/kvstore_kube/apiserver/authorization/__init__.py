@@ -1,1 +1,1 @@
-"""What a user may do: `rbac` checks it by roles; `default_roles` are those of every cluster."""
+"""Authorization: `rbac` is the RBAC authorizer, and `default_roles` is its bootstrap policy."""

@@ -1,4 +1,4 @@
-"""RBAC: checks users' rights by the roles and bindings in the cache."""
+"""The RBAC authorizer, which reads roles and bindings from the watch cache."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -21,7 +21,7 @@ _FOLDERS = ("clusterroles", "clusterrolebindings", "roles", "rolebindings")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Action:
-    """An action on a resource, or without a resource, on a path."""
+    """The attributes to authorize: a verb on a resource or on a non-resource path."""
 
     verb: str
     group: str = ""
@@ -34,13 +34,13 @@ class Action:
 
     @property
     def whole_resource(self) -> str:
-        """`pods`, or `pods/log`."""
+        """The resource with its subresource, if any: `pods` or `pods/log`."""
         return f"{self.resource}/{self.subresource}" if self.subresource else self.resource
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule of a role: it permits every combination of its lists."""
+    """A PolicyRule, which permits every combination of the items in its lists."""
 
     verbs: tuple[str, ...]
     groups: tuple[str, ...] = ()
@@ -72,7 +72,7 @@ class Rule:
         return rule | ({"resourceNames": list(self.names)} if self.names else {})
 
     def __str__(self) -> str:
-        """Return the rule as Kubernetes prints it for people."""
+        """Format the rule as in Kubernetes' error messages."""
         parts = {
             "APIGroups": self.groups,
             "Resources": self.resources,
@@ -94,7 +94,7 @@ def rule_of(policy: JsonObject) -> Rule:
 
 
 def _go_strings(texts: Iterable[str]) -> str:
-    """Return texts as Go's %q prints a slice."""
+    """Format strings as Go's %q formats a slice."""
     return f"[{' '.join(quoted(text) for text in texts)}]"
 
 
@@ -112,28 +112,28 @@ def _resource_matches(pattern: str, action: Action) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The rights that a binding gives to one subject."""
+    """The permissions that a binding grants to one subject."""
 
     namespace: str | None
-    """The namespace in which it holds; None: everywhere."""
+    """The namespace that the grant applies to; None means cluster-wide."""
     rules: Sequence[Rule]
     reason: str
     """Names binding, role and subject, as kube-apiserver does."""
 
 
 class Rbac:
-    """Decides by the roles and bindings in the cache; its index is rebuilt when they change."""
+    """Authorizes actions. Its index of grants is rebuilt when a role or binding changes."""
 
     def __init__(self, cache: WatchCache, *, root: str) -> None:
         self._cache = cache
         self._root = root
         self.allows_all = False
-        """Whether every user may do everything, and roles do not count."""
+        """Whether every action is allowed regardless of roles (AlwaysAllow)."""
         self._seen: tuple[int, ...] = ()
         self._grants: dict[tuple[str, str], list[Grant]] = {}
 
     def allows(self, user: User, action: Action) -> bool:
-        """Whether a user may do it."""
+        """Whether the user may perform the action."""
         if MASTERS in user.groups:
             return True
         return any(rule.allows(action) for rule in self.rules(user, action.namespace))
@@ -148,7 +148,7 @@ class Rbac:
         return ""
 
     def check(self, user: User, action: Action) -> None:
-        """Check that a user may do it.
+        """Authorize an action.
 
         Raises:
             ApiError: 403.
@@ -157,7 +157,7 @@ class Rbac:
             raise denied(user, action)
 
     def rules(self, user: User, namespace: str) -> Iterator[Rule]:
-        """Yield the rules that a user has in a namespace, and everywhere."""
+        """Yield the user's rules that apply in a namespace, including cluster-wide rules."""
         if self.allows_all:
             yield from EVERYTHING
             return
@@ -194,7 +194,7 @@ class Rbac:
         role = object_at(binding, "roleRef")
         entry = self._cache.get(self.role_key(role, namespace or ""))
         if entry is None:
-            return  # a binding may be older than its role
+            return  # a binding may be created before its role
         rules = self.rules_of(entry.decoded())
         name = string_at(binding, "metadata", "name")
         bound = f'RoleBinding "{name}/{namespace}"' if namespace else f'ClusterRoleBinding "{name}"'
@@ -210,9 +210,9 @@ class Rbac:
             self._grants.setdefault((kind, name), []).append(grant)
 
     def rules_of(self, role: JsonObject) -> list[Rule]:
-        """Return a role's own rules, and those of the roles that it aggregates, each once.
+        """Return a role's own rules and those of the roles that it aggregates, without duplicates.
 
-        An aggregated role may aggregate others, and even those that aggregate it.
+        Aggregation is transitive and may have cycles.
         """
         united = {string_at(role, "metadata", "name"): role}
         waiting = [role]
@@ -261,7 +261,7 @@ def denied(user: User, action: Action) -> ApiError:
 
 
 def impersonations(headers: Iterable[tuple[str, str]]) -> Iterator[tuple[Action, str, str]]:
-    """Yield for each header: the action to permit, what is impersonated, and its value."""
+    """For each impersonation header, yield the action to authorize, the attribute and its value."""
     for header, value in headers:
         name = header.lower()
         if not value:
@@ -276,7 +276,9 @@ def impersonations(headers: Iterable[tuple[str, str]]) -> Iterator[tuple[Action,
         elif name == "impersonate-uid":
             yield _impersonate("uids", value, group="authentication.k8s.io"), "uid", value
         elif name.startswith("impersonate-extra-"):
-            key = unquote(name.removeprefix("impersonate-extra-"))  # a header has no slashes
+            key = unquote(
+                name.removeprefix("impersonate-extra-")
+            )  # header names cannot contain slashes
             action = _impersonate(
                 "userextras", value, group="authentication.k8s.io", subresource=key
             )
@@ -297,10 +299,10 @@ def _impersonate(
 
 
 def escalation(rbac: Rbac, user: User, rules: Iterable[Rule], namespace: str) -> list[Rule]:
-    """Return the rights in `rules` that the user does not have.
+    """Return the permissions in `rules` that the user does not hold.
 
-    Each combination of a rule's lists is checked alone, since several of the user's own rules may
-    cover one rule together. Missing verbs for the same objects are joined into one rule.
+    Each combination of a rule's lists is checked separately, since several of the user's rules may
+    cover one rule together. Missing verbs for the same resource are merged into one rule.
     """
     if MASTERS in user.groups:
         return []

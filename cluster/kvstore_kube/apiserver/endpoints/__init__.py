@@ -1,11 +1,11 @@
-"""From an HTTP request to its answer.
+"""The HTTP handlers of the API, and the encoding of their responses.
 
-routes           reads verb, resource, namespace and name from method and path
-objects_api      the verbs on objects; `subresources` what has a URL below an object
-reviews          answers questions, such as whether a user may do something
-discovery, documents, component_statuses    say what is served, and how the cluster is
-
-options, negotiation, bodies    read parameters, media types and objects
-presenting, wire_form, answers  write objects: whole, as tables or metadata, in each format
-event_stream, web_sockets       write the answer to a watch
+resources           the verbs on objects, and `ResourceRequest`, which all handlers take
+subresources        status, scale, binding, eviction, token and the like
+watching            watches, sent over `event_stream` or `web_sockets`
+reviews             TokenReview and the access reviews
+documents           version, health checks, OpenAPI, OIDC, and the `discovery` documents
+component_statuses  the health of the control plane's components
+presenter           renders objects in full, as a Table or as PartialObjectMetadata
+responses           builds HTTP responses
 """

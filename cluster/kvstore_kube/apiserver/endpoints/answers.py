@@ -1,4 +1,4 @@
-"""Makes HTTP answers: objects, errors, text; indented for people, and as YAML on request."""
+"""Builds HTTP responses for objects, errors and text, pretty-printed or as YAML on request."""
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
@@ -32,7 +32,7 @@ def answer(  # noqa: PLR0913  each a keyword, with a default
     warnings: Sequence[str] = (),
     headers: Mapping[str, str] | None = None,
 ) -> web.Response:
-    """Return an answer with JSON bytes, in the form that the client wants."""
+    """Return a response for a JSON body, in the format that the client accepts."""
     content_type = JSON
     if form is not None and form.is_yaml:
         body, content_type = yaml.dump(json.loads(body), Dumper=yaml.CSafeDumper).encode(), YAML
@@ -49,7 +49,7 @@ def answer(  # noqa: PLR0913  each a keyword, with a default
 
 def add_warnings(response: web.StreamResponse, warnings: Iterable[str]) -> None:
     """Add Warning headers (RFC 7234 §5.5), which kubectl prints."""
-    for warning in dict.fromkeys(warnings):  # an update that was repeated has its warnings twice
+    for warning in dict.fromkeys(warnings):  # a retried update repeats its warnings
         response.headers.add("Warning", f"299 - {_quoted(warning)}")
 
 
@@ -61,12 +61,12 @@ def answer_object(
     form: Form | None = None,
     warnings: Sequence[str] = (),
 ) -> web.Response:
-    """Return an object."""
+    """Return a response that contains an object."""
     return answer(request, encode(obj), code=code, form=form, warnings=warnings)
 
 
 def answer_error(request: web.BaseRequest, error: ApiError) -> web.Response:
-    """Return the Status of an error."""
+    """Return a response that contains an error's Status."""
     response = answer_object(request, error.status(), code=error.code)
     if error.retry_after_s:
         response.headers["Retry-After"] = str(error.retry_after_s)
@@ -74,19 +74,19 @@ def answer_error(request: web.BaseRequest, error: ApiError) -> web.Response:
 
 
 def answer_text(text: str, *, code: int = HTTPStatus.OK) -> web.Response:
-    """Return plain text."""
+    """Return a text/plain response."""
     response = web.Response(status=code, text=text, content_type="text/plain")
     response.headers["X-Content-Type-Options"] = "nosniff"
     return response
 
 
 def not_found_text() -> web.Response:
-    """Return the answer for an unknown path."""
+    """Return the 404 response for an unknown path."""
     return answer_text("404 page not found\n", code=HTTPStatus.NOT_FOUND)
 
 
 def wants_indented(request: web.BaseRequest) -> bool:
-    """Whether a person reads the answer."""
+    """Whether to pretty-print: on `?pretty`, or for curl, wget and browsers."""
     pretty = request.query.get("pretty")
     if pretty is not None:
         return is_true(pretty or "true")

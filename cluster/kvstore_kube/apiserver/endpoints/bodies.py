@@ -1,4 +1,4 @@
-"""Turns a request's body into an object: JSON, YAML or protobuf, checked against the schema."""
+"""Decodes a JSON, YAML or protobuf request body, and checks it against the kind's schema."""
 
 import math
 from collections.abc import Callable
@@ -40,7 +40,7 @@ __all__ = [
 
 BODY_BYTES_MAX = 3 * 1024 * 1024
 YAML_NODES_MAX = 200_000
-"""The most nodes of a YAML body, with its aliases expanded."""
+"""The maximum number of nodes in a YAML body, after its aliases are expanded."""
 WARNINGS_MAX = 20
 
 
@@ -49,7 +49,7 @@ _RENEWED = {("policy/v1beta1", "Eviction"): "policy/v1"}
 
 
 Shape = Callable[[JsonObject], tuple[JsonObject, list[str]]]
-"""Turns a body into an object of its kind; also returns the unknown fields."""
+"""Decodes a parsed body against a kind's schema; returns the object and its unknown fields."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,14 +60,14 @@ class Parsed:
     duplicates: tuple[str, ...] = ()
     """The paths of duplicate fields."""
     repeated: str = ""
-    """Go's text about duplicate keys in YAML."""
+    """The error for duplicate YAML keys, worded as in Go; empty if there are none."""
 
 
 def parse(body: bytes, media_type: str, kind: Kind) -> Parsed:
-    """Return the object in a body; `kind` is the one that the URL expects.
+    """Parse a request body; `kind` is the kind that the URL implies.
 
     Raises:
-        ApiError: 400, it is no object; 415, this media type is not supported.
+        ApiError: 400, the body is not an object; 415, the media type is not supported.
     """
     if media_type == PROTOBUF:
         return Parsed(_from_protobuf(body, kind))
@@ -81,7 +81,7 @@ def parse(body: bytes, media_type: str, kind: Kind) -> Parsed:
 
 
 def parse_yaml(body: bytes, kind: str) -> tuple[JsonObject, str]:
-    """Return the object in a YAML or JSON body, and Go's text about duplicate keys.
+    """Return the object in a YAML or JSON body, and the error for duplicate keys, if any.
 
     Raises:
         ApiError: 400.
@@ -92,12 +92,12 @@ def parse_yaml(body: bytes, kind: str) -> tuple[JsonObject, str]:
         raise unrecognized(kind, f"error converting YAML to JSON: {error}") from None
     _check_yaml(value)
     if not isinstance(value, dict):
-        raise unrecognized(kind, "cannot unmarshal a value that is no object")
+        raise unrecognized(kind, "cannot unmarshal a value that is not an object")
     return value, repeated
 
 
 def _check_yaml(value: Any) -> None:
-    """Refuse YAML that JSON cannot express, and aliases that expand too much."""
+    """Reject YAML that JSON cannot express, and excessive alias expansion."""
     waiting, count = [value], 0
     while waiting:
         one = waiting.pop()
@@ -136,7 +136,7 @@ def _from_protobuf(body: bytes, kind: Kind) -> JsonObject:
 
 
 def checked_type(value: JsonObject, kind: Kind) -> None:
-    """Refuse an object of another kind than the URL's; without a kind, it gets the URL's.
+    """Reject an object whose apiVersion or kind differs from the URL's. Both may be omitted.
 
     Raises:
         ApiError: 400.
@@ -156,10 +156,10 @@ def checked_type(value: JsonObject, kind: Kind) -> None:
 def typed(
     parsed: Parsed, kind: Kind, *, shape: Shape, field_validation: str, warnings: list[str]
 ) -> JsonObject:
-    """Return the object in the form of its kind; report unknown and duplicate fields.
+    """Decode a parsed body as `kind`, and report unknown and duplicate fields.
 
     Raises:
-        ApiError: 400: another kind, a wrong type, or (Strict) a field that should not be there.
+        ApiError: 400, a wrong kind or field type, or a strict decoding error.
     """
     checked_type(parsed.value, kind)
     obj, unknown = shape(parsed.value)
@@ -171,7 +171,7 @@ def typed(
 
 
 def report(problems: list[str], kind: Kind, *, field_validation: str, warnings: list[str]) -> None:
-    """Report unknown and duplicate fields as `fieldValidation` says: ignore, warn or refuse.
+    """Ignore, warn about or reject unknown and duplicate fields, according to `fieldValidation`.
 
     Raises:
         ApiError: 400, for Strict.

@@ -1,4 +1,4 @@
-"""`componentstatuses`: the health of a cluster's components, checked for each request."""
+"""`componentstatuses`: the health of the control plane's components, probed on each request."""
 
 import asyncio
 import os
@@ -20,7 +20,7 @@ from kvstore_kube.kube_api.times import unix_of
 
 _LEASES = BY_PLURAL["coordination.k8s.io", "v1", "leases"]
 _PORTS = {"controller-manager": 10257, "scheduler": 10259}
-"""Their ports on this machine, as in kube-apiserver."""
+"""The components' localhost ports, as in kube-apiserver."""
 _TIMEOUT_S = 2.0
 OK = "ok"
 
@@ -34,7 +34,7 @@ class ComponentStatuses:
         self._tls = tls
 
     async def serve(self, asked: Asked) -> web.StreamResponse:
-        """Answer with one status, or with all.
+        """Serve a get or list of component statuses.
 
         Raises:
             ApiError: 404, 405.
@@ -80,7 +80,7 @@ class ComponentStatuses:
         return OK
 
     async def _component(self, name: str) -> str:
-        """Return a component's health: by its lease, if that is renewed, or else by its port."""
+        """Return a component's health: OK if its leader lease is current, else probe its port."""
         if self._leads(f"kube-{name}"):
             return OK
         port = _PORTS[name]
@@ -103,6 +103,6 @@ class ComponentStatuses:
 
 
 def _selects(chosen: Selection, name: str) -> bool:
-    """Whether a status is selected: only its name can be."""
+    """Whether the selectors match a status, which has no labels and no field but its name."""
     fields = {METADATA_NAME: name}
     return chosen.labels.matches({}) and chosen.fields.matches(lambda one: fields.get(one, ""))

@@ -1,4 +1,4 @@
-"""Discovery documents, which list what is served, in the three forms that clients ask for."""
+"""Builds the discovery documents: legacy, and aggregated (v2 and v2beta1)."""
 
 import base64
 import hashlib
@@ -17,7 +17,7 @@ _WRITING = frozenset({"create", "patch", "update"})
 
 
 def aggregated_version(accept: str) -> str | None:
-    """Return the client's preferred version of aggregated discovery; None for the old form."""
+    """Return the client's preferred version of aggregated discovery; None for legacy discovery."""
     for media_type in media_types(accept):
         parameters = media_type.parameters
         if media_type.name in {"application/json", "*/*"} and "as" not in parameters:
@@ -61,7 +61,7 @@ def aggregated(resources: Iterable[Resource], version: str, *, is_core: bool) ->
 
 
 def aggregated_content_type(version: str) -> str:
-    """Return the media type by which clients choose the parser."""
+    """Return the Content-Type that identifies aggregated discovery to clients."""
     return f"application/json;g={AGGREGATED_GROUP};v={version};as=APIGroupDiscoveryList"
 
 
@@ -90,7 +90,7 @@ def _aggregated_resource(resource: Resource) -> JsonObject:
 
 
 def _response_kind(resource: Resource, kind: Kind) -> JsonObject:
-    """Return what is answered; the group version of a built-in resource is not said again."""
+    """Return the responseKind; for a built-in resource, its own group and version are omitted."""
     is_own = (kind.group, kind.version) == (resource.group, resource.version)
     if is_own and not resource.is_custom:
         return {"group": "", "version": "", "kind": kind.kind}
@@ -98,7 +98,7 @@ def _response_kind(resource: Resource, kind: Kind) -> JsonObject:
 
 
 def _verbs(resource: Resource) -> list[str]:
-    """Return what clients may do; of a definition that is being deleted, only what helps that."""
+    """Return the supported verbs; a terminating CRD supports no create, update or patch."""
     is_going = isinstance(resource, CustomResource) and resource.is_going
     return [verb for verb in resource.verbs if not is_going or verb not in _WRITING]
 
@@ -136,7 +136,7 @@ def _group(name: str, versions: list[str]) -> JsonObject:
 def resource_list(
     resources: Iterable[Resource], group_name: str, version: str
 ) -> JsonObject | None:
-    """Return the APIResourceList of a group version; None if there is no such one."""
+    """Return the APIResourceList of a group version; None if it is not served."""
     members = _by_group(resources).get(group_name, {}).get(version)
     if members is None:
         return None
@@ -144,7 +144,7 @@ def resource_list(
     for resource in members:
         told.append(_resource(resource))
         told += [_subresource(resource, sub) for sub in resource.subresources]
-    if not group_name:  # which has no apiVersion here, so that the oldest clients can read it
+    if not group_name:  # the core group omits apiVersion, for the oldest clients
         return {"kind": "APIResourceList", "groupVersion": version, "resources": told}
     return {
         "kind": "APIResourceList",
@@ -187,7 +187,7 @@ def _is_foreign(resource: Resource, sub: Subresource) -> bool:
 
 
 def _storage_version_hash(resource: Resource) -> str:
-    """Return a text that changes with the version in which objects are stored."""
+    """Return the storageVersionHash, which changes with the resource's storage version."""
     text = f"{resource.group}/{resource.version}/{resource.kind}"
     return base64.b64encode(hashlib.sha256(text.encode()).digest()[:8]).decode()
 
@@ -200,10 +200,10 @@ def _by_group(resources: Iterable[Resource]) -> dict[str, dict[str, list[Resourc
 
 
 def etag(body: bytes) -> str:
-    """Return the quoted hash of a body."""
+    """Return the ETag of a body."""
     return f'"{hashlib.sha256(body).hexdigest().upper()}"'
 
 
 def document(value: JsonObject) -> bytes:
-    """Return the bytes of a document."""
+    """Encode a discovery document."""
     return encode(value) + b"\n"

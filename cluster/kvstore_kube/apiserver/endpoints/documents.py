@@ -1,4 +1,4 @@
-"""Serves documents about the server: version, health, discovery, OpenAPI, keys of tokens."""
+"""Serves the non-resource paths: version, health checks, discovery, OpenAPI and OIDC."""
 
 import asyncio
 import platform
@@ -33,7 +33,7 @@ _HASH_CHARS = 32
 
 
 class Documents:
-    """Makes each document at its first request, and again when the served resources change."""
+    """Builds each document on first use, and caches it until the served resources change."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
@@ -100,7 +100,7 @@ class Documents:
                 return None
 
     def _issuer(self, request: web.BaseRequest, *, is_key_set: bool) -> web.StreamResponse | None:
-        """Return the keys and settings to verify service accounts' tokens (OpenID Connect)."""
+        """Serve the OIDC discovery document or the JWKS for service account tokens."""
         signer = self._context.signer
         if signer is None:
             return None
@@ -140,7 +140,7 @@ class Documents:
         return _cached(request, body, content_type)
 
     async def _document(self, key: tuple[str, ...]) -> bytes:
-        """Return an OpenAPI document; make a new one in a thread, since it may be large."""
+        """Return an OpenAPI document. A cache miss builds it in a thread, since it may be large."""
         body = self._made.get(key)
         if body is None:
             generation, resources = self._generation, tuple(self._context.resources)
@@ -161,7 +161,9 @@ class Documents:
                 tag = _hash(resources, group, name)
                 paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={tag}"}
             for group, name in self._context.resources.remote:
-                path = openapi.group_version_path(group, name)  # its own server has the document
+                path = openapi.group_version_path(
+                    group, name
+                )  # served by the aggregated API server
                 paths.setdefault(path, {"serverRelativeURL": f"/openapi/v3/{path}"})
             return encode({"paths": paths})
         _, group, name = key
@@ -217,7 +219,7 @@ class Documents:
 
 
 def _hash(resources: Sequence[Resource], group: str, name: str) -> str:
-    """Return a text that changes with the document, without making the document."""
+    """Return a hash that changes with a group version's OpenAPI document, without building it."""
     members = sorted(
         f"{r.plural} {r.kind} {r.is_namespaced}"
         f" {compact(r.open_api) if isinstance(r, CustomResource) else ''}"
@@ -228,7 +230,7 @@ def _hash(resources: Sequence[Resource], group: str, name: str) -> str:
 
 
 def _cached(request: web.BaseRequest, body: bytes, content_type: str) -> web.Response:
-    """Return a document with an ETag, so that clients can keep it."""
+    """Return a document with an ETag, or 304 if the client's copy is current."""
     tag = discovery.etag(body)
     headers = {"ETag": tag, "Vary": "Accept", "Cache-Control": "public"}
     if request.headers.get("If-None-Match") == tag:

@@ -1,4 +1,4 @@
-"""The answer to a watch: lines in chunks, as they come (RFC 9112 §7.1)."""
+"""The chunked HTTP response that streams a watch's events (RFC 9112 §7.1)."""
 
 import asyncio
 from collections.abc import Mapping
@@ -9,14 +9,14 @@ from kvstore_kube.apiserver.endpoints.answers import add_warnings
 from kvstore_kube.apiserver.endpoints.negotiation import JSON
 
 BUFFERED_BYTES_MAX = 64 * 1024
-"""With more unsent bytes than this, the writer has to wait for the client."""
+"""With this many unsent bytes, direct writes stop and back-pressure applies."""
 
 
 class EventStream:
-    """The answer to one watch.
+    """The response stream of one watch.
 
-    One task writes to it, and can wait. While that task waits for changes, the cache writes new
-    changes directly. So a change for a thousand watchers takes a thousand writes, and wakes no
+    One task writes to the stream, with back-pressure. While that task is idle, the watch cache
+    writes new events directly to the transport, so fanning a change out to many watchers wakes no
     task.
     """
 
@@ -30,14 +30,14 @@ class EventStream:
         self._response.enable_chunked_encoding()
 
     async def begin(self) -> None:
-        """Send the head of the answer."""
+        """Send the response headers."""
         await self._response.prepare(self._request)
 
     async def write(self, lines: bytes) -> None:
-        """Send lines; waits for a client that does not read.
+        """Send event lines, waiting if the client is slow to read.
 
         Raises:
-            ConnectionError: the client went away.
+            ConnectionError: the client disconnected.
         """
         await self._response.write(lines)
 
@@ -53,16 +53,16 @@ class EventStream:
         return transport
 
     async def end(self) -> web.StreamResponse:
-        """Send the last chunk; return the answer."""
+        """Send the last chunk, and return the response."""
         await self._response.write_eof()
         return self._response
 
     @property
     def response(self) -> web.StreamResponse:
-        """The answer, as far as it has come."""
+        """The underlying response, which may be unfinished."""
         return self._response
 
 
 def chunk_of(lines: bytes) -> bytes:
-    """Return lines, if there are any, as a chunk of the answer."""
+    """Frame event lines as one HTTP chunk; empty input gives empty output."""
     return b"%x\r\n%b\r\n" % (len(lines), lines) if lines else b""

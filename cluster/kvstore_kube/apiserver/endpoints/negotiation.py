@@ -1,4 +1,4 @@
-"""Reads the media types that a client accepts and sends, with their parameters."""
+"""Content negotiation: parses the Accept and Content-Type headers."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ _META_VERSIONS = frozenset({"v1", "v1beta1"})
 
 
 class Shape(Enum):
-    """The shapes in which objects are returned."""
+    """The representations in which objects can be returned."""
 
     OBJECT = "object"
     TABLE = "Table"
@@ -28,7 +28,7 @@ class Shape(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """The shape of objects in an answer, and its encoding."""
+    """The negotiated representation and encoding of a response."""
 
     shape: Shape = Shape.OBJECT
     is_yaml: bool = False
@@ -43,7 +43,7 @@ class MediaType:
 
 
 def media_types(header: str) -> Iterator[MediaType]:
-    """Read an Accept header in its order; clients send no quality values."""
+    """Parse an Accept header in order. Quality values are ignored: clients do not send them."""
     for part in header.split(",")[:ACCEPT_PARTS_MAX]:
         name, *parameters = (word.strip() for word in part.split(";"))
         pairs = (parameter.partition("=") for parameter in parameters)
@@ -51,13 +51,13 @@ def media_types(header: str) -> Iterator[MediaType]:
 
 
 def form_of(accept: str, *, has_rows: bool = True) -> Form:
-    """Return the first form in the client's list that is possible.
+    """Return the first supported form in an Accept header.
 
-    `has_rows`: whether tables and metadata alone are possible; reviews, which are not stored, have
-    neither. Clients that prefer protobuf get JSON, which all of them read.
+    `has_rows` allows Table and PartialObjectMetadata, which reviews do not support. Clients that
+    prefer protobuf get JSON, which all of them can read.
 
     Raises:
-        ApiError: 406, no form is possible.
+        ApiError: 406, no form is supported.
     """
     if not accept.strip():
         return Form()

@@ -1,4 +1,4 @@
-"""The verbs on objects, from an HTTP request to its answer."""
+"""HTTP handlers for the verbs on resources: get, list, watch, create, update, patch, delete."""
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
@@ -50,7 +50,10 @@ _OPTIONS_KINDS = {"create": "CreateOptions", "update": "UpdateOptions", "patch":
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Asked:
-    """A request on a served resource, with its user."""
+    """An authorized HTTP request for a served resource.
+
+    Handlers decode it into a `RegistryCall`, which knows nothing of HTTP.
+    """
 
     http: web.BaseRequest
     info: RequestInfo
@@ -58,11 +61,11 @@ class Asked:
     context: ServerContext
     user: User
     headers: Mapping[str, str] = field(default_factory=dict)
-    """Headers for the answer, also for errors."""
+    """Headers to add to the response, including error responses."""
 
     @property
     def form(self) -> Form:
-        """The form of the answer that the client accepts.
+        """The negotiated form of the response.
 
         Raises:
             ApiError: 406.
@@ -70,7 +73,7 @@ class Asked:
         return form_of(self.http.headers.get("Accept", ""))
 
     def call(self, write: WriteOptions | None = None) -> Call:
-        """Return the call for the registry."""
+        """Return the registry call for this request."""
         manager = write.field_manager if write else ""
         agent = self.http.headers.get("User-Agent", "").partition("/")[0]
         return Call(
@@ -86,7 +89,7 @@ class Asked:
         )
 
     def write_call(self) -> Call:
-        """Return the call of a write, with its options.
+        """Return the registry call for a create, update or patch, with the query's options.
 
         Raises:
             ApiError: 422.
@@ -96,7 +99,7 @@ class Asked:
         return self.call(write_options(kind, query, query.getall("dryRun", [])))
 
     def presenter(self, form: Form) -> Presenter:
-        """Return what turns objects into that form."""
+        """Return a presenter that renders this resource's objects in `form`."""
         return Presenter(
             resource=self.resource,
             form=form,
@@ -113,7 +116,7 @@ class Asked:
         return await read_body(self.http)
 
     async def object(self, call: Call, *, kind: Kind | None = None) -> JsonObject:
-        """Return the object in the body, in the form of its kind.
+        """Decode the body as an object of `kind`, by default the resource's kind.
 
         Raises:
             ApiError: 400, 413, 415.
@@ -131,10 +134,10 @@ class Asked:
         )
 
     async def replacement(self, call: Call, *, kind: Kind | None = None) -> JsonObject:
-        """Return the object in the body, which replaces the one in the URL or a part of it.
+        """Decode the body of an update, and check that it names the object in the URL.
 
         Raises:
-            ApiError: 400, also if it has another name; 413, 415.
+            ApiError: 400, 413, 415.
         """
         obj = await self.object(call, kind=kind)
         call.check_identity(obj)
@@ -143,7 +146,7 @@ class Asked:
     async def answer(
         self, call: Call, obj: JsonObject, *, code: int = HTTPStatus.OK
     ) -> web.Response:
-        """Return the answer with an object that was written."""
+        """Return a response with a stored object, converted to the requested version."""
         form = self.form
         shown = self.presenter(form).shown(await versions.served(call, obj))
         return answer_object(self.http, shown, code=code, form=form, warnings=call.warnings)
@@ -162,10 +165,10 @@ async def read_body(request: web.BaseRequest) -> bytes:
 
 
 async def serve(asked: Asked) -> web.StreamResponse:
-    """Answer a request on a resource itself.
+    """Serve a request for a resource, as opposed to a subresource.
 
     Raises:
-        ApiError: it cannot be served.
+        ApiError: the request failed.
     """
     verb = asked.info.verb
     handler = _HANDLERS.get(verb)
@@ -193,7 +196,7 @@ async def _list(asked: Asked) -> web.StreamResponse:
 
 
 def _narrow(call: Call, chosen: Selection) -> None:
-    """Narrow the request to the name and namespace that its field selector allows."""
+    """Narrow an all-namespaces call to the one namespace that its field selector allows."""
     if call.resource.is_namespaced and not call.namespace and chosen.namespace:
         call.namespace = chosen.namespace
 
@@ -224,7 +227,7 @@ async def _watch(asked: Asked) -> web.StreamResponse:
             await stream.write(chunk)
         return await stream.end()
     except ConnectionError:
-        return stream.response  # the client went away
+        return stream.response  # the client disconnected
     finally:
         watch.end()
 
@@ -279,7 +282,7 @@ async def patched(asked: Asked, call: Call, *, is_status: bool) -> writing.Writt
     """Apply the patch in the body to the object or its status.
 
     Raises:
-        ApiError: the patch cannot be read, does not fit, or makes something that may not be.
+        ApiError: the patch is malformed, does not apply, or produces an invalid object.
     """
     patch = await read_patch(asked, call)
     if patch.media_type == APPLY_YAML:

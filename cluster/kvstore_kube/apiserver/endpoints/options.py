@@ -1,4 +1,4 @@
-"""Reads and checks the query parameters of the verbs."""
+"""Parses and validates the options of the verbs: ListOptions, DeleteOptions and so on."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -36,9 +36,9 @@ class DeleteOptions:
     is_dry_run: bool = False
     grace_s: int | None = None
     propagation: str = ""
-    """Empty: the kind's default."""
+    """The propagationPolicy; empty means the kind's default."""
     uid: str = ""
-    """A precondition, like the next field."""
+    """This field and `resource_version` are the preconditions."""
     resource_version: str = ""
 
 
@@ -51,7 +51,7 @@ class ListOptions:
     revision: int | None = None
     match: str = ""
     limit: int = 0
-    """0: all."""
+    """0 means no limit."""
     continue_token: str = ""
     timeout_s: float | None = None
     allows_bookmarks: bool = False
@@ -59,10 +59,10 @@ class ListOptions:
 
 
 def write_options(kind: str, query: Mapping[str, str], dry_run: Sequence[str]) -> WriteOptions:
-    """Read the options of a write; `kind` is CreateOptions, UpdateOptions or PatchOptions.
+    """Parse the options of a write; `kind` is CreateOptions, UpdateOptions or PatchOptions.
 
     Raises:
-        ApiError: 422, one has an invalid value.
+        ApiError: 422, an option has an invalid value.
     """
     errors = _dry_run_errors(dry_run)
     manager = query.get("fieldManager", "")
@@ -140,10 +140,10 @@ def delete_options(
 
 
 def list_options(query: Mapping[str, str], *, is_watch: bool) -> ListOptions:
-    """Read the options of a list or a watch.
+    """Parse the options of a list or watch.
 
     Raises:
-        ApiError: 400, one cannot be read; 422, they contradict each other.
+        ApiError: 400, an option is malformed; 422, the options conflict.
     """
     errors = _watch_errors(query) if is_watch else _list_errors(query)
     if errors:
@@ -205,10 +205,10 @@ def _dry_run_errors(dry_run: Sequence[str]) -> list[FieldError]:
 
 
 def revision_of(text: str) -> int:
-    """Read a resourceVersion; empty is 0.
+    """Parse a resourceVersion; an empty string is 0.
 
     Raises:
-        ApiError: 400, it is no number, or out of range.
+        ApiError: 400, it is not a number, or is out of range.
     """
     if not text:
         return 0
@@ -224,10 +224,10 @@ def revision_of(text: str) -> int:
 
 
 def integer(name: str, text: str) -> int:
-    """Read an integer parameter.
+    """Parse an integer parameter.
 
     Raises:
-        ApiError: 400, it is no integer, or has more than 64 bits.
+        ApiError: 400, it is not a 64-bit integer.
     """
     if _INTEGER.fullmatch(text) is None:
         raise _unparsable(name, text, "invalid syntax")
@@ -237,7 +237,7 @@ def integer(name: str, text: str) -> int:
 
 
 def _is_int64(digits: str) -> bool:
-    """Whether a number fits. Long texts are not parsed, since that takes quadratic time."""
+    """Whether a number fits an int64. The length is checked first: parsing takes quadratic time."""
     return len(digits) <= INT64_CHARS_MAX and -(1 << 63) <= int(digits) < 1 << 63
 
 

@@ -1,4 +1,4 @@
-"""Turns objects, lists and events into the client's form: whole, as a table, or metadata only."""
+"""Renders objects, lists and watch events: in full, as a Table or as PartialObjectMetadata."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -43,14 +43,14 @@ class ListMeta:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Presenter:
-    """One resource in one form."""
+    """Renders the objects of one resource in one negotiated form."""
 
     resource: Resource
     form: Form
     clock: Clock
-    """For the ages in tables."""
+    """Used to compute the Age column of tables."""
     include_object: str = "Metadata"
-    """The object in a table's row: Metadata, Object or None."""
+    """The `includeObject` policy for table rows: Metadata, Object or None."""
 
     @property
     def meta_api_version(self) -> str:
@@ -58,13 +58,13 @@ class Presenter:
         return f"meta.k8s.io/{self.form.meta_version}"
 
     def object_bytes(self, entry: Entry) -> bytes:
-        """Return one object."""
+        """Encode one object."""
         if self.form.shape is Shape.OBJECT and rules.is_stored_form(self.resource):
             return object_bytes(entry.value, entry.revision)
         return encode(self.shown(self.served(entry)))
 
     def shown(self, obj: JsonObject) -> JsonObject:
-        """Return an object, given in its served version, in the wanted shape."""
+        """Render an object, already in its served version, in the negotiated shape."""
         match self.form.shape:
             case Shape.OBJECT:
                 return obj
@@ -75,7 +75,7 @@ class Presenter:
                 return self._table([obj], metadata)
 
     def shown_list(self, objects: Sequence[JsonObject]) -> JsonObject:
-        """Return a list, in the wanted shape, of objects that are not in the store."""
+        """Render a list of objects that do not come from the store."""
         if self.form.shape is Shape.TABLE:
             return self._table(objects, {})
         if self.form.shape is Shape.PARTIAL:
@@ -87,7 +87,7 @@ class Presenter:
         return {"kind": kind, "apiVersion": version, "metadata": {}, "items": items}
 
     def list_bytes(self, entries: Sequence[Entry], meta: ListMeta) -> bytes:
-        """Return a list of objects."""
+        """Encode a list of objects."""
         if self.form.shape is Shape.TABLE:
             return encode(self._table([self.served(entry) for entry in entries], meta.to_json()))
         if self.form.shape is Shape.PARTIAL:
@@ -102,7 +102,7 @@ class Presenter:
         )
 
     def event_line(self, event: str, entry: Entry, *, is_first: bool) -> bytes:
-        """Return a line of a watch. Only the first table names its columns."""
+        """Encode a watch event as a line. Only a watch's first Table has column definitions."""
         if self.form.shape is Shape.TABLE:
             metadata = {"resourceVersion": str(entry.revision)}
             shown = self._table([self.served(entry)], metadata, with_columns=is_first)
@@ -110,16 +110,17 @@ class Presenter:
         return _line(event, self.object_bytes(entry))
 
     def view(self, selection: Selection) -> str:
-        """Return a key that is equal for watches which get the same bytes for every change.
+        """Return a cache key shared by all watches that receive the same bytes for every change.
 
-        Empty for tables: their rows contain ages, and the first one names the columns.
+        Empty for tables, which cannot be shared: rows contain ages, and only the first event has
+        column definitions.
         """
         if self.form.shape is Shape.TABLE:
             return ""
         return f"{self.resource.api_version} {self.form} {selection.labels} {selection.fields}"
 
     def change_line(self, event: str, change: Change, entry: Entry, *, is_first: bool) -> bytes:
-        """Return a line of a watch; watchers in the same form share the work."""
+        """Encode a change as a watch event, sharing the result with watchers of the same form."""
         if self.form.shape is Shape.TABLE:
             return self.event_line(event, entry, is_first=is_first)
         form = (event, self.resource.api_version, self.form)
@@ -129,7 +130,7 @@ class Presenter:
         return line
 
     def bookmark_line(self, revision: int, *, ends_initial_events: bool = False) -> bytes:
-        """Return a bookmark: the watch has sent all changes up to `revision`."""
+        """Encode a BOOKMARK event: the watch has sent all changes up to `revision`."""
         metadata: JsonObject = {"resourceVersion": str(revision), "creationTimestamp": None}
         if ends_initial_events:
             metadata["annotations"] = {INITIAL_EVENTS_END: "true"}
@@ -137,7 +138,7 @@ class Presenter:
             kept = {"resourceVersion": str(revision)}
             shown = self._table([], kept, with_columns=False)
             if ends_initial_events:
-                # Clients look for it in the object of a row.
+                # Clients read the annotation from a row's object.
                 partial = {"kind": "PartialObjectMetadata", "apiVersion": self.meta_api_version}
                 shown["rows"] = [{"cells": [], "object": partial | {"metadata": metadata}}]
             return _line("BOOKMARK", encode(shown))
@@ -184,5 +185,5 @@ def _line(event: str, obj: bytes) -> bytes:
 
 
 def error_line(status: JsonObject) -> bytes:
-    """Return the line that ends a watch which cannot go on."""
+    """Encode the ERROR event that terminates a watch."""
     return _line("ERROR", encode(status))

@@ -1,4 +1,4 @@
-"""Reviews: a client creates an object as a question, such as whether a user may do something."""
+"""TokenReview, SubjectAccessReview and related APIs: create-only resources that are not stored."""
 
 from collections.abc import Callable, Iterable, Mapping
 from http import HTTPStatus
@@ -30,7 +30,7 @@ _WHOAMI = "selfsubjectreviews"
 
 
 class Reviews:
-    """Answers the reviews of authentication.k8s.io and authorization.k8s.io."""
+    """Serves the reviews of authentication.k8s.io and authorization.k8s.io."""
 
     def __init__(self, authenticator: Authenticator, rbac: Rbac, *, is_open: bool) -> None:
         self._authenticator = authenticator
@@ -42,7 +42,7 @@ class Reviews:
         return asked.resource.plural in self._answers and not asked.info.subresource
 
     async def serve(self, asked: Asked) -> web.StreamResponse:
-        """Answer a review with the same object and a status.
+        """Evaluate a review, and return it with its status filled in.
 
         Raises:
             ApiError: 400, 405, 406, 422.
@@ -65,7 +65,7 @@ class Reviews:
         return answer_object(asked.http, answered, code=HTTPStatus.CREATED, form=form)
 
     def _check_metadata(self, asked: Asked, metadata: JsonObject) -> None:
-        """Refuse a name for an access review, which is not stored."""
+        """Reject an access review with non-empty metadata."""
         if asked.resource.group != AUTHORIZATION or not asked.resource.plural.endswith(_ACCESS):
             return
         given = {name: value for name, value in metadata.items() if value}

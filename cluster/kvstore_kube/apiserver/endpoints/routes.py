@@ -1,4 +1,4 @@
-"""Reads verb, resource, namespace, name and subresource from a method and a path.
+"""Parses a method and path into verb, resource, namespace, name and subresource.
 
 Authorization and dispatch use the same result, so that they cannot disagree.
 """
@@ -18,7 +18,7 @@ _COLLECTION_VERBS = {"get": "list", "delete": "deletecollection"}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RequestInfo:
-    """The parts of a request. Without a resource, it has only `path`, and `verb` is the method."""
+    """A parsed request path. A non-resource request has only `path`, and its method as `verb`."""
 
     verb: str
     path: str
@@ -28,7 +28,7 @@ class RequestInfo:
     subresource: str = ""
     namespace: str = ""
     is_in_namespace: bool = False
-    """Whether the resource follows `namespaces/NAME/`; not so for a namespace's own path."""
+    """Whether the resource follows `namespaces/NAME/`; false for a namespace's own path."""
     name: str = ""
     selected_name: str = ""
     """The only name that the field selector of a list or watch allows."""
@@ -37,12 +37,12 @@ class RequestInfo:
 
     @property
     def is_resource(self) -> bool:
-        """Whether it has a resource."""
+        """Whether this is a resource request."""
         return bool(self.resource)
 
 
 def read(method: str, raw_path: str, query: Mapping[str, str]) -> RequestInfo:
-    """Return the parts of a request."""
+    """Parse a request's method, path and query."""
     segments = [unquote(segment) for segment in raw_path.split("/") if segment]
     if segments[:1] == ["api"] and len(segments) > 2:  # noqa: PLR2004  /api/v1/RESOURCE
         group, version, rest = "", segments[1], segments[2:]
@@ -73,13 +73,13 @@ def read(method: str, raw_path: str, query: Mapping[str, str]) -> RequestInfo:
 
 
 def check_route(info: RequestInfo, resource: Resource) -> None:
-    """Refuse a path that the resource does not have.
+    """Reject a path that is not valid for the resource.
 
-    Authorization goes by the namespace in the path. If that could differ from the scope of the
-    object, rights in one namespace would reach cluster-wide resources.
+    Authorization uses the namespace in the path. If that could differ from the object's scope,
+    permissions in one namespace would extend to cluster-scoped resources.
 
     Raises:
-        ApiError: 404; 405 for a write to the collection of all namespaces.
+        ApiError: 404; 405 for a write across all namespaces.
     """
     has_surplus = bool(info.rest) and info.subresource != "proxy"
     if has_surplus or "/" in info.name or "/" in info.namespace:
@@ -113,10 +113,10 @@ def _selected_name(query: Mapping[str, str]) -> str:
     try:
         selector = parse_field_selector(query.get("fieldSelector", ""))
     except ApiError:
-        return ""  # the list itself reports what is wrong
+        return ""  # the list handler reports the invalid selector
     return selector.required(METADATA_NAME) or ""
 
 
 def is_true(text: str) -> bool:
-    """Return the value of a boolean query parameter; without a value, it is true."""
+    """Parse a boolean query parameter: anything but empty, `0`, `f` and `false` is true."""
     return text.lower() not in {"", "0", "f", "false"} if text else False

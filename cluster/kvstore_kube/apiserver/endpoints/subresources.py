@@ -1,4 +1,4 @@
-"""Subresources: parts of an object, and actions on it, with their own URLs."""
+"""Handlers for the subresources that the API server serves itself, such as status and scale."""
 
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
@@ -38,10 +38,10 @@ _STREAMS = ("stdin", "stdout", "stderr", "tty")
 
 
 async def serve(asked: Asked) -> web.StreamResponse:
-    """Answer a request on a subresource.
+    """Dispatch a subresource request to one of `handlers`, keyed by subresource and verb.
 
     Raises:
-        ApiError: it cannot be served.
+        ApiError: the request failed.
     """
     sub = asked.resource.subresource(asked.info.subresource)
     if sub is None:
@@ -73,11 +73,11 @@ async def _patch_status(asked: Asked) -> web.StreamResponse:
     return await asked.answer(call, (await patched(asked, call, is_status=True)).obj)
 
 
-# --- a part of spec alone: ephemeral containers, resizing, finalizers of a namespace ---
+# --- subresources that update part of the spec: ephemeralcontainers, resize, finalize ---
 
 
 def _with_part(live: JsonObject, sent: JsonObject, subresource: str) -> JsonObject:
-    """Return the stored object with one part of `spec`, and the resourceVersion, as sent."""
+    """Return the stored object with the subresource's fields and the preconditions of `sent`."""
     spec = object_at(live, "spec")
     spec = spec | _PARTS[subresource](spec, object_at(sent, "spec"))
     metadata = object_at(live, "metadata")
@@ -89,7 +89,7 @@ def _with_part(live: JsonObject, sent: JsonObject, subresource: str) -> JsonObje
 
 
 def _list(name: str) -> Callable[[JsonObject, JsonObject], JsonObject]:
-    """Return a function that takes one list from what was sent; a missing list is empty."""
+    """Return a function that takes one list from the sent spec; a missing list is empty."""
     return lambda spec, sent: {name: list_at(sent, name)} if name in spec or name in sent else {}
 
 
@@ -183,10 +183,10 @@ async def _applied_scale(call: Call, patch: patching.Patch) -> writing.Written:
 
 
 async def _admitted(call: Call, wanted: JsonObject) -> JsonObject:
-    """Return the object that requests an action, as admission has changed it.
+    """Run admission on a Binding, Eviction or TokenRequest, and return the mutated object.
 
     Raises:
-        ApiError: admission refuses it.
+        ApiError: admission rejected it.
     """
     attributes = call.attributes(Operation.CREATE, wanted)
     await call.context.admit(attributes)
@@ -267,12 +267,12 @@ _HANDLERS: Mapping[tuple[str, str], Handler] = {
 
 
 async def admit_connection(asked: Asked) -> None:
-    """Let admission check a connection: exec, attach, port-forward or a proxied request.
+    """Run CONNECT admission for an exec, attach, port-forward or proxy request.
 
-    Webhooks and policies see its options as an object, such as PodExecOptions.
+    Webhooks and policies see the request's options as an object, such as PodExecOptions.
 
     Raises:
-        ApiError: admission refuses it.
+        ApiError: admission rejected the request.
     """
     part = asked.resource.subresource(asked.info.subresource)
     assert part is not None, "it is served"

@@ -13,23 +13,23 @@ _BINARY, _BASE64 = "binary.k8s.io", "base64.binary.k8s.io"
 
 
 def is_web_socket(request: web.BaseRequest) -> bool:
-    """Whether the client asks for a WebSocket."""
+    """Whether the request is a WebSocket upgrade."""
     headers = request.headers
     wants = headers.get("Upgrade", "").lower() == "websocket"
     return wants and "upgrade" in headers.get("Connection", "").lower()
 
 
 def offered_protocols(request: web.BaseRequest) -> list[str]:
-    """Return the protocols that a client offers, without the one that is its token."""
+    """Return the subprotocols that the client offers, except the one that carries its token."""
     offered = ",".join(request.headers.getall(_PROTOCOLS, [])).split(",")
     return [one for one in map(str.strip, offered) if one and not one.startswith(_BEARER)]
 
 
 class NoTransport:
-    """For a watch over a WebSocket, which allows no direct writes."""
+    """Stands in for an `EventStream` in a watch over a WebSocket, which allows no direct writes."""
 
     def transport(self) -> None:
-        """Return None."""
+        """Return None, so that every event is queued."""
 
 
 async def send_events(request: web.BaseRequest, chunks: AsyncIterator[bytes]) -> web.StreamResponse:
@@ -59,7 +59,7 @@ async def send_log(request: web.BaseRequest, chunks: AsyncIterator[bytes]) -> we
 async def _send(
     request: web.BaseRequest, messages: AsyncIterator[bytes | str], protocols: Sequence[str]
 ) -> web.StreamResponse:
-    """Send messages until their end, or until the client closes; ignore what it sends."""
+    """Send messages until they run out or the client closes. Incoming messages are discarded."""
     socket = web.WebSocketResponse(protocols=protocols, heartbeat=HEARTBEAT_S, compress=False)
     await socket.prepare(request)
 

@@ -1,9 +1,9 @@
-"""Turns stored bytes into the bytes that clients get, mostly without parsing them.
+"""Encodes objects for storage, and turns stored bytes into response bytes, mostly without parsing.
 
 A stored object is JSON without a resourceVersion. It begins with `apiVersion`, `kind` and
-`metadata`; a real kube-apiserver has the first two in the other order. To serve it, the
-resourceVersion is inserted at the first `"metadata":{`. That text cannot occur earlier: only two
-strings come before, in which quotes are escaped.
+`metadata`; kube-apiserver writes the first two in the opposite order. To serve the object, the
+resourceVersion is spliced in at the first `"metadata":{`. That sequence cannot occur earlier,
+because only two strings precede it and quotes in strings are escaped.
 """
 
 from collections.abc import Iterable
@@ -15,7 +15,7 @@ from kvstore_kube.kube_api.objects import JsonObject
 _METADATA = b'"metadata":{'
 _HEAD_BYTES_MAX = 512
 _ESCAPED_BY_GO = tuple((one.encode(), b"\\u%04x" % ord(one)) for one in "<>&\u2028\u2029")
-"""Its clients compare a DaemonSet's template with that of a revision byte by byte."""
+"""Escaped as in Go, because clients compare DaemonSet and revision templates byte by byte."""
 _decode = msgspec.json.Decoder().decode
 
 
@@ -29,7 +29,7 @@ def encode(value: object) -> bytes:
 
 
 def decode(data: bytes) -> JsonObject:
-    """Return a stored object, parsed anew, without resourceVersion."""
+    """Decode a stored object into a new dict, without resourceVersion."""
     found = _decode(data)
     assert isinstance(found, dict)
     return found
@@ -67,7 +67,7 @@ def item_bytes(stored: bytes, revision: int) -> bytes:
 
 
 def object_of(stored: bytes, revision: int) -> JsonObject:
-    """Return a stored object, parsed anew, with its resourceVersion."""
+    """Decode a stored object into a new dict, with its resourceVersion."""
     obj = decode(stored)
     return with_revision(obj, revision)
 

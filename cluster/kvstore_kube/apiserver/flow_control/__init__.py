@@ -1,5 +1,5 @@
-"""Who is served first under load.
+"""API Priority and Fairness.
 
-`dispatching` finds the priority level of a request by FlowSchemas, `fair_queue` holds back what
-exceeds it, and `default_levels` are those of every cluster.
+`dispatcher` matches a request to a FlowSchema and its priority level, `fair_queue` queues requests
+that exceed the level's concurrency limit, and `default_levels` is the bootstrap configuration.
 """

@@ -1,6 +1,6 @@
-"""The FlowSchemas and priority levels that every cluster has: those of kube-apiserver 1.33.
+"""The default FlowSchemas and priority levels of kube-apiserver 1.33.
 
-`dispatching` applies them even before they are in the store.
+`dispatcher` applies them even before they are in the store.
 """
 
 from collections.abc import Iterator
@@ -92,7 +92,7 @@ _SCHEMAS = (
     _Schema("global-default", "global-default", 9900, _USER, _EVERYBODY, _EVERYTHING),
     _Schema("catch-all", "catch-all", 10000, _USER, _EVERYBODY, _EVERYTHING),
 )
-_QUEUES = {  # shares, percent that may be lent, queues, hand size
+_QUEUES = {  # shares, lendable percent, queues, hand size
     "global-default": (20, 50, 128, 6),
     "leader-election": (10, 0, 16, 4),
     "node-high": (40, 25, 64, 6),
@@ -104,7 +104,7 @@ _QUEUE_LENGTH_MAX = 50
 
 
 def objects() -> Iterator[JsonObject]:
-    """Return the levels, then what belongs to each."""
+    """Yield the PriorityLevelConfigurations, then the FlowSchemas."""
     rejected = {"nominalConcurrencyShares": 5, "limitResponse": {"type": "Reject"}}
     yield _level("catch-all", {"type": "Limited", "limited": rejected | {"lendablePercent": 0}})
     free = {"nominalConcurrencyShares": 0, "lendablePercent": 0}

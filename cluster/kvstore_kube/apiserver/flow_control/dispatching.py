@@ -1,8 +1,7 @@
-"""Decides which requests are served first under load, by FlowSchemas and priority levels.
+"""Classifies requests by FlowSchema, and limits the concurrency of each priority level.
 
-Long requests do not count: watches, logs, exec and the like. All levels together have as many
-places as the flags `--max-requests-inflight` and `--max-mutating-requests-inflight` add up to; 0
-means no limit.
+Long-running requests (watch, log, exec and the like) are exempt. The total number of seats is the
+sum of `--max-requests-inflight` and `--max-mutating-requests-inflight`; 0 means no limit.
 """
 
 from collections.abc import AsyncIterator, Mapping
@@ -38,7 +37,7 @@ class FlowControl:
 
     @asynccontextmanager
     async def served(self, user: User, info: RequestInfo) -> AsyncIterator[Mapping[str, str]]:
-        """Hold a place for a request during the block; yield headers with its schema and level.
+        """Hold a seat during the block; yield the headers that name the FlowSchema and level.
 
         Raises:
             ApiError: 429, there are too many requests.
@@ -72,9 +71,8 @@ class FlowControl:
             [one.decoded() for one in self._cache.range(f"{self._root}{folder}/")]
             for folder in _FOLDERS
         )
-        if _LAST_DEFAULT not in {
-            one["metadata"]["name"] for one in found
-        }:  # the server is still creating them
+        # The catch-all schema is the last default that bootstrap creates.
+        if _LAST_DEFAULT not in {one["metadata"]["name"] for one in found}:
             made = list(default_levels.objects())
             found, configured = _of(made, "FlowSchema"), _of(made, "PriorityLevelConfiguration")
         self._levels = flow_control.levels(configured)
@@ -82,7 +80,7 @@ class FlowControl:
         self._resize()
 
     def _resize(self) -> None:
-        """Set the number of places of each level; running and waiting requests are not moved."""
+        """Recompute each level's seats. Running and queued requests are not affected."""
         shares = sum(one.shares for one in self._levels.values() if not one.is_exempt)
         for level in self._levels.values():
             queue = self._queues.setdefault(level.name, FairQueue(0, waiting_max=0))

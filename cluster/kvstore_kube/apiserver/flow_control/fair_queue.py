@@ -1,4 +1,4 @@
-"""Limits the requests served at once. Others wait, and flows take turns, one request each."""
+"""A concurrency limit with round-robin queuing across flows."""
 
 import asyncio
 from collections import OrderedDict, deque
@@ -7,14 +7,14 @@ from contextlib import asynccontextmanager
 
 
 class Refused(Exception):
-    """No place was free in time, or too many requests wait already."""
+    """The request timed out waiting for a seat, or its flow's queue is full."""
 
 
 class FairQueue:
-    """Gives places to flows in turns.
+    """Assigns seats to flows in round-robin order.
 
-    A busy flow delays only itself: another flow's first request has to wait for at most one request
-    of each waiting flow.
+    A busy flow delays only itself: another flow's first request waits for at most one request of
+    each waiting flow.
     """
 
     def __init__(self, places: int, *, waiting_max: int) -> None:
@@ -23,14 +23,14 @@ class FairQueue:
         self.waiting_max = waiting_max
         self._taken = 0
         self._flows: OrderedDict[Hashable, deque[asyncio.Future[None]]] = OrderedDict()
-        """Waiting requests by flow; the flow with the next turn comes first."""
+        """The queued requests of each flow, in the order in which the flows will be served."""
 
     @asynccontextmanager
     async def place(self, flow: Hashable, *, timeout_s: float) -> AsyncIterator[None]:
-        """Hold a place during the block.
+        """Hold a seat during the block.
 
         Raises:
-            Refused: there was none in time, or too many requests of the flow wait already.
+            Rejected: no seat became free in time, or the flow's queue is full.
         """
         if self._taken < self.places and not self._flows:
             self._taken += 1
@@ -52,7 +52,7 @@ class FairQueue:
             async with asyncio.timeout(timeout_s):
                 await turn
         except BaseException as problem:
-            if turn.done() and not turn.cancelled():  # it got a place just as its time ran out
+            if turn.done() and not turn.cancelled():  # it was granted a seat just as it timed out
                 self._taken -= 1
                 self._go_on()
             else:
@@ -62,12 +62,12 @@ class FairQueue:
             raise
 
     def _go_on(self) -> None:
-        """Give free places to the flows whose turn it is."""
+        """Grant free seats to queued requests, in round-robin order."""
         while self._flows and self._taken < self.places:
             flow, waiting = self._flows.popitem(last=False)
             turn = waiting.popleft()
             if waiting:
-                self._flows[flow] = waiting  # its next request comes after one of each other flow
+                self._flows[flow] = waiting  # the flow moves to the back
             if not turn.cancelled():  # its task may not have run since it was cancelled
                 self._taken += 1
                 turn.set_result(None)

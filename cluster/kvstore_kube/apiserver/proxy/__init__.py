@@ -1,8 +1,11 @@
-"""Requests that are passed on to kubelets, pods, services and other API servers.
+"""Requests that are proxied to kubelets, pods, services and aggregated API servers.
 
-forwarding    sends a request on, and copies the answer back
-proxying      `proxy` of nodes, pods and services; `page_links` makes links of pages lead through it
-node_streams  exec, attach and port-forward; `upgrades` copies their bytes
-node_logs     logs of containers
-aggregation   requests for group versions that other API servers serve
+connect         the handlers of the proxied subresources, behind CONNECT admission
+proxying        the `proxy` subresource of nodes, pods and services
+link_rewriting  rewrites the links in proxied HTML
+node_streams    exec, attach and port-forward
+node_logs       container logs
+aggregation     the aggregation layer: APIServices backed by other API servers
+forwarding      forwards an HTTP request and streams the response back
+upgrades        relays upgraded (WebSocket or SPDY) connections
 """

@@ -1,7 +1,7 @@
-"""Group versions that other API servers serve, such as metrics: an APIService leads to each.
+"""The aggregation layer: proxies the group versions that APIServices delegate to other servers.
 
-They are asked from time to time whether they answer, and what they serve, for discovery. Requests
-go to them with headers that name the user; they believe these because of this server's certificate.
+Each server is probed periodically for availability and discovery. Proxied requests identify the
+user in `X-Remote-*` headers, which the server trusts because of our front-proxy client certificate.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ USER_HEADER, GROUP_HEADER, EXTRA_PREFIX = "X-Remote-User", "X-Remote-Group", "X-
 AUTHORITIES = "extension-apiserver-authentication"
 _ABOUT_USERS = ("x-remote-", "impersonate-")
 _AGGREGATOR = User("system:kube-aggregator", (MASTERS, AUTHENTICATED))
-"""Asks for discovery documents; every API server lets it."""
+"""The identity used for discovery probes, which every API server authorizes."""
 UNAVAILABLE_PAUSE_S = 1.0
 AVAILABLE_PAUSE_S = 30.0
 _DISCOVERY_TIMEOUT_S = 5.0
@@ -62,7 +62,7 @@ class _Server:
     tls: ssl.SSLContext
 
     def url(self, path: str) -> URL:
-        """Return a URL whose host is the service's name, as its certificate says."""
+        """Return a URL whose host is the service's DNS name, to match its certificate."""
         return URL(f"https://{self.name}:{self.port}{path}", encoded=True)
 
     def connector(self) -> aiohttp.TCPConnector:
@@ -70,16 +70,16 @@ class _Server:
 
 
 class Aggregation:
-    """Knows the APIServices that lead to other API servers."""
+    """Proxies requests to aggregated API servers, and tracks their availability."""
 
     def __init__(self, context: ServerContext, identity: AggregatorFiles | None) -> None:
         self._context = context
         self._identity = identity
         self._tls: dict[str, tuple[int, ssl.SSLContext]] = {}
-        """By name of the APIService, with its revision."""
+        """TLS contexts by APIService key, each with the revision that it was built from."""
 
     def service_for(self, info: RequestInfo) -> Entry | None:
-        """Return the APIService whose server has what is asked for, if one is there."""
+        """Return the non-local APIService that serves the request, if there is one."""
         group, version = info.group, info.version
         if not info.is_resource:
             match info.path.strip("/").split("/"):
@@ -93,10 +93,10 @@ class Aggregation:
     async def serve(
         self, request: web.BaseRequest, user: User, service: Entry
     ) -> web.StreamResponse:
-        """Pass a request on to the server behind an APIService, and copy its answer as it comes.
+        """Proxy a request to the server behind an APIService, and stream its response back.
 
         Raises:
-            ApiError: 503; it cannot be reached.
+            ApiError: 503, the server is unreachable.
         """
         try:
             server = self._server(service)
@@ -112,8 +112,8 @@ class Aggregation:
         """Return the server behind an APIService.
 
         Raises:
-            NoBackend: its service leads nowhere.
-            OSError, ValueError: its authority's certificate cannot be read.
+            NoBackend: the service has no ready endpoint.
+            OSError, ValueError: the CA bundle cannot be read.
         """
         spec = object_at(entry.decoded(), "spec")
         reference = object_at(spec, "service")
@@ -136,10 +136,10 @@ class Aggregation:
             identify_by_files(context, self._identity.certificate, self._identity.key)
         return context
 
-    # --- which of them answer, and what they serve ---
+    # --- availability and discovery ---
 
     async def run(self) -> None:
-        """Ask the servers for ever: soon after a change, and often while one does not answer."""
+        """Probe the servers periodically, after each change, and more often while one is down."""
         cache = self._context.cache
         while True:
             watcher = cache.watch(self._context.prefix(API_SERVICES), after=None)
@@ -149,7 +149,7 @@ class Aggregation:
                 await watcher.take(AVAILABLE_PAUSE_S if is_well else UNAVAILABLE_PAUSE_S)
 
     async def refresh(self) -> bool:
-        """Ask every server once, and note what came of it; return whether all answered."""
+        """Probe every server once and update its condition; return whether all are available."""
         entries = [
             entry
             for entry in self._context.cache.range(self._context.prefix(API_SERVICES))
@@ -170,7 +170,7 @@ class Aggregation:
                 is_well = False
                 condition = ("False", found.reason, found.condition)
                 if place in known:
-                    served[place] = known[place]  # it may come back; until then requests say so
+                    served[place] = known[place]  # keep it in discovery; requests get 503 meanwhile
             else:
                 condition = ("True", "Passed", "all checks passed")
                 served[place] = found
@@ -179,7 +179,7 @@ class Aggregation:
         return is_well
 
     async def _ask(self, entry: Entry) -> "tuple[Resource, ...] | NoBackend":
-        """Return what a server serves in its group version, or why it does not answer."""
+        """Return the resources of a server's group version, or the reason why it is unavailable."""
         spec = object_at(entry.decoded(), "spec")
         group, version = string_at(spec, "group"), string_at(spec, "version")
         try:
@@ -203,7 +203,7 @@ class Aggregation:
             return _silent(f"failing or missing response from {url}: {error!r}")
 
     async def _note(self, entry: Entry, status: str, reason: str, message: str) -> None:
-        """Set the condition `Available`, if it is another one now."""
+        """Set the APIService's `Available` condition, if it has changed."""
         wanted = {"type": "Available", "status": status, "reason": reason, "message": message}
         call = Call(
             context=self._context,
@@ -241,7 +241,7 @@ def _leads_away(service: Entry) -> bool:
 
 
 async def publish_authorities(context: ServerContext, config: Config) -> None:
-    """Write down whose certificates count: other API servers read that when they start."""
+    """Write the ConfigMap from which aggregated API servers read the client CAs to trust."""
     data = {}
     if config.tls is not None and config.tls.client_ca is not None:
         data["client-ca-file"] = config.tls.client_ca.read_text()
@@ -261,7 +261,7 @@ async def publish_authorities(context: ServerContext, config: Config) -> None:
 
 
 def _headers_for(request: web.BaseRequest, user: User) -> list[tuple[str, str]]:
-    """Return the headers to send: no credentials, and nobody else's word about the user."""
+    """Return the headers to forward, with credentials and identity headers replaced by ours."""
     kept = [
         (name, value)
         for name, value in without(request.headers.items(), SECRET | OF_ONE_HOP)

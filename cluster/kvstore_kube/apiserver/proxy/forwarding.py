@@ -1,4 +1,4 @@
-"""Sends a client's request on to another server, and copies the answer back as it comes."""
+"""Forwards a client's request to another server, and streams the response back."""
 
 from collections.abc import Awaitable, Callable, Iterable
 
@@ -20,15 +20,15 @@ OF_ONE_HOP = frozenset(
 SECRET = frozenset({"authorization", "cookie"})
 """Never forward the caller's credentials."""
 _ADDED_BY_AIOHTTP = ("accept", "accept-encoding", "content-type", "user-agent")
-"""What the client did not say, the server must not hear from us."""
+"""Headers that aiohttp must not add when the client did not send them."""
 
 Headers = list[tuple[str, str]]
 Begin = Callable[[aiohttp.ClientResponse], Awaitable[tuple[Headers, bytes]]]
-"""Returns the headers of our answer, and the start of its body as far as that was read."""
+"""Returns the headers of our response, and any part of the body that it has already read."""
 
 
 def without(headers: Iterable[tuple[str, str]], names: frozenset[str]) -> Headers:
-    """Return headers, but for some."""
+    """Return the headers whose lowercase names are not in `names`."""
     return [(name, value) for name, value in headers if name.lower() not in names]
 
 
@@ -43,10 +43,10 @@ async def forwarded(
     connector: aiohttp.TCPConnector,
     begin: Begin = _as_it_is,
 ) -> web.StreamResponse:
-    """Send a request to `url`, with its body and other headers, and answer with what comes back.
+    """Forward a request to `url` with the given headers, and stream the response back.
 
     Raises:
-        ApiError: 503; nothing answers there.
+        ApiError: 503, the server is unreachable.
     """
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=_DIAL_TIMEOUT_S)
     answer: web.StreamResponse | None = None
@@ -84,7 +84,7 @@ async def forwarded(
 async def upgraded(
     request: web.BaseRequest, to: Destination, headers: Headers
 ) -> web.StreamResponse:
-    """Do the same for a request that wants another protocol on its connection."""
+    """Forward an upgrade request, and relay the upgraded connection."""
     try:
         return await passed_on(request, to, headers)
     except NotUpgraded as refusal:

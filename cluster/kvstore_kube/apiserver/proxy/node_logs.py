@@ -31,10 +31,10 @@ _DIAL_TIMEOUT_S = 10.0
 
 
 async def logs(asked: Asked) -> web.StreamResponse:
-    """Answer with the lines; with `follow`, send them as they come.
+    """Serve a container's log; with `follow`, stream new lines as they are written.
 
     Raises:
-        ApiError: 400, 404; 500 when the kubelet does not answer.
+        ApiError: 400, 404; 500 if the kubelet is unreachable.
     """
     call = asked.call()
     entry = await get(call, None)
@@ -54,10 +54,10 @@ async def logs(asked: Asked) -> web.StreamResponse:
 
 
 def chosen_container(pod: JsonObject, wanted: str) -> str:
-    """Return the container that is meant; without a name, a pod's only one beside init containers.
+    """Return the requested container, or by default the pod's only regular container.
 
     Raises:
-        ApiError: 400; there is none of that name, or no name was given and there are several.
+        ApiError: 400, the name is unknown, or none was given and the pod has several containers.
     """
     name = string_at(pod, "metadata", "name")
     kinds = ("initContainers", "containers", "ephemeralContainers")
@@ -97,7 +97,7 @@ async def node_of(asked: Asked, pod: JsonObject) -> JsonObject:
 
 
 def kubelet_url(node: JsonObject, *, is_tls: bool) -> str:
-    """Return the URL of a node's kubelet, by the preferred kind of its addresses."""
+    """Return the URL of a node's kubelet, using the most preferred address type."""
     port = integer_at(node, "status", "daemonEndpoints", "kubeletEndpoint", "Port", default=10250)
     by_kind = {
         string_at(one, "type"): string_at(one, "address")

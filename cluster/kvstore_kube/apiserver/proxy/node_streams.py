@@ -1,7 +1,7 @@
 """`pods/exec`, `pods/attach`, `pods/portforward`: relays upgraded connections to the kubelet.
 
-The API server only copies bytes: client and kubelet speak WebSocket or SPDY with each other. The
-client gets the kubelet's own answer to the upgrade.
+The API server only copies bytes: the client and the kubelet speak WebSocket or SPDY with each
+other. The client receives the kubelet's own upgrade response.
 """
 
 from collections.abc import Sequence
@@ -35,14 +35,14 @@ _PASSED_ON = (
 )
 _SUBPROTOCOLS = "Sec-WebSocket-Protocol"
 _STREAMS = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"}
-"""Parameters for streams: the client's names, and the kubelet's."""
+"""Maps the API's stream parameters to the kubelet's."""
 
 
 async def run_command(asked: Asked) -> web.StreamResponse:
-    """`exec`: a command in a container.
+    """Serve `pods/exec`: run a command in a container.
 
     Raises:
-        ApiError: 400, 404, or what the kubelet refuses with.
+        ApiError: 400, 404, or the kubelet's error.
     """
     commands = [("command", one) for one in asked.http.query.getall("command", [])]
     if not commands:
@@ -51,23 +51,23 @@ async def run_command(asked: Asked) -> web.StreamResponse:
 
 
 async def attach(asked: Asked) -> web.StreamResponse:
-    """`attach`: a container's output from now on, and its input.
+    """Serve `pods/attach`: connect to a running container's standard streams.
 
     Raises:
-        ApiError: 400, 404, or what the kubelet refuses with.
+        ApiError: 400, 404, or the kubelet's error.
     """
     return await _in_container(asked, "attach", [])
 
 
 async def port_forward(asked: Asked) -> web.StreamResponse:
-    """`portforward`: connections to ports of a pod.
+    """Serve `pods/portforward`: forward connections to a pod's ports.
 
     Raises:
-        ApiError: 400, 404, or what the kubelet refuses with.
+        ApiError: 400, 404, or the kubelet's error.
     """
     pod = await _pod(asked)
     wanted = asked.http.query.getall("ports", [])
-    ports = [("port", ",".join(wanted))] if wanted else []  # as kubelets read it
+    ports = [("port", ",".join(wanted))] if wanted else []  # the kubelet's parameter name
     path = f"/portForward/{asked.info.namespace}/{asked.info.name}"
     return await _pass_on(asked, pod, path, ports)
 
@@ -91,7 +91,7 @@ async def _pod(asked: Asked) -> JsonObject:
 
 
 async def _pass_on(asked: Asked, pod: JsonObject, path: str, query: Query) -> web.StreamResponse:
-    """Request the same upgrade from the kubelet; if it agrees, copy bytes until one side ends."""
+    """Request the same upgrade from the kubelet, then copy bytes until either side closes."""
     if not string_at(pod, "spec", "nodeName"):
         name = string_at(pod, "metadata", "name")
         raise bad_request(f"pod {name} does not have a host assigned")

@@ -1,4 +1,4 @@
-"""Changes the links of proxied pages, so that links to the same server use the proxy, too."""
+"""Rewrites the links in proxied HTML, so that links to the same server go through the proxy."""
 
 import re
 from html import escape, unescape
@@ -22,9 +22,9 @@ _ATTRIBUTE = re.compile(
 
 
 def through(prefix: str, url: str, hosts: frozenset[str]) -> str:
-    """Return a page's URL, changed to lead through the proxy at `prefix`.
+    """Rewrite a URL to go through the proxy at `prefix`.
 
-    Only absolute paths change, and URLs of `hosts`, which are the server's own.
+    Only absolute paths and URLs on one of `hosts`, the backend's own names, are rewritten.
     """
     try:
         parts = urlsplit(url)
@@ -37,7 +37,7 @@ def through(prefix: str, url: str, hosts: frozenset[str]) -> str:
 
 
 def with_links_through(prefix: str, page: str, hosts: frozenset[str]) -> str:
-    """Return an HTML page whose links lead `through` the proxy."""
+    """Rewrite the links of an HTML page to go through the proxy at `prefix`."""
     finder = _Tags(page)
     made, at = [], 0
     for start, tag, text in finder.found:
@@ -65,7 +65,7 @@ class _Tags(HTMLParser):
         self.feed(page)
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        """Remember a tag that may have links."""
+        """Record a tag that may contain links."""
         line, column = self.getpos()
         text = self.get_starttag_text()
         if attrs and text is not None:

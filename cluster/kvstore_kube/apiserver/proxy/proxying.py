@@ -36,7 +36,7 @@ from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, strin
 
 _ENDPOINTS = BY_PLURAL["", "v1", "endpoints"]
 PAGE_BYTES_MAX = 4 * 1024 * 1024
-"""The largest HTML page whose links are changed; a larger one is forwarded as it is."""
+"""The largest HTML page whose links are rewritten; larger pages are forwarded unchanged."""
 _OF_BODY = frozenset({"content-encoding", "content-length"})
 
 
@@ -50,7 +50,7 @@ class Name:
 
     @classmethod
     def read(cls, text: str) -> "Name":
-        """Read it.
+        """Parse `[SCHEME:]NAME[:PORT]`.
 
         Raises:
             ApiError: 400.
@@ -60,15 +60,15 @@ class Name:
             return cls("", text, "")
         scheme, name, port = parts if len(parts) == 3 else ("", *parts[:2])  # noqa: PLR2004
         if len(parts) > 3 or scheme not in ("", "http", "https") or not name:  # noqa: PLR2004
-            raise bad_request(f'invalid request "{text}": it is to be SCHEME:NAME:PORT')
+            raise bad_request(f'invalid request "{text}": expected SCHEME:NAME:PORT')
         return cls(scheme, name, port)
 
 
 async def proxy(asked: Asked) -> web.StreamResponse:
-    """Forward a request.
+    """Forward a request to a node, pod or service.
 
     Raises:
-        ApiError: 400, 404, or 503 if nothing answers.
+        ApiError: 400, 404; 503 if the backend is unreachable.
     """
     is_read = asked.http.method in ("GET", "HEAD")
     if is_read and not asked.info.rest and not asked.http.path.endswith("/"):
@@ -94,7 +94,7 @@ async def proxy(asked: Asked) -> web.StreamResponse:
 
 
 def _pod_address(pod: JsonObject, port: str) -> str:
-    """Return a pod's address; without a port, its first port."""
+    """Return a pod's `IP:port`; the port defaults to its first container port, or 80."""
     address = string_at(pod, "status", "podIP")
     if not address:
         raise bad_request("address not allowed")
@@ -149,7 +149,7 @@ def _service_address(service: JsonObject, endpoints: JsonObject, wanted: str) ->
 
 
 async def _pass_on(asked: Asked, base: str) -> web.StreamResponse:
-    """Send the request, and copy the answer back as it comes."""
+    """Forward the request to `base`, and stream the response back."""
     request = asked.http
     path = "/".join(quote(part, safe="") for part in asked.info.rest)
     path += "/" if path and request.path.endswith("/") else ""
@@ -184,7 +184,7 @@ def _careless() -> ssl.SSLContext:
 
 
 def _place(asked: Asked, base: str) -> tuple[str, frozenset[str]]:
-    """Return the path of this proxy for the server, and the server's own host names."""
+    """Return the proxy's path prefix for this backend, and the host names to rewrite."""
     place = f"/namespaces/{asked.info.namespace}" if asked.info.namespace else ""
     prefix = f"/api/v1{place}/{asked.resource.plural}/{asked.info.name}/proxy"
     return prefix, frozenset({urlsplit(base).netloc, asked.http.host})
@@ -193,9 +193,9 @@ def _place(asked: Asked, base: str) -> tuple[str, frozenset[str]]:
 async def _start(
     found: aiohttp.ClientResponse, prefix: str, hosts: frozenset[str]
 ) -> tuple[bytes, bool]:
-    """Return the part of an answer that was read, and whether it was changed.
+    """Return the part of the response body that was read, and whether it was rewritten.
 
-    For an HTML page, it is the whole page with changed links; for other answers, nothing.
+    An HTML page is read in full to rewrite its links. Other responses are not read.
     """
     if found.content_type != "text/html" or "Location" in found.headers:
         return b"", False

@@ -26,11 +26,11 @@ _REFUSAL_BYTES_MAX = 1000
 
 
 class NotReached(Exception):
-    """The server does not answer, or not in HTTP."""
+    """The backend is unreachable, or does not speak HTTP."""
 
 
 class NotUpgraded(Exception):
-    """The server has answered without an upgrade."""
+    """The backend responded without upgrading the connection."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(f"{code} {text}")
@@ -48,7 +48,7 @@ class Destination:
     """Path and query."""
     tls: ssl.SSLContext | None = None
     server_name: str = ""
-    """The name in its certificate, if that is not the host's."""
+    """The TLS server name, if it differs from the host."""
 
 
 def wants_upgrade(request: web.BaseRequest) -> bool:
@@ -59,10 +59,10 @@ def wants_upgrade(request: web.BaseRequest) -> bool:
 async def passed_on(
     request: web.BaseRequest, to: Destination, headers: Sequence[tuple[str, str]]
 ) -> web.StreamResponse:
-    """Request the same upgrade from the server; if it agrees, copy bytes until one side ends.
+    """Request the same upgrade from the backend, then copy bytes until either side closes.
 
     Raises:
-        NotReached, NotUpgraded: the client has no answer yet.
+        NotReached, NotUpgraded: nothing has been sent to the client yet.
     """
     place = urlsplit(to.url)
     try:
@@ -96,10 +96,10 @@ async def passed_on(
 
 
 async def _upgraded(server: Pipe, asked: "h11.Request") -> bytes:
-    """Send a request; return the head of the server's answer, and the bytes after it.
+    """Send an upgrade request; return the 101 response's headers and any bytes after them.
 
     Raises:
-        NotReached, NotUpgraded: see there.
+        NotReached, NotUpgraded: the upgrade failed.
     """
     client = h11.Connection(h11.CLIENT)
     sent = client.send(asked)
@@ -123,7 +123,7 @@ async def _upgraded(server: Pipe, asked: "h11.Request") -> bytes:
         elif refusal is not None:
             raise NotUpgraded(refusal.status_code, text.decode(errors="replace"))
         else:
-            raise NotReached("the server has hung up")
+            raise NotReached("the server closed the connection")
 
 
 def _head(agreement: "h11.InformationalResponse") -> bytes:

@@ -1,12 +1,13 @@
-"""The verbs, written once for all kinds.
+"""The REST storage: the verbs, written once for all kinds and independent of HTTP handling.
 
-    call       one request: object, user and options
-    strategy   hooks for kinds that differ; `strategies/` has a file for each topic
-    reading    get and list, from the cache or the store
-    watching   a stream of changes, from the cache or the store's history
-    writing    create and update: every change of an object, repeated if another writer was faster
-    patching   applies a patch to an object
-    deleting   delete: policies, finalizers, grace; deletecollection
+    call       `RegistryCall`: the resource, object name, user and options of one operation
+    reading    get and list, from the watch cache or the store; `selecting` has the selectors
+    writing    create and update, retried on conflict; `status` has the rules for /status
+    patching   JSON, merge and strategic merge patches, and server-side apply
+    deleting   delete and deletecollection: propagation, finalizers, grace periods
+    strategy   per-kind hooks, implemented in `strategies/`
+    rules      one interface to the schemas, defaults and validation in `kvstore_kube.kube_api`
+    versions   converts between served and storage versions, with `conversion` and `autoscalers`
 
-The rules for objects are not here, but in `kvstore_kube.kube_api`.
+`binding`, `eviction`, `scaling` and `tokens` implement the subresources of those names.
 """

@@ -1,8 +1,7 @@
-"""Converts autoscalers between autoscaling/v1 and autoscaling/v2, in which they are stored.
+"""Converts HorizontalPodAutoscalers between autoscaling/v1 and the storage version, v2.
 
-Version 1 has one metric, the share of CPU. It shows other metrics, the behavior and the conditions
-as JSON in annotations, metrics in the form of an early draft. These are read back from there, so a
-client that reads, changes and writes an autoscaler loses nothing.
+v1 has a single metric, CPU utilization. Other metrics (in an early draft format), the behavior and
+the conditions round-trip as JSON in annotations, so a read-modify-write through v1 loses nothing.
 """
 
 import json
@@ -82,11 +81,11 @@ _ALWAYS_SAID = {
     ("ContainerResource", "currentAverageValue"),
     ("External", "currentValue"),
 }
-"""Amounts that the draft cannot leave out: missing ones are 0 there."""
+"""Quantities that the draft format requires; "0" stands for a missing one."""
 
 
 def to_stored(scaler: JsonObject) -> JsonObject:
-    """Return an autoscaler of v1 as one of v2."""
+    """Convert a v1 autoscaler to v2."""
     spec, status = dict(object_at(scaler, "spec")), dict(object_at(scaler, "status"))
     notes = object_at(scaler, "metadata", "annotations")
     metrics = [_from_draft(one, _TARGETS) for one in _noted(notes, METRICS)]
@@ -112,7 +111,7 @@ def to_stored(scaler: JsonObject) -> JsonObject:
 
 
 def to_served(scaler: JsonObject) -> JsonObject:
-    """Return an autoscaler of v2 as one of v1."""
+    """Convert a v2 autoscaler to v1."""
     spec, status = dict(object_at(scaler, "spec")), dict(object_at(scaler, "status"))
     metrics, currents = spec.pop("metrics", None) or [], status.pop("currentMetrics", None) or []
     percents = [_cpu_percent(metric, "target") for metric in metrics]
@@ -146,7 +145,7 @@ def keep_notes(new: JsonObject, old: JsonObject | None, names: Sequence[str]) ->
 
 
 def _with_notes(scaler: JsonObject, said: Mapping[str, JsonValue]) -> JsonObject:
-    """Return the autoscaler with these annotations instead of earlier converted ones."""
+    """Return the autoscaler with its round-trip annotations replaced by the given ones."""
     metadata = dict(object_at(scaler, "metadata"))
     ours = (*OF_SPEC, *OF_STATUS, *_TOLERANCES)
     notes = {k: v for k, v in (metadata.pop("annotations", None) or {}).items() if k not in ours}
@@ -167,7 +166,7 @@ def _noted(notes: JsonObject, name: str) -> list[JsonObject]:
 
 
 def _member_of(kind: str) -> str:
-    """Return the name of the member that holds a metric of a type: `containerResource`."""
+    """Return the field that holds a metric of this type, such as `containerResource`."""
     return kind[:1].lower() + kind[1:]
 
 
@@ -203,7 +202,7 @@ def _target_type(target: JsonObject) -> str:
 
 
 def _recased(value: JsonValue, case: Any) -> JsonValue:
-    """Return a behavior with the first letters of its names in another case, without nulls."""
+    """Change the case of the first letter of every key, recursively, and drop nulls."""
     if isinstance(value, dict):
         return {
             case(name[:1]) + name[1:]: _recased(one, case)
@@ -218,7 +217,7 @@ def _cpu(told: JsonObject) -> JsonObject:
 
 
 def _cpu_percent(metric: JsonObject, where: str) -> int | None:
-    """Return the wanted or present share of CPU; None if it is another metric."""
+    """Return the target or current CPU utilization; None for any other metric."""
     if string_at(metric, "resource", "name") != "cpu":
         return None
     found = member(metric, "resource", where, "averageUtilization")

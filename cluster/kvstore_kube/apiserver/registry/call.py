@@ -1,4 +1,4 @@
-"""One request on one resource, as the verbs see it."""
+"""The arguments of one registry operation."""
 
 from dataclasses import dataclass, field
 
@@ -21,7 +21,7 @@ from kvstore_kube.kube_api.resource import Resource
 
 @dataclass(slots=True, kw_only=True)
 class Call:
-    """The object, the user, and the options."""
+    """The target, user and options of an operation, for a client or for the server itself."""
 
     context: ServerContext
     resource: Resource
@@ -33,7 +33,7 @@ class Call:
     manager: str = "unknown"
     """The field manager, which owns the fields that this request sets."""
     is_patch: bool = False
-    """Whether the request has changes, and not the whole object."""
+    """Whether the operation is a patch rather than a full replacement."""
     warnings: list[str] = field(default_factory=list)
 
     @property
@@ -42,7 +42,7 @@ class Call:
         return self.context.key(self.resource, self.namespace, self.name)
 
     def check_may_create(self) -> None:
-        """Check that the user may also create the object, and not only change it.
+        """Authorize `create`, for an update or apply that turns out to create the object.
 
         Raises:
             ApiError: 403.
@@ -59,7 +59,7 @@ class Call:
         self.context.rbac.check(self.user, action)
 
     def check_identity(self, obj: JsonObject) -> None:
-        """Check that an object that replaces the one in the URL, or a part of it, has its name.
+        """Check that the object's name and namespace match the URL.
 
         Raises:
             ApiError: 400.
@@ -72,7 +72,7 @@ class Call:
             raise name_mismatch(name, self.name)
 
     def check_namespace(self, obj: JsonObject) -> None:
-        """Check that an object names no other namespace than the URL.
+        """Check that the object's namespace, if set, matches the URL.
 
         Raises:
             ApiError: 400.
@@ -82,11 +82,11 @@ class Call:
             raise namespace_mismatch()
 
     def not_found(self) -> ApiError:
-        """Return the error that there is no such object."""
+        """Return the NotFound error for this object."""
         return not_found(self.resource.plural, self.resource.group, self.name)
 
     def conflict(self, *why: str) -> ApiError:
-        """Return the error that the object has changed, or does not fit the request."""
+        """Return the Conflict error for this object."""
         return conflict(self.resource.plural, self.resource.group, self.name, *why)
 
     def attributes(
@@ -97,7 +97,7 @@ class Call:
         *,
         options: DeleteOptions | None = None,
     ) -> Attributes:
-        """Return the request as admission sees it."""
+        """Return the admission attributes of this operation."""
         return Attributes(
             operation=operation,
             resource=self.resource,

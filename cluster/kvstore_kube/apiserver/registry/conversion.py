@@ -1,7 +1,7 @@
-"""Kinds that are served in two versions, but stored in one: events and autoscalers.
+"""Built-in kinds that are served in two versions but stored in one: events and autoscalers.
 
-They are stored as core/v1 Event and autoscaling/v2 HorizontalPodAutoscaler, which have a place for
-everything that the other version shows.
+The storage versions, core/v1 Event and autoscaling/v2 HorizontalPodAutoscaler, can represent every
+field of the other version.
 """
 
 from collections.abc import Callable, Mapping

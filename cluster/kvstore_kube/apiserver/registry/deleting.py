@@ -1,4 +1,4 @@
-"""Delete: preconditions, dependents, grace period, finalizers, and at last the removal."""
+"""Delete: preconditions, propagation policy, grace period, finalizers and removal."""
 
 from kvstore_kube.apiserver.admission.plugin import Operation
 from kvstore_kube.apiserver.endpoints.options import DeleteOptions, ListOptions
@@ -28,12 +28,12 @@ _FINALIZER_OF = {"Orphan": ORPHAN, "Foreground": FOREGROUND}
 async def delete(
     call: Call, options: DeleteOptions, *, is_admitted: bool = False
 ) -> tuple[JsonObject, bool]:
-    """Delete an object, or mark it as being deleted; return it, and whether it is gone.
+    """Delete an object or mark it for deletion; return it, and whether it was removed.
 
-    Admission is skipped if it has already allowed the request that includes this delete.
+    `is_admitted` skips admission, for a delete that is part of an admitted request.
 
     Raises:
-        ApiError: 404, 409, or what admission says.
+        ApiError: 404, 409, or an admission error.
     """
     context = call.context
     entry = context.cache.get(call.key)
@@ -78,7 +78,7 @@ async def _delete_seen(
 
 
 def check_preconditions(call: Call, options: DeleteOptions, old: JsonObject) -> None:
-    """Refuse if the object or its version is not the one in the preconditions.
+    """Check the UID and resourceVersion preconditions.
 
     Raises:
         ApiError: 409.
@@ -106,7 +106,7 @@ def _precondition(call: Call, why: str) -> ApiError:
 
 
 def _set_policy_finalizers(call: Call, options: DeleteOptions, obj: JsonObject) -> None:
-    """Set the finalizer that tells the garbage collector what to do with dependents."""
+    """Set the finalizer that implements the propagation policy for the garbage collector."""
     finalizers = list_at(obj, "metadata", "finalizers")
     propagation = options.propagation
     if not propagation:
@@ -126,7 +126,7 @@ def _set_policy_finalizers(call: Call, options: DeleteOptions, obj: JsonObject) 
 
 
 def _marked(call: Call, options: DeleteOptions, obj: JsonObject) -> JsonObject:
-    """Return the object marked as being deleted; if it is already, only shorten its time."""
+    """Return a copy marked for deletion; if it already is, only shorten its grace period."""
     strategy, clock = strategy_of(call.resource), call.context.clock
     marked = decode(encode(obj))
     metadata = marked["metadata"]
@@ -167,5 +167,5 @@ async def delete_collection(
             await delete(one, options)
         except ApiError as error:
             if error.reason != "NotFound":
-                raise  # somebody else has deleted it: that is fine
+                raise  # NotFound is fine: the object was deleted concurrently
     return list(listed.entries), listed.meta.revision

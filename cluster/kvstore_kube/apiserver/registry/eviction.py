@@ -50,7 +50,7 @@ async def evict(call: Call, wanted: JsonObject) -> None:
             " not support."
         )
     if budgets and _is_free(pod, budgets[0]):
-        # Only if it has not changed since: it may have become ready.
+        # Delete only this version of the pod: it may have become ready since.
         seen = options.resource_version or str(stored.revision)
         options = replace(options, resource_version=seen)
     elif budgets:
@@ -63,7 +63,7 @@ async def evict(call: Call, wanted: JsonObject) -> None:
 async def _marked(call: Call, options: DeleteOptions) -> DeleteOptions:
     """Set the pod's DisruptionTarget condition, so that its Job does not count it as failed.
 
-    Return the options for the changed pod.
+    Return the delete options, with any resourceVersion precondition updated.
     """
     condition = disruption_target(
         "EvictionByEvictionAPI", "Eviction API: evicting", call.context.now()
@@ -83,7 +83,7 @@ async def _marked(call: Call, options: DeleteOptions) -> DeleteOptions:
 
 
 def _is_free(pod: JsonObject, budget: JsonObject) -> bool:
-    """Whether an eviction need not be counted: the pod is not ready, and enough others are."""
+    """Whether the eviction bypasses the budget: the pod is not ready, and the policy allows it."""
     if any(
         one.get("type") == "Ready" and one.get("status") == "True"
         for one in list_at(pod, "status", "conditions")
@@ -108,7 +108,7 @@ def _budgets(call: Call, pod: JsonObject) -> Iterable[JsonObject]:
 
 
 async def _take(call: Call, name: str) -> None:
-    """Check the budget and count one disruption, in one transaction."""
+    """Check and decrement a budget's allowed disruptions, in one transaction."""
     pod = call.name
 
     async def change(budget: JsonObject) -> JsonObject:

@@ -43,7 +43,7 @@ class Patch:
     media_type: str
     value: Any
     repeated: str = ""
-    """Go's text about duplicate keys in YAML."""
+    """The error for duplicate YAML keys, worded as in Go; empty if there are none."""
 
 
 _SHAPES: Mapping[str, tuple[type, str]] = {
@@ -61,10 +61,10 @@ def accepted(*, is_custom: bool) -> list[str]:
 
 
 def read(body: bytes, media_type: str, *, kind: str, is_custom: bool) -> Patch:
-    """Return the patch in a body.
+    """Parse the patch in a request body.
 
     Raises:
-        ApiError: 400, it cannot be read; 415, this type of patch is not accepted.
+        ApiError: 400, the patch is malformed; 415, its type is not accepted.
     """
     if media_type not in accepted(is_custom=is_custom):
         raise unsupported_media_type(accepted(is_custom=is_custom))
@@ -94,26 +94,26 @@ class Target:
     schema: Schema
     shape: Shape
     has_status: bool
-    """Whether `status` is set separately."""
+    """Whether `status` is a subresource."""
 
     @classmethod
     def of(cls, resource: Resource) -> "Target":
-        """Return the resource's own kind."""
+        """Return the target for the resource's own kind."""
         return cls(resource.gvk, rules.schema(resource), rules.shape(resource), resource.has_status)
 
     @classmethod
     def built_in(cls, kind: Kind) -> "Target":
-        """Return a built-in kind without a separate status."""
+        """Return the target for a built-in subresource kind, such as Scale."""
         schema = schema_of(kind)
         assert schema is not None, f"{kind} has a schema"
         return cls(kind, schema, rules.shape_of(kind), has_status=True)
 
 
 def function(call: Call, patch: Patch, target: Target) -> PatchFunction:
-    """Return the function of a patch; its result is decoded like a body, with the same checks.
+    """Return a function that applies a patch, and decodes the result like a request body.
 
     Raises:
-        ApiError: 422, it has invalid options.
+        ApiError: 422, the options are invalid.
     """
     if call.options.force is not None and patch.media_type != APPLY_YAML:
         raise invalid_options(
@@ -137,14 +137,13 @@ def function(call: Call, patch: Patch, target: Target) -> PatchFunction:
 
 
 Application = Callable[[JsonObject | None], JsonObject]
-"""Takes the present object (None: it does not exist), and returns the result of an apply, with
-managedFields."""
+"""Takes the live object, or None if there is none; returns the result with its managedFields."""
 
 
 def application(
     call: Call, patch: Patch, target: Target, *, is_status: bool = False
 ) -> Application:
-    """Return the function of a server-side apply.
+    """Return a function that performs a server-side apply.
 
     Raises:
         ApiError: 400 or 422, the body is invalid.
@@ -158,7 +157,7 @@ def application(
         patch.value, target.kind, status_leaves=fixed, has_status=target.has_status
     )
     checked_type(patch.value, target.kind)
-    target.shape(patch.value)  # refuses wrong types
+    target.shape(patch.value)  # rejects wrong types
     writer = rules.writer(call, APPLY, target.kind)
 
     def apply(live: JsonObject | None) -> JsonObject:
@@ -193,7 +192,6 @@ def _decoded(call: Call, patched: JsonObject, target: Target) -> JsonObject:
         field_validation=call.options.field_validation,
         warnings=warnings,
     )
-    call.warnings[:] = [
-        *dict.fromkeys([*call.warnings, *warnings])
-    ]  # a patch may run several times
+    # A conflict makes the patch run again, so remove duplicate warnings.
+    call.warnings[:] = dict.fromkeys([*call.warnings, *warnings])
     return obj

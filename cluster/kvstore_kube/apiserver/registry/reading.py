@@ -1,4 +1,4 @@
-"""Get and list: from the cache as of a revision, or from the store's past."""
+"""Get and list, served from the watch cache or, for past revisions, from the store."""
 
 import asyncio
 import base64
@@ -25,13 +25,13 @@ from kvstore_kube.kube_api.errors import (
 )
 
 SLICE = 500
-"""Objects that are filtered before other requests can run."""
+"""Yield to the event loop after filtering this many objects."""
 STORE_PAGE = 500
 TOKEN_CHARS_MAX = 4096
 FORMAT = "meta.k8s.io/v1"
 LIST_TOO_OLD = "The resourceVersion for the provided list is too old."
 INCONSISTENT = -1
-"""The revision in a token that continues with the present state."""
+"""The revision in a continue token that resumes at the latest state instead of a snapshot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +96,7 @@ async def list_objects(call: Call, options: ListOptions, selection: Selection) -
         try:
             await call.context.cache.catch_up(timeout_s=READ_TIMEOUT_S)
         except CacheBehind as behind:
-            # The store is slower, but right.
+            # Fall back to the store, which is slower but consistent.
             return await _from_store(call, options, selection, prefix, prefix, behind.wanted)
     else:
         await at_least(call, options.revision)
@@ -126,7 +126,7 @@ async def _from_cache(
 
 
 async def filtered(entries: Iterable[Entry], selection: Selection, limit: int) -> list[Entry]:
-    """Return the first `limit` selected entries (0: all); other requests run in between."""
+    """Return the first `limit` matching entries (0: all), yielding to the event loop at times."""
     if selection.is_everything:
         return list(entries)[: limit or None]
     found = []
@@ -140,7 +140,7 @@ async def filtered(entries: Iterable[Entry], selection: Selection, limit: int) -
     return found
 
 
-async def _from_store(  # noqa: PLR0913, PLR0917  where the list begins, and as of when
+async def _from_store(  # noqa: PLR0913, PLR0917  # the start key and the revision
     call: Call, options: ListOptions, selection: Selection, prefix: str, after: str, revision: int
 ) -> Listed:
     found: list[Entry] = []
@@ -181,9 +181,9 @@ async def _page(call: Call, options: ListOptions, prefix: str, after: str, revis
 
 
 def token_of(revision: int, last: str) -> str:
-    """Return the token that continues after the key `last`, below the collection's prefix.
+    """Return the continue token that resumes after `last`, a key relative to the list's prefix.
 
-    It has kube-apiserver's format, so a client may continue there.
+    It has kube-apiserver's format, so either server accepts it.
     """
     return _token(revision, last + "\0")
 
@@ -194,10 +194,10 @@ def _token(revision: int, start: str) -> str:
 
 
 def read_token(token: str) -> tuple[int, str]:
-    """Return the revision and the first key of a token.
+    """Return the revision and start key of a continue token.
 
     Raises:
-        ApiError: 400, it is invalid.
+        ApiError: 400, the token is invalid.
     """
     try:
         text = base64.urlsafe_b64decode(token[:TOKEN_CHARS_MAX] + "=" * (-len(token) % 4))

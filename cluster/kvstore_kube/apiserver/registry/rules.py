@@ -1,4 +1,4 @@
-"""Applies the rules of `kvstore_kube.kube_api`, for built-in and custom resources alike."""
+"""One interface to `kvstore_kube.kube_api` for built-in and custom resources alike."""
 
 import asyncio
 from collections.abc import Callable
@@ -26,11 +26,10 @@ from kvstore_kube.kube_api.tables.cells import Printer
 
 ZERO_VERSION = Printed("0x0")
 JUDGED_AT_ONCE_BYTES_MAX = 4096
-"""A larger custom object is validated in a thread: its definition's patterns may take 10 µs for
-each character, and more."""
+"""Larger custom objects are validated in a thread, because a CRD's patterns can be slow."""
 
 _OF_CERTIFICATE_REQUESTS = {"": (), "approval": ("conditions",), "status": ("certificate",)}
-"""The parts of their status that each URL writes."""
+"""The status fields of a CertificateSigningRequest that each subresource writes."""
 
 Ownership = Callable[[Call, JsonObject, JsonObject | None], JsonObject]
 """Takes the call, the new object and the old one or None; returns the new one with
@@ -47,14 +46,14 @@ def schema(resource: Resource) -> Schema:
 
 
 def shape(resource: Resource) -> Shape:
-    """Return the function that turns bodies into the resource's objects."""
+    """Return the function that decodes request bodies for a resource."""
     if isinstance(resource, CustomResource):
         return lambda body: custom_decoded(body, resource)
     return shape_of(resource.gvk)
 
 
 def shape_of(kind: Kind) -> Shape:
-    """Return the function that turns bodies into objects of a built-in kind."""
+    """Return the function that decodes request bodies for a built-in kind."""
     structure = schema_of(kind)
     assert structure is not None, f"{kind} has a schema"
     return lambda body: decoded(body, structure, kind)
@@ -68,7 +67,7 @@ def defaulted(resource: Resource, obj: JsonObject) -> JsonObject:
 
 
 async def create_errors(resource: Resource, obj: JsonObject) -> list[FieldError]:
-    """Return the errors of a new object, except those of its metadata."""
+    """Validate a new object, except for its metadata."""
     if isinstance(resource, CustomResource):
         return await _custom_errors(obj, resource, None)
     return validation.create_errors(resource.gvk, obj)
@@ -77,7 +76,7 @@ async def create_errors(resource: Resource, obj: JsonObject) -> list[FieldError]
 async def update_errors(
     resource: Resource, new: JsonObject, old: JsonObject, *, subresource: str
 ) -> list[FieldError]:
-    """Return the errors of a changed object, except those of its metadata."""
+    """Validate an updated object, except for its metadata."""
     if isinstance(resource, CustomResource):
         return await _custom_errors(new, resource, old)
     return validation.update_errors(resource.gvk, new, old, subresource=subresource)
@@ -86,14 +85,14 @@ async def update_errors(
 async def _custom_errors(
     obj: JsonObject, resource: CustomResource, old: JsonObject | None
 ) -> list[FieldError]:
-    """Validate a custom object, a large one in a thread, so that other requests can run."""
+    """Validate a custom object; use a thread for a large one, so as not to block the event loop."""
     if len(encode(obj)) <= JUDGED_AT_ONCE_BYTES_MAX:
         return custom_errors(obj, resource, old)
     return await asyncio.to_thread(custom_errors, obj, resource, old)
 
 
 def served_form(resource: Resource, obj: JsonObject) -> JsonObject:
-    """Return a stored object as `resource` serves it."""
+    """Convert a stored object to the version of `resource`, without calling a webhook."""
     if isinstance(resource, CustomResource):
         return custom_defaulted(obj | {"apiVersion": resource.api_version}, resource)
     conversion = conversion_of(resource)
@@ -106,14 +105,14 @@ def is_stored_form(resource: Resource) -> bool:
 
 
 def printer(resource: Resource) -> Printer:
-    """Return the printer that makes table rows of a resource's objects."""
+    """Return the table printer of a resource."""
     return resource.printer if isinstance(resource, CustomResource) else printer_of(resource)
 
 
 def owned_by_update(call: Call, new: JsonObject, old: JsonObject | None) -> JsonObject:
     """Record in managedFields the fields that a create or update has set.
 
-    A scale that was just set on a custom object has no owner.
+    An update of a custom object's scale records no manager.
     """
     if call.resource.is_custom and call.subresource == "scale":
         return new
@@ -124,9 +123,9 @@ def owned_by_update(call: Call, new: JsonObject, old: JsonObject | None) -> Json
 
 
 def _ownable(call: Call, obj: JsonObject) -> JsonObject:
-    """Return the part of an object that a request can own: its status only through `status`.
+    """Return the fields that a request can own; the status is only owned through /status.
 
-    Nobody owns what a certificate is asked for, as it never changes.
+    The spec of a CertificateSigningRequest is immutable and has no manager.
     """
     if call.resource.group == "certificates.k8s.io":
         kept = _OF_CERTIFICATE_REQUESTS[call.subresource]
@@ -144,13 +143,13 @@ def owned_already(call: Call, new: JsonObject, old: JsonObject | None) -> JsonOb
 
 
 def writer(call: Call, operation: str, kind: Kind) -> Writer:
-    """Return the writer of a request, as an entry of managedFields names it."""
+    """Return the field manager of a call, as its managedFields entry identifies it."""
     manager = Manager(call.manager, operation, "", call.subresource).writing_in(kind.api_version)
     return Writer(manager, kind.api_version, call.context.now())
 
 
 def is_same(new: JsonObject, old: JsonObject) -> bool:
-    """Whether both are equal, apart from the times in managedFields."""
+    """Whether two objects are equal, ignoring the timestamps in managedFields."""
     return same(_without_times(new), _without_times(old))
 
 

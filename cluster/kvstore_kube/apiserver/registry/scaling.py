@@ -1,4 +1,4 @@
-"""The scale of a workload: its number of replicas, with its own URL."""
+"""The `scale` subresource: a workload's replica count."""
 
 from kvstore_kube.apiserver.registry.call import Call
 from kvstore_kube.apiserver.registry.patching import Application
@@ -33,7 +33,7 @@ def scale_of(resource: Resource, obj: JsonObject) -> JsonObject:
 def paths_of(resource: Resource) -> ScalePaths:
     """Return the paths of a Scale's fields in the resource's objects."""
     if isinstance(resource, CustomResource):
-        assert resource.scale is not None, "only what has a scale is asked for it"
+        assert resource.scale is not None, "the resource has a scale subresource"
         return resource.scale
     return _BUILT_IN
 
@@ -51,10 +51,10 @@ def _selector(resource: Resource, paths: ScalePaths, obj: JsonObject) -> str:
 
 
 def scaled(call: Call, live: JsonObject, scale: JsonObject) -> JsonObject:
-    """Return the object with the replicas and the resourceVersion of a Scale.
+    """Return the object with the replicas, UID and resourceVersion of a Scale.
 
     Raises:
-        ApiError: 422, it is negative.
+        ApiError: 422, the replica count is negative.
     """
     replicas = integer_at(scale, "spec", "replicas")
     if replicas < 0:
@@ -73,7 +73,7 @@ def applied(call: Call, live: JsonObject, apply: Application) -> JsonObject:
     """Return the object after a server-side apply to its scale, with managedFields.
 
     Raises:
-        ApiError: 409, others own the scale, and it differs; 422, it is negative.
+        ApiError: 409, a conflict with another manager; 422, the replica count is negative.
     """
     resource = call.resource
     replicas = tuple(f"f:{name}" for name in paths_of(resource).spec_replicas)

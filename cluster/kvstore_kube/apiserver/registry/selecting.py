@@ -25,7 +25,7 @@ from kvstore_kube.kube_api.selectors import (
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """Conditions on labels and fields; without any, everything is selected."""
+    """A label selector and a field selector. If both are empty, every object matches."""
 
     resource: Resource
     labels: LabelSelector
@@ -56,7 +56,7 @@ class Selection:
 
     @property
     def wanted(self) -> Wanted:
-        """The value that one field must have, if there is such a field."""
+        """The first equality requirement on a kind-specific field, used to index watchers."""
         for one in self.fields.requirements:
             if not one.negated and one.field in self.resource.fields:
                 name = f"{self.resource.api_version} {one.field}"
@@ -97,7 +97,7 @@ def selection(resource: Resource, label_selector: str, field_selector: str) -> S
 
 
 def field_values(resource: Resource, stored: JsonObject) -> dict[str, str]:
-    """Return the fields of a stored object that selectors can use."""
+    """Return the selectable fields of a stored object."""
     obj = rules.served_form(resource, stored)
     values = {
         METADATA_NAME: string_at(obj, "metadata", "name"),

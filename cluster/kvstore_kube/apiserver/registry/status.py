@@ -1,4 +1,4 @@
-"""Writes through `status`: they change the status, and for most built-in kinds the metadata, too.
+"""Updates through /status, which change the status and, for most built-in kinds, the metadata.
 
 Cloud providers set finalizers in this way.
 """

@@ -1,4 +1,4 @@
-"""TokenRequest: a token for a service account, perhaps bound to another object."""
+"""TokenRequest: issues a service account token, optionally bound to another object."""
 
 from kvstore_kube.apiserver.authentication.tokens import Account
 from kvstore_kube.apiserver.endpoints.wire_form import decode
@@ -34,7 +34,7 @@ async def create(call: Call, wanted: JsonObject) -> JsonObject:
     """
     context = call.context
     if context.signer is None:
-        raise internal("this server has no key to sign tokens with")
+        raise internal("no service account signing key is configured")
     spec = object_at(wanted, "spec")
     lifetime_s = integer_at(spec, "expirationSeconds", default=LIFETIME_S_DEFAULT)
     _check(lifetime_s)

@@ -1,4 +1,4 @@
-"""Converts objects between the stored version and that of a request."""
+"""Converts objects between the storage version and the requested version."""
 
 from collections.abc import Iterable, Sequence
 
@@ -48,10 +48,10 @@ def _stored_version(call: Call, resource: CustomResource) -> str:
 async def converted(
     context: ServerContext, objects: Sequence[JsonObject], before: Resource, after: Resource
 ) -> list[JsonObject]:
-    """Return objects of one version of a resource in another.
+    """Convert objects from the version of `before` to that of `after`.
 
     Raises:
-        ApiError: 500, its conversion webhook failed.
+        ApiError: 500, the conversion webhook failed.
     """
     if isinstance(after, CustomResource):
         return await context.converter.objects(after, objects, after.api_version)
@@ -66,10 +66,10 @@ def needs_webhook(resource: Resource) -> bool:
 
 
 async def served_entries(call: Call, entries: Sequence[Entry]) -> Sequence[Entry]:
-    """Return stored objects in the served version, converted by their webhook if they have one.
+    """Return stored entries in the served version, if a conversion webhook is needed for that.
 
     Raises:
-        ApiError: 500, it failed.
+        ApiError: 500, the conversion webhook failed.
     """
     resource = call.resource
     if not entries or not isinstance(resource, CustomResource) or not needs_webhook(resource):

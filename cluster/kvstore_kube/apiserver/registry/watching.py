@@ -1,4 +1,4 @@
-"""A watch: lines with the present objects, if wanted, and then with each change."""
+"""Serves a watch: the initial state if requested, then one event for each change."""
 
 from collections.abc import AsyncIterator, Sequence
 
@@ -17,12 +17,14 @@ from kvstore_kube.kube_api.errors import expired
 
 BOOKMARK_EVERY_S = 60.0
 TIMEOUT_S_MIN = 1800.0
-"""The least time of a watch without a timeout. Each lasts up to twice as long, so that not all end
-together."""
+"""The minimum duration of a watch without `timeoutSeconds`.
+
+Each watch lasts up to twice as long, chosen at random, so that they do not all expire together.
+"""
 
 
 class Watch:
-    """One watch, from its request to its end."""
+    """The state of one watch request."""
 
     def __init__(
         self,
@@ -44,7 +46,7 @@ class Watch:
         namespace = call.namespace if call.resource.is_namespaced else ""
         self._prefix = context.prefix(call.resource, namespace)
         if selection.name is not None and (namespace or not call.resource.is_namespaced):
-            self._prefix += selection.name  # longer names that begin so are told apart by fields
+            self._prefix += selection.name  # the field selector filters out longer names
         timeout_s = options.timeout_s
         if not timeout_s:
             timeout_s = TIMEOUT_S_MIN * (1 + context.entropy.fraction())
@@ -54,7 +56,7 @@ class Watch:
         self._watcher: Watcher | None = None
 
     async def begin(self) -> None:
-        """Find the revision at which to begin; errors of the request show here.
+        """Determine the start revision. Fails before any response is sent.
 
         Raises:
             ApiError: 504.
@@ -83,7 +85,7 @@ class Watch:
             self._call.context.cache.unwatch(self._watcher)
 
     async def lines(self) -> AsyncIterator[bytes]:
-        """Yield one or more lines at a time, until the timeout, or until the client is too slow."""
+        """Yield chunks of event lines until the timeout, or until the client falls behind."""
         initial = await served_entries(self._call, self._initial)
         initial = await filtered(initial, self._selection, 0)
         self._initial = ()
@@ -106,9 +108,8 @@ class Watch:
         while not watcher.has_ended:
             until = min(bookmark_at, self._deadline)
             changes = await watcher.take(max(0.0, until - clock.monotonic()), send)
-            told = max(
-                cache.revision, self._after
-            )  # all of it has been taken: nothing waited since
+            # There was no await since `take`, so `changes` is complete up to this revision.
+            told = max(cache.revision, self._after)
             chunk = await self._lines(changes)
             if chunk:
                 yield chunk
@@ -122,7 +123,7 @@ class Watch:
             bookmark_at = now + BOOKMARK_EVERY_S
 
     def _send(self, change: Change) -> bool:
-        """Write a change directly if the client keeps up, and has got all earlier ones."""
+        """Write a change directly to the transport; return False if it has to be queued instead."""
         transport = self._stream.transport()
         if transport is None:
             return False
@@ -141,7 +142,7 @@ class Watch:
         return True
 
     async def _past(self) -> AsyncIterator[bytes]:
-        """Serve older changes from the store's history, up to where the cache's window begins."""
+        """Replay changes from the store's history until the cache's window covers the rest."""
         context, start = self._call.context, self._after
         try:
             async with context.store.watch(
@@ -163,7 +164,7 @@ class Watch:
             message = f"too old resource version: {start} ({compacted})"
             yield error_line(expired(message).status())
         except RpcError:
-            return  # the client comes back with its last revision
+            return  # the client resumes from its last resourceVersion
 
     async def _lines(self, changes: Sequence[Change]) -> bytes:
         shown = await served_changes(self._call, changes)
@@ -180,9 +181,9 @@ class Watch:
         return line
 
     def _event(self, change: Change) -> tuple[str, Entry]:
-        """Return the event for this watcher.
+        """Return the event type and object for this watcher; the type is empty if there is none.
 
-        An object counts as added when it begins to be selected, and as deleted when it ceases to.
+        An object is ADDED when it starts to match the selectors, and DELETED when it stops.
         """
         entry, previous = change.entry, change.previous
         selects = self._selection.selects

@@ -1,4 +1,4 @@
-"""Create and update: every way in which an object gets into the store."""
+"""Create and update: every write of an object to the store."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ from kvstore_kube.kube_api.objects import JsonObject, member, object_at, same, s
 CREATE_ATTEMPTS = 8
 """How many random names to try for an object with `generateName`."""
 UPDATE_ATTEMPTS = 16
-"""How often to repeat a change because another writer was faster."""
+"""How many times to attempt an update that conflicts with other writers."""
 _SERVER_FIELDS = (
     "deletionTimestamp",
     "deletionGracePeriodSeconds",
@@ -52,7 +52,7 @@ async def create(call: Call, obj: JsonObject, *, owns: rules.Ownership | None = 
     """Store a new object.
 
     Raises:
-        ApiError: 409, 422, or what admission says.
+        ApiError: 409, 422, or an admission error.
     """
     metadata = obj["metadata"] = dict(object_at(obj, "metadata"))
     if metadata.get("resourceVersion") and not call.options.is_dry_run:
@@ -93,7 +93,7 @@ async def _create_once(
     obj = rules.defaulted(resource, obj)
     obj = (owns or rules.owned_by_update)(call, obj, None)
     attributes = call.attributes(Operation.CREATE, obj)
-    if is_drawn:  # plugins see a generated name only once nobody can change it
+    if is_drawn:  # plugins see a generated name only after mutating admission
         del obj["metadata"]["name"]
         attributes.name = string_at(obj, "metadata", "generateName")
     await context.mutate(attributes)
@@ -130,7 +130,7 @@ async def _insert(call: Call, obj: JsonObject) -> Written:
 
 
 def _taken(call: Call, stored: Stored | None) -> ApiError:
-    """Return the error that the object exists; it may be about to be deleted."""
+    """Return the AlreadyExists error, which mentions it if the existing object is terminating."""
     is_going = stored is not None and (
         member(decode(stored.value), "metadata", "deletionTimestamp") is not None
     )
@@ -146,10 +146,10 @@ async def update(
     owns: rules.Ownership | None = None,
     is_status: bool = False,
 ) -> Written:
-    """Replace an object by the result of `make`; with `is_status`, only its status.
+    """Replace an object with the result of `make`; with `is_status`, only its status.
 
     Raises:
-        ApiError: 403, 404, 409, 422, what `make` raises, or what admission says.
+        ApiError: 403, 404, 409, 422, an error from `make`, or an admission error.
     """
 
     async def change(live: JsonObject) -> JsonObject:
@@ -165,7 +165,7 @@ async def update(
                 or error.details != call.not_found().details
             ):
                 raise
-        call.check_may_create()  # so far, only the right to update was checked
+        call.check_may_create()  # only the update was authorized so far
         made = await make({})
         if call.is_patch and (uid := string_at(made, "metadata", "uid")):
             raise call.conflict(
@@ -177,7 +177,7 @@ async def update(
             return await create(call, made, owns=owns)
         except ApiError as error:
             if error.reason != "AlreadyExists":
-                raise  # somebody else has created it: now it is an update
+                raise  # AlreadyExists: it was created concurrently, so retry as an update
 
 
 async def _updated(
@@ -206,7 +206,7 @@ async def _updated(
     new = decode(encode(rules.defaulted(resource, new)))
     new = (owns or rules.owned_by_update)(call, new, old)
     await strategy.prepare_update(call, new, old)
-    is_scale = call.subresource == "scale"  # which is then what admission sees
+    is_scale = call.subresource == "scale"  # admission then sees the Scale
     seen = [scale_of(resource, one) if is_scale else one for one in (new, old)]
     attributes = call.attributes(Operation.UPDATE, *seen)
     await context.mutate(attributes)
@@ -224,10 +224,10 @@ async def _updated(
 
 
 async def modify(call: Call, change: Change) -> Written:
-    """Read, change and write; again if another writer was faster. Without a change, write nothing.
+    """Read, modify and write an object, retrying on conflict. A no-op change writes nothing.
 
-    The first try uses the cache, which is nearly always up to date; if not, the transaction fails.
-    Errors, and the result that nothing changes, count only if the object was read from the store.
+    The first attempt reads from the watch cache; if that is stale, the transaction fails. An error
+    or a no-op result is only trusted if the object was read from the store.
     """
     context = call.context
     entry = context.cache.get(call.key)
@@ -260,7 +260,7 @@ async def modify(call: Call, change: Change) -> Written:
 async def _replace(
     call: Call, current: Stored, new: JsonObject, *, is_certain: bool
 ) -> Written | None:
-    """Replace `current` by `new`, or remove it; None if the store has to be asked first."""
+    """Write `new`, or remove the object. Return None for a no-op on a possibly stale read."""
     context, strategy = call.context, strategy_of(call.resource)
     new = await versions.stored(call, new)
     new["metadata"].pop("resourceVersion", None)
@@ -289,7 +289,7 @@ async def _replace(
 
 
 def is_over(call: Call, obj: JsonObject) -> bool:
-    """Whether an object is being deleted and has no finalizers left."""
+    """Whether an object is marked for deletion and has no finalizers or grace period left."""
     if member(obj, "metadata", "deletionTimestamp") is None:
         return False
     strategy = strategy_of(call.resource)
@@ -303,14 +303,14 @@ def _put_in_namespace(call: Call, metadata: JsonObject) -> None:
 
 
 def check_preconditions(call: Call, metadata: JsonObject, old: JsonObject) -> None:
-    """Refuse if the uid or resourceVersion in the request is not that of the stored object.
+    """Check the request's UID and resourceVersion against the stored object.
 
     Raises:
-        ApiError: 409, or 422 if the version is required and missing.
+        ApiError: 409, or 422 if the resourceVersion is required but missing.
     """
     uid, version = string_at(metadata, "uid"), string_at(metadata, "resourceVersion")
     stored_uid = string_at(old, "metadata", "uid")
-    if uid and uid != stored_uid and not call.is_patch:  # a patch of the uid is refused as a change
+    if uid and uid != stored_uid and not call.is_patch:  # a patched UID fails validation instead
         raise call.conflict(
             f"StorageError: invalid object, Code: 4, Key: {call.key}, ResourceVersion: 0,"
             f" AdditionalErrorMsg: Precondition failed: UID in precondition: {uid},"

@@ -1,6 +1,7 @@
-"""Objects in the store.
+"""Object storage in kvstore or etcd.
 
-store        transactions on etcd keys; the only importer of `kvstore.client`
-watch_cache  all objects in memory, as of one revision, and the watches on them
-compacting   removes history that nobody needs any more
+store        transactions on etcd keys; the only module that imports `kvstore.client`
+codec        the stored encoding of objects
+watch_cache  all objects in memory as of one revision, and the watchers on them
+compactor    compacts old revisions periodically
 """

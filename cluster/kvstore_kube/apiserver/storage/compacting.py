@@ -1,7 +1,7 @@
-"""Compacts history that is older than a few minutes. One of the servers does it each time.
+"""Periodically compacts the store's history. One API server performs each round.
 
-They agree by a key in the store, as kube-apiserver does, so real ones can take part. The server
-whose turn it is compacts to the store's revision at the turn before.
+Servers coordinate through a key in the store with kube-apiserver's protocol, so real ones can take
+part. The server that wins a round compacts to the revision recorded in the previous round.
 """
 
 import asyncio
@@ -13,20 +13,20 @@ logger = logging.getLogger(__name__)
 
 
 async def run(store: Store, *, every_s: float) -> None:
-    """Compact for ever; after a failure, go on at the next turn."""
+    """Compact every `every_s` seconds until cancelled; a failure waits for the next round."""
     version, noted = 0, 0
     while True:
         await asyncio.sleep(every_s)
         try:
             version, noted = await turn(store, version, noted)
         except RpcError as failure:
-            logger.warning("the store was not compacted", extra={"failure": str(failure)})
+            logger.warning("compaction failed", extra={"failure": str(failure)})
 
 
 async def turn(store: Store, version: int, noted: int) -> tuple[int, int]:
-    """Take one turn; return its number, and the revision to compact to at the next one.
+    """Attempt one round; return its number, and the revision to compact to in the next round.
 
-    `version` and `noted` are what the last turn returned, 0 at first.
+    `version` and `recorded` are the previous round's results, or 0 for the first.
     """
     revision = await store.revision()
     is_ours, version, written = await store.compaction_turn(version, revision)

@@ -54,11 +54,11 @@ __all__ = [
 ]
 
 COMPACT_KEY = "compact_rev_key"
-"""The key by which API servers agree who compacts, as in kube-apiserver."""
+"""The key through which API servers coordinate compaction, as in kube-apiserver."""
 _RELEASE = re.compile(r"(\d+)\.(\d+)\.(\d+)")
 _ORDERED_SINCE = {(3, 4): (3, 4, 31), (3, 5): (3, 5, 13)}
 LEASE_SHARED_S = 60
-"""Keys written within this time share a lease, so that leases stay few."""
+"""Keys written within this interval share a lease, which limits the number of leases."""
 
 
 def is_too_large(failure: RpcError) -> bool:
@@ -118,9 +118,9 @@ class Store:
         return result.header.revision
 
     async def tells_progress_in_order(self) -> bool:
-        """Return whether a progress response comes only after all events that it covers.
+        """Return whether a progress notification is sent only after all events that it covers.
 
-        In early releases of etcd 3.4 and 3.5 it may come before (etcd-io/etcd#15220).
+        Early releases of etcd 3.4 and 3.5 may send it before them (etcd-io/etcd#15220).
         """
         found = _RELEASE.match((await self._client.status()).version)
         if found is None:
@@ -129,7 +129,7 @@ class Store:
         return (major, minor, patch) >= _ORDERED_SINCE.get((major, minor), (3, 6, 0))
 
     async def get(self, key: str, *, revision: int = 0) -> Stored | None:
-        """Return what the key holds, now or as of `revision`."""
+        """Return a key's value, either current or as of `revision`."""
         found = await self._client.get(key, revision=revision)
         return None if found is None else _stored(found)
 
@@ -148,7 +148,7 @@ class Store:
         return _page(result, revision)
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> int:
-        """Write a new key; return its revision. With `ttl_s`, it expires some time after that.
+        """Create a key and return its revision. With `ttl_s`, it lives at least that long.
 
         Raises:
             Exists: the key exists.
@@ -207,9 +207,9 @@ class Store:
             return
 
     async def compaction_turn(self, seen_version: int, revision: int) -> tuple[bool, int, int]:
-        """Take the turn to compact, unless another server has taken it since `seen_version`.
+        """Claim the next compaction round, unless another server did so since `seen_version`.
 
-        Returns whether it is ours, the turn's number, and the revision noted at the last turn.
+        Returns whether the claim succeeded, the round's number, and the revision recorded with it.
         """
         result = await self._client.txn(
             [KeyVersion(COMPACT_KEY) == seen_version],
@@ -233,7 +233,7 @@ class Store:
 
 
 class StoreWatch:
-    """Changes of the store, as they come."""
+    """A watch on the store."""
 
     def __init__(self, watch: AsyncWatch) -> None:
         self._watch = watch
@@ -247,7 +247,7 @@ class StoreWatch:
         return self._watch.batches()
 
     def request_progress(self) -> None:
-        """Ask for a batch without events."""
+        """Request a progress notification, which arrives as a batch without events."""
         self._watch.request_progress()
 
 

@@ -1,14 +1,14 @@
-"""Keeps all objects of the store in memory, as of one revision, and serves watches on them.
+"""The watch cache: all objects in memory as of one revision, and the watchers on them.
 
-One watch of the store feeds it. So all kinds have the same revision, and one comparison tells
-whether the cache is as recent as the store. Keys are in folders by their first segment; a
-collection is a range of one folder's sorted keys.
+A single watch on the store feeds the cache. All kinds therefore share one revision, and one
+comparison shows whether the cache is current. Keys are partitioned by their first path segment; a
+collection is a range of one partition's sorted keys.
 
-    Folder    sorted keys → Entry, its watchers, and a window of its last changes
-    Watcher   a bounded queue; the cache never waits for its reader
+    Partition  sorted keys → Entry, the watchers, and a window of recent changes
+    Watcher    a bounded queue; the cache never waits for its reader
 
-With the window, a watch can start in the near past. Older changes come from the store's own history
-(`past_changes` in `watching`).
+The window lets a watch start at a recent revision. `endpoints.watching` reads older changes from
+the store's history.
 """
 
 import asyncio
@@ -33,23 +33,21 @@ from kvstore_kube.kube_api.objects import JsonObject
 logger = logging.getLogger(__name__)
 
 WINDOW_CHANGES_MAX = 2048
-"""Changes of one folder that are kept for watches that start in the past."""
+"""The number of recent changes that each partition keeps for watches to resume from."""
 WATCHER_CHANGES_MAX = 4096
-"""Changes that may wait for a slow watcher before it is cut off."""
+"""A slow watcher is terminated once this many changes are queued for it."""
 WATCHER_BYTES_MAX = 64 * 1024 * 1024
-"""The size of these changes' objects; a single one may be larger."""
+"""The limit on the total size of a watcher's queue; a single change may exceed it."""
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
-"""The size of the objects in one folder's window."""
+"""The limit on the total size of the objects in one partition's window."""
 LOAD_PAGE = 1000
 RETRY_PAUSE_S = 0.2
 PROGRESS_PAUSE_S = 0.05
-"""The least time between two requests for progress. Their answers use the stream of the events, and
-too many would delay these on a busy server."""
+"""The minimum interval between progress requests, whose responses can delay events."""
 EVENTS_FIRST_S = 0.01
-"""How long to wait for events before asking for progress, which costs more."""
+"""How long to wait for events before requesting progress, which is more expensive."""
 EVENTS_SURELY_FIRST_S = 0.25
-"""The same for stores that may report progress before the events: a list could lack the last
-write."""
+"""The longer wait for stores that may report progress early, which could make a list stale."""
 
 
 class CacheBehind(Unavailable):
@@ -74,7 +72,7 @@ class Entry:
         self.revision = revision
         self._labels: dict[str, str] | None = None
         self.fields: dict[str, dict[str, str]] = {}
-        """The fields for selectors, by apiVersion; the first selector fills them."""
+        """The selectable fields by apiVersion, computed on first use."""
 
     def decoded(self) -> JsonObject:
         """Return a new copy of the object, without resourceVersion."""
@@ -99,32 +97,32 @@ class Change:
         self.previous = previous
         self.is_delete = is_delete
         self.lines: dict[object, bytes] = {}
-        """The event as bytes, by form, so that a thousand watchers share one encoding."""
+        """The encoded event by form, so that all watchers share one encoding."""
         self.chunks: dict[str, bytes] = {}
         """The chunk to send, by `Presenter.view`; empty: nothing is sent."""
 
     @property
     def revision(self) -> int:
-        """The revision that made the change."""
+        """The revision of the change."""
         return self.entry.revision
 
     @property
     def size(self) -> int:
-        """The bytes of the object."""
+        """The size of the object in bytes."""
         return len(self.entry.value)
 
 
 class Wanted(NamedTuple):
-    """The one value of a field that a watcher wants, as each node wants the pods that it runs."""
+    """A field value by which a watcher is indexed, such as a kubelet's `spec.nodeName`."""
 
     field: str
-    """Its name, after the apiVersion."""
+    """The apiVersion and the name of the field."""
     value: str
     value_of: Callable[[Entry], str]
 
 
 ANYTHING = Wanted("", "", lambda _: "")
-"""What a watcher wants that wants no value in particular."""
+"""The filter of a watcher that is not indexed by any field."""
 
 
 class Watcher:
@@ -134,7 +132,7 @@ class Watcher:
         self.prefix = prefix
         self.wanted = wanted
         self.has_ended = False
-        """Whether no more changes will come: it was too slow, or the cache had to reload."""
+        """Whether the watcher was terminated because it was too slow or the cache was reloaded."""
         self._send: Callable[[Change], bool] | None = None
         self._waiting: deque[Change] = deque(backlog)
         self._bytes = 0
@@ -156,7 +154,7 @@ class Watcher:
         self._wake.set()
 
     def end(self) -> None:
-        """End the watch; its reader stops waiting."""
+        """Terminate the watcher and wake its reader."""
         self.has_ended = True
         self._send = None  # queued changes are lost, so no later ones may be sent
         self._waiting.clear()
@@ -187,9 +185,9 @@ class Watcher:
 
 
 class Watchers:
-    """The watchers of a folder, by the field of which they want one value, and by this value.
+    """The watchers of a partition, indexed by the field and value that they filter on.
 
-    A thousand nodes watch their pods, and a change of a pod concerns one of them.
+    Every kubelet watches its own pods, so the index keeps a pod's change from visiting all of them.
     """
 
     def __init__(self) -> None:
@@ -207,7 +205,7 @@ class Watchers:
         by_value.setdefault(value, set()).add(watcher)
 
     def discard(self, watcher: Watcher) -> None:
-        """Remove a watcher, if it is here; nobody reads a field that none wants any more."""
+        """Remove a watcher if present, and drop the index of a field that no watcher uses."""
         field, value, value_of = watcher.wanted
         _, by_value = self._fields.get(field, (value_of, {}))
         by_value.get(value, set()).discard(watcher)
@@ -217,13 +215,13 @@ class Watchers:
             self._fields.pop(field, None)
 
     def concerned(self, change: Change) -> list[Watcher]:
-        """Return those that may want a change: of objects that have their value, or had it."""
+        """Return the watchers whose filter matches the object before or after the change."""
         found: list[Watcher] = []
         entries = [one for one in (change.previous, change.entry) if one is not None]
         for value_of, by_value in self._fields.values():
             try:
                 values = {value_of(entry) for entry in entries}
-            except Exception:  # somebody stored what is no object: each watch finds that out itself
+            except Exception:  # a malformed object: each watch reports that itself
                 values = set(by_value)
             for value in values:
                 found += by_value.get(value, ())
@@ -231,7 +229,7 @@ class Watchers:
 
 
 class Folder:
-    """The keys with one first segment."""
+    """The cached keys that share their first path segment."""
 
     def __init__(self, revision: int) -> None:
         self.keys: list[str] = []
@@ -277,7 +275,7 @@ class Folder:
 
 
 class WatchCache:
-    """The objects below `root`, as of `revision`. `run` keeps it going."""
+    """The objects under `root` as of `revision`. `run` keeps the cache up to date."""
 
     def __init__(self, store: Store, *, root: str) -> None:
         self.revision = 0
@@ -321,7 +319,7 @@ class WatchCache:
         return max(0, end - bisect_left(folder.keys, max(after, prefix)))
 
     def changed(self, prefix: str) -> int:
-        """Return the revision of the last change in the folder of this prefix."""
+        """Return the revision of the last change in this prefix's partition."""
         folder = self._folders.get(self._folder_name(prefix))
         return folder.changed if folder else 0
 
@@ -336,8 +334,8 @@ class WatchCache:
             async with asyncio.timeout(timeout_s):
                 await asyncio.wait([future], timeout=self._events_first_s)
                 while not future.done():
-                    # The last writes may be on other keys, which cause no events here; and the
-                    # member that answers may itself be behind.
+                    # The last writes may be to keys outside the root, which cause no events here.
+                    # The member that serves the watch may also be lagging.
                     self._ask_for_progress()
                     await asyncio.wait([future], timeout=PROGRESS_PAUSE_S)
         except TimeoutError:
@@ -354,8 +352,8 @@ class WatchCache:
         """Wait until the cache covers every write acknowledged so far; return its revision.
 
         Raises:
-            Unavailable: the store does not answer.
-            CacheBehind: the cache does not reach its revision.
+            Unavailable: the store is unreachable.
+            CacheBehind: the cache did not reach the store's revision in time.
         """
         wanted = await self._store.revision()
         if not await self.wait_until(wanted, timeout_s=timeout_s):
@@ -365,9 +363,10 @@ class WatchCache:
     # --- watching ---
 
     def watch(self, prefix: str, *, after: int | None, wanted: Wanted = ANYTHING) -> Watcher | None:
-        """Return a watcher of the changes after a revision; None: the window begins later.
+        """Watch the changes after a revision; return None if the window does not go back that far.
 
-        `after`: None means from now on. `wanted` may spare it what it does not want.
+        If `after` is None, the watch starts now. `wanted` lets the cache skip changes that cannot
+        match.
         """
         folder = self._folders.get(self._folder_name(prefix))
         if folder is None:
@@ -384,15 +383,15 @@ class WatchCache:
         return watcher
 
     def unwatch(self, watcher: Watcher) -> None:
-        """Forget a watcher; one that ended by itself is no error."""
+        """Remove a watcher, which may already have been terminated."""
         folder = self._folders.get(self._folder_name(watcher.prefix))
         if folder is not None:
             folder.watchers.discard(watcher)
 
-    # --- being fed ---
+    # --- following the store ---
 
     async def run(self) -> None:
-        """Load the store, then follow it, for ever. After a gap, all watches end and start anew."""
+        """List and watch the store until cancelled. Each relist terminates all watchers."""
         while True:
             try:
                 is_ordered = await self._store.tells_progress_in_order()
@@ -400,9 +399,9 @@ class WatchCache:
                 await self._load()
                 await self._follow()
             except Compacted:
-                logger.warning("the store was compacted past the cache; loading it anew")
+                logger.warning("the store was compacted past the cache; relisting")
             except RpcError as failure:
-                logger.warning("the store cannot be followed", extra={"failure": str(failure)})
+                logger.warning("cannot watch the store", extra={"failure": str(failure)})
                 await asyncio.sleep(RETRY_PAUSE_S)
 
     async def _load(self) -> None:
@@ -473,7 +472,7 @@ class WatchCache:
 
 
 def _nothing() -> None:
-    """Replace the request for progress while there is no watch of the store."""
+    """Stand in for `request_progress` while the store is not being watched."""
 
 
 def entry_of(stored: Stored) -> Entry:

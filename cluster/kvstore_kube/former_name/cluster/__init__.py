@@ -1,9 +1,9 @@
-"""The first name of `kvstore_kube`: programs that import `cluster.testing` and the like go on.
+"""Keeps the former name of `kvstore_kube` importable: `import cluster.testing` still works.
 
-An installed package should own no name as common as this one. The folder above is therefore the
-last place where Python looks: a `cluster` of the user's, or of another package, comes first.
+An installed package should not claim such a common name, so this package's parent directory is last
+on `sys.path`: any other `cluster` takes precedence.
 
-Each module here is the very module of `kvstore_kube`, not a copy.
+Each submodule is the same module object as in `kvstore_kube`, not a copy.
 """
 
 import sys
@@ -20,11 +20,11 @@ __path__ = [
     for folder in (Path(entry, "cluster") for entry in sys.path)
     if folder.is_dir() and folder != Path(__file__).parent
 ]
-"""Folders of the user's without an `__init__.py`: Python prefers this package to them, wrongly."""
+"""The user's namespace packages called `cluster`, which this package would otherwise shadow."""
 
 
 class _FormerNames(MetaPathFinder):
-    """Finds `cluster.x` where `kvstore_kube.x` is, unless a folder of the user's has one."""
+    """Resolves `cluster.x` to `kvstore_kube.x`, unless the user's own `cluster` has an `x`."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
@@ -41,7 +41,7 @@ class _FormerNames(MetaPathFinder):
 
 
 class _Present(Loader):
-    """Loads a module by the name that it has now."""
+    """Loads a module under its current name."""
 
     def __init__(self, name: str) -> None:
         self._module = import_module(name)
@@ -52,7 +52,7 @@ class _Present(Loader):
         return self._module
 
     def exec_module(self, module: ModuleType) -> None:
-        module.__spec__ = self._spec  # Python has just replaced it
+        module.__spec__ = self._spec  # the import system has just overwritten it
 
 
 sys.meta_path.insert(0, _FormerNames())

@@ -1,7 +1,7 @@
-"""The roles and bindings that every cluster begins with: those of kube-apiserver 1.33.
+"""The bootstrap RBAC policy: the default roles and bindings of kube-apiserver 1.33.
 
-They are texts in `people`, `components` and `controllers`: the name of a role, and below it,
-indented, one rule in each line.
+The roles are written as text in `user_facing`, `components` and `controllers`: a role's name,
+followed by its rules, indented, one per line.
 
     verbs | groups | resources              `-` stands for the core group
     verbs | groups | resources | names
@@ -26,7 +26,7 @@ _AGGREGATED = {
     "edit": ("system:aggregate-to-edit", "view"),
     "admin": ("system:aggregate-to-admin", "edit"),
 }
-"""The roles that are aggregated into the roles for people."""
+"""The user-facing roles, and the roles that each aggregates."""
 _SUBJECTS = {
     "cluster-admin": ("Group system:masters",),
     "system:basic-user": ("Group system:authenticated",),
@@ -39,7 +39,7 @@ _SUBJECTS = {
     "system:volume-scheduler": ("User system:kube-scheduler",),
     "system:kube-dns": ("ServiceAccount kube-dns",),
     "system:node-proxier": ("User system:kube-proxy",),
-    # kube-apiserver has a special authorizer for nodes, which checks which pods run on them.
+    # kube-apiserver uses the Node authorizer instead, which limits a node to its own pods.
     "system:node": ("Group system:nodes",),
 }
 _READER = "extension-apiserver-authentication-reader"
@@ -64,7 +64,7 @@ def objects() -> Iterator[JsonObject]:
     for name, own in rules.items():
         yield _role(name, own)
     for name, parts in _AGGREGATED.items():
-        # Aggregated already, since not every cluster has the controller for that.
+        # Aggregate here, because the ClusterRole aggregation controller may not be running.
         rules[name] = [rule for part in parts for rule in rules[part]]
         selector = {"matchLabels": {_aggregates_to(name): "true"}}
         yield _role(name, rules[name]) | {"aggregationRule": {"clusterRoleSelectors": [selector]}}
@@ -73,7 +73,7 @@ def objects() -> Iterator[JsonObject]:
 
 
 def objects_of_controllers() -> Iterator[JsonObject]:
-    """Yield the roles and bindings of controllers, and those in a single namespace."""
+    """Yield the roles and bindings of controllers, and the namespaced ones."""
     for name, own in _roles(controllers.ROLES):
         yield _role(f"{CONTROLLER}{name}", own)
         yield _binding(f"{CONTROLLER}{name}", [f"ServiceAccount {name}"])
@@ -86,7 +86,7 @@ def objects_of_controllers() -> Iterator[JsonObject]:
 
 
 def _roles(text: str) -> Iterator[tuple[str, list[JsonObject]]]:
-    """Yield the names and rules in a text of the form above."""
+    """Parse roles in the text format above; yield each name with its rules."""
     name, lines = "", list[str]()
     for line in text.splitlines():
         if line.startswith(_REST):

@@ -1,4 +1,4 @@
-"""The roles of people, and of all authenticated users."""
+"""The user-facing roles, and the roles of all authenticated users."""
 
 ROLES = """
 cluster-admin

@@ -1,4 +1,12 @@
-"""The strategies of special kinds, a file for each topic; all others use `strategy.DEFAULT`."""
+"""The strategies of kinds with special behavior; all other kinds use `strategy.DEFAULT`.
+
+core           namespaces, nodes, persistent volumes, secrets
+pods           graceful deletion and QoS classes
+services       cluster IP allocation; `node_ports` allocates node ports
+workloads      jobs, replication controllers, autoscalers, events
+certificates   CertificateSigningRequests
+api_machinery  CRDs, APIServices, FlowSchemas, ServiceCIDRs
+"""
 
 from collections.abc import Mapping
 
@@ -56,10 +64,10 @@ _ANSWERED_WITH = frozenset(
 
 
 def strategy_of(resource: Resource) -> Strategy:
-    """Return the hooks of a resource."""
+    """Return the strategy of a resource."""
     return _BY_RESOURCE.get((resource.group, resource.plural), DEFAULT)
 
 
 def returns_deleted_object(resource: Resource) -> bool:
-    """Whether a delete always answers with the object, and not with a Status."""
+    """Whether a delete always responds with the object instead of a Status."""
     return (resource.group, resource.plural) in _ANSWERED_WITH

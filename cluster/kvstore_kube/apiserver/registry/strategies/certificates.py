@@ -1,4 +1,4 @@
-"""Certificate signing requests: the server sets the user, and each part has its own URL."""
+"""The strategy for CertificateSigningRequests."""
 
 import base64
 from typing import TYPE_CHECKING
@@ -38,7 +38,7 @@ DECISIONS = ("Approved", "Denied")
 _FINAL = (*DECISIONS, "Failed")
 LIFETIME_S_MIN = 600
 SIGNER_CHARS_MAX = 571
-"""The length of a domain, a namespace and the name of an object, with separators."""
+"""The maximum length of a domain, a namespace and an object name, with separators."""
 USAGES = frozenset(
     {
         *("any", "cert sign", "client auth", "code signing", "content commitment", "crl sign"),
@@ -54,16 +54,16 @@ _BEGIN, _END = b"-----BEGIN ", b"-----END "
 
 
 class CertificateRequestStrategy(Strategy):
-    """The request never changes; /approval sets the decision, and /status the certificate."""
+    """The spec is immutable; /approval sets the decision, and /status sets the certificate."""
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Set the user from the request, whatever the object says."""
+        """Overwrite the requester's identity in the spec with the authenticated user."""
         spec = object_at(obj, "spec")
         kept = {name: value for name, value in spec.items() if name not in _ASKER}
         obj["spec"] = kept | call.user.to_json()
 
     async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
-        """Keep the parts that have other URLs, and set the times of conditions."""
+        """Preserve the fields that this subresource cannot write, and timestamp the conditions."""
         new["spec"] = old.get("spec", {})
         if not call.subresource:
             return
@@ -88,7 +88,7 @@ class CertificateRequestStrategy(Strategy):
             object_at(new, "status").pop("conditions", None)
 
     async def create_errors(self, call: Call, obj: JsonObject) -> list[FieldError]:
-        """Return the errors that would keep a signer from reading the request."""
+        """Validate the PKCS #10 request, usages, signer name and expiration."""
         spec = object_at(obj, "spec")
         problems = []
         request = string_at(spec, "request")
@@ -105,7 +105,7 @@ class CertificateRequestStrategy(Strategy):
         return problems
 
     async def update_errors(self, call: Call, new: JsonObject, old: JsonObject) -> list[FieldError]:
-        """Return errors for invalid decisions, and for changes of decisions and certificates."""
+        """Validate the conditions, and reject changes to a decision or an issued certificate."""
         if not call.subresource:
             return []
         before, after = _types(old), _types(new)
@@ -136,10 +136,10 @@ class CertificateRequestStrategy(Strategy):
 
 
 def parsed(request: str) -> "x509.CertificateSigningRequest":
-    """Read a request (PEM in base64).
+    """Parse a base64-encoded PEM certificate request.
 
     Raises:
-        ValueError: it is no PKCS #10 request, or more than one: signers might read another.
+        ValueError: it is not exactly one PKCS #10 request (a signer might read a different one).
     """
     pem = base64.b64decode(request, validate=True)
     if pem.count(b"-----BEGIN ") != 1 or b"-----BEGIN CERTIFICATE REQUEST-----" not in pem:
@@ -162,10 +162,10 @@ def check_signature(request: "x509.CertificateSigningRequest") -> None:
 
 
 def organizations(request: str) -> list[str]:
-    """Return the groups that a request (PEM in base64) asks for.
+    """Return the organizations (groups) in the subject of a base64-encoded PEM request.
 
     Raises:
-        ValueError: it is invalid.
+        ValueError: the request is invalid.
     """
     subject = parsed(request).subject
     return [
@@ -189,7 +189,7 @@ def _usage_errors(usages: list[JsonValue]) -> list[FieldError]:
 
 
 def _signer_errors(signer: str, path: str) -> list[FieldError]:
-    """Return the errors of `DOMAIN/NAME`; the name may be an object's: `NAMESPACE.NAME`."""
+    """Validate a signer name, `DOMAIN/NAME`, where NAME may be `NAMESPACE.NAME`."""
     if not signer:
         return [required(path, "signerName must be provided")]
     if signer == "kubernetes.io/legacy-unknown":
@@ -222,10 +222,10 @@ def _label_errors(text: str, rule: names.NameRule, path: str) -> list[FieldError
 
 
 def check_certificates(text: bytes) -> None:
-    """Check that a text has one or more certificates in PEM; other text between them is allowed.
+    """Check that `text` has at least one PEM certificate; text between blocks is allowed.
 
     Raises:
-        ValueError: it does not.
+        ValueError: there is no certificate, or a block is invalid.
     """
     count, at = 0, 0
     while (begin := text.find(_BEGIN, at)) >= 0 and (end := text.find(_END, begin)) >= 0:

@@ -1,4 +1,4 @@
-"""Kinds of the core group whose hooks are short: namespaces, nodes, persistent volumes, secrets."""
+"""Short strategies of the core group: namespaces, nodes, persistent volumes and secrets."""
 
 import base64
 
@@ -16,20 +16,20 @@ _PEM = b"-----BEGIN "
 
 
 class NamespaceStrategy(Strategy):
-    """Namespaces end when the namespace controller has emptied them.
+    """A namespace is removed once the namespace controller has emptied it.
 
-    `spec.finalizers` belongs to the server; only /finalize changes it.
+    Only the /finalize subresource can change `spec.finalizers`.
     """
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Set the phase Active, and the label with the name."""
+        """Add the `kubernetes` finalizer, the Active phase and the name label."""
         finalizers = list_at(obj, "spec", "finalizers")
         obj["spec"] = {"finalizers": list(dict.fromkeys([*finalizers, FINALIZER]))}
         obj["status"] = {"phase": "Active"}
         obj["metadata"]["labels"] = (obj["metadata"].get("labels") or {}) | {NAME_LABEL: call.name}
 
     async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
-        """Keep the parts that have other URLs."""
+        """Preserve the spec, except through /finalize, and restore the name label."""
         if call.subresource != "finalize":
             new["spec"] = old.get("spec", {})
         if not call.subresource:
@@ -37,7 +37,7 @@ class NamespaceStrategy(Strategy):
             new["metadata"]["labels"] = labels | {NAME_LABEL: call.name}
 
     def is_removable(self, obj: JsonObject) -> bool:
-        """Whether neither kind of finalizer is left."""
+        """Whether both `metadata.finalizers` and `spec.finalizers` are empty."""
         return super().is_removable(obj) and not list_at(obj, "spec", "finalizers")
 
     def begin_deletion(self, call: Call, obj: JsonObject) -> None:
@@ -56,7 +56,7 @@ class VolumeStrategy(Strategy):
     """Sets `lastPhaseTransitionTime` when the phase changes."""
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Set the first phase and its time."""
+        """Record the time of the initial phase."""
         obj["status"] = object_at(obj, "status") | {_SINCE: call.context.now()}
 
     async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
@@ -67,20 +67,20 @@ class VolumeStrategy(Strategy):
 
 
 class SecretStrategy(Strategy):
-    """Accepts any bytes, but warns of some."""
+    """Warns about TLS secrets that contain no PEM data."""
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Warn of what cannot be used."""
+        """Add a warning if a TLS secret is unusable."""
         if problem := wrong_with_certificate(obj):
             call.warnings.append(problem)
 
     async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
-        """Warn of what cannot be used."""
+        """Add a warning if a TLS secret is unusable."""
         await self.prepare_create(call, new)
 
 
 def wrong_with_certificate(secret: JsonObject) -> str:
-    """Return why TLS cannot use a secret, or nothing; does not check whether its parts match."""
+    """Return why a TLS secret is unusable, or "". Does not check that the key and cert match."""
     if string_at(secret, "type") != "kubernetes.io/tls":
         return ""
     data = object_at(secret, "data")

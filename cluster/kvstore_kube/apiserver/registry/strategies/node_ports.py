@@ -1,4 +1,4 @@
-"""Node ports: a bitmap in one key has the taken ones, and is changed by compare-and-swap."""
+"""The node port allocator: a bitmap in one key, updated by compare-and-swap."""
 
 import base64
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string
 
 NODE_PORTS = range(30000, 32768)
 _KEPT = 86
-"""The lowest ports are only given to services that ask for one by number."""
+"""The number of lowest ports that dynamic allocation avoids, leaving them to explicit requests."""
 _KEY = "ranges/servicenodeports"
 
 
@@ -27,7 +27,7 @@ class _Place(NamedTuple):
 
     @property
     def number(self) -> int:
-        """The port; 0: none yet."""
+        """The port, or 0 if none is allocated yet."""
         return self.owner.get(self.name) or 0
 
 
@@ -37,7 +37,7 @@ def has_node_ports(service: JsonObject) -> bool:
 
 
 def needs_health_check(service: JsonObject) -> bool:
-    """Whether load balancers check each node for endpoints."""
+    """Whether the service needs a healthCheckNodePort."""
     spec = object_at(service, "spec")
     return spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
 
@@ -54,15 +54,15 @@ def _places(service: JsonObject) -> Iterator[_Place]:
 
 
 def node_ports(service: JsonObject) -> set[int]:
-    """Return the ports that a service has."""
+    """Return the node ports of a service."""
     return {place.number for place in _places(service) if place.number}
 
 
 async def take_ports(call: Call, service: JsonObject, held: set[int]) -> None:
-    """Take the ports that the service asks for, and choose the others.
+    """Allocate the node ports that the service requests, and pick free ones for the rest.
 
     Raises:
-        ApiError: 422, one is taken; 500, none is left.
+        ApiError: 422, a port is already allocated; 500, the range is full.
     """
     places = list(_places(service))
     if all(place.number in held for place in places):
@@ -88,7 +88,7 @@ async def take_ports(call: Call, service: JsonObject, held: set[int]) -> None:
 
 
 def _shared(wanted: _Place, places: list[_Place], chosen: dict[str, int]) -> int:
-    """Return the node port that this port has for another protocol; 0: none."""
+    """Return the node port of the same service port under another protocol, or 0."""
     numbers = (
         chosen.get(place.path) or place.number
         for place in places
@@ -108,7 +108,7 @@ def _free_port(call: Call, taken: int) -> int:
 
 
 async def give_ports(context: ServerContext, ports: set[int]) -> None:
-    """Free these ports."""
+    """Release node ports."""
     key = f"{context.root}{_KEY}"
     while True:
         stored = await context.store.get(key)
@@ -122,7 +122,7 @@ async def give_ports(context: ServerContext, ports: set[int]) -> None:
 
 
 def _bitmap(value: bytes | None) -> int:
-    """Return the taken ports, as bits."""
+    """Decode the bitmap of allocated ports."""
     data = "" if value is None else decode(value).get("data") or ""
     return int.from_bytes(base64.b64decode(data), "big")
 

@@ -1,4 +1,7 @@
-"""Objects about the API itself: sets what kube-apiserver's own controllers would set."""
+"""Strategies for the objects that configure the API itself.
+
+They set the status that kube-apiserver's built-in controllers would set.
+"""
 
 from kvstore_kube.apiserver.registry.call import Call
 from kvstore_kube.apiserver.registry.strategy import Strategy
@@ -11,10 +14,10 @@ _LEVELS = BY_PLURAL["flowcontrol.apiserver.k8s.io", "v1", "prioritylevelconfigur
 
 
 class ApiServiceStrategy(Strategy):
-    """What this server serves is available; `proxy.aggregation` asks the others."""
+    """Local APIServices are always available; `proxy.aggregation` probes the others."""
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Say that a group version without a service is available."""
+        """Mark a local APIService as available."""
         if member(obj, "spec", "service") is None:
             why = "Local APIServices are always available"
             condition = _condition(call, "Available", "True", "Local", why)
@@ -22,10 +25,10 @@ class ApiServiceStrategy(Strategy):
 
 
 class FlowSchemaStrategy(Strategy):
-    """Keeps the condition that says whether a schema's priority level exists."""
+    """Maintains the Dangling condition, which reports a missing priority level."""
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Set whether the level exists; not in a dry run, as Kubernetes does it a moment later."""
+        """Set the Dangling condition, except in a dry run, where Kubernetes would not have it."""
         if call.options.is_dry_run:
             return
         context = call.context
@@ -53,10 +56,10 @@ class FlowSchemaStrategy(Strategy):
 
 
 class ServiceRangeStrategy(Strategy):
-    """The range that this server itself uses is ready from the start."""
+    """The ServiceCIDR of the server's own service IP range is ready from the start."""
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Say so."""
+        """Set the Ready condition if the CIDR is the server's range."""
         if list_at(obj, "spec", "cidrs") == [str(call.context.service_network)]:
             why = "Kubernetes default Service CIDR is ready"
             obj["status"] = {"conditions": [_condition(call, "Ready", "True", "", why)]}
@@ -73,21 +76,21 @@ def _condition(call: Call, kind: str, status: str, reason: str, message: str) ->
 
 
 class DefinitionStrategy(Strategy):
-    """`custom.CustomResources` does everything else for definitions."""
+    """Defaults a CRD's names and begins its deletion; `crd_controller` does the rest."""
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Fill in the names that follow from others."""
+        """Default `singular` and `listKind` from the kind."""
         names = obj.get("spec", {}).get("names")
         if isinstance(names, dict) and string_at(names, "kind"):
             names["singular"] = names.get("singular") or names["kind"].lower()
             names["listKind"] = names.get("listKind") or f"{names['kind']}List"
 
     async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
-        """Fill in the names that follow from others."""
+        """Default `singular` and `listKind` from the kind."""
         await self.prepare_create(call, new)
 
     def begin_deletion(self, call: Call, obj: JsonObject) -> None:
-        """Keep the definition until its objects are gone, with a condition that says so."""
+        """Add the cleanup finalizer and the Terminating condition."""
         metadata = obj["metadata"]
         finalizers = list_at(metadata, "finalizers")
         metadata["finalizers"] = list(dict.fromkeys([*finalizers, CLEANUP_FINALIZER]))

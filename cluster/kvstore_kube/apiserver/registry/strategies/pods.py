@@ -1,4 +1,4 @@
-"""Pods: they begin as Pending, and are removed when their kubelet has ended the containers."""
+"""Pods start as Pending, and are removed once the kubelet has stopped their containers."""
 
 from kvstore_kube.apiserver.endpoints.options import DeleteOptions
 from kvstore_kube.apiserver.registry.call import Call
@@ -13,12 +13,12 @@ _COUNTED = ("cpu", "memory")
 
 
 class PodStrategy(Strategy):
-    """Graceful deletion, and the status a new pod has."""
+    """Sets a new pod's status, and implements graceful deletion."""
 
     is_deleted_as_marked = True
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Set the phase Pending, the QoS class, and what older and newer nodes read."""
+        """Set the Pending phase and QoS class, merge label keys, and sync the AppArmor settings."""
         compare_label_keys(obj)
         call.warnings += apparmor.agree(obj)
         obj["status"] = {"phase": "Pending", "qosClass": qos_class(object_at(obj, "spec"))}
@@ -33,12 +33,12 @@ class PodStrategy(Strategy):
             ]
 
     async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
-        """Keep the QoS class; through `status`, keep the rest of the pod."""
+        """Preserve the QoS class if the update omits it."""
         if "qosClass" in object_at(old, "status") and isinstance(new.get("status"), dict):
             new["status"].setdefault("qosClass", old["status"]["qosClass"])
 
     async def update_errors(self, call: Call, new: JsonObject, old: JsonObject) -> list[FieldError]:
-        """Refuse a resize that changes the QoS class, for which the kubelet has set up the pod."""
+        """Reject a resize that would change the pod's QoS class."""
         wanted = qos_class(object_at(new, "spec"))
         if call.subresource != "resize" or wanted == qos_class(object_at(old, "spec")):
             return []

@@ -12,7 +12,7 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
 
 
 def has_address(obj: JsonObject) -> bool:
-    """Whether a service has its own addresses."""
+    """Whether a service's type has a cluster IP."""
     return string_at(obj, "spec", "type") != "ExternalName"
 
 
@@ -33,7 +33,7 @@ _FIELDS: Sequence[tuple[Callable[[JsonObject], bool], Sequence[str]]] = (
     (_is_balanced, ("loadBalancerClass",)),
     (_is_reached_from_outside, ("externalTrafficPolicy",)),
 )
-"""Fields, each with the condition for services that may have them."""
+"""Type-specific fields, each with a predicate for the services that may have them."""
 
 
 def keep_node_ports(new: JsonObject, old: JsonObject) -> None:
@@ -53,7 +53,7 @@ def keep_node_ports(new: JsonObject, old: JsonObject) -> None:
 
 
 def drop_fields_of_other_types(new: JsonObject, old: JsonObject) -> None:
-    """Remove the fields of the old type, unless the update sets them anew."""
+    """Drop the fields that only the old type allows, unless the update changes them."""
     spec, before = new["spec"], old["spec"]
     for may_have, names in _FIELDS:
         is_same = all(spec.get(name) == before.get(name) for name in names)

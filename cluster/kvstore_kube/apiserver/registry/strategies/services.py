@@ -1,6 +1,6 @@
-"""Services: reserves unique addresses and ports in the store, where all servers see them.
+"""Services: allocates cluster IPs and node ports in the store, so that all servers agree.
 
-An address is taken by creating its IPAddress object, as kube-apiserver 1.33 does.
+An address is allocated by creating its IPAddress object, as in kube-apiserver 1.33.
 """
 
 from collections.abc import Iterator
@@ -34,10 +34,10 @@ ATTEMPTS = 32
 
 
 class ServiceStrategy(Strategy):
-    """Reserves addresses and ports before a service is written, and frees them after its end."""
+    """Allocates addresses and ports before a service is written, and releases them afterwards."""
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
-        """Set the service's families of addresses."""
+        """Default the service's IP families."""
         _set_families(obj)
 
     async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
@@ -51,7 +51,7 @@ class ServiceStrategy(Strategy):
             drop_fields_of_other_types(new, old)
 
     async def create_errors(self, call: Call, obj: JsonObject) -> list[FieldError]:
-        """Return the errors of the requested addresses and ports."""
+        """Validate the requested cluster IP and node ports."""
         errors = []
         address = string_at(obj, "spec", "clusterIP")
         if address not in ("", HEADLESS) and not _is_in(address, call.context.service_network):
@@ -71,7 +71,7 @@ class ServiceStrategy(Strategy):
         return errors
 
     async def update_errors(self, call: Call, new: JsonObject, old: JsonObject) -> list[FieldError]:
-        """Return the errors of changed addresses and ports."""
+        """Validate the cluster IP, which is immutable, and the node ports."""
         errors = await self.create_errors(call, new)
         address, before = (string_at(one, "spec", "clusterIP") for one in (new, old))
         if before and address != before and has_address(new) and has_address(old):
@@ -81,7 +81,7 @@ class ServiceStrategy(Strategy):
         return errors
 
     async def reserve(self, call: Call, obj: JsonObject, old: JsonObject | None) -> None:
-        """Reserve an address and node ports; choose those that the service does not name."""
+        """Allocate a cluster IP and node ports, picking any that the service does not specify."""
         spec = obj.setdefault("spec", {})
         held = _address(old) if old is not None else ""
         if has_address(obj) and spec.get("clusterIP") != HEADLESS and not held:
@@ -97,7 +97,7 @@ class ServiceStrategy(Strategy):
             raise
 
     async def release(self, call: Call, obj: JsonObject, left: JsonObject | None) -> None:
-        """Free what is not needed any more."""
+        """Release the address and ports of `obj` that `left` does not use."""
         kept = _address(left) if left is not None else ""
         if (address := _address(obj)) and address != kept:
             await _give_address(call.context, address)
@@ -107,7 +107,7 @@ class ServiceStrategy(Strategy):
 
 
 def _set_families(obj: JsonObject) -> None:
-    """Set IPv4; services whose endpoints are set up by others may use IPv6, too."""
+    """Default to IPv4, or to dual-stack for a headless service without a selector."""
     spec = obj.setdefault("spec", {})
     if not has_address(obj):
         return

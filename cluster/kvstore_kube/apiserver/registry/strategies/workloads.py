@@ -1,4 +1,4 @@
-"""Workloads whose deletion leaves their pods; autoscalers; and events, which expire."""
+"""Strategies for jobs, replication controllers, autoscalers and events."""
 
 from kvstore_kube.apiserver.registry import autoscalers
 from kvstore_kube.apiserver.registry.call import Call
@@ -11,13 +11,13 @@ _PREFIX = "batch.kubernetes.io/"
 
 
 class OrphaningStrategy(Strategy):
-    """For the oldest kinds of controllers: by default, a delete leaves the dependents."""
+    """For the oldest workload kinds, whose dependents are orphaned by default on deletion."""
 
     default_propagation = "Orphan"
 
 
 class JobStrategy(OrphaningStrategy):
-    """Jobs: warns that a delete leaves the pods, which people do not expect."""
+    """Generates a job's selector, and warns that a default delete orphans its pods."""
 
     deletion_warnings = (
         "child pods are preserved by default when jobs are deleted; set"
@@ -44,7 +44,7 @@ def select_own_pods(job: JsonObject) -> None:
 
 
 class AutoscalerStrategy(Strategy):
-    """In version 1, annotations have parts of spec and status; each changes only with its part."""
+    """In v1, annotations carry spec and status fields, and are only writable with their part."""
 
     async def prepare_create(self, call: Call, obj: JsonObject) -> None:
         """Remove the status, which a create cannot set."""
@@ -52,7 +52,7 @@ class AutoscalerStrategy(Strategy):
             autoscalers.keep_notes(obj, None, autoscalers.OF_STATUS)
 
     async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
-        """Keep the part that this URL does not change."""
+        """Preserve the annotations that this subresource cannot write."""
         if call.resource.version == "v1":
             is_status = call.subresource == "status"
             aside = autoscalers.OF_SPEC if is_status else autoscalers.OF_STATUS
