@@ -10,8 +10,8 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
-from kvstore_kube.apiserver.endpoints.bodies import parse
 from kvstore_kube.apiserver.registry.rules import shape_of
+from kvstore_kube.apiserver.request.bodies import parse
 from kvstore_kube.kube_api import protobuf
 from kvstore_kube.kube_api.resource import Kind
 from tests.support.kube_recording import Proxy, connection_to, serving

@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvstore_kube.apiserver.authentication.users import User
 from kvstore_kube.apiserver.authorization.rbac import Action
+from kvstore_kube.apiserver.request.user import User
 from tests.support.kube_rights import Rights
 
 NAMES = "abcde"

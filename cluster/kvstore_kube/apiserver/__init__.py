@@ -18,7 +18,9 @@ The layers, from the top; imports only point down (see the contract in pyproject
     serviceaccount/      signs and verifies service account tokens
     webhook_client       calls webhooks, at endpoints that `service_resolver` finds
     storage/             transactions on etcd keys, and the watch cache
+    config               the settings
     request/             parses a request: path, options, media types, body
+    lazy_import          defers imports that only some requests need
 
 Invariants:
 

@@ -9,12 +9,12 @@ from collections.abc import Awaitable, Iterable, Iterator, Sequence
 from functools import partial
 from ipaddress import IPv4Network
 
-from kvstore_kube.apiserver.authentication.users import ITSELF
 from kvstore_kube.apiserver.authorization.default_roles import AUTOUPDATE
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.flow_control import default_levels
 from kvstore_kube.apiserver.registry import writing
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.apiserver.storage.store import RpcError
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
@@ -165,7 +165,7 @@ async def ensure_one(context: ServerContext, obj: JsonObject) -> None:
     call = _call(context, obj)
     entry = context.cache.get(call.key)
     if entry is not None:
-        if _lacking(obj, entry.decoded()):
+        if _missing_items(obj, entry.decoded()):
             await writing.update(call, partial(_completed, obj))
         return
     try:
@@ -175,7 +175,7 @@ async def ensure_one(context: ServerContext, obj: JsonObject) -> None:
             raise
 
 
-def _lacking(wanted: JsonObject, live: JsonObject) -> JsonObject:
+def _missing_items(wanted: JsonObject, live: JsonObject) -> JsonObject:
     """Return the rules and subjects that `live` lacks, unless its autoupdate annotation is off."""
     if string_at(live, "metadata", "annotations", AUTOUPDATE) != "true":
         return {}
@@ -187,17 +187,17 @@ def _lacking(wanted: JsonObject, live: JsonObject) -> JsonObject:
 
 
 async def _completed(wanted: JsonObject, live: JsonObject) -> JsonObject:
-    lacking = _lacking(wanted, live)
+    lacking = _missing_items(wanted, live)
     return live | {part: [*list_at(live, part), *missing] for part, missing in lacking.items()}
 
 
-def _call(context: ServerContext, obj: JsonObject) -> Call:
+def _call(context: ServerContext, obj: JsonObject) -> RegistryCall:
     resource = context.resources.by_kind(obj["apiVersion"], obj["kind"])
     assert resource is not None, f"{obj['kind']} is served"
-    return Call(
+    return RegistryCall(
         context=context,
         resource=resource,
-        user=ITSELF,
+        user=LOOPBACK_USER,
         namespace=string_at(obj, "metadata", "namespace"),
         name=string_at(obj, "metadata", "name"),
         manager=_MANAGERS.get(obj["apiVersion"], MANAGER),

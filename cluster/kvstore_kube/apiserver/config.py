@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from kvstore_kube.apiserver.authentication.users import User
+from kvstore_kube.apiserver.request.user import User
 
 MAJOR, MINOR = "1", "33"
 VERSION = "v1.33.0"
@@ -46,7 +46,7 @@ class Config:
     store_key: Path | None = None
     service_account_key: Path | None = None
     """The key that signs service account tokens."""
-    believed_key_files: Sequence[Path] = ()
+    verification_key_files: Sequence[Path] = ()
     """Additional keys that verify service account tokens."""
     static_tokens: Mapping[str, User] = field(default_factory=dict, repr=False)
     """The users of the static token file, by token."""

@@ -7,10 +7,10 @@ from ipaddress import IPv4Network
 
 from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
-from kvstore_kube.apiserver.admission.plugin import Attributes, Plugin
-from kvstore_kube.apiserver.authentication.tokens import TokenSigner
+from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
-from kvstore_kube.apiserver.conversions import Converter
+from kvstore_kube.apiserver.conversion_webhooks import Converter
+from kvstore_kube.apiserver.serviceaccount.tokens import TokenSigner
 from kvstore_kube.apiserver.storage.store import Store
 from kvstore_kube.apiserver.storage.watch_cache import Entry, WatchCache
 from kvstore_kube.apiserver.webhook_client import WebhookClient
@@ -143,8 +143,8 @@ class ServerContext:
         """Run mutating admission, and run it again if a webhook changed the object."""
         for plugin in self.plugins:
             await plugin.mutate(attributes)
-        if attributes.left_by_webhooks:
-            attributes.is_asked_again = True
+        if attributes.webhook_results:
+            attributes.is_reinvocation = True
             for plugin in self.plugins:
                 await plugin.mutate(attributes)
 

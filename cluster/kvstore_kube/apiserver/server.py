@@ -5,6 +5,7 @@ import logging
 import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from http import HTTPStatus
 from ipaddress import IPv4Network
 from itertools import chain
@@ -20,27 +21,32 @@ from kvstore.base.entropy import Entropy, SystemEntropy
 from kvstore.base.trust import client_context, trust
 from kvstore_kube.apiserver import bootstrap
 from kvstore_kube.apiserver.admission.chain import SERVICE_ACCOUNT, plugins
-from kvstore_kube.apiserver.authentication.requests import Authenticator
-from kvstore_kube.apiserver.authentication.token_keys import believed_keys
-from kvstore_kube.apiserver.authentication.tokens import TokenSigner
-from kvstore_kube.apiserver.authentication.users import ITSELF, User
+from kvstore_kube.apiserver.authentication.authenticator import Authenticator
 from kvstore_kube.apiserver.authorization import default_roles
 from kvstore_kube.apiserver.authorization.rbac import action_of
 from kvstore_kube.apiserver.config import Config, TlsFiles
 from kvstore_kube.apiserver.context import Resources, ServerContext
-from kvstore_kube.apiserver.custom import CustomResources
-from kvstore_kube.apiserver.endpoints import objects_api, subresources
-from kvstore_kube.apiserver.endpoints.answers import add_warnings, answer_error, not_found_text
-from kvstore_kube.apiserver.endpoints.bodies import BODY_BYTES_MAX
+from kvstore_kube.apiserver.crd_controller import CustomResources
+from kvstore_kube.apiserver.endpoints import resources, subresources
 from kvstore_kube.apiserver.endpoints.component_statuses import ComponentStatuses
 from kvstore_kube.apiserver.endpoints.documents import Documents
-from kvstore_kube.apiserver.endpoints.objects_api import Asked
+from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
+from kvstore_kube.apiserver.endpoints.responses import (
+    add_warnings,
+    error_response,
+    not_found_response,
+)
 from kvstore_kube.apiserver.endpoints.reviews import Reviews
-from kvstore_kube.apiserver.endpoints.routes import RequestInfo, check_route, read
 from kvstore_kube.apiserver.flow_control import default_levels
-from kvstore_kube.apiserver.flow_control.dispatching import FlowControl
-from kvstore_kube.apiserver.proxy.aggregation import Aggregation, publish_authorities
-from kvstore_kube.apiserver.storage import compacting
+from kvstore_kube.apiserver.flow_control.dispatcher import FlowControl
+from kvstore_kube.apiserver.proxy import connect as proxied
+from kvstore_kube.apiserver.proxy.aggregation import Aggregation, publish_client_cas
+from kvstore_kube.apiserver.request.bodies import BODY_BYTES_MAX
+from kvstore_kube.apiserver.request.info import RequestInfo, check_route, read
+from kvstore_kube.apiserver.request.user import LOOPBACK_USER, User
+from kvstore_kube.apiserver.serviceaccount.keys import verification_keys
+from kvstore_kube.apiserver.serviceaccount.tokens import TokenSigner
+from kvstore_kube.apiserver.storage import compactor
 from kvstore_kube.apiserver.storage.store import (
     OutcomeUnknown,
     RpcError,
@@ -65,6 +71,9 @@ logger = logging.getLogger(__name__)
 LINE_BYTES_MAX = 64 * 1024
 """The longest request line: selectors can be long."""
 SHUTDOWN_S = 2.0
+_serve_subresource = partial(
+    subresources.serve, handlers={**subresources.HANDLERS, **proxied.HANDLERS}
+)
 
 
 class ApiServer:
@@ -95,10 +104,10 @@ class ApiServer:
                 issuers=config.issuers,
                 clock=self._clock,
                 key_set_uri=config.key_set_uri,
-                believed=[
+                trusted=[
                     key
-                    for file in config.believed_key_files
-                    for key in believed_keys(file.read_bytes())
+                    for file in config.verification_key_files
+                    for key in verification_keys(file.read_bytes())
                 ],
             )
         self._rbac = self.context.rbac
@@ -120,7 +129,7 @@ class ApiServer:
         self._flow_control = FlowControl(
             self.context.cache,
             root=config.root,
-            places=config.requests_in_flight_max + config.changes_in_flight_max,
+            seats=config.requests_in_flight_max + config.changes_in_flight_max,
         )
 
     @asynccontextmanager
@@ -142,7 +151,7 @@ class ApiServer:
             following_custom = tasks.create_task(custom.run())
             aggregating = tasks.create_task(self._aggregation.run())
             compacting_store = tasks.create_task(
-                compacting.run(self.context.store, every_s=self.config.compact_every_s)
+                compactor.run(self.context.store, every_s=self.config.compact_every_s)
             )
             runner = web.ServerRunner(self._server(), shutdown_timeout=SHUTDOWN_S)
             await runner.setup()
@@ -154,7 +163,7 @@ class ApiServer:
             await bootstrap.advertise(
                 self.context, self.config.advertised_host or self.config.host, self.port
             )
-            await publish_authorities(self.context, self.config)
+            await publish_client_cas(self.context, self.config)
             completing = tasks.create_task(
                 bootstrap.complete(
                     self.context,
@@ -200,12 +209,12 @@ class ApiServer:
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         flow: dict[str, str] = {}
-        response = await self._answer(request, flow)
+        response = await self._respond(request, flow)
         if not response.prepared:
             response.headers.update(flow)
         return response
 
-    async def _answer(self, request: web.BaseRequest, flow: dict[str, str]) -> web.StreamResponse:
+    async def _respond(self, request: web.BaseRequest, flow: dict[str, str]) -> web.StreamResponse:
         """Run the filters and the handler; add the flow control headers to `flow`."""
         info = RequestInfo(verb="", path="")
         try:
@@ -217,29 +226,29 @@ class ApiServer:
                     self._rbac.check(user, action_of(info))
                 return await self._serve(request, info, user, flow)
         except ApiError as error:
-            return answer_error(request, error)
+            return error_response(request, error)
         except RpcError as failure:
-            return answer_error(request, _store_error(info, failure))
+            return error_response(request, _store_error(info, failure))
         except (ConnectionError, asyncio.CancelledError):
             raise
         except Exception:
             logger.exception("a request failed", extra={"path": info.path, "verb": info.verb})
-            return answer_error(request, internal("see the server's log"))
+            return error_response(request, internal("see the server's log"))
 
     async def _serve(
         self, request: web.BaseRequest, info: RequestInfo, user: User, flow: Mapping[str, str]
     ) -> web.StreamResponse:
-        resources = self.context.resources
+        served = self.context.resources
         if not info.is_resource:
             document = await self._documents.serve(request, info)
-            return document or await self._answer_of_another(request, info, user)
-        resource = resources.find(info.group, info.version, info.resource)
+            return document or await self._serve_aggregated(request, info, user)
+        resource = served.find(info.group, info.version, info.resource)
         if resource is None:
-            if resources.has_version(info.group, info.version):
+            if served.has_version(info.group, info.version):
                 raise resource_not_found()
-            return await self._answer_of_another(request, info, user)
+            return await self._serve_aggregated(request, info, user)
         check_route(info, resource)
-        asked = Asked(
+        routed = ResourceRequest(
             http=request,
             info=info,
             resource=resource,
@@ -247,31 +256,31 @@ class ApiServer:
             user=user,
             headers=flow,
         )
-        if self._reviews.serves(asked):
-            return await self._reviews.serve(asked)
+        if self._reviews.serves(routed):
+            return await self._reviews.serve(routed)
         if not resource.group and resource.plural == "bindings":
-            return await subresources.bind(asked)
+            return await subresources.bind(routed)
         if not resource.group and resource.plural == "componentstatuses":
             serve = self._component_statuses.serve
         else:
-            serve = subresources.serve if info.subresource else objects_api.serve
+            serve = _serve_subresource if info.subresource else resources.serve
         try:
-            response = await serve(asked)
+            response = await serve(routed)
         except ApiError as error:
             if not resource.deprecation:
                 raise
-            response = answer_error(request, error)
+            response = error_response(request, error)
         if resource.deprecation and not response.prepared:
             add_warnings(response, [resource.deprecation])
         return response
 
-    async def _answer_of_another(
+    async def _serve_aggregated(
         self, request: web.BaseRequest, info: RequestInfo, user: User
     ) -> web.StreamResponse:
         """Proxy the request to an aggregated API server, or return 404 if none serves it."""
         service = self._aggregation.service_for(info)
         if service is None:
-            return not_found_text()
+            return not_found_response()
         return await self._aggregation.serve(request, user, service)
 
     def _user(self, request: web.BaseRequest) -> User:
@@ -281,7 +290,7 @@ class ApiServer:
             ApiError: 401, 403.
         """
         if self.config.is_open:
-            return ITSELF
+            return LOOPBACK_USER
         return self._authenticator.impersonated(self._authenticator.user(request), request)
 
 

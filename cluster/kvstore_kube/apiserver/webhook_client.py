@@ -9,13 +9,13 @@ from aiohttp.abc import AbstractResolver
 from yarl import URL
 
 from kvstore.base.trust import client_context
-from kvstore_kube.apiserver.service_backends import Find, NoBackend, OneAddress, backend
+from kvstore_kube.apiserver.service_resolver import Find, NoBackend, OneAddress, backend
 from kvstore_kube.kube_api.admission.webhooks import CallFailed
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 
 __all__ = ["CallFailed", "Find", "WebhookClient"]
 
-ANSWER_BYTES_MAX = 16 * 1024 * 1024
+RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 
 class WebhookClient:
@@ -25,7 +25,7 @@ class WebhookClient:
         self._find = find
 
     async def post(
-        self, client: JsonObject, body: bytes, *, timeout_s: float, tells_timeout: bool = False
+        self, client: JsonObject, body: bytes, *, timeout_s: float, sends_timeout: bool = False
     ) -> bytes:
         """POST `body` to the webhook of a `clientConfig`, and return the response body.
 
@@ -38,7 +38,7 @@ class WebhookClient:
             url = url_of(client)
         except ValueError as error:
             raise CallFailed(f"Unparsable URL: {error}") from None
-        if tells_timeout:
+        if sends_timeout:
             url = url.with_query(timeout=f"{timeout_s:g}s")
         try:
             connector = aiohttp.TCPConnector(
@@ -57,10 +57,10 @@ class WebhookClient:
                     allow_redirects=False,
                 ) as response,
             ):
-                answer = await _bounded(response)
+                content = await _bounded(response)
                 if response.status != 200:  # noqa: PLR2004
                     raise CallFailed(f'Post "{url}": status {response.status}')
-                return answer
+                return content
         except TimeoutError:
             raise CallFailed(f'Post "{url}": context deadline exceeded') from None
         except (aiohttp.ClientError, OSError, ValueError) as error:
@@ -111,6 +111,6 @@ async def _bounded(response: aiohttp.ClientResponse) -> bytes:
     body = b""
     async for chunk in response.content.iter_chunked(64 * 1024):
         body += chunk
-        if len(body) > ANSWER_BYTES_MAX:
-            raise CallFailed(f"the response is longer than {ANSWER_BYTES_MAX} bytes")
+        if len(body) > RESPONSE_BYTES_MAX:
+            raise CallFailed(f"the response is longer than {RESPONSE_BYTES_MAX} bytes")
     return body

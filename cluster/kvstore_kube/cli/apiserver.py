@@ -15,7 +15,7 @@ from kvstore_kube.apiserver.authentication import token_file
 from kvstore_kube.apiserver.config import ISSUER, AggregatorFiles, Config, TlsFiles
 from kvstore_kube.cli.logs import log_to_standard_error
 
-_AUTHORITIES = "SSL_CERT_FILE"
+_CA_BUNDLE_VARIABLE = "SSL_CERT_FILE"
 _YOUNG_OBJECTS = 100_000
 _GENERATIONS_RATIO = 50
 _file = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -225,10 +225,10 @@ def _single(group: BaseExceptionGroup[OSError]) -> Iterator[OSError]:
 
 
 def _unusable_keys(config: Config) -> Iterator[str]:
-    from kvstore_kube.apiserver.authentication.token_keys import believed_keys, private_key
+    from kvstore_kube.apiserver.serviceaccount.keys import private_key, verification_keys
 
     readers: list[tuple[Path, Callable[[bytes], object]]] = [
-        (path, believed_keys) for path in config.believed_key_files
+        (path, verification_keys) for path in config.verification_key_files
     ]
     if config.service_account_key is not None:
         readers.append((config.service_account_key, private_key))
@@ -248,7 +248,7 @@ async def _serve(config: Config) -> None:
         async with server.running():
             scheme = "http" if config.tls is None else "https"
             print(f"ready: {scheme}://{config.host}:{server.port}", flush=True)
-            _collect_garbage_seldom()
+            _tune_gc()
             await asyncio.Event().wait()
 
     # Startup may wait indefinitely for the store, so a signal must be able to cancel it.
@@ -266,19 +266,19 @@ def _quick_imports() -> Iterator[None]:
     Garbage collection is paused, since imports create little garbage. The system's CA bundle is
     hidden from aiohttp's default TLS contexts, which the API server does not use.
     """
-    before = os.environ.get(_AUTHORITIES)
-    os.environ[_AUTHORITIES] = os.devnull
+    before = os.environ.get(_CA_BUNDLE_VARIABLE)
+    os.environ[_CA_BUNDLE_VARIABLE] = os.devnull
     gc.disable()
     try:
         yield
     finally:
         gc.enable()
-        del os.environ[_AUTHORITIES]
+        del os.environ[_CA_BUNDLE_VARIABLE]
         if before is not None:
-            os.environ[_AUTHORITIES] = before
+            os.environ[_CA_BUNDLE_VARIABLE] = before
 
 
-def _collect_garbage_seldom() -> None:
+def _tune_gc() -> None:
     """Run the cycle collector less often: Kubernetes objects have no cycles."""
     gc.freeze()
     gc.set_threshold(_YOUNG_OBJECTS, _GENERATIONS_RATIO, _GENERATIONS_RATIO)

@@ -69,7 +69,7 @@ def controller_manager(  # noqa: PLR0913  # one parameter per flag
     except UnknownControllers as error:
         raise click.UsageError(str(error)) from error
 
-    authority = _authority(cluster_signing_cert_file, cluster_signing_key_file)
+    ca = _signing_ca(cluster_signing_cert_file, cluster_signing_key_file)
     where = connection(kubeconfig)
 
     async def work(environment: Environment, informers: SharedInformers) -> None:
@@ -78,7 +78,7 @@ def controller_manager(  # noqa: PLR0913  # one parameter per flag
             partial(discover, environment.api),
             where.certificate_authority,
             str(hostpath_provisioner_directory or ""),
-            authority,
+            ca,
         )
 
         async def controlling() -> None:
@@ -92,7 +92,7 @@ def controller_manager(  # noqa: PLR0913  # one parameter per flag
     run_component("kube-controller-manager", where, work)
 
 
-def _authority(certificate: Path | None, key: Path | None) -> CertificateAuthority | None:
+def _signing_ca(certificate: Path | None, key: Path | None) -> CertificateAuthority | None:
     if certificate is None and key is None:
         return None
     if certificate is None or key is None:

@@ -1,137 +1,116 @@
-"""Reads the past versions of an object from the store, for `kvstore kube history` and `diff`.
+"""`kvstore kube history` and `kvstore kube diff`."""
 
-The Kubernetes API does not expose them. A watch on the store that starts at a past revision returns
-every version and deletion that has not been compacted.
-"""
+from collections.abc import Callable
+from functools import wraps
+from pathlib import Path
 
-import asyncio
-import difflib
-from dataclasses import dataclass
+import click
 
-import yaml
+from kvstore.ctl.failure import Stop
+from kvstore.ctl.settings import settings_from
+from kvstore_kube.apiserver.storage.store import RpcError, Tls
+from kvstore_kube.cli import object_history
+from kvstore_kube.kube_api.objects import JsonObject
 
-from kvstore.base.clock import SystemClock
-from kvstore_kube.apiserver.endpoints.wire_form import decode
-from kvstore_kube.apiserver.storage.store import Compacted, Store, StoreWatch, Tls, connect
-from kvstore_kube.kube_api.catalogue import BUILT_IN
-from kvstore_kube.kube_api.objects import JsonObject, string_at
-from kvstore_kube.kube_api.resource import Resource
-
-ROOT = "/registry/"
-PROGRESS_PAUSE_S = 0.1
-_DEFINITIONS = f"{ROOT}apiextensions.k8s.io/customresourcedefinitions/"
-
-
-class UnknownResource(Exception):
-    """No resource has this name; custom ones are named by PLURAL.GROUP."""
-
-
-@dataclass(frozen=True, slots=True)
-class Moment:
-    """An object as of one revision; `obj` is None if that revision deleted it."""
-
-    revision: int
-    obj: JsonObject | None
+_file = click.Path(exists=True, dir_okay=False, path_type=Path)
+_PARAMETERS = (
+    click.argument("resource"),
+    click.argument("name"),
+    click.option(
+        "-n", "--namespace", default="default", show_default=True, help="Namespace of the object."
+    ),
+    click.option(
+        "--endpoints",
+        help="Comma-separated kvstore endpoints. Default: kvstorectl's endpoints and TLS settings.",
+    ),
+    click.option(
+        "--cacert", type=_file, help="CA bundle that verifies the store's server certificates."
+    ),
+    click.option("--cert", type=_file, help="Client certificate for connecting to the store."),
+    click.option("--key", type=_file, help="Private key for --cert."),
+)
 
 
-def read(endpoints: str, tls: Tls | None, resource: str, namespace: str, name: str) -> list[Moment]:
-    """Return the uncompacted versions of an object, newest first.
+def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the arguments that identify an object, and pass its versions to the command."""
 
-    Raises:
-        UnknownResource: there is no resource with this name.
-        RpcError: the store is unreachable.
-    """
-
-    async def work() -> list[Moment]:
-        async with connect(endpoints, tls=tls) as client:
-            store = Store(client, clock=SystemClock())
-            return await moments(store, await key_of(store, resource, namespace, name))
-
-    return asyncio.run(work())
-
-
-async def key_of(store: Store, resource: str, namespace: str, name: str) -> str:
-    """Return the key of an object; `resource` is any name that kubectl accepts.
-
-    A custom resource is named PLURAL.GROUP. Its scope is read from its CRD, which may have been
-    deleted since.
-
-    Raises:
-        UnknownResource: there is no such resource.
-    """
-    found = next((one for one in BUILT_IN if resource.lower() in _names(one)), None)
-    if found is not None:
-        prefix, is_namespaced = found.key_prefix, found.is_namespaced
-    else:
-        known = await moments(store, f"{_DEFINITIONS}{resource}")
-        definition = next((one.obj for one in known if one.obj is not None), None)
-        if definition is None:
-            raise UnknownResource(resource)
-        plural, _, group = resource.partition(".")
-        prefix = f"{group}/{plural}"
-        is_namespaced = string_at(definition, "spec", "scope") == "Namespaced"
-    return f"{ROOT}{prefix}/{f'{namespace}/' if is_namespaced else ''}{name}"
-
-
-def _names(resource: Resource) -> set[str]:
-    plural = resource.plural
-    return {plural, resource.singular, *resource.short_names, f"{plural}.{resource.group}"}
-
-
-async def moments(store: Store, key: str) -> list[Moment]:
-    """Return the uncompacted values of a key, newest first."""
-    first = 0
-    while True:
+    @wraps(command)
+    def run(  # noqa: PLR0913  # one parameter per flag
+        *,
+        resource: str,
+        name: str,
+        namespace: str,
+        endpoints: str | None,
+        cacert: Path | None,
+        cert: Path | None,
+        key: Path | None,
+        **own: int | None,
+    ) -> None:
+        if (cert is None) != (key is None):
+            raise click.UsageError("--cert and --key must be used together")
+        flags = {"endpoints": endpoints, "cacert": cacert, "cert": cert, "key": key}
         try:
-            return (await _since(store, key, first))[::-1]
-        except Compacted as error:
-            first = error.compact_revision
-
-
-async def _since(store: Store, key: str, first: int) -> list[Moment]:
-    """Return a key's value at revision `first` (0: the beginning), and all later values.
-
-    Raises:
-        Compacted: that revision is compacted.
-    """
-    found = []
-    if first and (held := await store.get(key, revision=first)) is not None:
-        found.append(Moment(held.revision, decode(held.value)))
-    last = await store.revision()
-    async with store.watch(key, start_revision=first + 1) as watch:
-        asking = asyncio.create_task(_ask(watch))
-        try:
-            async for batch in watch.batches():
-                for event in batch.events:
-                    if event.kv.key == key.encode():  # the prefix watch also matches longer keys
-                        obj = None if event.is_delete else decode(event.kv.value)
-                        found.append(Moment(event.kv.mod_revision, obj))
-                if batch.revision >= last:
-                    break
-        finally:
-            asking.cancel()
-    return found
-
-
-async def _ask(watch: StoreWatch) -> None:
-    """Keep requesting progress, which the store reports once it has sent all past events."""
-    while True:
-        watch.request_progress()
-        await asyncio.sleep(PROGRESS_PAUSE_S)
-
-
-def difference(older: Moment, newer: Moment) -> str:
-    """Return a unified diff of two versions as YAML."""
-    return "".join(
-        difflib.unified_diff(
-            _lines(older), _lines(newer), f"revision {older.revision}", f"revision {newer.revision}"
+            found = settings_from({flag: str(value) for flag, value in flags.items() if value})
+        except Stop as refusal:
+            raise click.ClickException(refusal.message) from refusal
+        ca, certificate, private_key = (
+            Path(file) if file else None
+            for file in (found.ca_file, found.certificate_file, found.key_file)
         )
-    )
+        tls = None
+        if ca or certificate:
+            tls = Tls.from_files(ca=ca, certificate=certificate, key=private_key)
+        try:
+            versions = object_history.read(
+                ",".join(found.endpoints), tls, resource, namespace, name
+            )
+        except object_history.UnknownResource:
+            raise click.ClickException(
+                f"unknown resource {resource}; name a custom resource as PLURAL.GROUP"
+            ) from None
+        except RpcError as error:
+            raise click.ClickException(f"cannot read from the store: {error}") from error
+        if not versions:
+            raise click.ClickException(f"no history found for {resource} {name}")
+        command(versions, **own)
+
+    for parameter in reversed(_PARAMETERS):
+        parameter(run)
+    return run
 
 
-def _lines(moment: Moment) -> list[str]:
-    if moment.obj is None:
-        return []
-    metadata = {k: v for k, v in moment.obj["metadata"].items() if k != "managedFields"}
-    text = yaml.dump(moment.obj | {"metadata": metadata}, Dumper=yaml.CSafeDumper, sort_keys=False)
-    return text.splitlines(keepends=True)
+@click.command(epilog="Example: `kvstore kube history deployment web`")
+@_of_an_object
+@click.option(
+    "--limit",
+    type=click.IntRange(min=1),
+    default=50,
+    show_default=True,
+    help="Maximum number of revisions to list.",
+)
+def history(versions: list[object_history.Version], *, limit: int) -> None:
+    """List an object's revisions, newest first, with the field manager that wrote last."""
+    for moment in versions[:limit]:
+        if moment.obj is None:
+            click.echo(f"{moment.revision}\tdeleted")
+            continue
+        metadata = moment.obj["metadata"]
+        managers: list[JsonObject] = metadata.get("managedFields") or []
+        last: JsonObject = max(managers, key=lambda one: str(one.get("time", "")), default={})
+        columns = (f"generation {metadata.get('generation', '-')}", last.get("manager", "-"))
+        click.echo("\t".join((str(moment.revision), last.get("time", "-"), *columns)))
+
+
+@click.command(epilog="Example: `kvstore kube diff deployment web`")
+@_of_an_object
+@click.option(
+    "--revision", type=int, help="Revision to compare with its predecessor. Default: the latest."
+)
+def diff(versions: list[object_history.Version], *, revision: int | None) -> None:
+    """Diff an object against its previous revision."""
+    if revision is not None:
+        versions = [one for one in versions if one.revision <= revision]
+    if not versions:
+        raise click.ClickException("the revision does not exist or has been compacted")
+    older = versions[1] if len(versions) > 1 else object_history.Version(0, None)
+    click.echo(object_history.difference(older, versions[0]), nl=False)

@@ -16,9 +16,9 @@ COMMANDS = {
         "kvstore_kube.cli.controller_manager:controller_manager",
         "Run the built-in controllers.",
     ),
-    "diff": ("kvstore_kube.cli.looking_back:diff", "Diff an object against its previous revision."),
+    "diff": ("kvstore_kube.cli.history:diff", "Diff an object against its previous revision."),
     "dns": ("kvstore_kube.cli.dns:dns", "Run the cluster DNS server."),
-    "history": ("kvstore_kube.cli.looking_back:history", "List the revisions of an object."),
+    "history": ("kvstore_kube.cli.history:history", "List the revisions of an object."),
     "kubeconfig": (
         "kvstore_kube.cli.kubeconfigs:kubeconfig",
         "Print or merge a cluster's kubeconfig.",

@@ -262,7 +262,7 @@ def _config(flags: Mapping[str, Any]) -> Config:
         store_certificate=flags["etcd_certfile"],
         store_key=flags["etcd_keyfile"],
         service_account_key=flags["service_account_signing_key_file"],
-        believed_key_files=flags["service_account_key_file"],
+        verification_key_files=flags["service_account_key_file"],
         issuers=flags["service_account_issuer"],
         key_set_uri=flags["service_account_jwks_uri"],
         static_tokens=tokens,
@@ -301,7 +301,7 @@ def _make_certificate(stem: Path, hosts: Sequence[str]) -> None:
 
     try:
         stem.parent.mkdir(parents=True, exist_ok=True)
-        pki.keep(stem, lambda: pki.alone(hosts))
+        pki.keep(stem, lambda: pki.self_signed(hosts))
     except OSError as error:
         raise click.UsageError(f"--cert-dir={stem.parent}: {error.strerror}") from None
 

@@ -14,11 +14,11 @@ def turned(new: JsonObject, old: JsonObject | None, now: float) -> JsonObject:
 
 
 def with_conditions(
-    before: Iterable[JsonObject], news: Iterable[JsonObject], now: float
+    before: Iterable[JsonObject], updates: Iterable[JsonObject], now: float
 ) -> list[JsonObject]:
     """Return the conditions in `before` with the given ones updated or appended."""
     found = {string_at(one, "type"): one for one in before}
-    for new in news:
+    for new in updates:
         kind = string_at(new, "type")
         found[kind] = turned(new, found.get(kind), now)
     return list(found.values())

@@ -112,10 +112,10 @@ class HttpApi:
         try:
             async with _opened(self._watches).get(
                 self._url(path_of(resource)), params=query, headers=self._headers(), timeout=timeout
-            ) as answer:
-                if answer.status >= 400:  # noqa: PLR2004 - HTTP
-                    raise _error(answer.status, await answer.read())
-                async for line in answer.content:
+            ) as response:
+                if response.status >= 400:  # noqa: PLR2004 - HTTP
+                    raise _error(response.status, await response.read())
+                async for line in response.content:
                     yield _event(line)
         except (aiohttp.ClientError, TimeoutError, ValueError) as error:
             raise Unreachable(f"watch of {resource.plural}: {error!r}") from error
@@ -186,12 +186,12 @@ class HttpApi:
                 params=query,
                 data=None if body is None else _encode(body),
                 headers=self._headers() | {"Content-Type": media_type},
-            ) as answer:
-                content = await answer.read()
+            ) as response:
+                content = await response.read()
         except (aiohttp.ClientError, TimeoutError) as error:
             raise Unreachable(f"{method} {path}: {error!r}") from error
-        if answer.status >= 400:  # noqa: PLR2004 - HTTP
-            raise _error(answer.status, content)
+        if response.status >= 400:  # noqa: PLR2004 - HTTP
+            raise _error(response.status, content)
         try:
             decoded = _decode(content)
         except msgspec.DecodeError as error:

@@ -19,7 +19,7 @@ from kvstore_kube.kube_api.times import micro_timestamp
 
 logger = logging.getLogger(__name__)
 
-_GIVE_BACK_TIMEOUT_S = 5.0
+_RELEASE_TIMEOUT_S = 5.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,22 +99,22 @@ async def lead(candidate: Candidate, work: Callable[[], Awaitable[None]]) -> Non
         LeadershipLost: the lease could not be renewed; `work` has been cancelled.
     """
     election = Election(candidate.identity, candidate.times, candidate.has_ended)
-    asked_at = candidate.clock.monotonic()
+    sent_at = candidate.clock.monotonic()
     while not await _try_once(candidate, election):
         await asyncio.sleep(candidate.times.retry_s)
-        asked_at = candidate.clock.monotonic()
+        sent_at = candidate.clock.monotonic()
     logger.info("became leader", extra={"lease": candidate.lease_name})
     is_lost = False
     try:
         async with asyncio.TaskGroup() as tasks:
             working = tasks.create_task(_do(work))
-            renewing = tasks.create_task(_renew(candidate, election, asked_at))
+            renewing = tasks.create_task(_renew(candidate, election, sent_at))
             working.add_done_callback(lambda _: renewing.cancel())
     except* LeadershipLost:
         is_lost = True
     finally:
         if not is_lost:
-            await _give_back(candidate)
+            await _release(candidate)
     if is_lost:  # `except*` would wrap an exception raised inside it in a group
         raise LeadershipLost(candidate.lease_name)
 
@@ -124,15 +124,15 @@ async def _do(work: Callable[[], Awaitable[None]]) -> None:
 
 
 async def _renew(candidate: Candidate, election: Election, renewed_at: float) -> None:
-    """Renew until the last successful renewal was sent too long ago; then raise `LeadershipLost`."""
+    """Keep renewing; raise `LeadershipLost` once the last successful renewal is too old."""
     clock, times = candidate.clock, candidate.times
     while (left_s := renewed_at + times.renew_within_s - clock.monotonic()) > 0:
         await asyncio.sleep(min(times.retry_s, left_s))
-        asked_at = clock.monotonic()
+        sent_at = clock.monotonic()
         try:
-            async with asyncio.timeout(renewed_at + times.renew_within_s - asked_at):
+            async with asyncio.timeout(renewed_at + times.renew_within_s - sent_at):
                 if await _try_once(candidate, election):
-                    renewed_at = asked_at
+                    renewed_at = sent_at
         except TimeoutError:
             break
     raise LeadershipLost(candidate.lease_name)
@@ -168,17 +168,17 @@ async def _write(candidate: Candidate, election: Election) -> bool:
     return True
 
 
-async def _give_back(candidate: Candidate) -> None:
+async def _release(candidate: Candidate) -> None:
     """Release the lease if we still hold it, so that the next candidate need not wait."""
     try:
-        async with asyncio.timeout(_GIVE_BACK_TIMEOUT_S):
-            while not await _gave_back(candidate):
+        async with asyncio.timeout(_RELEASE_TIMEOUT_S):
+            while not await _try_release(candidate):
                 pass  # conflict with our own last renewal: retry
     except (ApiError, Unreachable, TimeoutError) as error:
         logger.info("lease not released", extra={"why": str(error)})
 
 
-async def _gave_back(candidate: Candidate) -> bool:
+async def _try_release(candidate: Candidate) -> bool:
     lease = await candidate.api.get(candidate.ref)
     if string_at(lease, "spec", "holderIdentity") != candidate.identity:
         return True

@@ -17,12 +17,12 @@ def own_identity() -> str:
 
 def has_ended(identity: str) -> bool:
     """Whether `identity` is a process on this machine that has exited; False if unknown."""
-    life = identity.rpartition("_")[2]
-    parts = life.split(".")
+    process = identity.rpartition("_")[2]
+    parts = process.split(".")
     if len(parts) != len(("boot", "namespace", "pid", "start")) or not parts[2].isdecimal():
         return False
     ours = _here(os.getpid()).split(".")
-    return parts[:2] == ours[:2] and _here(int(parts[2])) != life
+    return parts[:2] == ours[:2] and _here(int(parts[2])) != process
 
 
 def _here(pid: int) -> str:

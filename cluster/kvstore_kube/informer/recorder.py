@@ -34,7 +34,7 @@ class EventSink(Protocol):
         ...
 
 
-class _Note(NamedTuple):
+class _Event(NamedTuple):
     involved: JsonObject
     type: str
     reason: str
@@ -56,41 +56,41 @@ class Recorder:
         self._clock = clock
         self._entropy = entropy
         self._source = {"component": component} | ({"host": host} if host else {})
-        self._pending: asyncio.Queue[_Note] = asyncio.Queue(_PENDING_MAX)
+        self._pending: asyncio.Queue[_Event] = asyncio.Queue(_PENDING_MAX)
         self._written: OrderedDict[tuple[str, ...], _Written] = OrderedDict()
 
     def normal(self, involved: JsonObject, reason: str, message: str) -> None:
         """Record an event of type Normal."""
-        self._note(_Note(reference_to(involved), "Normal", reason, message))
+        self._enqueue(_Event(reference_to(involved), "Normal", reason, message))
 
     def warning(self, involved: JsonObject, reason: str, message: str) -> None:
         """Record an event of type Warning."""
-        self._note(_Note(reference_to(involved), "Warning", reason, message))
+        self._enqueue(_Event(reference_to(involved), "Warning", reason, message))
 
     async def run(self) -> None:
         """Write events until cancelled."""
         while True:
-            note = await self._pending.get()
+            event = await self._pending.get()
             try:
-                await self.write(note)
+                await self.write(event)
             except (ApiError, Unreachable) as error:
-                logger.warning("event lost", extra={"reason": note.reason, "error": str(error)})
+                logger.warning("event lost", extra={"reason": event.reason, "error": str(error)})
 
     async def drain(self) -> None:
         """Write all queued events, then return."""
         while not self._pending.empty():
             await self.write(self._pending.get_nowait())
 
-    def _note(self, note: _Note) -> None:
+    def _enqueue(self, event: _Event) -> None:
         try:
-            self._pending.put_nowait(note)
+            self._pending.put_nowait(event)
         except asyncio.QueueFull:
-            logger.warning("event dropped: the queue is full", extra={"reason": note.reason})
+            logger.warning("event dropped: the queue is full", extra={"reason": event.reason})
 
-    async def write(self, note: _Note) -> None:
+    async def write(self, event: _Event) -> None:
         """Write one event, or increment its count if it was written before."""
-        namespace = string_at(note.involved, "namespace") or "default"
-        key = (string_at(note.involved, "uid"), note.type, note.reason, note.message)
+        namespace = string_at(event.involved, "namespace") or "default"
+        key = (string_at(event.involved, "uid"), event.type, event.reason, event.message)
         written = self._written.get(key)
         if written is not None:
             try:
@@ -101,8 +101,8 @@ class Recorder:
             else:
                 self._remember(key, _Written(written.name, written.times + 1))
                 return
-        name = f"{string_at(note.involved, 'name')}.{self._entropy.bits(64):016x}"
-        await self._api.create(EVENTS, self._event(name, namespace, note))
+        name = f"{string_at(event.involved, 'name')}.{self._entropy.bits(64):016x}"
+        await self._api.create(EVENTS, self._event(name, namespace, event))
         self._remember(key, _Written(name, 1))
 
     async def _count(self, namespace: str, written: _Written) -> None:
@@ -115,16 +115,16 @@ class Recorder:
         if len(self._written) > _REMEMBERED_MAX:
             self._written.popitem(last=False)
 
-    def _event(self, name: str, namespace: str, note: _Note) -> JsonObject:
+    def _event(self, name: str, namespace: str, event: _Event) -> JsonObject:
         now = timestamp(self._clock.unix())
         return {
             "apiVersion": "v1",
             "kind": "Event",
             "metadata": {"name": name, "namespace": namespace},
-            "involvedObject": note.involved,
-            "type": note.type,
-            "reason": note.reason,
-            "message": note.message,
+            "involvedObject": event.involved,
+            "type": event.type,
+            "reason": event.reason,
+            "message": event.message,
             "source": self._source,
             "reportingComponent": self._source["component"],
             "reportingInstance": self._source.get("host", ""),

@@ -96,12 +96,12 @@ class Reflector:
             resource_version=self._resource_version,
             fields=self._fields,
         )
-        has_spoken = False
+        has_events = False
         async for event in events:
             self._backoff.reset()
             self._take(event)
-            has_spoken = True
-        return has_spoken
+            has_events = True
+        return has_events
 
     def _take(self, event: WatchEvent) -> None:
         if event.type is WatchEventType.DELETED:

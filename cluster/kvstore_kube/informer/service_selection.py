@@ -50,7 +50,7 @@ def pods_of(service: JsonObject, pods: Store) -> list[JsonObject]:
 
 
 def _wanted_label(service: JsonObject) -> list[str]:
-    """Return the selector label to index by: the longest value, as the likeliest to be selective."""
+    """Return the selector label to index by: the longest value is likely the most selective."""
     wanted = member(service, "spec", "selector")
     if not wanted:
         return []

@@ -47,19 +47,19 @@ def plan(place: Place) -> Plan:
     """Create the keys and the kubeconfig, and return the plan for starting the API server."""
     port = port_of(place.base_port)
     addresses = Addresses(place.base_port, Network(place.argument or Network.LOOPBACK))
-    files, authority = pki.ensure(place.directory / DIRECTORY, names(addresses))
+    files, ca = pki.ensure(place.directory / DIRECTORY, names(addresses))
     path = kubeconfig_of(place.directory)
     if not path.exists():
         access = kubeconfig.Access(
             name=CONTEXT,
             server=f"https://{HOST}:{port}",
-            ca=authority.pair.certificate,
-            client=authority.user("kubernetes-admin", ["system:masters"], key=pki.rsa_key()),
+            ca=ca.pair.certificate,
+            client=ca.user("kubernetes-admin", ["system:masters"], key=pki.rsa_key()),
         )
         kubeconfig.write(path, access.document())
     for_kubelets = pki.keep(
         place.directory / DIRECTORY / "apiserver-kubelet-client",
-        lambda: authority.user("kube-apiserver-kubelet-client", ["system:masters"]),
+        lambda: ca.user("kube-apiserver-kubelet-client", ["system:masters"]),
     )
     # A separate CA, because aggregated API servers trust the identity headers of any client that it
     # has signed.

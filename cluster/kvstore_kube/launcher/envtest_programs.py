@@ -35,16 +35,16 @@ def write(folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     python = shlex.quote(sys.executable)
     for name, module in _MODULES.items():
-        _write_program(
+        _write_script(
             folder / name,
             f"[ -x {python} ] || {{ echo {name}: {python} no longer exists: "
             "run kvstore kube assets again >&2; exit 1; }",
             f'exec {python} -P -m {module} "$@"',
         )
     if (kubectl := _kubectl()) is not None:
-        _write_program(folder / "kubectl", f'exec {shlex.quote(kubectl)} "$@"')
+        _write_script(folder / "kubectl", f'exec {shlex.quote(kubectl)} "$@"')
     else:
-        _write_program(
+        _write_script(
             folder / "kubectl",
             "echo kubectl was not installed: install it, and run kvstore kube assets again >&2",
             "exit 1",
@@ -65,7 +65,7 @@ def _beginning(path: Path) -> bytes:
         return file.read(200)
 
 
-def _write_program(path: Path, *lines: str) -> None:
+def _write_script(path: Path, *lines: str) -> None:
     """Replace a script atomically: other processes may be writing or running it."""
     fresh = path.with_name(f".{path.name}.{os.getpid()}")
     fresh.write_text("\n".join(("#!/bin/sh", _MARK, *lines, "")))

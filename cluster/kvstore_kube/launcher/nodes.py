@@ -1,4 +1,4 @@
-"""The add-on for `kvstore local up --nodes N`: controllers, scheduler, DNS, kubelets and proxies."""
+"""The add-on for `kvstore local up --nodes N`: the components other than the API server."""
 
 import os
 import sys
@@ -22,7 +22,7 @@ def plan(place: Place) -> Plan:
     directory = place.directory / companion.DIRECTORY
     wanted, _, network = place.argument.partition(":")
     count, addresses = int(wanted), Addresses(place.base_port, Network(network or Network.LOOPBACK))
-    _, authority = pki.ensure(directory, companion.names(addresses))
+    _, ca = pki.ensure(directory, companion.names(addresses))
     users: dict[str, tuple[str, list[str]]] = {
         # All controllers share one identity, so it needs all of their permissions.
         "controller-manager": ("system:kube-controller-manager", ["system:masters"]),
@@ -32,15 +32,15 @@ def plan(place: Place) -> Plan:
     for node in addresses.nodes(count):
         users[node.name] = (f"system:node:{node.name}", ["system:nodes"])
         names = [node.address, node.name]
-        pki.keep(_serving(directory, node.name), partial(authority.server, names))
+        pki.keep(_serving(directory, node.name), partial(ca.server, names))
     for component, (user, groups) in users.items():
         path = kubeconfig_of(directory, component)
         if not path.exists():
             access = kubeconfig.Access(
                 name=companion.CONTEXT,
                 server=f"https://{companion.HOST}:{companion.port_of(place.base_port)}",
-                ca=authority.pair.certificate,
-                client=authority.user(user, groups),
+                ca=ca.pair.certificate,
+                client=ca.user(user, groups),
             )
             kubeconfig.write(path, access.document())
     return Plan(

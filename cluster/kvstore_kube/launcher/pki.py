@@ -65,11 +65,11 @@ class Authority:
         )
 
 
-def alone(hosts: Sequence[str]) -> Pair:
+def self_signed(hosts: Sequence[str]) -> Pair:
     """Return a server certificate, chained to a throwaway CA of its own."""
-    authority = Authority.make(f"{hosts[0]}-ca")
-    server = authority.server(list(dict.fromkeys(hosts)))
-    return Pair(server.certificate + authority.pair.certificate, server.key)
+    ca = Authority.make(f"{hosts[0]}-ca")
+    server = ca.server(list(dict.fromkeys(hosts)))
+    return Pair(server.certificate + ca.pair.certificate, server.key)
 
 
 def rsa_key() -> rsa.RSAPrivateKey:
@@ -129,14 +129,14 @@ def ensure(directory: Path, hosts: Sequence[str]) -> tuple[Files, Authority]:
     files = Files(directory)
     if not files.signing_key.exists():  # written last
         directory.mkdir(parents=True, exist_ok=True)
-        authority = Authority.make()
-        server = authority.server(hosts)
-        write_whole(files.ca, authority.pair.certificate, is_secret=True)
-        write_whole(files.ca_key, authority.pair.key, is_secret=True)
+        ca = Authority.make()
+        server = ca.server(hosts)
+        write_whole(files.ca, ca.pair.certificate, is_secret=True)
+        write_whole(files.ca_key, ca.pair.key, is_secret=True)
         write_whole(files.server, server.certificate, is_secret=True)
         write_whole(files.server_key, server.key, is_secret=True)
         write_whole(files.signing_key, signing_key(), is_secret=True)
-        return files, authority
+        return files, ca
     return files, Authority(Pair(files.ca.read_bytes(), files.ca_key.read_bytes()))
 
 

@@ -45,7 +45,7 @@ class Supervisor:
 
     def run(self, stopping: threading.Event) -> None:
         """Keep all processes running until `stopping` is set, then stop them."""
-        self._end_what_was_left()
+        self._kill_orphans()
         try:
             for program in self._programs:
                 self._kept[program.name] = KeptProcess(partial(_start, program))
@@ -56,7 +56,7 @@ class Supervisor:
         finally:
             self._stop()
 
-    def _end_what_was_left(self) -> None:
+    def _kill_orphans(self) -> None:
         """Kill the processes left by a supervisor that was killed, so that none runs twice."""
         commands = {program.name: program.command for program in self._programs}
         for name, pid, _ in read_list(self._list_file):

@@ -111,25 +111,25 @@ class HeaderBlocks:
             SpdyError: the block is malformed or too large.
         """
         try:
-            plain = self._in.decompress(block, HEADER_BLOCK_BYTES_MAX)
+            decompressed = self._in.decompress(block, HEADER_BLOCK_BYTES_MAX)
         except zlib.error as error:
             raise SpdyError(f"header block: {error}") from error
         if self._in.unconsumed_tail:
             raise SpdyError(f"a header block has more than {HEADER_BLOCK_BYTES_MAX} bytes")
-        texts = list(_texts(plain))
+        texts = list(_texts(decompressed))
         return dict(zip(texts[::2], texts[1::2], strict=True))
 
 
-def _texts(plain: bytes) -> Iterator[str]:
+def _texts(decompressed: bytes) -> Iterator[str]:
     try:
-        (count,) = struct.unpack_from(">I", plain, 0)
+        (count,) = struct.unpack_from(">I", decompressed, 0)
         at = 4
         for _ in range(2 * count):
-            (size,) = struct.unpack_from(">I", plain, at)
+            (size,) = struct.unpack_from(">I", decompressed, at)
             at += 4 + size
-            if at > len(plain):
+            if at > len(decompressed):
                 raise SpdyError("a header block ends within a header")
-            yield plain[at - size : at].decode(errors="replace")
+            yield decompressed[at - size : at].decode(errors="replace")
     except struct.error as error:
         raise SpdyError("a header block ends within a header") from error
 

@@ -43,7 +43,7 @@ class KubeCluster:
         self._store = Cluster(1, program=program)
         self._flags = tuple(flags)
         self._process: subprocess.Popen[bytes] | None = None
-        self._files, self._authority = pki.ensure(_key_directory(), [HOST, "localhost"])
+        self._files, self._ca = pki.ensure(_key_directory(), [HOST, "localhost"])
         self._key = pki.kept_rsa_key(_key_directory() / "users.key")
         """One key for all users, because generating a key takes longer than most tests."""
         self._admin = self._user("kubernetes-admin", ["system:masters"])
@@ -101,7 +101,7 @@ class KubeCluster:
         access = kubeconfig.Access(
             name=CONTEXT,
             server=self.url,
-            ca=self._authority.pair.certificate,
+            ca=self._ca.pair.certificate,
             client=client,
             namespace=namespace,
         )
@@ -110,7 +110,7 @@ class KubeCluster:
         return path
 
     def _user(self, name: str, groups: Sequence[str]) -> pki.Pair:
-        return self._authority.user(name, groups, key=self._key)
+        return self._ca.user(name, groups, key=self._key)
 
     def create_namespace(self, prefix: str = "test") -> str:
         """Create a namespace with a unique name, and return the name."""
@@ -125,7 +125,7 @@ class KubeCluster:
             RuntimeError: the server responded with an error.
         """
         url = urlsplit(self.url)
-        context = client_context(pem=self._authority.pair.certificate)
+        context = client_context(pem=self._ca.pair.certificate)
         context.load_cert_chain(*self._admin_files())
         connection = http.client.HTTPSConnection(
             url.hostname or HOST, url.port, context=context, timeout=30
@@ -133,12 +133,12 @@ class KubeCluster:
         try:
             connection.request(method, path, None if body is None else json.dumps(body))
             response = connection.getresponse()
-            answered = json.loads(response.read())
+            result = json.loads(response.read())
         finally:
             connection.close()
         if response.status >= http.HTTPStatus.BAD_REQUEST:
-            raise RuntimeError(f"{method} {path}: {answered.get('message')}")
-        return answered
+            raise RuntimeError(f"{method} {path}: {result.get('message')}")
+        return result
 
     def _admin_files(self) -> tuple[Path, Path]:
         certificate, key = self.directory / "admin.crt", self.directory / "admin.key"

@@ -67,7 +67,7 @@ def test_envtest_gets_an_api_server_for_its_flags(folder: Path, tmp_path: Path) 
     users, signer = pki.Authority.make("users"), pki.Authority.make("signer")
     signer_key = load_pem_x509_certificate(signer.pair.certificate).public_key()
     admin = users.user("admin", ["system:masters"])
-    server = pki.alone(["127.0.0.1"])
+    server = pki.self_signed(["127.0.0.1"])
     for name, content in {
         "client-cert-auth-ca.crt": users.pair.certificate,
         "apiserver.crt": server.certificate,
@@ -108,7 +108,7 @@ def test_envtest_gets_an_api_server_for_its_flags(folder: Path, tmp_path: Path) 
         ),
         _running(folder / "kube-apiserver", tmp_path, KubeClient(url, tls=trusting), *flags) as log,
     ):
-        assert "without effect here: --allow-privileged\n" in log.read_text()
+        assert "ignoring unsupported flags: --allow-privileged\n" in log.read_text()
         client = KubeClient(url, tls=known)
         maps = "/api/v1/namespaces/default/configmaps"
         client.create(maps, {"metadata": {"name": "a"}, "data": {"x": "1"}})
@@ -148,7 +148,7 @@ def test_flags_that_kube_apiserver_does_not_know_are_refused_in_its_words(folder
 @pytest.mark.parametrize(
     ("flag", "told"),
     [
-        ("--authorization-mode=Webhook", "Webhook is not served here"),
+        ("--authorization-mode=Webhook", "Webhook is not supported"),
         ("--disable-admission-plugins=Nobody", 'plugin "Nobody" is unknown'),
         ("--service-cluster-ip-range=fd00::/108", "one of IPv4"),
         ("--service-account-signing-key-file=/dev/null", "/dev/null: "),

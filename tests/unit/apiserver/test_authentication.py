@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 
 from kvstore.base.entropy import SystemEntropy
-from kvstore_kube.apiserver.authentication.requests import DELETED_S, Authenticator
-from kvstore_kube.apiserver.authentication.tokens import Account, BadToken, TokenSigner
-from kvstore_kube.apiserver.authentication.users import NOBODY
+from kvstore_kube.apiserver.authentication.authenticator import DELETED_S, Authenticator
 from kvstore_kube.apiserver.context import Resources, ServerContext
+from kvstore_kube.apiserver.request.user import ANONYMOUS_USER
+from kvstore_kube.apiserver.serviceaccount.tokens import Account, BadToken, TokenSigner
 from kvstore_kube.kube_api.catalogue import BUILT_IN
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.times import timestamp
@@ -79,7 +79,7 @@ def test_nobody_stays_anonymous_where_clients_have_to_show_something() -> None:
             accepts_anonymous=accepts_anonymous,
         )
         if accepts_anonymous:
-            assert authenticator.user(request) == NOBODY
+            assert authenticator.user(request) == ANONYMOUS_USER
         else:
             with pytest.raises(ApiError, match="Unauthorized"):
                 authenticator.user(request)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from kvstore_kube.apiserver.endpoints.bodies import parse
-from kvstore_kube.apiserver.endpoints.negotiation import JSON, JSON_PATCH, YAML
 from kvstore_kube.apiserver.registry import patching
+from kvstore_kube.apiserver.request.bodies import parse
+from kvstore_kube.apiserver.request.negotiation import JSON, JSON_PATCH, YAML
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.resource import Kind
 

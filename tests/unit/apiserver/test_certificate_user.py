@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from kvstore_kube.apiserver.authentication.requests import certificate_user
+from kvstore_kube.apiserver.authentication.authenticator import certificate_user
 
 
 def test_of_several_common_names_the_last_is_the_user() -> None:

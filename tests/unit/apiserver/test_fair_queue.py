@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from kvstore_kube.apiserver.flow_control.fair_queue import FairQueue, Refused
+from kvstore_kube.apiserver.flow_control.fair_queue import FairQueue, Rejected
 
 
 async def settled() -> None:
@@ -29,11 +29,11 @@ class Client:
     async def _ask(self, flow: str, timeout_s: float) -> None:
         done = asyncio.Event()
         try:
-            async with self.queue.place(flow, timeout_s=timeout_s):
+            async with self.queue.seat(flow, timeout_s=timeout_s):
                 self.served.append(flow)
                 self._running.append(done)
                 await done.wait()
-        except Refused:
+        except Rejected:
             self.refused.append(flow)
 
     async def finish(self) -> None:

@@ -1,6 +1,6 @@
 import pytest
 
-from kvstore_kube.apiserver.endpoints.negotiation import Form, Shape, form_of
+from kvstore_kube.apiserver.request.negotiation import Form, Shape, form_of
 from kvstore_kube.kube_api.errors import ApiError
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"

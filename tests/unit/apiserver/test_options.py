@@ -5,8 +5,8 @@ import json
 
 import pytest
 
-from kvstore_kube.apiserver.endpoints.options import delete_options, list_options
 from kvstore_kube.apiserver.registry.reading import FORMAT, read_token
+from kvstore_kube.apiserver.request.options import delete_options, list_options
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.times import timestamp
 

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation
 from kvstore_kube.apiserver.admission.rbac_escalation import GROUP, RbacEscalation
-from kvstore_kube.apiserver.authentication.users import User
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation
+from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject

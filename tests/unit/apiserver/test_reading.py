@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.apiserver.endpoints.options import ListOptions
 from kvstore_kube.apiserver.registry import reading
 from kvstore_kube.apiserver.registry.selecting import selection
+from kvstore_kube.apiserver.request.options import ListOptions
 from kvstore_kube.apiserver.storage.store import Page, Stored
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.informer.resources import PODS

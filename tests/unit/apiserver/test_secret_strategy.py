@@ -4,7 +4,7 @@ import base64
 
 import pytest
 
-from kvstore_kube.apiserver.registry.strategies.core import wrong_with_certificate
+from kvstore_kube.apiserver.registry.strategies.core import tls_secret_warning
 
 PEM = "-----BEGIN CERTIFICATE-----"
 
@@ -23,4 +23,4 @@ def test_a_certificate_that_is_none_is_told_of(
 ) -> None:
     parts = {"tls.crt": certificate, "tls.key": key}
     data = {name: base64.b64encode(part.encode()).decode() for name, part in parts.items()}
-    assert wrong_with_certificate({"type": kind, "data": data}) == problem
+    assert tls_secret_warning({"type": kind, "data": data}) == problem

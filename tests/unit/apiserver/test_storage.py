@@ -27,4 +27,4 @@ async def test_progress_is_believed_where_it_follows_events(
         return SimpleNamespace(version=version)
 
     client: Any = SimpleNamespace(status=status)
-    assert await Store(client, clock=None).tells_progress_in_order() is is_ordered  # type: ignore[arg-type]  # not asked
+    assert await Store(client, clock=None).has_ordered_progress() is is_ordered  # type: ignore[arg-type]  # not asked

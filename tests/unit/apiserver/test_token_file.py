@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from kvstore_kube.apiserver.authentication.token_file import read
-from kvstore_kube.apiserver.authentication.users import User
+from kvstore_kube.apiserver.request.user import User
 
 
 def test_a_line_is_a_token_and_its_user(tmp_path: Path) -> None:
@@ -18,12 +18,12 @@ def test_a_line_is_a_token_and_its_user(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "why"),
     [
-        ("secret,ann", "not 2 columns"),
-        ("secret,ann,7,staff,system:masters", "not 5 columns"),
+        ("secret,ann", "found 2 columns"),
+        ("secret,ann,7,staff,system:masters", "found 5 columns"),
         (",ann,7", "empty"),
         ("secret,,7", "empty"),
         ("secr\u00e9t,ann,7", "not ASCII"),
-        ("first,ann,7", "already"),
+        ("first,ann,7", "duplicate token"),
         ('secret,ann,7,"staff', "unexpected end"),
     ],
 )
@@ -44,7 +44,7 @@ def test_a_file_is_read_as_spreadsheets_save_it(tmp_path: Path) -> None:
 def test_the_titles_of_columns_are_no_user(tmp_path: Path) -> None:
     path = tmp_path / "tokens.csv"
     path.write_text("Token,User,UID,Groups\nsecret,ann,7\n")
-    with pytest.raises(ValueError, match="line 1: this line has the titles of the columns"):
+    with pytest.raises(ValueError, match="line 1: this line is a header row"):
         read(path)
 
 
@@ -58,5 +58,7 @@ def test_empty_columns_behind_the_last_are_none(tmp_path: Path) -> None:
 def test_another_separator_is_named(tmp_path: Path, separator: str, name: str) -> None:
     path = tmp_path / "tokens.csv"
     path.write_text(separator.join(("secret", "ann", "7", '"staff,dev"')))
-    with pytest.raises(ValueError, match=f"line 1: {name} separate .* commas are needed"):
+    with pytest.raises(
+        ValueError, match=f"line 1: columns are separated by {name}, expected commas"
+    ):
         read(path)

@@ -6,8 +6,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 
 from kvstore.base.clock import SystemClock
-from kvstore_kube.apiserver.authentication.token_keys import believed_keys, private_key
-from kvstore_kube.apiserver.authentication.tokens import Account, BadToken, TokenSigner
+from kvstore_kube.apiserver.serviceaccount.keys import private_key, verification_keys
+from kvstore_kube.apiserver.serviceaccount.tokens import Account, BadToken, TokenSigner
 from kvstore_kube.launcher.pki import Authority, signing_key
 
 OLD, NEW = "https://old.example.com", "https://new.example.com"
@@ -22,7 +22,7 @@ def test_tokens_of_a_former_issuer_are_believed_as_long_as_it_is_named() -> None
     assert moving.verify(token) == (ACCOUNT, [NEW])
     assert moving.configuration()["issuer"] == NEW
     assert moving.configuration()["jwks_uri"] == f"{OLD}/keys"
-    with pytest.raises(BadToken, match="another issuer"):
+    with pytest.raises(BadToken, match="unknown issuer"):
         TokenSigner(key, issuers=[NEW], clock=clock).verify(token)
 
 
@@ -60,7 +60,7 @@ def test_tokens_of_further_keys_are_believed_by_their_certificates() -> None:
         signing_key(),
         issuers=[NEW],
         clock=clock,
-        believed=believed_keys(former.pair.certificate),
+        trusted=verification_keys(former.pair.certificate),
     )
     assert len(signer.key_set()["keys"]) == 2
     token, _ = TokenSigner(former.pair.key, issuers=[NEW], clock=clock).sign(
@@ -70,7 +70,7 @@ def test_tokens_of_further_keys_are_believed_by_their_certificates() -> None:
     foreign, _ = TokenSigner(stranger.pair.key, issuers=[NEW], clock=clock).sign(
         ACCOUNT, audiences=[], lifetime_s=600
     )
-    with pytest.raises(BadToken, match="not known here"):
+    with pytest.raises(BadToken, match="unknown key"):
         signer.verify(foreign)
 
 
@@ -78,6 +78,6 @@ def test_keys_that_sign_no_tokens_are_refused() -> None:
     with pytest.raises(ValueError, match="RSA or ECDSA"):
         private_key(pem(ed25519.Ed25519PrivateKey.generate()))
     with pytest.raises(ValueError, match="P-256"):
-        believed_keys(pem(ec.generate_private_key(ec.SECP256K1())))
-    with pytest.raises(ValueError, match="no key and no certificate"):
-        believed_keys(b"nothing")
+        verification_keys(pem(ec.generate_private_key(ec.SECP256K1())))
+    with pytest.raises(ValueError, match="no PEM key or certificate"):
+        verification_keys(b"nothing")

@@ -9,7 +9,13 @@ from hypothesis import strategies as st
 from kvstore.client import Event, Header, KeyValue
 from kvstore_kube.apiserver.storage import watch_cache
 from kvstore_kube.apiserver.storage.store import WatchBatch
-from kvstore_kube.apiserver.storage.watch_cache import Change, Entry, Wanted, WatchCache, Watcher
+from kvstore_kube.apiserver.storage.watch_cache import (
+    Change,
+    Entry,
+    IndexFilter,
+    WatchCache,
+    Watcher,
+)
 from kvstore_kube.kube_api.objects import string_at
 
 ROOT = "/r/"
@@ -148,7 +154,7 @@ def test_who_wants_one_value_is_told_of_what_has_or_had_it(
         return string_at(entry.decoded(), "node")
 
     cache, _, _ = filled([])
-    watcher = cache.watch("/r/a/", after=None, wanted=Wanted("node", value, value_of))
+    watcher = cache.watch("/r/a/", after=None, wanted=IndexFilter("node", value, value_of))
     assert watcher is not None
     wanted, before = [], dict.fromkeys("xyz", "none")
     for revision, (name, node) in enumerate(steps, 2):
@@ -204,7 +210,7 @@ async def test_progress_is_asked_for_later_where_it_may_overtake_events() -> Non
     is_loading = asyncio.Event()
 
     class EarlyEtcd:
-        async def tells_progress_in_order(self) -> bool:
+        async def has_ordered_progress(self) -> bool:
             return False
 
         async def list(self, *_: object, **__: object) -> None:
@@ -217,5 +223,5 @@ async def test_progress_is_asked_for_later_where_it_may_overtake_events() -> Non
     running.cancel()
     asked: list[None] = []
     cache._request_progress = lambda: asked.append(None)
-    assert not await cache.wait_until(5, timeout_s=5 * watch_cache.EVENTS_FIRST_S)
+    assert not await cache.wait_until(5, timeout_s=5 * watch_cache.PROGRESS_DELAY_S)
     assert not asked

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from kvstore.client import Event, Header, KeyValue
-from kvstore_kube.apiserver.endpoints import presenting
-from kvstore_kube.apiserver.endpoints.negotiation import Form, Shape
-from kvstore_kube.apiserver.endpoints.options import ListOptions
-from kvstore_kube.apiserver.endpoints.presenting import Presenter
+from kvstore_kube.apiserver.endpoints import presenter as presenter_module
+from kvstore_kube.apiserver.endpoints.presenter import Presenter
+from kvstore_kube.apiserver.endpoints.watching import Watch
 from kvstore_kube.apiserver.registry.selecting import selection
-from kvstore_kube.apiserver.registry.watching import Watch
+from kvstore_kube.apiserver.request.negotiation import Form, Shape
+from kvstore_kube.apiserver.request.options import ListOptions
 from kvstore_kube.apiserver.storage.store import WatchBatch
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.informer.resources import PODS
@@ -74,9 +74,9 @@ async def test_a_change_is_encoded_once_for_all_who_are_shown_the_same(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     encoded = []
-    real = presenting.object_bytes
+    real = presenter_module.object_bytes
     monkeypatch.setattr(
-        presenting, "object_bytes", lambda *given: encoded.append(given) or real(*given)
+        presenter_module, "object_bytes", lambda *given: encoded.append(given) or real(*given)
     )
     cache = WatchCache(NOTHING, root="/r/")
     cache._apply(pod(1, "old"))

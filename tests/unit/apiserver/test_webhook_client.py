@@ -32,5 +32,5 @@ async def test_a_webhook_may_be_told_how_long_it_has(tells: bool, path: str) -> 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/a"
         client = WebhookClient(lambda *_: None)
-        assert await client.post({"url": url}, b"{}", timeout_s=10, tells_timeout=tells) == b"{}"
+        assert await client.post({"url": url}, b"{}", timeout_s=10, sends_timeout=tells) == b"{}"
     assert asked == [path]

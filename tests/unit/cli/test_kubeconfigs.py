@@ -59,7 +59,7 @@ def names(path: Path, section: str) -> list[str]:
 def test_what_was_merged_is_removed_and_the_file_is_as_it_was(own: Path, tmp_path: Path) -> None:
     directory = local_cluster(tmp_path / "a")
     for _ in range(2):  # the second time it is replaced
-        assert "has kvstore, and it is the current context" in said(directory, "--merge")
+        assert "added kvstore to" in said(directory, "--merge")
     assert names(own, "clusters") == names(own, "contexts") == ["work", "kvstore"]
     assert names(own, "users") == ["ada", "kvstore-admin"]
     assert own.stat().st_mode & 0o777 == 0o600
@@ -77,7 +77,7 @@ def test_what_was_merged_is_removed_and_the_file_is_as_it_was(own: Path, tmp_pat
 def test_a_second_cluster_gets_a_name_of_its_own(own: Path, tmp_path: Path) -> None:
     first, second = local_cluster(tmp_path / "a"), local_cluster(tmp_path / "b", port=2)
     said(first, "--merge")
-    assert "has kvstore-2, and it is the current context" in said(second, "--merge")
+    assert "added kvstore-2 to" in said(second, "--merge")
     assert names(own, "contexts") == ["work", "kvstore", "kvstore-2"]
     assert "removed kvstore from" in said(first, "--remove")
     assert names(own, "users") == ["ada", "kvstore-2-admin"]
@@ -99,7 +99,7 @@ def test_the_clusters_own_file_is_not_merged_into_itself(
     before = path.read_bytes()
     monkeypatch.setenv("KUBECONFIG", str(path))
     for flag in ("--merge", "--remove"):
-        assert "`unset KUBECONFIG`, and try again" in said(directory, flag, code=1)
+        assert "`unset KUBECONFIG` and retry" in said(directory, flag, code=1)
     assert path.read_bytes() == before
 
 
@@ -132,4 +132,4 @@ def test_what_is_no_kubeconfig_is_left_alone(own: Path, tmp_path: Path, content:
     before = own.read_bytes()
     assert str(own) in said(local_cluster(tmp_path / "a"), "--merge", code=1)
     assert own.read_bytes() == before
-    assert "is not there" in said(own.parent / "nowhere", code=1)
+    assert "does not exist" in said(own.parent / "nowhere", code=1)

@@ -1,6 +1,6 @@
 """Revisions of a template, as kubectl and Go's clients compare them."""
 
-from kvstore_kube.apiserver.endpoints.wire_form import encode
+from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.controllers.workloads.revisions import data_of
 
 

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.apiserver.endpoints.bodies import parse
-from kvstore_kube.apiserver.endpoints.negotiation import PROTOBUF
+from kvstore_kube.apiserver.request.bodies import parse
+from kvstore_kube.apiserver.request.negotiation import PROTOBUF
 from kvstore_kube.kube_api import protobuf
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.decoding import decoded

@@ -1,9 +1,9 @@
 """Admission for CertificateSigningRequests: signer permissions and subject restrictions."""
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
-from kvstore_kube.apiserver.authentication.users import MASTERS
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
 from kvstore_kube.apiserver.registry.strategies.certificates import organizations
+from kvstore_kube.apiserver.request.user import MASTERS
 from kvstore_kube.kube_api.errors import ApiError, forbidden
 from kvstore_kube.kube_api.objects import member, object_at, quoted, string_at
 
@@ -38,7 +38,7 @@ class CertificateRequests(Plugin):
             if self._rbac.allows(attributes.user, action):
                 return
         why = f"user not permitted to {verb} requests with signerName {quoted(signer)}"
-        raise _refused(attributes, why)
+        raise _forbidden(attributes, why)
 
 
 def _check_subject(attributes: Attributes) -> None:
@@ -47,7 +47,7 @@ def _check_subject(attributes: Attributes) -> None:
         return
     if MASTERS in organizations(string_at(spec, "request")):
         why = f"use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
-        raise _refused(attributes, why)
+        raise _forbidden(attributes, why)
 
 
 def _is_signed(attributes: Attributes) -> bool:
@@ -58,5 +58,5 @@ def _is_signed(attributes: Attributes) -> bool:
     )
 
 
-def _refused(attributes: Attributes, why: str) -> ApiError:
+def _forbidden(attributes: Attributes, why: str) -> ApiError:
     return forbidden(attributes.resource.plural, GROUP, attributes.name, why)

@@ -14,17 +14,17 @@ from kvstore_kube.apiserver.admission.nodes_and_volumes import (
     StorageObjectInUseProtection,
     TaintNodesByCondition,
 )
-from kvstore_kube.apiserver.admission.plugin import Plugin
 from kvstore_kube.apiserver.admission.pod_security import PodSecurity
 from kvstore_kube.apiserver.admission.pods import DefaultTolerationSeconds, Priority, ServiceAccount
 from kvstore_kube.apiserver.admission.policies import AdmissionPolicies
 from kvstore_kube.apiserver.admission.rbac_escalation import RbacEscalation
 from kvstore_kube.apiserver.admission.runtime_classes import RuntimeClass
 from kvstore_kube.apiserver.admission.webhooks import MutatingWebhooks, ValidatingWebhooks
+from kvstore_kube.apiserver.admission_interface import Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
 
-ALWAYS_ASKED = ""
+ALWAYS_ENABLED = ""
 """Stands for plugins that have no single upstream name and so cannot be disabled."""
 SERVICE_ACCOUNT = "ServiceAccount"
 
@@ -44,8 +44,8 @@ def plugins(context: ServerContext, rbac: Rbac, *, without: Collection[str] = ()
         ("StorageObjectInUseProtection", StorageObjectInUseProtection()),
         ("PersistentVolumeClaimResize", PersistentVolumeClaimResize(context)),
         ("RuntimeClass", RuntimeClass(context)),
-        (ALWAYS_ASKED, CertificateRequests(rbac)),
-        (ALWAYS_ASKED, RbacEscalation(context, rbac)),
+        (ALWAYS_ENABLED, CertificateRequests(rbac)),
+        (ALWAYS_ENABLED, RbacEscalation(context, rbac)),
         ("DefaultIngressClass", DefaultIngressClass(context)),
         ("MutatingAdmissionWebhook", MutatingWebhooks(context, rbac)),
         ("ValidatingAdmissionPolicy", AdmissionPolicies(context, rbac)),

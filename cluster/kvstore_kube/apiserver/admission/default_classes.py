@@ -1,6 +1,6 @@
 """DefaultStorageClass and DefaultIngressClass: an object without a class gets the default one."""
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.objects import JsonObject, member, object_at, string_at

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.wire_form import decode, stored_bytes
+from kvstore_kube.apiserver.storage.codec import decode, stored_bytes
 from kvstore_kube.apiserver.storage.store import Modified
 from kvstore_kube.kube_api.admission import limits, quotas
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
@@ -86,13 +86,15 @@ class ResourceQuota(Plugin):
         is_counted = is_counted and (is_sized or not attributes.subresource)
         if obj is None or not is_counted or not attributes.namespace:
             return
-        asked = quotas.usage(attributes.resource, obj)
+        requested = quotas.usage(attributes.resource, obj)
         if attributes.old is not None:
-            asked = quotas.difference(asked, quotas.usage(attributes.resource, attributes.old))
+            requested = quotas.difference(
+                requested, quotas.usage(attributes.resource, attributes.old)
+            )
         prefix = self._context.prefix(_QUOTAS, attributes.namespace)
         concerned = [
             (entry.key, quota)
-            for entry in (self._context.cache.range(prefix) if asked or is_sized else ())
+            for entry in (self._context.cache.range(prefix) if requested or is_sized else ())
             if quotas.is_in_scope(quota := entry.decoded(), attributes.resource, obj)
         ]
         for _, quota in concerned if is_sized else ():
@@ -101,12 +103,12 @@ class ResourceQuota(Plugin):
                 raise self._refusal(attributes, f"failed quota: {name}: must specify {missing}")
         if len(concerned) > 1:  # if one quota rejects, the others must not be charged
             for key, _ in concerned:
-                await self._charge(key, attributes, asked, is_trial=True)
+                await self._charge(key, attributes, requested, is_trial=True)
         for key, _ in concerned:
-            await self._charge(key, attributes, asked, is_trial=attributes.is_dry_run)
+            await self._charge(key, attributes, requested, is_trial=attributes.is_dry_run)
 
     async def _charge(
-        self, key: str, attributes: Attributes, asked: quotas.Usage, *, is_trial: bool
+        self, key: str, attributes: Attributes, requested: quotas.Usage, *, is_trial: bool
     ) -> None:
         """Add the object's usage to one quota's status, exactly once, by compare-and-swap."""
         resource = attributes.resource
@@ -115,7 +117,9 @@ class ResourceQuota(Plugin):
             if stored is None:
                 return
             quota = decode(stored.value)
-            counted = {name: one for name, one in asked.items() if name in quotas.hard_of(quota)}
+            counted = {
+                name: one for name, one in requested.items() if name in quotas.hard_of(quota)
+            }
             if not counted:
                 return
             used = quotas.used_of(quota)

@@ -1,9 +1,9 @@
 """Namespace plugins: the lifecycle check, and the default service account."""
 
 from kvstore_kube.apiserver import bootstrap
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.wire_form import decode
+from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import forbidden, namespace_terminating, not_found
 from kvstore_kube.kube_api.objects import JsonObject, member

@@ -1,6 +1,6 @@
 """Small plugins: the taint on new nodes, volume protection finalizers, and PVC resizing."""
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import forbidden

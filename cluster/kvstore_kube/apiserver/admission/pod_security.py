@@ -4,9 +4,9 @@ import asyncio
 import logging
 from collections.abc import Iterator, Mapping
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.wire_form import decode
+from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api.admission.pod_security import (
     Level,
     Standard,
@@ -20,9 +20,9 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at
 
 logger = logging.getLogger(__name__)
 
-PODS_JUDGED_MAX = 3000
+PODS_CHECKED_MAX = 3000
 """The maximum number of existing pods to check when a namespace's level changes."""
-_PODS_AT_ONCE = 50
+_PODS_PER_YIELD = 50
 """Yield to the event loop after checking this many pods."""
 _NAMESPACES = BY_PLURAL["", "v1", "namespaces"]
 _PODS = BY_PLURAL["", "v1", "pods"]
@@ -36,7 +36,7 @@ _TEMPLATES: Mapping[tuple[str, str], tuple[str, ...]] = {
     ("batch", "cronjobs"): ("spec", "jobTemplate", "spec", "template"),
     ("batch", "jobs"): ("spec", "template"),
 }
-_JUDGED_PARTS = frozenset({"", "ephemeralcontainers", "resize"})
+_CHECKED_SUBRESOURCES = frozenset({"", "ephemeralcontainers", "resize"})
 """The subresources of a pod that change its spec."""
 _SECCOMP = ("seccomp.security.alpha.kubernetes.io/", "container.seccomp.security.alpha.")
 
@@ -54,26 +54,28 @@ class PodSecurity(Plugin):
         if obj is None or attributes.operation not in (Operation.CREATE, Operation.UPDATE):
             return
         if place == ("", "pods"):
-            if attributes.subresource in _JUDGED_PARTS and _is_new(obj, attributes.old):
-                await self._judge(attributes, obj, is_pod=True)
+            if attributes.subresource in _CHECKED_SUBRESOURCES and _is_new(obj, attributes.old):
+                await self._check(attributes, obj, is_pod=True)
         elif attributes.subresource:
             return
         elif place == ("", "namespaces"):
-            await self._judge_namespace(attributes, obj)
+            await self._check_namespace(attributes, obj)
         elif template := object_at(obj, *_TEMPLATES.get(place, ("",))):
-            await self._judge(attributes, template, is_pod=False)
+            await self._check(attributes, template, is_pod=False)
 
-    async def _judge(self, attributes: Attributes, pod: JsonObject, *, is_pod: bool) -> None:
+    async def _check(self, attributes: Attributes, pod: JsonObject, *, is_pod: bool) -> None:
         policy = policy_of(await self._labels(attributes.namespace))
         if is_pod and (broken := violations(pod, policy.enforce)):
-            why = f"violates PodSecurity {_told(policy.enforce, broken)}"
+            why = f"violates PodSecurity {_describe(policy.enforce, broken)}"
             raise forbidden("pods", "", attributes.name, why)
         if broken := violations(pod, policy.audit):
-            said = f"would violate PodSecurity {_told(policy.audit, broken)}"
+            message = f"would violate PodSecurity {_describe(policy.audit, broken)}"
             about = {"resource": attributes.resource.plural, "object": attributes.name}
-            logger.info("PodSecurity audit annotation: %s", said, extra=about)
+            logger.info("PodSecurity audit annotation: %s", message, extra=about)
         if broken := violations(pod, policy.warn):
-            attributes.warnings.append(f"would violate PodSecurity {_told(policy.warn, broken)}")
+            attributes.warnings.append(
+                f"would violate PodSecurity {_describe(policy.warn, broken)}"
+            )
 
     async def _labels(self, namespace: str) -> JsonObject:
         """Return a namespace's labels: from the cache, or for a new namespace from the store."""
@@ -83,7 +85,7 @@ class PodSecurity(Plugin):
         stored = await self._context.store.get(self._context.key(_NAMESPACES, "", namespace))
         return {} if stored is None else object_at(decode(stored.value), "metadata", "labels")
 
-    async def _judge_namespace(self, attributes: Attributes, namespace: JsonObject) -> None:
+    async def _check_namespace(self, attributes: Attributes, namespace: JsonObject) -> None:
         policy = policy_of(object_at(namespace, "metadata", "labels"))
         before = policy_of(object_at(attributes.old, "metadata", "labels"))
         if policy.errors and policy.errors != before.errors:
@@ -97,18 +99,18 @@ class PodSecurity(Plugin):
         """Return warnings for existing pods that the new level would forbid."""
         entries = list(self._context.cache.range(self._context.prefix(_PODS, namespace)))
         warnings = []
-        if len(entries) > PODS_JUDGED_MAX:
+        if len(entries) > PODS_CHECKED_MAX:
             warnings.append(
                 "new PodSecurity enforce level only checked against the first"
-                f" {PODS_JUDGED_MAX} of {len(entries)} existing pods"
+                f" {PODS_CHECKED_MAX} of {len(entries)} existing pods"
             )
         by_reason: dict[str, list[str]] = {}
-        for count, entry in enumerate(entries[:PODS_JUDGED_MAX], 1):
+        for count, entry in enumerate(entries[:PODS_CHECKED_MAX], 1):
             pod = entry.decoded()
             if broken := violations(pod, standard):
                 reasons = ", ".join(one.reason for one in broken)
                 by_reason.setdefault(reasons, []).append(string_at(pod, "metadata", "name"))
-            if count % _PODS_AT_ONCE == 0:
+            if count % _PODS_PER_YIELD == 0:
                 await asyncio.sleep(0)
         if by_reason:
             warnings.append(
@@ -118,7 +120,7 @@ class PodSecurity(Plugin):
         return warnings + sorted(f"{_named(pods)}: {why}" for why, pods in by_reason.items())
 
 
-def _told(standard: Standard, broken: list[Violation]) -> str:
+def _describe(standard: Standard, broken: list[Violation]) -> str:
     return f"{quoted(str(standard))}: {', '.join(map(str, broken))}"
 
 
@@ -130,10 +132,10 @@ def _named(pods: list[str]) -> str:
 
 def _is_new(pod: JsonObject, old: JsonObject | None) -> bool:
     """Whether the request changes a pod field that the standards cover."""
-    return old is None or list(_judged(pod)) != list(_judged(old))
+    return old is None or list(_checked_fields(pod)) != list(_checked_fields(old))
 
 
-def _judged(pod: JsonObject) -> Iterator[object]:
+def _checked_fields(pod: JsonObject) -> Iterator[object]:
     for kind in ("initContainers", "containers", "ephemeralContainers"):
         for container in list_at(pod, "spec", kind):
             yield kind, container.get("name"), container.get("image")

@@ -1,8 +1,8 @@
 """Plugins that set a new pod's service account, token volume, tolerations and priority."""
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.wire_form import decode
+from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import forbidden
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
@@ -24,16 +24,16 @@ class PodPlugin(Plugin):
         self.context = context
 
     async def mutate(self, attributes: Attributes) -> None:
-        if self.is_about(attributes) and attributes.obj is not None:
-            await self.give(attributes, attributes.obj, attributes.obj.setdefault("spec", {}))
+        if self.is_pod_create(attributes) and attributes.obj is not None:
+            await self.mutate_pod(attributes, attributes.obj, attributes.obj.setdefault("spec", {}))
 
-    def is_about(self, attributes: Attributes) -> bool:
+    def is_pod_create(self, attributes: Attributes) -> bool:
         """Whether the request creates a pod."""
         resource = attributes.resource
         place = resource.group, resource.plural, attributes.subresource
         return place == ("", "pods", "") and attributes.operation is Operation.CREATE
 
-    async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
+    async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Mutate the pod in place."""
         raise NotImplementedError
 
@@ -49,7 +49,7 @@ class PodPlugin(Plugin):
 class ServiceAccount(PodPlugin):
     """Assigns each pod a service account and mounts that account's token."""
 
-    async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
+    async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Set the account, and mount its token unless the pod or the account forbids it."""
         if MIRROR in object_at(pod, "metadata", "annotations"):
             return
@@ -116,7 +116,7 @@ def _token_volume(name: str) -> JsonObject:
 class DefaultTolerationSeconds(PodPlugin):
     """Lets pods tolerate a not-ready or unreachable node for five minutes by default."""
 
-    async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
+    async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Add the tolerations that are missing."""
         tolerations = list_at(spec, "tolerations")
         for key in ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"):
@@ -137,7 +137,7 @@ def _tolerates(toleration: JsonObject, key: str) -> bool:
 class Priority(PodPlugin):
     """Resolves a pod's PriorityClass to a numeric priority."""
 
-    async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
+    async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Set the priority of the named class, or of the default class, or 0."""
         name = string_at(spec, "priorityClassName")
         found = await self._class(name)

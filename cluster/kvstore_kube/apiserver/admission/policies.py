@@ -3,8 +3,8 @@
 import logging
 from collections.abc import Iterator, Sequence
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Plugin
 from kvstore_kube.apiserver.admission.requests import NAMESPACES, authorizer_of, request_of, seen_as
+from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.kube_api.admission.matching import GROUP, Request
@@ -68,7 +68,9 @@ class AdmissionPolicies(Plugin):
                     f" '{names[1]}': {broken.message}"
                 )
             if "Audit" in actions:
-                _note(request, {"policy": names[0], "binding": names[1], "said": broken.message})
+                _audit(
+                    request, {"policy": names[0], "binding": names[1], "message": broken.message}
+                )
             if "Deny" in actions:
                 yield refusal(request, *names, broken)
 
@@ -86,7 +88,7 @@ class AdmissionPolicies(Plugin):
             namespace = self._namespace(request)
             verdict = judged(policy, request, authorizer, namespace=namespace, params=params)
             if verdict.annotations:
-                _note(request, verdict.annotations)
+                _audit(request, verdict.annotations)
             yield from verdict.broken
 
     def _params(
@@ -148,6 +150,6 @@ def _is_in_force(binding: JsonObject, policy: JsonObject, request: Request) -> b
     return applied_to(resources, request, is_binding=True) is not None
 
 
-def _note(request: Request, said: JsonObject) -> None:
-    about = {"resource": request.resource.plural, "object": request.name, "said": said}
-    logger.info("admission policy audit annotation: %s", said, extra=about)
+def _audit(request: Request, entries: JsonObject) -> None:
+    about = {"resource": request.resource.plural, "object": request.name, "annotations": entries}
+    logger.info("admission policy audit annotation: %s", entries, extra=about)

@@ -1,9 +1,9 @@
 """Prevents privilege escalation: users can only grant permissions that they hold."""
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation, Plugin
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Action, Rbac, Rule, escalation, rule_of
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.wire_form import decode
+from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.errors import ApiError, forbidden, invalid, not_found
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, same, string_at
@@ -14,7 +14,7 @@ _ROLES, _BINDINGS = (
     frozenset({"rolebindings", "clusterrolebindings"}),
 )
 _EVERYTHING = (Rule(("*",), ("*",), ("*",)), Rule(("*",), paths=("*",)))
-_OF_COLLECTORS = ("finalizers", "ownerReferences", "managedFields")
+_GC_FIELDS = ("finalizers", "ownerReferences", "managedFields")
 """Metadata that the garbage collector may change without holding the role's permissions."""
 
 
@@ -41,14 +41,14 @@ class RbacEscalation(Plugin):
         name = "" if attributes.operation is Operation.CREATE else attributes.name
         if self._may(attributes, "escalate", attributes.resource.plural, name):
             return
-        if _is_left_to_collectors(attributes):
+        if _changes_only_gc_fields(attributes):
             return
         self._check(attributes, [rule_of(one) for one in list_at(role, "rules")])
         if (_aggregates(role) or _aggregates(attributes.old)) and escalation(
             self._rbac, attributes.user, _EVERYTHING, attributes.namespace
         ):
             why = "must have cluster-admin privileges to use the aggregationRule"
-            raise _refused(attributes, why)
+            raise _forbidden(attributes, why)
 
     async def _check_binding(self, attributes: Attributes, binding: JsonObject) -> None:
         reference = object_at(binding, "roleRef")
@@ -59,7 +59,7 @@ class RbacEscalation(Plugin):
                 raise invalid(attributes.resource.kind, GROUP, attributes.name, [problem])
         plural = "clusterroles" if reference.get("kind") == "ClusterRole" else "roles"
         name = string_at(reference, "name")
-        if self._may(attributes, "bind", plural, name) or _is_left_to_collectors(attributes):
+        if self._may(attributes, "bind", plural, name) or _changes_only_gc_fields(attributes):
             return
         # Read from the store: a role is often created just before its binding.
         key = self._rbac.role_key(reference, attributes.namespace)
@@ -84,10 +84,10 @@ class RbacEscalation(Plugin):
                 f"user {quoted(user.name)} (groups=[{groups}]) is attempting to grant RBAC"
                 f" permissions not currently held:\n{shown}"
             )
-            raise _refused(attributes, why)
+            raise _forbidden(attributes, why)
 
 
-def _refused(attributes: Attributes, why: str) -> ApiError:
+def _forbidden(attributes: Attributes, why: str) -> ApiError:
     return forbidden(attributes.resource.plural, GROUP, attributes.name, why)
 
 
@@ -95,14 +95,14 @@ def _aggregates(role: JsonObject | None) -> bool:
     return bool(list_at(role, "aggregationRule", "clusterRoleSelectors"))
 
 
-def _is_left_to_collectors(attributes: Attributes) -> bool:
+def _changes_only_gc_fields(attributes: Attributes) -> bool:
     """Whether the update only changes metadata that the garbage collector manages."""
     if attributes.obj is None or attributes.old is None:
         return False
-    return same(_without_their_fields(attributes.obj), _without_their_fields(attributes.old))
+    return same(_without_gc_fields(attributes.obj), _without_gc_fields(attributes.old))
 
 
-def _without_their_fields(obj: JsonObject) -> JsonObject:
-    aside = (*_OF_COLLECTORS, "resourceVersion")  # the new object does not have it yet
+def _without_gc_fields(obj: JsonObject) -> JsonObject:
+    aside = (*_GC_FIELDS, "resourceVersion")  # the new object does not have it yet
     metadata = object_at(obj, "metadata").items()
     return obj | {"metadata": {name: value for name, value in metadata if name not in aside}}

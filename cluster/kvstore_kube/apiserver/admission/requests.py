@@ -2,15 +2,15 @@
 
 from dataclasses import replace
 
-from kvstore_kube.apiserver.admission.plugin import Attributes
-from kvstore_kube.apiserver.authentication.users import (
+from kvstore_kube.apiserver.admission_interface import Attributes
+from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
+from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.apiserver.registry.versions import converted
+from kvstore_kube.apiserver.request.user import (
     User,
     service_account_groups,
     service_account_name,
 )
-from kvstore_kube.apiserver.authorization.rbac import Action, Rbac
-from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.registry.versions import converted
 from kvstore_kube.kube_api.admission.matching import Request
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.cel import authorizer_functions
@@ -67,9 +67,9 @@ async def seen_as(context: ServerContext, request: Request, resource: Resource) 
     if part is not None and part.kind != own.gvk:  # a Scale is the same in every version
         return replace(request, resource=resource, sent_as=own)
     objects = [obj for obj in (request.obj, request.old) if obj is not None]
-    made = iter(await converted(context, objects, own, resource))
-    obj = None if request.obj is None else next(made)
-    old = None if request.old is None else next(made)
+    result = iter(await converted(context, objects, own, resource))
+    obj = None if request.obj is None else next(result)
+    old = None if request.old is None else next(result)
     return replace(request, resource=resource, sent_as=own, obj=obj, old=old)
 
 
@@ -89,8 +89,8 @@ async def changed_in(
     kind = {"apiVersion": seen.resource.api_version, "kind": seen.resource.kind}
     whole = patched | kind | {"metadata": object_at(patched, "metadata")}
     before, after = await converted(context, [seen.obj, whole], seen.resource, request.resource)
-    made: JsonObject = merge_patch(request.obj, merge_difference(before, after))
-    return made
+    result: JsonObject = merge_patch(request.obj, merge_difference(before, after))
+    return result
 
 
 def authorizer_of(rbac: Rbac, user: User) -> Functions:

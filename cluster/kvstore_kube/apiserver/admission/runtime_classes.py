@@ -1,7 +1,7 @@
 """RuntimeClass: applies a runtime class's overhead and scheduling constraints to its pods."""
 
-from kvstore_kube.apiserver.admission.plugin import Attributes
 from kvstore_kube.apiserver.admission.pods import PodPlugin
+from kvstore_kube.apiserver.admission_interface import Attributes
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError, forbidden
 from kvstore_kube.kube_api.node_selection import merged_tolerations
@@ -13,7 +13,7 @@ _CLASSES = BY_PLURAL["node.k8s.io", "v1", "runtimeclasses"]
 class RuntimeClass(PodPlugin):
     """Sets a pod's overhead, node selector and tolerations from its RuntimeClass."""
 
-    async def give(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
+    async def mutate_pod(self, attributes: Attributes, pod: JsonObject, spec: JsonObject) -> None:
         """Copy the fields of the class; reject a pod that conflicts with them."""
         found = await self._class(attributes, spec)
         overhead = member(found, "overhead", "podFixed")
@@ -25,7 +25,7 @@ class RuntimeClass(PodPlugin):
             selector = object_at(spec, "nodeSelector")
             for key, value in object_at(scheduling, "nodeSelector").items():
                 if selector.get(key, value) != value:
-                    raise _refused(
+                    raise _forbidden(
                         attributes,
                         f"conflict: runtimeClass.scheduling.nodeSelector[{key}] = {value};"
                         f" pod.spec.nodeSelector[{key}] = {selector[key]}",
@@ -37,13 +37,13 @@ class RuntimeClass(PodPlugin):
 
     async def validate(self, attributes: Attributes) -> None:
         """Reject an overhead that differs from the class's: a webhook may have changed it."""
-        if not self.is_about(attributes):
+        if not self.is_pod_create(attributes):
             return
         spec = object_at(attributes.obj, "spec")
         overhead = member(await self._class(attributes, spec), "overhead", "podFixed")
         if overhead is None and spec.get("overhead") is not None:
             why = "Pod Overhead set without corresponding RuntimeClass defined Overhead"
-            raise _refused(attributes, f"pod rejected: {why}")
+            raise _forbidden(attributes, f"pod rejected: {why}")
         if overhead is not None and not same(spec.get("overhead"), overhead):
             raise _differs(attributes)
 
@@ -53,14 +53,14 @@ class RuntimeClass(PodPlugin):
             return None
         found = await self.find(self.context.key(_CLASSES, "", name))
         if found is None:
-            raise _refused(attributes, f'pod rejected: RuntimeClass "{name}" not found')
+            raise _forbidden(attributes, f'pod rejected: RuntimeClass "{name}" not found')
         return found
 
 
 def _differs(attributes: Attributes) -> ApiError:
     why = "Pod's Overhead doesn't match RuntimeClass's defined Overhead"
-    return _refused(attributes, f"pod rejected: {why}")
+    return _forbidden(attributes, f"pod rejected: {why}")
 
 
-def _refused(attributes: Attributes, why: str) -> ApiError:
+def _forbidden(attributes: Attributes, why: str) -> ApiError:
     return forbidden("pods", "", attributes.name, why)

@@ -4,13 +4,13 @@ import asyncio
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Plugin
 from kvstore_kube.apiserver.admission.requests import authorizer_of, changed_in, request_of, seen_as
-from kvstore_kube.apiserver.authentication.users import User
+from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.wire_form import encode
 from kvstore_kube.apiserver.registry import rules
+from kvstore_kube.apiserver.request.user import User
+from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.apiserver.webhook_client import CallFailed, WebhookClient
 from kvstore_kube.kube_api.admission import webhooks
 from kvstore_kube.kube_api.admission.matching import (
@@ -32,7 +32,7 @@ TIMEOUT_S = 10
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
+class _Match:
     """A webhook whose rules match a request."""
 
     name: str
@@ -49,24 +49,24 @@ class _Webhooks(Plugin):
         self._client = WebhookClient(context.find)
         self._configurations = configurations
 
-    def _asked(self, request: Request) -> Iterator[_Asked]:
+    def _matching(self, request: Request) -> Iterator[_Match]:
         """Yield the webhooks that match a request, in the order of their configurations."""
         prefix = self._context.prefix(self._configurations)
         for entry in self._context.cache.range(prefix):
             for webhook in list_at(entry.decoded(), "webhooks"):
                 resource = webhooks.asked_about(webhook, request)
                 if resource is not None:
-                    yield _Asked(f"{entry.key}/{string_at(webhook, 'name')}", webhook, resource)
+                    yield _Match(f"{entry.key}/{string_at(webhook, 'name')}", webhook, resource)
 
-    async def _ask(self, asked: _Asked, attributes: Attributes) -> Answer | None:
+    async def _call(self, match: _Match, attributes: Attributes) -> Answer | None:
         """Call a webhook; return None if it was skipped, or failed with failurePolicy Ignore.
 
         Raises:
             ApiError: 400, it does not support dry runs; 500, the call or a conversion failed.
         """
-        webhook = asked.webhook
+        webhook = match.webhook
         own = request_of(self._context, attributes)
-        request = await seen_as(self._context, own, asked.resource)
+        request = await seen_as(self._context, own, match.resource)
         try:
             if not self._is_wanted(webhook, request, attributes.user):
                 return None
@@ -75,20 +75,20 @@ class _Webhooks(Plugin):
                 object_at(webhook, "clientConfig"),
                 encode(webhooks.review(webhook, request)),
                 timeout_s=float(webhook.get("timeoutSeconds") or TIMEOUT_S),
-                tells_timeout=True,
+                sends_timeout=True,
             )
-            answer = webhooks.answered(webhook, request, body)
+            response = webhooks.answered(webhook, request, body)
         except (CallFailed, ConditionFailed) as failure:
             error = webhooks.failed(webhook, str(failure))
             if error is not None:
                 raise error from None
             return None
-        attributes.warnings += answer.warnings
-        if answer.refusal is not None:
-            raise answer.refusal
-        if answer.obj is None:
-            return answer
-        return replace(answer, obj=await changed_in(self._context, own, request, answer.obj))
+        attributes.warnings += response.warnings
+        if response.refusal is not None:
+            raise response.refusal
+        if response.obj is None:
+            return response
+        return replace(response, obj=await changed_in(self._context, own, request, response.obj))
 
     def _is_wanted(self, webhook: JsonObject, request: Request, user: User) -> bool:
         if not webhook.get("matchConditions"):
@@ -117,27 +117,29 @@ class MutatingWebhooks(_Webhooks):
 
     async def mutate(self, attributes: Attributes) -> None:
         """Apply the webhooks' patches. On reinvocation, call only those with policy IfNeeded."""
-        left, is_changed = dict(attributes.left_by_webhooks), False
-        for asked in list(self._asked(request_of(self._context, attributes))):
-            if attributes.is_asked_again and not _wishes(asked, left, attributes):
+        left, is_changed = dict(attributes.webhook_results), False
+        for match in list(self._matching(request_of(self._context, attributes))):
+            if attributes.is_reinvocation and not _needs_reinvocation(match, left, attributes):
                 continue
-            answer = await self._ask(asked, attributes)
-            if answer is not None and answer.obj is not None and attributes.obj is not None:
-                patched = _typed(answer.obj, attributes.resource, attributes.subresource)
+            response = await self._call(match, attributes)
+            if response is not None and response.obj is not None and attributes.obj is not None:
+                patched = _typed(response.obj, attributes.resource, attributes.subresource)
                 is_changed = is_changed or not same(patched, attributes.obj)
                 attributes.obj.clear()
                 attributes.obj.update(patched)
-            left[asked.name] = copied(attributes.obj)
+            left[match.name] = copied(attributes.obj)
         if is_changed:
-            attributes.left_by_webhooks = left
+            attributes.webhook_results = left
 
 
-def _wishes(asked: _Asked, left: Mapping[str, JsonObject | None], attributes: Attributes) -> bool:
+def _needs_reinvocation(
+    match: _Match, left: Mapping[str, JsonObject | None], attributes: Attributes
+) -> bool:
     """Whether a webhook must be reinvoked because the object changed after its first call."""
     return (
-        string_at(asked.webhook, "reinvocationPolicy") == "IfNeeded"
-        and asked.name in left
-        and not same(left[asked.name], attributes.obj)
+        string_at(match.webhook, "reinvocationPolicy") == "IfNeeded"
+        and match.name in left
+        and not same(left[match.name], attributes.obj)
     )
 
 
@@ -149,10 +151,10 @@ class ValidatingWebhooks(_Webhooks):
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise the error of the first webhook that rejects the request."""
-        asked = self._asked(request_of(self._context, attributes))
-        answers = await asyncio.gather(
-            *(self._ask(webhook, attributes) for webhook in asked), return_exceptions=True
+        match = self._matching(request_of(self._context, attributes))
+        responses = await asyncio.gather(
+            *(self._call(webhook, attributes) for webhook in match), return_exceptions=True
         )
-        for answer in answers:
-            if isinstance(answer, BaseException):
-                raise answer
+        for response in responses:
+            if isinstance(response, BaseException):
+                raise response

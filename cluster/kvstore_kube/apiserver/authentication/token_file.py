@@ -10,7 +10,7 @@ from io import StringIO
 from pathlib import Path
 
 from kvstore.base.saved_text import NotText, text_of
-from kvstore_kube.apiserver.authentication.users import AUTHENTICATED, User
+from kvstore_kube.apiserver.request.user import AUTHENTICATED, User
 
 _COLUMNS = range(3, 5)
 _TITLES = (["token", "user"], ["token", "username"], ["token", "user name"], ["token", "name"])

@@ -4,19 +4,19 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import unquote
 
-from kvstore_kube.apiserver.authentication.users import (
+from kvstore_kube.apiserver.request.info import RequestInfo
+from kvstore_kube.apiserver.request.user import (
     MASTERS,
     User,
     service_account_name,
     service_account_of,
 )
-from kvstore_kube.apiserver.endpoints.routes import RequestInfo
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.kube_api.errors import ApiError, forbidden, forbidden_path
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, quoted, string_at
 from kvstore_kube.kube_api.validation.checks import selects
 
-_FOLDERS = ("clusterroles", "clusterrolebindings", "roles", "rolebindings")
+_PARTITIONS = ("clusterroles", "clusterrolebindings", "roles", "rolebindings")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -179,7 +179,7 @@ class Rbac:
         return f"{self._root}roles/{namespace}/{name}"
 
     def _refresh(self) -> None:
-        seen = tuple(self._cache.changed(f"{self._root}{folder}/") for folder in _FOLDERS)
+        seen = tuple(self._cache.changed(f"{self._root}{partition}/") for partition in _PARTITIONS)
         if seen == self._seen:
             return
         self._grants = {}
@@ -332,8 +332,8 @@ def _covered(own: Sequence[Rule], wanted: Rule) -> bool:
 
 
 def _covers(rule: Rule, wanted: Rule) -> bool:
-    def has(given: tuple[str, ...], asked: tuple[str, ...]) -> bool:
-        return "*" in given or set(asked) <= set(given)
+    def has(given: tuple[str, ...], requested: tuple[str, ...]) -> bool:
+        return "*" in given or set(requested) <= set(given)
 
     if not has(rule.verbs, wanted.verbs):
         return False

@@ -7,10 +7,10 @@ import aiohttp
 from aiohttp import web
 
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.answers import answer_object
-from kvstore_kube.apiserver.endpoints.objects_api import Asked
-from kvstore_kube.apiserver.endpoints.options import list_options
+from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
+from kvstore_kube.apiserver.endpoints.responses import object_response
 from kvstore_kube.apiserver.registry.selecting import Selection, selection
+from kvstore_kube.apiserver.request.options import list_options
 from kvstore_kube.apiserver.storage.store import RpcError, Store, Tls, connect
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import method_not_allowed, not_found
@@ -33,37 +33,37 @@ class ComponentStatuses:
         self._endpoints = {f"etcd-{n}": one for n, one in enumerate(endpoints.split(","))}
         self._tls = tls
 
-    async def serve(self, asked: Asked) -> web.StreamResponse:
+    async def serve(self, request: ResourceRequest) -> web.StreamResponse:
         """Serve a get or list of component statuses.
 
         Raises:
             ApiError: 404, 405.
         """
-        verb, name = asked.info.verb, asked.info.name
-        if verb not in asked.resource.verbs:
+        verb, name = request.info.verb, request.info.name
+        if verb not in request.resource.verbs:
             raise method_not_allowed()
-        presenter = asked.presenter(asked.form)
+        presenter = request.presenter(request.form)
         if verb == "get":
             if name not in _PORTS and name not in self._endpoints:
-                raise not_found(asked.resource.kind.lower(), "", name)
+                raise not_found(request.resource.kind.lower(), "", name)
             shown = presenter.shown(await self._status(name))
         else:
-            wanted = list_options(asked.http.query, is_watch=False)
-            chosen = selection(asked.resource, wanted.label_selector, wanted.field_selector)
+            wanted = list_options(request.http.query, is_watch=False)
+            chosen = selection(request.resource, wanted.label_selector, wanted.field_selector)
             names = [one for one in (*_PORTS, *self._endpoints) if _selects(chosen, one)]
             shown = presenter.shown_list(await asyncio.gather(*map(self._status, names)))
-        return answer_object(asked.http, shown, form=asked.form)
+        return object_response(request.http, shown, form=request.form)
 
     async def _status(self, name: str) -> JsonObject:
         is_store = name in self._endpoints
-        asking = self._store(self._endpoints[name]) if is_store else self._component(name)
+        probe = self._store(self._endpoints[name]) if is_store else self._component(name)
         try:
             async with asyncio.timeout(_TIMEOUT_S):
-                message = await asking
+                message = await probe
         except TimeoutError:
             message = "context deadline exceeded"
-        is_well = message == OK
-        condition = {"type": "Healthy", "status": str(is_well), "message": message}
+        is_healthy = message == OK
+        condition = {"type": "Healthy", "status": str(is_healthy), "message": message}
         return {
             "kind": "ComponentStatus",
             "apiVersion": "v1",
@@ -86,8 +86,8 @@ class ComponentStatuses:
         port = _PORTS[name]
         url = f"https://127.0.0.1:{port}/healthz"
         try:
-            async with aiohttp.ClientSession() as http, http.get(url, ssl=False) as answer:
-                return OK if answer.ok else f"unhealthy http status code: {answer.status}"
+            async with aiohttp.ClientSession() as http, http.get(url, ssl=False) as response:
+                return OK if response.ok else f"unhealthy http status code: {response.status}"
         except aiohttp.ClientConnectorError as error:
             why = os.strerror(error.os_error.errno or 0).lower()
             return f'Get "{url}": dial tcp 127.0.0.1:{port}: connect: {why}'

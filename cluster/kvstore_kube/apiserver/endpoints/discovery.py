@@ -4,8 +4,8 @@ import base64
 import hashlib
 from collections.abc import Iterable
 
-from kvstore_kube.apiserver.endpoints.negotiation import media_types
-from kvstore_kube.apiserver.endpoints.wire_form import encode
+from kvstore_kube.apiserver.request.negotiation import media_types
+from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Kind, Resource, Subresource
@@ -129,8 +129,8 @@ def group(resources: Iterable[Resource], name: str) -> JsonObject | None:
 
 
 def _group(name: str, versions: list[str]) -> JsonObject:
-    told = [{"groupVersion": f"{name}/{version}", "version": version} for version in versions]
-    return {"name": name, "versions": told, "preferredVersion": told[0]}
+    entries = [{"groupVersion": f"{name}/{version}", "version": version} for version in versions]
+    return {"name": name, "versions": entries, "preferredVersion": entries[0]}
 
 
 def resource_list(
@@ -140,17 +140,17 @@ def resource_list(
     members = _by_group(resources).get(group_name, {}).get(version)
     if members is None:
         return None
-    told = []
+    entries = []
     for resource in members:
-        told.append(_resource(resource))
-        told += [_subresource(resource, sub) for sub in resource.subresources]
+        entries.append(_resource(resource))
+        entries += [_subresource(resource, sub) for sub in resource.subresources]
     if not group_name:  # the core group omits apiVersion, for the oldest clients
-        return {"kind": "APIResourceList", "groupVersion": version, "resources": told}
+        return {"kind": "APIResourceList", "groupVersion": version, "resources": entries}
     return {
         "kind": "APIResourceList",
         "apiVersion": "v1",
         "groupVersion": f"{group_name}/{version}",
-        "resources": told,
+        "resources": entries,
     }
 
 

@@ -7,18 +7,18 @@ from http import HTTPStatus
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.authentication.tokens import KEY_SET_PATH
 from kvstore_kube.apiserver.config import MAJOR, MINOR, VERSION
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.endpoints import discovery
-from kvstore_kube.apiserver.endpoints.answers import (
-    answer,
-    answer_object,
-    answer_text,
-    not_found_text,
+from kvstore_kube.apiserver.endpoints.responses import (
+    json_response,
+    not_found_response,
+    object_response,
+    text_response,
 )
-from kvstore_kube.apiserver.endpoints.routes import RequestInfo
-from kvstore_kube.apiserver.endpoints.wire_form import encode
+from kvstore_kube.apiserver.request.info import RequestInfo
+from kvstore_kube.apiserver.serviceaccount.tokens import KEY_SET_PATH
+from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.kube_api import openapi, openapi_protobuf
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.errors import method_not_allowed
@@ -62,9 +62,9 @@ class Documents:
         if head == "openapi":
             return await self._openapi(request, segments[1:])
         if head == "version" and len(segments) == 1:
-            return answer_object(request, version())
+            return object_response(request, version())
         if not segments:
-            return answer_object(request, {"paths": self._paths()})
+            return object_response(request, {"paths": self._paths()})
         return self._discovery(request, segments)
 
     def _discovery(
@@ -84,7 +84,7 @@ class Documents:
                 found = discovery.resource_list(resources, group, name)
             case _:
                 found = None
-        return None if found is None else answer_object(request, found)
+        return None if found is None else object_response(request, found)
 
     async def _openapi(
         self, request: web.BaseRequest, segments: tuple[str, ...]
@@ -93,7 +93,7 @@ class Documents:
             case ("v2",):
                 return await self._openapi_v2(request)
             case ("v3",):
-                return answer(request, await self._document(("index",)))
+                return json_response(request, await self._document(("index",)))
             case ("v3", *rest):
                 return await self._openapi_v3(request, "/".join(rest))
             case _:
@@ -128,7 +128,7 @@ class Documents:
                 if head == "api"
                 else discovery.groups(resources)
             )
-            response = answer_object(request, value)
+            response = object_response(request, value)
             response.headers["Vary"] = "Accept"
             return response
         key = (head, wanted)
@@ -180,8 +180,8 @@ class Documents:
             if current is None:
                 current = _hash(tuple(self._context.resources), group, name)
                 self._hashes[group, name] = current
-            asked = request.query.get("hash")
-            if asked not in (None, current):
+            requested = request.query.get("hash")
+            if requested not in (None, current):
                 where = f"/openapi/v3/{path}?hash={current}"
                 return web.Response(
                     status=HTTPStatus.MOVED_PERMANENTLY, headers={"Location": where}
@@ -201,21 +201,23 @@ class Documents:
         checks = {"ping": True, "etcd": self._context.cache.is_ready.is_set()}
         if names:
             if len(names) > 1 or names[0] not in checks:
-                return not_found_text()
+                return not_found_response()
             checks = {names[0]: checks[names[0]]}
         excluded = request.query.getall("exclude", [])
-        failed = [name for name, is_well in checks.items() if not is_well and name not in excluded]
+        failed = [
+            name for name, is_healthy in checks.items() if not is_healthy and name not in excluded
+        ]
         if not failed and "verbose" not in request.query:
-            return answer_text("ok")
+            return text_response("ok")
         lines = [
             f"[+]{name} excluded: ok" if name in excluded
-            else f"[+]{name} ok" if is_well
+            else f"[+]{name} ok" if is_healthy
             else f"[-]{name} failed: reason withheld"
-            for name, is_well in checks.items()
+            for name, is_healthy in checks.items()
         ]  # fmt: skip
         lines.append(f"{kind} check {'failed' if failed else 'passed'}\n")
         code = HTTPStatus.INTERNAL_SERVER_ERROR if failed else HTTPStatus.OK
-        return answer_text("\n".join(lines), code=code)
+        return text_response("\n".join(lines), code=code)
 
 
 def _hash(resources: Sequence[Resource], group: str, name: str) -> str:

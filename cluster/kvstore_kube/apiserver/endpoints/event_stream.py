@@ -5,8 +5,8 @@ from collections.abc import Mapping
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.endpoints.answers import add_warnings
-from kvstore_kube.apiserver.endpoints.negotiation import JSON
+from kvstore_kube.apiserver.endpoints.responses import add_warnings
+from kvstore_kube.apiserver.request.negotiation import JSON
 
 BUFFERED_BYTES_MAX = 64 * 1024
 """With this many unsent bytes, direct writes stop and back-pressure applies."""

@@ -5,15 +5,9 @@ from http import HTTPStatus
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.admission.plugin import Operation
-from kvstore_kube.apiserver.endpoints.answers import answer_object
-from kvstore_kube.apiserver.endpoints.negotiation import APPLY_YAML
-from kvstore_kube.apiserver.endpoints.objects_api import Asked, Handler, patched, read_patch
-from kvstore_kube.apiserver.endpoints.routes import is_true
-from kvstore_kube.apiserver.endpoints.wire_form import object_of
-from kvstore_kube.apiserver.proxy.node_logs import logs
-from kvstore_kube.apiserver.proxy.node_streams import attach, port_forward, run_command
-from kvstore_kube.apiserver.proxy.proxying import proxy
+from kvstore_kube.apiserver.admission_interface import Operation
+from kvstore_kube.apiserver.endpoints.resources import Handler, ResourceRequest, patched, read_patch
+from kvstore_kube.apiserver.endpoints.responses import object_response
 from kvstore_kube.apiserver.registry import (
     binding,
     eviction,
@@ -23,8 +17,10 @@ from kvstore_kube.apiserver.registry import (
     tokens,
     writing,
 )
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.reading import get
+from kvstore_kube.apiserver.request.negotiation import APPLY_YAML
+from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api.errors import bad_request, method_not_allowed, resource_not_found
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 from kvstore_kube.kube_api.resource import Kind
@@ -34,43 +30,44 @@ EVICTION = Kind("policy", "v1", "Eviction")
 SCALE = Kind("autoscaling", "v1", "Scale")
 TOKEN_REQUEST = Kind("authentication.k8s.io", "v1", "TokenRequest")
 
-_STREAMS = ("stdin", "stdout", "stderr", "tty")
+
+Handlers = Mapping[tuple[str, str], Handler]
 
 
-async def serve(asked: Asked) -> web.StreamResponse:
+async def serve(request: ResourceRequest, handlers: Handlers) -> web.StreamResponse:
     """Dispatch a subresource request to one of `handlers`, keyed by subresource and verb.
 
     Raises:
         ApiError: the request failed.
     """
-    sub = asked.resource.subresource(asked.info.subresource)
+    sub = request.resource.subresource(request.info.subresource)
     if sub is None:
         raise resource_not_found()
-    handler = _HANDLERS.get((sub.name, asked.info.verb))
-    if handler is None or asked.info.verb not in (*sub.verbs, "options"):
+    handler = handlers.get((sub.name, request.info.verb))
+    if handler is None or request.info.verb not in (*sub.verbs, "options"):
         raise method_not_allowed()
-    return await handler(asked)
+    return await handler(request)
 
 
-async def _get_object(asked: Asked) -> web.StreamResponse:
-    call = asked.call()
+async def _get_object(request: ResourceRequest) -> web.StreamResponse:
+    call = request.call()
     entry = await get(call, None)
-    return await asked.answer(call, object_of(entry.value, entry.revision))
+    return await request.respond(call, object_of(entry.value, entry.revision))
 
 
-async def _update_status(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    obj = await asked.replacement(call)
+async def _update_status(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    obj = await request.replacement(call)
 
     async def make(_: JsonObject) -> JsonObject:
         return obj
 
-    return await asked.answer(call, (await writing.update(call, make, is_status=True)).obj)
+    return await request.respond(call, (await writing.update(call, make, is_status=True)).obj)
 
 
-async def _patch_status(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    return await asked.answer(call, (await patched(asked, call, is_status=True)).obj)
+async def _patch_status(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    return await request.respond(call, (await patched(request, call, is_status=True)).obj)
 
 
 # --- subresources that update part of the spec: ephemeralcontainers, resize, finalize ---
@@ -114,64 +111,64 @@ _PARTS: Mapping[str, Callable[[JsonObject, JsonObject], JsonObject]] = {
 """Functions that take the stored and the sent spec, and return the fields to replace."""
 
 
-async def _update_part(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    obj = await asked.replacement(call)
+async def _update_part(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    obj = await request.replacement(call)
 
     async def make(live: JsonObject) -> JsonObject:
-        return _with_part(live, obj, asked.info.subresource)
+        return _with_part(live, obj, request.info.subresource)
 
-    return await asked.answer(call, (await writing.update(call, make)).obj)
+    return await request.respond(call, (await writing.update(call, make)).obj)
 
 
-async def _patch_part(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    patch = await read_patch(asked, call)
-    apply = patching.function(call, patch, patching.Target.of(call.resource))
+async def _patch_part(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    patch = await read_patch(request, call)
+    apply = patching.patcher(call, patch, patching.Target.of(call.resource))
 
     async def make(live: JsonObject) -> JsonObject:
-        return _with_part(live, apply(live), asked.info.subresource)
+        return _with_part(live, apply(live), request.info.subresource)
 
-    return await asked.answer(call, (await writing.update(call, make)).obj)
+    return await request.respond(call, (await writing.update(call, make)).obj)
 
 
 # --- scale ---
 
 
-async def _get_scale(asked: Asked) -> web.StreamResponse:
-    entry = await get(asked.call(), None)
+async def _get_scale(request: ResourceRequest) -> web.StreamResponse:
+    entry = await get(request.call(), None)
     obj = object_of(entry.value, entry.revision)
-    return answer_object(asked.http, scaling.scale_of(asked.resource, obj))
+    return object_response(request.http, scaling.scale_of(request.resource, obj))
 
 
-async def _update_scale(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    scale = await asked.replacement(call, kind=SCALE)
+async def _update_scale(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    scale = await request.replacement(call, kind=SCALE)
 
     async def make(live: JsonObject) -> JsonObject:
         return scaling.scaled(call, live, scale)
 
     written = await writing.update(call, make)
-    return answer_object(asked.http, scaling.scale_of(asked.resource, written.obj))
+    return object_response(request.http, scaling.scale_of(request.resource, written.obj))
 
 
-async def _patch_scale(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    patch = await read_patch(asked, call, kind=SCALE.kind)
+async def _patch_scale(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    patch = await read_patch(request, call, kind=SCALE.kind)
     if patch.media_type == APPLY_YAML:
         written = await _applied_scale(call, patch)
     else:
-        apply = patching.function(call, patch, patching.Target.built_in(SCALE))
+        apply = patching.patcher(call, patch, patching.Target.built_in(SCALE))
 
         async def make(live: JsonObject) -> JsonObject:
-            return scaling.scaled(call, live, apply(scaling.scale_of(asked.resource, live)))
+            return scaling.scaled(call, live, apply(scaling.scale_of(request.resource, live)))
 
         written = await writing.update(call, make)
-    return answer_object(asked.http, scaling.scale_of(asked.resource, written.obj))
+    return object_response(request.http, scaling.scale_of(request.resource, written.obj))
 
 
-async def _applied_scale(call: Call, patch: patching.Patch) -> writing.Written:
-    apply = patching.application(call, patch, patching.Target.built_in(SCALE))
+async def _applied_scale(call: RegistryCall, patch: patching.Patch) -> writing.Written:
+    apply = patching.applier(call, patch, patching.Target.built_in(SCALE))
 
     async def make(live: JsonObject) -> JsonObject:
         return scaling.applied(call, live, apply)
@@ -182,7 +179,7 @@ async def _applied_scale(call: Call, patch: patching.Patch) -> writing.Written:
 # --- actions ---
 
 
-async def _admitted(call: Call, wanted: JsonObject) -> JsonObject:
+async def _admitted(call: RegistryCall, wanted: JsonObject) -> JsonObject:
     """Run admission on a Binding, Eviction or TokenRequest, and return the mutated object.
 
     Raises:
@@ -193,20 +190,10 @@ async def _admitted(call: Call, wanted: JsonObject) -> JsonObject:
     return attributes.obj or wanted
 
 
-def _connected(connect: Handler) -> Handler:
-    """Return a handler that runs admission before it connects."""
-
-    async def handle(asked: Asked) -> web.StreamResponse:
-        await admit_connection(asked)
-        return await connect(asked)
-
-    return handle
-
-
-async def bind(asked: Asked) -> web.StreamResponse:
+async def bind(request: ResourceRequest) -> web.StreamResponse:
     """Assign a pod to a node: `pods/NAME/binding`, or `bindings` with the name in the body."""
-    call = asked.write_call()
-    wanted = await asked.object(call, kind=BINDING)
+    call = request.write_call()
+    wanted = await request.object(call, kind=BINDING)
     name = string_at(wanted, "metadata", "name")
     if call.name and name not in ("", call.name):
         raise bad_request("name in URL does not match name in Binding object")
@@ -214,36 +201,28 @@ async def bind(asked: Asked) -> web.StreamResponse:
     await binding.bind(call, call.name, await _admitted(call, wanted))
     status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
     created = int(HTTPStatus.CREATED)
-    return answer_object(asked.http, status | {"code": created}, code=created)
+    return object_response(request.http, status | {"code": created}, code=created)
 
 
-async def _evict(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    wanted = await asked.object(call, kind=EVICTION)
+async def _evict(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    wanted = await request.object(call, kind=EVICTION)
     if string_at(wanted, "metadata", "name") != call.name:
         raise bad_request("name in URL does not match name in Eviction object")
     await eviction.evict(call, await _admitted(call, wanted))
     status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
     created = int(HTTPStatus.CREATED)
-    return answer_object(asked.http, status | {"code": created}, code=created)
+    return object_response(request.http, status | {"code": created}, code=created)
 
 
-async def _create_token(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    wanted = await asked.object(call, kind=TOKEN_REQUEST)
-    made = await tokens.create(call, await _admitted(call, wanted))
-    return answer_object(asked.http, made, code=HTTPStatus.CREATED, warnings=call.warnings)
+async def _create_token(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    wanted = await request.object(call, kind=TOKEN_REQUEST)
+    result = await tokens.create(call, await _admitted(call, wanted))
+    return object_response(request.http, result, code=HTTPStatus.CREATED, warnings=call.warnings)
 
 
-_HANDLERS: Mapping[tuple[str, str], Handler] = {
-    ("log", "get"): logs,
-    **{("exec", verb): _connected(run_command) for verb in ("create", "get")},
-    **{("attach", verb): _connected(attach) for verb in ("create", "get")},
-    **{("portforward", verb): _connected(port_forward) for verb in ("create", "get")},
-    **{
-        ("proxy", verb): _connected(proxy)
-        for verb in ("create", "delete", "get", "options", "patch", "update")
-    },
+HANDLERS: Handlers = {
     ("status", "get"): _get_object,
     ("status", "update"): _update_status,
     ("status", "patch"): _patch_status,
@@ -264,37 +243,3 @@ _HANDLERS: Mapping[tuple[str, str], Handler] = {
     ("eviction", "create"): _evict,
     ("token", "create"): _create_token,
 }
-
-
-async def admit_connection(asked: Asked) -> None:
-    """Run CONNECT admission for an exec, attach, port-forward or proxy request.
-
-    Webhooks and policies see the request's options as an object, such as PodExecOptions.
-
-    Raises:
-        ApiError: admission rejected the request.
-    """
-    part = asked.resource.subresource(asked.info.subresource)
-    assert part is not None, "it is served"
-    head = {"kind": part.kind.kind, "apiVersion": part.kind.api_version}
-    call = asked.call()
-    await asked.context.admit(call.attributes(Operation.CONNECT, head | _connection_options(asked)))
-
-
-def _connection_options(asked: Asked) -> JsonObject:
-    query = asked.http.query
-    match asked.info.subresource:
-        case "proxy":
-            path = "/".join(("", *asked.info.rest))
-            is_folder = asked.http.path.endswith("/") and not path.endswith("/")
-            return {"path": f"{path}/" if is_folder else path}
-        case "portforward":
-            ports = ",".join(query.getall("ports", [])).split(",")
-            return {"ports": [int(port) for port in ports if port.isascii() and port.isdecimal()]}
-        case _:
-            options: JsonObject = {name: True for name in _STREAMS if is_true(query.get(name, ""))}
-            if container := query.get("container", ""):
-                options["container"] = container
-            if command := query.getall("command", []):
-                options["command"] = command
-            return options

@@ -63,23 +63,23 @@ async def _send(
     socket = web.WebSocketResponse(protocols=protocols, heartbeat=HEARTBEAT_S, compress=False)
     await socket.prepare(request)
 
-    async def speak() -> None:
+    async def send() -> None:
         async for message in messages:
             if isinstance(message, str):
                 await socket.send_str(message)
             else:
                 await socket.send_bytes(message)
 
-    async def hear() -> None:
+    async def receive() -> None:
         while (await socket.receive()).type in (WSMsgType.TEXT, WSMsgType.BINARY):
             pass
 
-    speaking, hearing = asyncio.ensure_future(speak()), asyncio.ensure_future(hear())
+    sending, receiving = asyncio.ensure_future(send()), asyncio.ensure_future(receive())
     try:
-        await asyncio.wait([speaking, hearing], return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait([sending, receiving], return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for task in (speaking, hearing):
+        for task in (sending, receiving):
             task.cancel()
-        await asyncio.gather(speaking, hearing, return_exceptions=True)
+        await asyncio.gather(sending, receiving, return_exceptions=True)
     await socket.close()
     return socket

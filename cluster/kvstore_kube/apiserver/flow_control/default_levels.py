@@ -15,7 +15,7 @@ _AUTOUPDATE = {"apf.kubernetes.io/autoupdate-spec": "true"}
 _USER, _NAMESPACE = "ByUser", "ByNamespace"
 _EVERYTHING = ("* | * | * | cluster", "* | *")
 _LEASES = "get create update | coordination.k8s.io | leases"
-_EVERYBODY = ("Group system:unauthenticated", "Group system:authenticated")
+_ALL_USERS = ("Group system:unauthenticated", "Group system:authenticated")
 _MANAGER, _SCHEDULER = "User system:kube-controller-manager", "User system:kube-scheduler"
 _ACCOUNTS = "ServiceAccount kube-system *"
 
@@ -38,7 +38,7 @@ class _Schema:
 
 _SCHEMAS = (
     _Schema("exempt", "exempt", 1, "", ("Group system:masters",), _EVERYTHING),
-    _Schema("probes", "exempt", 2, "", _EVERYBODY, ("get | /healthz /readyz /livez",)),
+    _Schema("probes", "exempt", 2, "", _ALL_USERS, ("get | /healthz /readyz /livez",)),
     _Schema(
         "system-leader-election",
         "leader-election",
@@ -89,8 +89,8 @@ _SCHEMAS = (
         ("Group system:serviceaccounts",),
         _EVERYTHING,
     ),
-    _Schema("global-default", "global-default", 9900, _USER, _EVERYBODY, _EVERYTHING),
-    _Schema("catch-all", "catch-all", 10000, _USER, _EVERYBODY, _EVERYTHING),
+    _Schema("global-default", "global-default", 9900, _USER, _ALL_USERS, _EVERYTHING),
+    _Schema("catch-all", "catch-all", 10000, _USER, _ALL_USERS, _EVERYTHING),
 )
 _QUEUES = {  # shares, lendable percent, queues, hand size
     "global-default": (20, 50, 128, 6),
@@ -134,9 +134,11 @@ def _spec(schema: _Schema) -> JsonObject:
     rules: JsonObject = {"subjects": [_subject(text) for text in schema.subjects]}
     for text in schema.rules:
         parts = [part.split() for part in text.split("|")]
-        of_resources = len(parts) > 2  # noqa: PLR2004 - verbs, groups, resources
-        name = "resourceRules" if of_resources else "nonResourceRules"
-        rules.setdefault(name, []).append(_resources(*parts) if of_resources else _paths(*parts))
+        is_resource_rule = len(parts) > 2  # noqa: PLR2004 - verbs, groups, resources
+        name = "resourceRules" if is_resource_rule else "nonResourceRules"
+        rules.setdefault(name, []).append(
+            _resources(*parts) if is_resource_rule else _paths(*parts)
+        )
     spec: JsonObject = {
         "priorityLevelConfiguration": {"name": schema.level},
         "matchingPrecedence": schema.precedence,

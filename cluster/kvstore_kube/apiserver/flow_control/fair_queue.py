@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Hashable
 from contextlib import asynccontextmanager
 
 
-class Refused(Exception):
+class Rejected(Exception):
     """The request timed out waiting for a seat, or its flow's queue is full."""
 
 
@@ -17,64 +17,66 @@ class FairQueue:
     each waiting flow.
     """
 
-    def __init__(self, places: int, *, waiting_max: int) -> None:
+    def __init__(self, seats: int, *, waiting_max: int) -> None:
         """At most `waiting_max` requests of one flow may wait."""
-        self.places = places
+        self.seats = seats
         self.waiting_max = waiting_max
         self._taken = 0
         self._flows: OrderedDict[Hashable, deque[asyncio.Future[None]]] = OrderedDict()
         """The queued requests of each flow, in the order in which the flows will be served."""
 
     @asynccontextmanager
-    async def place(self, flow: Hashable, *, timeout_s: float) -> AsyncIterator[None]:
+    async def seat(self, flow: Hashable, *, timeout_s: float) -> AsyncIterator[None]:
         """Hold a seat during the block.
 
         Raises:
             Rejected: no seat became free in time, or the flow's queue is full.
         """
-        if self._taken < self.places and not self._flows:
+        if self._taken < self.seats and not self._flows:
             self._taken += 1
         else:
-            await self._turn(flow, timeout_s)
+            await self._wait_for_seat(flow, timeout_s)
         try:
             yield
         finally:
             self._taken -= 1
-            self._go_on()
+            self._dispatch()
 
-    async def _turn(self, flow: Hashable, timeout_s: float) -> None:
+    async def _wait_for_seat(self, flow: Hashable, timeout_s: float) -> None:
         waiting = self._flows.get(flow)
         if len(waiting or ()) >= self.waiting_max:
-            raise Refused
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._flows.setdefault(flow, deque()).append(turn)
+            raise Rejected
+        granted: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._flows.setdefault(flow, deque()).append(granted)
         try:
             async with asyncio.timeout(timeout_s):
-                await turn
+                await granted
         except BaseException as problem:
-            if turn.done() and not turn.cancelled():  # it was granted a seat just as it timed out
+            if (
+                granted.done() and not granted.cancelled()
+            ):  # it was granted a seat just as it timed out
                 self._taken -= 1
-                self._go_on()
+                self._dispatch()
             else:
-                self._forget(flow, turn)
+                self._forget(flow, granted)
             if isinstance(problem, TimeoutError):
-                raise Refused from None
+                raise Rejected from None
             raise
 
-    def _go_on(self) -> None:
+    def _dispatch(self) -> None:
         """Grant free seats to queued requests, in round-robin order."""
-        while self._flows and self._taken < self.places:
+        while self._flows and self._taken < self.seats:
             flow, waiting = self._flows.popitem(last=False)
-            turn = waiting.popleft()
+            granted = waiting.popleft()
             if waiting:
                 self._flows[flow] = waiting  # the flow moves to the back
-            if not turn.cancelled():  # its task may not have run since it was cancelled
+            if not granted.cancelled():  # its task may not have run since it was cancelled
                 self._taken += 1
-                turn.set_result(None)
+                granted.set_result(None)
 
-    def _forget(self, flow: Hashable, turn: "asyncio.Future[None]") -> None:
+    def _forget(self, flow: Hashable, granted: "asyncio.Future[None]") -> None:
         waiting = self._flows.get(flow)
-        if waiting is not None and turn in waiting:
-            waiting.remove(turn)
+        if waiting is not None and granted in waiting:
+            waiting.remove(granted)
             if not waiting:
                 del self._flows[flow]

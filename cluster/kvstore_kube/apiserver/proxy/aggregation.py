@@ -19,22 +19,22 @@ from yarl import URL
 
 from kvstore.base.certificate_files import identify_by_files
 from kvstore.base.trust import client_context
-from kvstore_kube.apiserver.authentication.users import AUTHENTICATED, ITSELF, MASTERS, User
 from kvstore_kube.apiserver.bootstrap import MANAGER, write
 from kvstore_kube.apiserver.config import AggregatorFiles, Config
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.routes import RequestInfo
 from kvstore_kube.apiserver.proxy.forwarding import (
-    OF_ONE_HOP,
-    SECRET,
+    CREDENTIALS,
+    HOP_BY_HOP,
     forwarded,
     upgraded,
     without,
 )
 from kvstore_kube.apiserver.proxy.upgrades import Destination, wants_upgrade
 from kvstore_kube.apiserver.registry import rules, writing
-from kvstore_kube.apiserver.registry.call import Call
-from kvstore_kube.apiserver.service_backends import NoBackend, OneAddress, backend
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.request.info import RequestInfo
+from kvstore_kube.apiserver.request.user import AUTHENTICATED, LOOPBACK_USER, MASTERS, User
+from kvstore_kube.apiserver.service_resolver import NoBackend, OneAddress, backend
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError, service_unavailable
@@ -43,8 +43,8 @@ from kvstore_kube.kube_api.resource import Kind, Resource, Subresource
 
 API_SERVICES = BY_PLURAL["apiregistration.k8s.io", "v1", "apiservices"]
 USER_HEADER, GROUP_HEADER, EXTRA_PREFIX = "X-Remote-User", "X-Remote-Group", "X-Remote-Extra-"
-AUTHORITIES = "extension-apiserver-authentication"
-_ABOUT_USERS = ("x-remote-", "impersonate-")
+AUTHENTICATION_CONFIG_MAP = "extension-apiserver-authentication"
+_IDENTITY_PREFIXES = ("x-remote-", "impersonate-")
 _AGGREGATOR = User("system:kube-aggregator", (MASTERS, AUTHENTICATED))
 """The identity used for discovery probes, which every API server authorizes."""
 UNAVAILABLE_PAUSE_S = 1.0
@@ -88,7 +88,7 @@ class Aggregation:
                 case _:
                     return None
         entry = self._context.find(API_SERVICES, "", f"{version}.{group}")
-        return entry if entry is not None and _leads_away(entry) else None
+        return entry if entry is not None and _is_remote(entry) else None
 
     async def serve(
         self, request: web.BaseRequest, user: User, service: Entry
@@ -145,40 +145,40 @@ class Aggregation:
             watcher = cache.watch(self._context.prefix(API_SERVICES), after=None)
             assert watcher is not None
             while not watcher.has_ended:
-                is_well = await self.refresh()
-                await watcher.take(AVAILABLE_PAUSE_S if is_well else UNAVAILABLE_PAUSE_S)
+                is_healthy = await self.refresh()
+                await watcher.take(AVAILABLE_PAUSE_S if is_healthy else UNAVAILABLE_PAUSE_S)
 
     async def refresh(self) -> bool:
         """Probe every server once and update its condition; return whether all are available."""
         entries = [
             entry
             for entry in self._context.cache.range(self._context.prefix(API_SERVICES))
-            if _leads_away(entry)
+            if _is_remote(entry)
         ]
         if not entries:
             self._context.resources.set_remote({})
             return True
         known = self._context.resources.remote
         served: dict[tuple[str, str], tuple[Resource, ...]] = {}
-        is_well = True
+        is_healthy = True
         for entry, found in zip(
-            entries, await asyncio.gather(*map(self._ask, entries)), strict=True
+            entries, await asyncio.gather(*map(self._probe, entries)), strict=True
         ):
             spec = object_at(entry.decoded(), "spec")
             place = string_at(spec, "group"), string_at(spec, "version")
             if isinstance(found, NoBackend):
-                is_well = False
+                is_healthy = False
                 condition = ("False", found.reason, found.condition)
                 if place in known:
                     served[place] = known[place]  # keep it in discovery; requests get 503 meanwhile
             else:
                 condition = ("True", "Passed", "all checks passed")
                 served[place] = found
-            await self._note(entry, *condition)
+            await self._set_available(entry, *condition)
         self._context.resources.set_remote(served)
-        return is_well
+        return is_healthy
 
-    async def _ask(self, entry: Entry) -> "tuple[Resource, ...] | NoBackend":
+    async def _probe(self, entry: Entry) -> "tuple[Resource, ...] | NoBackend":
         """Return the resources of a server's group version, or the reason why it is unavailable."""
         spec = object_at(entry.decoded(), "spec")
         group, version = string_at(spec, "group"), string_at(spec, "version")
@@ -187,28 +187,28 @@ class Aggregation:
         except NoBackend as error:
             return error
         except (OSError, ValueError) as error:
-            return _silent(str(error))
+            return _discovery_failure(str(error))
         url = server.url(f"/apis/{group}/{version}")
         timeout = aiohttp.ClientTimeout(total=_DISCOVERY_TIMEOUT_S)
-        headers = [("Accept", "application/json"), *_names_of(_AGGREGATOR)]
+        headers = [("Accept", "application/json"), *_identity_headers(_AGGREGATOR)]
         try:
             async with (
                 aiohttp.ClientSession(connector=server.connector(), timeout=timeout) as http,
-                http.get(url, headers=headers, allow_redirects=False) as answer,
+                http.get(url, headers=headers, allow_redirects=False) as response,
             ):
-                if answer.status >= HTTPStatus.MULTIPLE_CHOICES:
-                    return _silent(f"bad status from {url}: {answer.status}")
-                return tuple(_resources(group, version, json.loads(await answer.read())))
+                if response.status >= HTTPStatus.MULTIPLE_CHOICES:
+                    return _discovery_failure(f"bad status from {url}: {response.status}")
+                return tuple(_resources(group, version, json.loads(await response.read())))
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            return _silent(f"failing or missing response from {url}: {error!r}")
+            return _discovery_failure(f"failing or missing response from {url}: {error!r}")
 
-    async def _note(self, entry: Entry, status: str, reason: str, message: str) -> None:
+    async def _set_available(self, entry: Entry, status: str, reason: str, message: str) -> None:
         """Set the APIService's `Available` condition, if it has changed."""
         wanted = {"type": "Available", "status": status, "reason": reason, "message": message}
-        call = Call(
+        call = RegistryCall(
             context=self._context,
             resource=API_SERVICES,
-            user=ITSELF,
+            user=LOOPBACK_USER,
             name=string_at(entry.decoded(), "metadata", "name"),
             subresource="status",
             manager=MANAGER,
@@ -232,15 +232,15 @@ class Aggregation:
                 raise
 
 
-def _silent(why: str) -> NoBackend:
+def _discovery_failure(why: str) -> NoBackend:
     return NoBackend(why, reason="FailedDiscoveryCheck", condition=why)
 
 
-def _leads_away(service: Entry) -> bool:
+def _is_remote(service: Entry) -> bool:
     return bool(object_at(service.decoded(), "spec", "service"))
 
 
-async def publish_authorities(context: ServerContext, config: Config) -> None:
+async def publish_client_cas(context: ServerContext, config: Config) -> None:
     """Write the ConfigMap from which aggregated API servers read the client CAs to trust."""
     data = {}
     if config.tls is not None and config.tls.client_ca is not None:
@@ -255,7 +255,7 @@ async def publish_authorities(context: ServerContext, config: Config) -> None:
         data["requestheader-client-ca-file"] = config.aggregator.client_ca.read_text()
         data |= {f"requestheader-{name}": json.dumps(texts) for name, texts in lists.items()}
     if data:
-        metadata = {"name": AUTHORITIES, "namespace": "kube-system"}
+        metadata = {"name": AUTHENTICATION_CONFIG_MAP, "namespace": "kube-system"}
         head = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
         await write(context, [head | {"data": data}])
 
@@ -264,13 +264,13 @@ def _headers_for(request: web.BaseRequest, user: User) -> list[tuple[str, str]]:
     """Return the headers to forward, with credentials and identity headers replaced by ours."""
     kept = [
         (name, value)
-        for name, value in without(request.headers.items(), SECRET | OF_ONE_HOP)
-        if not name.lower().startswith(_ABOUT_USERS)
+        for name, value in without(request.headers.items(), CREDENTIALS | HOP_BY_HOP)
+        if not name.lower().startswith(_IDENTITY_PREFIXES)
     ]
-    return [*kept, *_names_of(user)]
+    return [*kept, *_identity_headers(user)]
 
 
-def _names_of(user: User) -> Iterator[tuple[str, str]]:
+def _identity_headers(user: User) -> Iterator[tuple[str, str]]:
     yield USER_HEADER, user.name
     for group in user.groups:
         yield GROUP_HEADER, group

@@ -6,18 +6,23 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from kvstore_kube.apiserver.proxy.upgrades import Destination, NotReached, NotUpgraded, passed_on
+from kvstore_kube.apiserver.proxy.upgrades import (
+    BackendUnreachable,
+    Destination,
+    NotUpgraded,
+    relay_upgrade,
+)
 from kvstore_kube.kube_api.errors import ApiError, service_unavailable
 
 CHUNK_BYTES = 64 * 1024
 _DIAL_TIMEOUT_S = 10.0
-OF_ONE_HOP = frozenset(
+HOP_BY_HOP = frozenset(
     {
         *("connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "te"),
         *("trailer", "transfer-encoding", "upgrade", "host"),
     }
 )
-SECRET = frozenset({"authorization", "cookie"})
+CREDENTIALS = frozenset({"authorization", "cookie"})
 """Never forward the caller's credentials."""
 _ADDED_BY_AIOHTTP = ("accept", "accept-encoding", "content-type", "user-agent")
 """Headers that aiohttp must not add when the client did not send them."""
@@ -33,7 +38,7 @@ def without(headers: Iterable[tuple[str, str]], names: frozenset[str]) -> Header
 
 
 async def _as_it_is(found: aiohttp.ClientResponse) -> tuple[Headers, bytes]:
-    return without(found.headers.items(), OF_ONE_HOP), b""
+    return without(found.headers.items(), HOP_BY_HOP), b""
 
 
 async def forwarded(
@@ -49,7 +54,7 @@ async def forwarded(
         ApiError: 503, the server is unreachable.
     """
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=_DIAL_TIMEOUT_S)
-    answer: web.StreamResponse | None = None
+    response: web.StreamResponse | None = None
     try:
         async with (
             aiohttp.ClientSession(
@@ -66,19 +71,19 @@ async def forwarded(
                 allow_redirects=False,
             ) as found,
         ):
-            answer = web.StreamResponse(status=found.status, reason=found.reason)
+            response = web.StreamResponse(status=found.status, reason=found.reason)
             kept, start = await begin(found)
             for name, value in kept:
-                answer.headers.add(name, value)
-            await answer.prepare(request)
-            await answer.write(start)
+                response.headers.add(name, value)
+            await response.prepare(request)
+            await response.write(start)
             async for chunk in found.content.iter_chunked(CHUNK_BYTES):
-                await answer.write(chunk)
+                await response.write(chunk)
     except aiohttp.ClientError as error:
-        if answer is None:
+        if response is None:
             raise _unreachable(error) from error
-    assert answer is not None, "prepared or raised"
-    return answer
+    assert response is not None, "prepared or raised"
+    return response
 
 
 async def upgraded(
@@ -86,10 +91,10 @@ async def upgraded(
 ) -> web.StreamResponse:
     """Forward an upgrade request, and relay the upgraded connection."""
     try:
-        return await passed_on(request, to, headers)
+        return await relay_upgrade(request, to, headers)
     except NotUpgraded as refusal:
         return web.Response(status=refusal.code, text=refusal.text)
-    except NotReached as error:
+    except BackendUnreachable as error:
         raise _unreachable(error) from error
 
 

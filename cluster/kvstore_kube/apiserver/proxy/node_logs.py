@@ -7,10 +7,10 @@ from http import HTTPStatus
 import aiohttp
 from aiohttp import web
 
-from kvstore_kube.apiserver.endpoints.objects_api import Asked
+from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
 from kvstore_kube.apiserver.endpoints.web_sockets import is_web_socket, send_log
-from kvstore_kube.apiserver.endpoints.wire_form import object_of
 from kvstore_kube.apiserver.registry.reading import get
+from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError, bad_request, internal
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
@@ -30,16 +30,16 @@ _ADDRESS_ORDER = ("Hostname", "InternalDNS", "InternalIP", "ExternalDNS", "Exter
 _DIAL_TIMEOUT_S = 10.0
 
 
-async def logs(asked: Asked) -> web.StreamResponse:
+async def logs(request: ResourceRequest) -> web.StreamResponse:
     """Serve a container's log; with `follow`, stream new lines as they are written.
 
     Raises:
         ApiError: 400, 404; 500 if the kubelet is unreachable.
     """
-    call = asked.call()
+    call = request.call()
     entry = await get(call, None)
     pod = object_of(entry.value, entry.revision)
-    query = asked.http.query
+    query = request.http.query
     container = chosen_container(pod, query.get("container", ""))
     waiting = why_waiting(pod, container)
     if not string_at(pod, "spec", "nodeName"):
@@ -47,10 +47,10 @@ async def logs(asked: Asked) -> web.StreamResponse:
     if waiting:
         text = f'container "{container}" in pod "{call.name}" is waiting to start: {waiting}'
         raise bad_request(text)
-    node = await node_of(asked, pod)
+    node = await node_of(request, pod)
     passed = {name: query[name] for name in _PASSED_ON if name in query}
     path = f"/containerLogs/{call.namespace}/{call.name}/{container}"
-    return await _relay(asked, node, path, passed)
+    return await _relay(request, node, path, passed)
 
 
 def chosen_container(pod: JsonObject, wanted: str) -> str:
@@ -84,14 +84,14 @@ def why_waiting(pod: JsonObject, container: str) -> str:
     return ""
 
 
-async def node_of(asked: Asked, pod: JsonObject) -> JsonObject:
+async def node_of(request: ResourceRequest, pod: JsonObject) -> JsonObject:
     """Return the node that a pod is bound to.
 
     Raises:
         ApiError: 404.
     """
     name = string_at(pod, "spec", "nodeName")
-    call = replace(asked.call(), resource=_NODES, namespace="", name=name, subresource="")
+    call = replace(request.call(), resource=_NODES, namespace="", name=name, subresource="")
     entry = await get(call, None)
     return object_of(entry.value, entry.revision)
 
@@ -109,13 +109,13 @@ def kubelet_url(node: JsonObject, *, is_tls: bool) -> str:
 
 
 async def _relay(
-    asked: Asked, node: JsonObject, path: str, query: dict[str, str]
+    request: ResourceRequest, node: JsonObject, path: str, query: dict[str, str]
 ) -> web.StreamResponse:
-    tls = asked.context.kubelet_tls
+    tls = request.context.kubelet_tls
     url = kubelet_url(node, is_tls=tls is not None) + path
     timeout = aiohttp.ClientTimeout(total=None, sock_connect=_DIAL_TIMEOUT_S)
     connector = aiohttp.TCPConnector(ssl=tls or True)
-    answer: web.StreamResponse | None = None
+    response: web.StreamResponse | None = None
     try:
         async with (
             aiohttp.ClientSession(connector=connector, timeout=timeout) as http,
@@ -123,17 +123,17 @@ async def _relay(
         ):
             if found.status >= 400:  # noqa: PLR2004 - HTTP
                 raise _refused(found.status, (await found.text())[:1000])
-            if is_web_socket(asked.http):
-                return await send_log(asked.http, found.content.iter_chunked(_CHUNK_BYTES))
-            answer = web.StreamResponse(headers={"Content-Type": "text/plain"})
-            await answer.prepare(asked.http)
+            if is_web_socket(request.http):
+                return await send_log(request.http, found.content.iter_chunked(_CHUNK_BYTES))
+            response = web.StreamResponse(headers={"Content-Type": "text/plain"})
+            await response.prepare(request.http)
             async for chunk in found.content.iter_chunked(_CHUNK_BYTES):
-                await answer.write(chunk)
+                await response.write(chunk)
     except aiohttp.ClientError as error:
-        if answer is None:
+        if response is None:
             raise internal(f"Get {url!r}: {error}") from error
-    assert answer is not None, "prepared or raised"
-    return answer
+    assert response is not None, "prepared or raised"
+    return response
 
 
 def _refused(code: int, text: str) -> ApiError:

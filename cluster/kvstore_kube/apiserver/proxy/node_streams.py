@@ -9,19 +9,19 @@ from urllib.parse import urlencode
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.endpoints.objects_api import Asked
-from kvstore_kube.apiserver.endpoints.routes import is_true
+from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
 from kvstore_kube.apiserver.endpoints.web_sockets import offered_protocols
-from kvstore_kube.apiserver.endpoints.wire_form import object_of
 from kvstore_kube.apiserver.proxy.node_logs import chosen_container, kubelet_url, node_of
 from kvstore_kube.apiserver.proxy.upgrades import (
+    BackendUnreachable,
     Destination,
-    NotReached,
     NotUpgraded,
-    passed_on,
+    relay_upgrade,
     wants_upgrade,
 )
 from kvstore_kube.apiserver.registry.reading import get
+from kvstore_kube.apiserver.request.info import is_true
+from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api.errors import ApiError, bad_request, internal
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 
@@ -38,73 +38,77 @@ _STREAMS = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty
 """Maps the API's stream parameters to the kubelet's."""
 
 
-async def run_command(asked: Asked) -> web.StreamResponse:
+async def run_command(request: ResourceRequest) -> web.StreamResponse:
     """Serve `pods/exec`: run a command in a container.
 
     Raises:
         ApiError: 400, 404, or the kubelet's error.
     """
-    commands = [("command", one) for one in asked.http.query.getall("command", [])]
+    commands = [("command", one) for one in request.http.query.getall("command", [])]
     if not commands:
         raise bad_request("you must specify at least one command for the container")
-    return await _in_container(asked, "exec", commands)
+    return await _in_container(request, "exec", commands)
 
 
-async def attach(asked: Asked) -> web.StreamResponse:
+async def attach(request: ResourceRequest) -> web.StreamResponse:
     """Serve `pods/attach`: connect to a running container's standard streams.
 
     Raises:
         ApiError: 400, 404, or the kubelet's error.
     """
-    return await _in_container(asked, "attach", [])
+    return await _in_container(request, "attach", [])
 
 
-async def port_forward(asked: Asked) -> web.StreamResponse:
+async def port_forward(request: ResourceRequest) -> web.StreamResponse:
     """Serve `pods/portforward`: forward connections to a pod's ports.
 
     Raises:
         ApiError: 400, 404, or the kubelet's error.
     """
-    pod = await _pod(asked)
-    wanted = asked.http.query.getall("ports", [])
+    pod = await _pod(request)
+    wanted = request.http.query.getall("ports", [])
     ports = [("port", ",".join(wanted))] if wanted else []  # the kubelet's parameter name
-    path = f"/portForward/{asked.info.namespace}/{asked.info.name}"
-    return await _pass_on(asked, pod, path, ports)
+    path = f"/portForward/{request.info.namespace}/{request.info.name}"
+    return await _pass_on(request, pod, path, ports)
 
 
-async def _in_container(asked: Asked, deed: str, query: Query) -> web.StreamResponse:
-    asked_for = asked.http.query
+async def _in_container(request: ResourceRequest, action: str, query: Query) -> web.StreamResponse:
+    parameters = request.http.query
     wanted = [
-        (theirs, "1") for ours, theirs in _STREAMS.items() if is_true(asked_for.get(ours, ""))
+        (theirs, "1") for ours, theirs in _STREAMS.items() if is_true(parameters.get(ours, ""))
     ]
     if not {"input", "output", "error"} & {name for name, _ in wanted}:
         raise bad_request("you must specify at least 1 of stdin, stdout, stderr")
-    pod = await _pod(asked)
-    container = chosen_container(pod, asked_for.get("container", ""))
-    path = f"/{deed}/{asked.info.namespace}/{asked.info.name}/{container}"
-    return await _pass_on(asked, pod, path, [*query, *wanted])
+    pod = await _pod(request)
+    container = chosen_container(pod, parameters.get("container", ""))
+    path = f"/{action}/{request.info.namespace}/{request.info.name}/{container}"
+    return await _pass_on(request, pod, path, [*query, *wanted])
 
 
-async def _pod(asked: Asked) -> JsonObject:
-    entry = await get(asked.call(), None)
+async def _pod(request: ResourceRequest) -> JsonObject:
+    entry = await get(request.call(), None)
     return object_of(entry.value, entry.revision)
 
 
-async def _pass_on(asked: Asked, pod: JsonObject, path: str, query: Query) -> web.StreamResponse:
+async def _pass_on(
+    request: ResourceRequest, pod: JsonObject, path: str, query: Query
+) -> web.StreamResponse:
     """Request the same upgrade from the kubelet, then copy bytes until either side closes."""
     if not string_at(pod, "spec", "nodeName"):
         name = string_at(pod, "metadata", "name")
         raise bad_request(f"pod {name} does not have a host assigned")
-    if not wants_upgrade(asked.http):
+    if not wants_upgrade(request.http):
         raise bad_request("Upgrade request required")
-    tls = asked.context.kubelet_tls
-    url = kubelet_url(await node_of(asked, pod), is_tls=tls is not None)
+    tls = request.context.kubelet_tls
+    url = kubelet_url(await node_of(request, pod), is_tls=tls is not None)
     target = f"{path}?{urlencode(query)}" if query else path
     try:
-        return await passed_on(asked.http, Destination(url, target, tls), _headers(asked.http))
+        return await relay_upgrade(
+            request.http, Destination(url, target, tls), _headers(request.http)
+        )
     except NotUpgraded as refusal:
         raise _refused(refusal.code, refusal.text) from refusal
-    except NotReached as error:
+    except BackendUnreachable as error:
         raise internal(f"error dialing backend: {error}") from error
 
 

@@ -15,21 +15,21 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from kvstore_kube.apiserver.endpoints.objects_api import Asked
-from kvstore_kube.apiserver.endpoints.wire_form import object_of
+from kvstore_kube.apiserver.endpoints.resources import ResourceRequest
 from kvstore_kube.apiserver.proxy.forwarding import (
     CHUNK_BYTES,
-    OF_ONE_HOP,
-    SECRET,
+    CREDENTIALS,
+    HOP_BY_HOP,
     Headers,
     forwarded,
     upgraded,
     without,
 )
+from kvstore_kube.apiserver.proxy.link_rewriting import rewrite_links, rewrite_url
 from kvstore_kube.apiserver.proxy.node_logs import kubelet_url
-from kvstore_kube.apiserver.proxy.page_links import through, with_links_through
 from kvstore_kube.apiserver.proxy.upgrades import Destination, wants_upgrade
 from kvstore_kube.apiserver.registry.reading import get
+from kvstore_kube.apiserver.storage.codec import object_of
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import bad_request, service_unavailable
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, string_at
@@ -64,24 +64,24 @@ class Name:
         return cls(scheme, name, port)
 
 
-async def proxy(asked: Asked) -> web.StreamResponse:
+async def proxy(request: ResourceRequest) -> web.StreamResponse:
     """Forward a request to a node, pod or service.
 
     Raises:
         ApiError: 400, 404; 503 if the backend is unreachable.
     """
-    is_read = asked.http.method in ("GET", "HEAD")
-    if is_read and not asked.info.rest and not asked.http.path.endswith("/"):
-        query = f"?{asked.http.query_string}" if asked.http.query_string else ""
-        location = {"Location": f"{asked.http.rel_url.raw_path}/{query}"}
+    is_read = request.http.method in ("GET", "HEAD")
+    if is_read and not request.info.rest and not request.http.path.endswith("/"):
+        query = f"?{request.http.query_string}" if request.http.query_string else ""
+        location = {"Location": f"{request.http.rel_url.raw_path}/{query}"}
         return web.Response(status=HTTPStatus.MOVED_PERMANENTLY, headers=location)
-    name = Name.read(asked.info.name)
-    call = replace(asked.call(), name=name.name, subresource="")
+    name = Name.read(request.info.name)
+    call = replace(request.call(), name=name.name, subresource="")
     entry = await get(call, None)
     found = object_of(entry.value, entry.revision)
-    match asked.resource.plural:
+    match request.resource.plural:
         case "nodes":
-            base = kubelet_url(found, is_tls=asked.context.kubelet_tls is not None)
+            base = kubelet_url(found, is_tls=request.context.kubelet_tls is not None)
             if name.port:
                 base = f"{name.scheme or 'http'}://{urlsplit(base).hostname}:{name.port}"
         case "pods":
@@ -90,7 +90,7 @@ async def proxy(asked: Asked) -> web.StreamResponse:
             endpoints = await get(replace(call, resource=_ENDPOINTS), None)
             object_ = object_of(endpoints.value, endpoints.revision)
             base = f"{name.scheme or 'http'}://{_service_address(found, object_, name.port)}"
-    return await _pass_on(asked, base)
+    return await _pass_on(request, base)
 
 
 def _pod_address(pod: JsonObject, port: str) -> str:
@@ -148,34 +148,34 @@ def _service_address(service: JsonObject, endpoints: JsonObject, wanted: str) ->
     raise service_unavailable(f'no endpoints available for service "{name}"')
 
 
-async def _pass_on(asked: Asked, base: str) -> web.StreamResponse:
+async def _pass_on(request: ResourceRequest, base: str) -> web.StreamResponse:
     """Forward the request to `base`, and stream the response back."""
-    request = asked.http
-    path = "/".join(quote(part, safe="") for part in asked.info.rest)
-    path += "/" if path and request.path.endswith("/") else ""
-    url = URL(f"{base}/{path}?{request.query_string}".rstrip("?"), encoded=True)
-    is_kubelet = asked.resource.plural == "nodes"
-    tls = (asked.context.kubelet_tls if is_kubelet else None) or _careless()
-    headers = [("X-Forwarded-Uri", request.path)]
-    if wants_upgrade(request):
-        headers += without(request.headers.items(), SECRET | {"host"})
+    http = request.http
+    path = "/".join(quote(part, safe="") for part in request.info.rest)
+    path += "/" if path and http.path.endswith("/") else ""
+    url = URL(f"{base}/{path}?{http.query_string}".rstrip("?"), encoded=True)
+    is_kubelet = request.resource.plural == "nodes"
+    tls = (request.context.kubelet_tls if is_kubelet else None) or _unverified_tls()
+    headers = [("X-Forwarded-Uri", http.path)]
+    if wants_upgrade(http):
+        headers += without(http.headers.items(), CREDENTIALS | {"host"})
         to = Destination(base, url.raw_path_qs, tls if base.startswith("https") else None)
-        return await upgraded(request, to, headers)
-    headers += without(request.headers.items(), SECRET | OF_ONE_HOP)
-    prefix, hosts = _place(asked, base)
+        return await upgraded(http, to, headers)
+    headers += without(http.headers.items(), CREDENTIALS | HOP_BY_HOP)
+    prefix, hosts = _rewrite_rules(request, base)
 
     async def begin(found: aiohttp.ClientResponse) -> tuple[Headers, bytes]:
         start, is_changed = await _start(found, prefix, hosts)
-        kept = without(found.headers.items(), OF_ONE_HOP | _OF_BODY if is_changed else OF_ONE_HOP)
+        kept = without(found.headers.items(), HOP_BY_HOP | _OF_BODY if is_changed else HOP_BY_HOP)
         return [
-            (name, through(prefix, value, hosts) if name.lower() == "location" else value)
+            (name, rewrite_url(prefix, value, hosts) if name.lower() == "location" else value)
             for name, value in kept
         ], start
 
-    return await forwarded(request, url, headers, aiohttp.TCPConnector(ssl=tls), begin)
+    return await forwarded(http, url, headers, aiohttp.TCPConnector(ssl=tls), begin)
 
 
-def _careless() -> ssl.SSLContext:
+def _unverified_tls() -> ssl.SSLContext:
     """Return the TLS context for pods and services, which verifies no certificates."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -183,11 +183,11 @@ def _careless() -> ssl.SSLContext:
     return context
 
 
-def _place(asked: Asked, base: str) -> tuple[str, frozenset[str]]:
+def _rewrite_rules(request: ResourceRequest, base: str) -> tuple[str, frozenset[str]]:
     """Return the proxy's path prefix for this backend, and the host names to rewrite."""
-    place = f"/namespaces/{asked.info.namespace}" if asked.info.namespace else ""
-    prefix = f"/api/v1{place}/{asked.resource.plural}/{asked.info.name}/proxy"
-    return prefix, frozenset({urlsplit(base).netloc, asked.http.host})
+    place = f"/namespaces/{request.info.namespace}" if request.info.namespace else ""
+    prefix = f"/api/v1{place}/{request.resource.plural}/{request.info.name}/proxy"
+    return prefix, frozenset({urlsplit(base).netloc, request.http.host})
 
 
 async def _start(
@@ -207,7 +207,7 @@ async def _start(
     page = _unpacked(start, found.headers.get("Content-Encoding", ""))
     if not page:
         return start, False
-    text = with_links_through(prefix, page.decode("utf-8", "surrogateescape"), hosts)
+    text = rewrite_links(prefix, page.decode("utf-8", "surrogateescape"), hosts)
     return text.encode("utf-8", "surrogateescape"), True
 
 

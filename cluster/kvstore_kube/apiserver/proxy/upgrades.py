@@ -13,19 +13,19 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.late import Late
+from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.streaming.takeover import BUFFER_BYTES, Gone, Pipe, relay, taken_over
 
 if TYPE_CHECKING:
     import h11
 else:
-    h11 = Late("h11")
+    h11 = LazyModule("h11")
 
 _DIAL_TIMEOUT_S = 10.0
 _REFUSAL_BYTES_MAX = 1000
 
 
-class NotReached(Exception):
+class BackendUnreachable(Exception):
     """The backend is unreachable, or does not speak HTTP."""
 
 
@@ -56,7 +56,7 @@ def wants_upgrade(request: web.BaseRequest) -> bool:
     return "upgrade" in request.headers.get("Connection", "").lower()
 
 
-async def passed_on(
+async def relay_upgrade(
     request: web.BaseRequest, to: Destination, headers: Sequence[tuple[str, str]]
 ) -> web.StreamResponse:
     """Request the same upgrade from the backend, then copy bytes until either side closes.
@@ -75,34 +75,34 @@ async def passed_on(
                 limit=BUFFER_BYTES,
             )
     except (OSError, TimeoutError) as error:
-        raise NotReached(repr(error)) from error
+        raise BackendUnreachable(repr(error)) from error
     try:
         server = Pipe(reader, writer)
         host = to.server_name or place.netloc
-        asked = h11.Request(
+        upgrade = h11.Request(
             method=request.method, target=to.target, headers=[("Host", host), *headers]
         )
         try:
-            answered = await _upgraded(server, asked)
+            handshake = await _upgraded(server, upgrade)
         except OSError as error:
-            raise NotReached(repr(error)) from error
+            raise BackendUnreachable(repr(error)) from error
         with suppress(OSError):  # one side has closed, which ends the relay
             async with taken_over(request) as client:
-                await client.write(answered)
+                await client.write(handshake)
                 await relay(client, server)
     finally:
         writer.close()
     return Gone()
 
 
-async def _upgraded(server: Pipe, asked: "h11.Request") -> bytes:
+async def _upgraded(server: Pipe, upgrade: "h11.Request") -> bytes:
     """Send an upgrade request; return the 101 response's headers and any bytes after them.
 
     Raises:
         NotReached, NotUpgraded: the upgrade failed.
     """
     client = h11.Connection(h11.CLIENT)
-    sent = client.send(asked)
+    sent = client.send(upgrade)
     assert sent is not None, "a request has bytes"
     await server.write(sent + (client.send(h11.EndOfMessage()) or b""))
     refusal: h11.Response | None = None
@@ -111,7 +111,7 @@ async def _upgraded(server: Pipe, asked: "h11.Request") -> bytes:
         try:
             event = client.next_event()
         except h11.RemoteProtocolError as error:
-            raise NotReached(str(error)) from error
+            raise BackendUnreachable(str(error)) from error
         if event is h11.NEED_DATA:
             client.receive_data(await server.read())
         elif isinstance(event, h11.InformationalResponse) and event.status_code == 101:  # noqa: PLR2004 - HTTP
@@ -123,7 +123,7 @@ async def _upgraded(server: Pipe, asked: "h11.Request") -> bytes:
         elif refusal is not None:
             raise NotUpgraded(refusal.status_code, text.decode(errors="replace"))
         else:
-            raise NotReached("the server closed the connection")
+            raise BackendUnreachable("the server closed the connection")
 
 
 def _head(agreement: "h11.InformationalResponse") -> bytes:

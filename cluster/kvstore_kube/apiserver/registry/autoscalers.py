@@ -26,21 +26,21 @@ OF_SPEC, OF_STATUS = (METRICS, BEHAVIOR), (CURRENT_METRICS, CONDITIONS)
 _TOLERANCES = (f"{_PREFIX}scale-down-tolerance", f"{_PREFIX}scale-up-tolerance")
 _DEFAULT_CPU_PERCENT = 80
 
-_Places = dict[str, tuple[str, ...]]
+_Paths = dict[str, tuple[str, ...]]
 """The names of fields in the draft, and their paths in v2."""
-_NAMED: _Places = {"metricName": ("metric", "name"), "selector": ("metric", "selector")}
-_RESOURCE: _Places = {
+_NAMED: _Paths = {"metricName": ("metric", "name"), "selector": ("metric", "selector")}
+_RESOURCE: _Paths = {
     "name": ("name",),
     "targetAverageUtilization": ("target", "averageUtilization"),
     "targetAverageValue": ("target", "averageValue"),
 }
-_CURRENT_RESOURCE: _Places = {
+_CURRENT_RESOURCE: _Paths = {
     "name": ("name",),
     "currentAverageUtilization": ("current", "averageUtilization"),
     "currentAverageValue": ("current", "averageValue"),
 }
-_EXTERNAL: _Places = {"metricName": ("metric", "name"), "metricSelector": ("metric", "selector")}
-_TARGETS: Mapping[str, _Places] = {
+_EXTERNAL: _Paths = {"metricName": ("metric", "name"), "metricSelector": ("metric", "selector")}
+_TARGETS: Mapping[str, _Paths] = {
     "Object": _NAMED
     | {
         "target": ("describedObject",),
@@ -56,7 +56,7 @@ _TARGETS: Mapping[str, _Places] = {
         "targetAverageValue": ("target", "averageValue"),
     },
 }
-_CURRENTS: Mapping[str, _Places] = {
+_CURRENTS: Mapping[str, _Paths] = {
     "Object": _NAMED
     | {
         "target": ("describedObject",),
@@ -72,7 +72,7 @@ _CURRENTS: Mapping[str, _Places] = {
         "currentAverageValue": ("current", "averageValue"),
     },
 }
-_ALWAYS_SAID = {
+_REQUIRED_IN_DRAFT = {
     ("Object", "targetValue"),
     ("Object", "currentValue"),
     ("Pods", "targetAverageValue"),
@@ -87,27 +87,27 @@ _ALWAYS_SAID = {
 def to_stored(scaler: JsonObject) -> JsonObject:
     """Convert a v1 autoscaler to v2."""
     spec, status = dict(object_at(scaler, "spec")), dict(object_at(scaler, "status"))
-    notes = object_at(scaler, "metadata", "annotations")
-    metrics = [_from_draft(one, _TARGETS) for one in _noted(notes, METRICS)]
+    annotations = object_at(scaler, "metadata", "annotations")
+    metrics = [_from_draft(one, _TARGETS) for one in _read_list(annotations, METRICS)]
     percent = spec.pop("targetCPUUtilizationPercentage", None)
     if percent is None and not metrics:
         percent = _DEFAULT_CPU_PERCENT
     if percent is not None:
         metrics.append(_cpu({"target": {"type": "Utilization", "averageUtilization": percent}}))
     spec["metrics"] = metrics
-    if behavior := _read(notes, BEHAVIOR):
+    if behavior := _read(annotations, BEHAVIOR):
         spec["behavior"] = _recased(behavior, str.lower)
     current = status.pop("currentCPUUtilizationPercentage", None)
-    if found := [_from_draft(one, _CURRENTS) for one in _noted(notes, CURRENT_METRICS)]:
+    if found := [_from_draft(one, _CURRENTS) for one in _read_list(annotations, CURRENT_METRICS)]:
         status["currentMetrics"] = found
     elif current is not None:
         status["currentMetrics"] = [_cpu({"current": {"averageUtilization": current}})]
-    if conditions := _noted(notes, CONDITIONS):
+    if conditions := _read_list(annotations, CONDITIONS):
         status["conditions"] = conditions
     if not status.get("currentReplicas"):
         status.pop("currentReplicas", None)  # v1 leaves out 0, too
     head = {"apiVersion": "autoscaling/v2", "spec": spec, "status": status}
-    return _with_notes(scaler, {}) | head
+    return _with_annotations(scaler, {}) | head
 
 
 def to_served(scaler: JsonObject) -> JsonObject:
@@ -122,7 +122,7 @@ def to_served(scaler: JsonObject) -> JsonObject:
     if found:
         status["currentCPUUtilizationPercentage"] = found[-1]
     others = [one for one, known in zip(metrics, percents, strict=True) if known is None]
-    notes = {
+    annotations = {
         METRICS: [_to_draft(one, _TARGETS) for one in others],
         CURRENT_METRICS: [_to_draft(one, _CURRENTS) for one in currents],
         BEHAVIOR: _recased(spec.pop("behavior", None), str.upper),
@@ -130,39 +130,45 @@ def to_served(scaler: JsonObject) -> JsonObject:
     }
     status = {"currentReplicas": 0} | status
     head = {"apiVersion": "autoscaling/v1", "spec": spec, "status": status}
-    return _with_notes(scaler, notes) | head
+    return _with_annotations(scaler, annotations) | head
 
 
-def keep_notes(new: JsonObject, old: JsonObject | None, names: Sequence[str]) -> None:
+def keep_annotations(new: JsonObject, old: JsonObject | None, names: Sequence[str]) -> None:
     """Set these annotations of `new` to those of `old`, whatever the client has sent."""
     metadata = new["metadata"]
     kept = object_at(old, "metadata", "annotations")
-    notes = {k: v for k, v in object_at(metadata, "annotations").items() if k not in names}
-    notes |= {name: kept[name] for name in names if name in kept}
+    annotations = {k: v for k, v in object_at(metadata, "annotations").items() if k not in names}
+    annotations |= {name: kept[name] for name in names if name in kept}
     metadata.pop("annotations", None)
-    if notes:
-        metadata["annotations"] = notes
+    if annotations:
+        metadata["annotations"] = annotations
 
 
-def _with_notes(scaler: JsonObject, said: Mapping[str, JsonValue]) -> JsonObject:
+def _with_annotations(scaler: JsonObject, entries: Mapping[str, JsonValue]) -> JsonObject:
     """Return the autoscaler with its round-trip annotations replaced by the given ones."""
     metadata = dict(object_at(scaler, "metadata"))
     ours = (*OF_SPEC, *OF_STATUS, *_TOLERANCES)
-    notes = {k: v for k, v in (metadata.pop("annotations", None) or {}).items() if k not in ours}
-    notes |= {name: compact(value) for name, value in said.items() if value}
-    return scaler | {"metadata": metadata | ({"annotations": notes} if notes else {})}
+    annotations = {
+        k: v for k, v in (metadata.pop("annotations", None) or {}).items() if k not in ours
+    }
+    annotations |= {name: compact(value) for name, value in entries.items() if value}
+    return scaler | {"metadata": metadata | ({"annotations": annotations} if annotations else {})}
 
 
-def _read(notes: JsonObject, name: str) -> JsonValue:
+def _read(annotations: JsonObject, name: str) -> JsonValue:
     """Return the JSON in an annotation; None if it is invalid."""
     try:
-        return json.loads(notes.get(name) or "null")
+        return json.loads(annotations.get(name) or "null")
     except (ValueError, RecursionError):
         return None
 
 
-def _noted(notes: JsonObject, name: str) -> list[JsonObject]:
-    return [one for one in list_at({"found": _read(notes, name)}, "found") if isinstance(one, dict)]
+def _read_list(annotations: JsonObject, name: str) -> list[JsonObject]:
+    return [
+        one
+        for one in list_at({"found": _read(annotations, name)}, "found")
+        if isinstance(one, dict)
+    ]
 
 
 def _member_of(kind: str) -> str:
@@ -170,29 +176,29 @@ def _member_of(kind: str) -> str:
     return kind[:1].lower() + kind[1:]
 
 
-def _to_draft(metric: JsonObject, places: Mapping[str, _Places]) -> JsonObject:
+def _to_draft(metric: JsonObject, paths: Mapping[str, _Paths]) -> JsonObject:
     kind = string_at(metric, "type")
-    told = object_at(metric, _member_of(kind))
+    source = object_at(metric, _member_of(kind))
     draft = {}
-    for name, path in places.get(kind, {}).items():
-        value = member(told, *path)
-        if value is None and (kind, name) in _ALWAYS_SAID:
+    for name, path in paths.get(kind, {}).items():
+        value = member(source, *path)
+        if value is None and (kind, name) in _REQUIRED_IN_DRAFT:
             value = "0"
         if value is not None:
             draft[name] = value
     return {"type": kind, _member_of(kind): draft}
 
 
-def _from_draft(metric: JsonObject, places: Mapping[str, _Places]) -> JsonObject:
+def _from_draft(metric: JsonObject, paths: Mapping[str, _Paths]) -> JsonObject:
     kind = string_at(metric, "type")
-    told, made = object_at(metric, _member_of(kind)), JsonObject()
-    for name, path in places.get(kind, {}).items():
-        value = told.get(name)
-        if value is not None and not (value == "0" and (kind, name) in _ALWAYS_SAID):
-            made = with_member(made, path, value)
-    if places is _TARGETS:
-        made = with_member(made, ("target", "type"), _target_type(object_at(made, "target")))
-    return {"type": kind, _member_of(kind): made}
+    source, result = object_at(metric, _member_of(kind)), JsonObject()
+    for name, path in paths.get(kind, {}).items():
+        value = source.get(name)
+        if value is not None and not (value == "0" and (kind, name) in _REQUIRED_IN_DRAFT):
+            result = with_member(result, path, value)
+    if paths is _TARGETS:
+        result = with_member(result, ("target", "type"), _target_type(object_at(result, "target")))
+    return {"type": kind, _member_of(kind): result}
 
 
 def _target_type(target: JsonObject) -> str:
@@ -212,8 +218,8 @@ def _recased(value: JsonValue, case: Any) -> JsonValue:
     return [_recased(one, case) for one in value] if isinstance(value, list) else value
 
 
-def _cpu(told: JsonObject) -> JsonObject:
-    return {"type": "Resource", "resource": {"name": "cpu"} | told}
+def _cpu(source: JsonObject) -> JsonObject:
+    return {"type": "Resource", "resource": {"name": "cpu"} | source}
 
 
 def _cpu_percent(metric: JsonObject, where: str) -> int | None:

@@ -1,7 +1,7 @@
 """Binding: assigns a pod to a node, once."""
 
 from kvstore_kube.apiserver.registry import writing
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import conflict, invalid
@@ -10,7 +10,7 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at
 PODS = BY_PLURAL["", "v1", "pods"]
 
 
-async def bind(call: Call, name: str, wanted: JsonObject) -> None:
+async def bind(call: RegistryCall, name: str, wanted: JsonObject) -> None:
     """Assign the pod to the node that `wanted`, a Binding, names.
 
     Raises:
@@ -41,7 +41,7 @@ async def bind(call: Call, name: str, wanted: JsonObject) -> None:
     await writing.modify(call, change)
 
 
-def _check(call: Call, live: JsonObject, uid: str) -> None:
+def _check(call: RegistryCall, live: JsonObject, uid: str) -> None:
     stored_uid = string_at(live, "metadata", "uid")
     if uid and uid != stored_uid:
         raise call.conflict(
@@ -55,7 +55,7 @@ def _check(call: Call, live: JsonObject, uid: str) -> None:
         raise _refused(call, f"pod {call.name} has non-empty .spec.schedulingGates")
 
 
-def _refused(call: Call, why: str) -> Exception:
+def _refused(call: RegistryCall, why: str) -> Exception:
     return conflict("pods/binding", "", call.name, why)
 
 

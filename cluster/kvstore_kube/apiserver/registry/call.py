@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass, field
 
-from kvstore_kube.apiserver.admission.plugin import Attributes, Operation
-from kvstore_kube.apiserver.authentication.users import User
+from kvstore_kube.apiserver.admission_interface import Attributes, Operation
 from kvstore_kube.apiserver.authorization.rbac import Action
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.options import DeleteOptions, WriteOptions
+from kvstore_kube.apiserver.request.options import DeleteOptions, WriteOptions
+from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.kube_api.errors import (
     ApiError,
     conflict,
@@ -20,7 +20,7 @@ from kvstore_kube.kube_api.resource import Resource
 
 
 @dataclass(slots=True, kw_only=True)
-class Call:
+class RegistryCall:
     """The target, user and options of an operation, for a client or for the server itself."""
 
     context: ServerContext

@@ -1,24 +1,23 @@
 """Delete: preconditions, propagation policy, grace period, finalizers and removal."""
 
-from kvstore_kube.apiserver.admission.plugin import Operation
-from kvstore_kube.apiserver.endpoints.options import DeleteOptions, ListOptions
-from kvstore_kube.apiserver.endpoints.wire_form import (
-    decode,
-    encode,
-    object_of,
-    stored_bytes,
-    with_revision,
-)
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.admission_interface import Operation
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.reading import list_objects
 from kvstore_kube.apiserver.registry.selecting import Selection
 from kvstore_kube.apiserver.registry.strategies import strategy_of
 from kvstore_kube.apiserver.registry.versions import served
-from kvstore_kube.apiserver.registry.writing import UPDATE_ATTEMPTS, is_over
+from kvstore_kube.apiserver.registry.writing import UPDATE_ATTEMPTS, is_finalized
+from kvstore_kube.apiserver.request.options import DeleteOptions, ListOptions
+from kvstore_kube.apiserver.storage.codec import (
+    decode,
+    object_of,
+    stored_bytes,
+    with_revision,
+)
 from kvstore_kube.apiserver.storage.store import Modified, Stored
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.errors import ApiError, conflict
-from kvstore_kube.kube_api.objects import JsonObject, list_at, member, string_at
+from kvstore_kube.kube_api.objects import JsonObject, copied, list_at, member, string_at
 from kvstore_kube.kube_api.times import timestamp
 
 ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
@@ -26,7 +25,7 @@ _FINALIZER_OF = {"Orphan": ORPHAN, "Foreground": FOREGROUND}
 
 
 async def delete(
-    call: Call, options: DeleteOptions, *, is_admitted: bool = False
+    call: RegistryCall, options: DeleteOptions, *, is_admitted: bool = False
 ) -> tuple[JsonObject, bool]:
     """Delete an object or mark it for deletion; return it, and whether it was removed.
 
@@ -38,23 +37,23 @@ async def delete(
     context = call.context
     entry = context.cache.get(call.key)
     current = None if entry is None else Stored(entry.key, entry.value, entry.revision)
-    is_certain = False
+    is_fresh = False
     for _ in range(UPDATE_ATTEMPTS):
-        if current is None or (not is_certain and (options.uid or options.resource_version)):
-            current, is_certain = await context.store.get(call.key), True
+        if current is None or (not is_fresh and (options.uid or options.resource_version)):
+            current, is_fresh = await context.store.get(call.key), True
         if current is None:
             raise call.not_found()
         try:
             return await _delete_seen(call, options, current, is_admitted=is_admitted)
         except Modified as newer:
-            current, is_certain = newer.current, True
+            current, is_fresh = newer.current, True
             if current is None:
                 raise call.not_found() from None
     raise call.conflict()
 
 
 async def _delete_seen(
-    call: Call, options: DeleteOptions, current: Stored, *, is_admitted: bool
+    call: RegistryCall, options: DeleteOptions, current: Stored, *, is_admitted: bool
 ) -> tuple[JsonObject, bool]:
     context, strategy = call.context, strategy_of(call.resource)
     old = await served(call, object_of(current.value, current.revision))
@@ -64,7 +63,7 @@ async def _delete_seen(
     obj = decode(current.value)
     _set_policy_finalizers(call, options, obj)
     marked = _marked(call, options, obj)
-    if is_over(call, marked):
+    if is_finalized(call, marked):
         if options.is_dry_run:
             return with_revision(marked, current.revision), True
         revision = await context.store.delete(call.key, seen=current.revision)
@@ -77,7 +76,7 @@ async def _delete_seen(
     return with_revision(marked, revision), False
 
 
-def check_preconditions(call: Call, options: DeleteOptions, old: JsonObject) -> None:
+def check_preconditions(call: RegistryCall, options: DeleteOptions, old: JsonObject) -> None:
     """Check the UID and resourceVersion preconditions.
 
     Raises:
@@ -100,12 +99,12 @@ def check_preconditions(call: Call, options: DeleteOptions, old: JsonObject) -> 
         )
 
 
-def _precondition(call: Call, why: str) -> ApiError:
+def _precondition(call: RegistryCall, why: str) -> ApiError:
     """Return the conflict; for preconditions, Kubernetes names the kind, not the resource."""
     return conflict(call.resource.kind, call.resource.group, call.name, why)
 
 
-def _set_policy_finalizers(call: Call, options: DeleteOptions, obj: JsonObject) -> None:
+def _set_policy_finalizers(call: RegistryCall, options: DeleteOptions, obj: JsonObject) -> None:
     """Set the finalizer that implements the propagation policy for the garbage collector."""
     finalizers = list_at(obj, "metadata", "finalizers")
     propagation = options.propagation
@@ -125,10 +124,10 @@ def _set_policy_finalizers(call: Call, options: DeleteOptions, obj: JsonObject) 
         obj["metadata"].pop("finalizers", None)
 
 
-def _marked(call: Call, options: DeleteOptions, obj: JsonObject) -> JsonObject:
+def _marked(call: RegistryCall, options: DeleteOptions, obj: JsonObject) -> JsonObject:
     """Return a copy marked for deletion; if it already is, only shorten its grace period."""
     strategy, clock = strategy_of(call.resource), call.context.clock
-    marked = decode(encode(obj))
+    marked: JsonObject = copied(obj)
     metadata = marked["metadata"]
     grace_s = strategy.grace_s(marked, options)
     if metadata.get("deletionTimestamp") is not None:
@@ -147,13 +146,13 @@ def _marked(call: Call, options: DeleteOptions, obj: JsonObject) -> JsonObject:
 
 
 async def delete_collection(
-    call: Call, options: DeleteOptions, listing: ListOptions, selection: Selection
+    call: RegistryCall, options: DeleteOptions, listing: ListOptions, selection: Selection
 ) -> tuple[list[Entry], int]:
     """Delete the selected objects; return them as they were, and the revision of their list."""
     listed = await list_objects(call, listing, selection)
     for entry in listed.entries:
         obj = entry.decoded()
-        one = Call(
+        one = RegistryCall(
             context=call.context,
             resource=call.resource,
             user=call.user,

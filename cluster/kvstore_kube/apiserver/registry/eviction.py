@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
-from kvstore_kube.apiserver.endpoints.options import DeleteOptions, delete_options
-from kvstore_kube.apiserver.endpoints.wire_form import decode
 from kvstore_kube.apiserver.registry import deleting, writing
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.request.options import DeleteOptions, delete_options
+from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.disruption import disruption_target
 from kvstore_kube.kube_api.errors import ApiError, disruption_budget, internal
@@ -24,7 +24,7 @@ BUDGETS = BY_PLURAL["policy", "v1", "poddisruptionbudgets"]
 _NOT_COUNTED = frozenset({"Succeeded", "Failed", "Pending"})
 
 
-async def evict(call: Call, wanted: JsonObject) -> None:
+async def evict(call: RegistryCall, wanted: JsonObject) -> None:
     """Delete the pod with the options of an Eviction, if its budget allows it.
 
     Raises:
@@ -60,7 +60,7 @@ async def evict(call: Call, wanted: JsonObject) -> None:
     await deleting.delete(call, options, is_admitted=True)
 
 
-async def _marked(call: Call, options: DeleteOptions) -> DeleteOptions:
+async def _marked(call: RegistryCall, options: DeleteOptions) -> DeleteOptions:
     """Set the pod's DisruptionTarget condition, so that its Job does not count it as failed.
 
     Return the delete options, with any resourceVersion precondition updated.
@@ -97,7 +97,7 @@ def _is_free(pod: JsonObject, budget: JsonObject) -> bool:
     return healthy >= wanted > 0
 
 
-def _budgets(call: Call, pod: JsonObject) -> Iterable[JsonObject]:
+def _budgets(call: RegistryCall, pod: JsonObject) -> Iterable[JsonObject]:
     """Return the budgets that select the pod."""
     labels = object_at(pod, "metadata", "labels")
     for entry in call.context.cache.range(call.context.prefix(BUDGETS, call.namespace)):
@@ -107,7 +107,7 @@ def _budgets(call: Call, pod: JsonObject) -> Iterable[JsonObject]:
             yield budget
 
 
-async def _take(call: Call, name: str) -> None:
+async def _take(call: RegistryCall, name: str) -> None:
     """Check and decrement a budget's allowed disruptions, in one transaction."""
     pod = call.name
 
@@ -129,7 +129,7 @@ async def _take(call: Call, name: str) -> None:
         }
         return budget
 
-    one = Call(
+    one = RegistryCall(
         context=call.context,
         resource=BUDGETS,
         user=call.user,

@@ -4,16 +4,16 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from kvstore_kube.apiserver.endpoints.bodies import Parsed, Shape, checked_type, parse_yaml, typed
-from kvstore_kube.apiserver.endpoints.negotiation import (
+from kvstore_kube.apiserver.registry import rules
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.registry.status import fixed_metadata
+from kvstore_kube.apiserver.request.bodies import Parsed, Shape, checked_type, parse_yaml, typed
+from kvstore_kube.apiserver.request.negotiation import (
     APPLY_YAML,
     JSON_PATCH,
     MERGE_PATCH,
     STRATEGIC_PATCH,
 )
-from kvstore_kube.apiserver.registry import rules
-from kvstore_kube.apiserver.registry.call import Call
-from kvstore_kube.apiserver.registry.status import fixed_metadata
 from kvstore_kube.kube_api.apply import applied, configuration
 from kvstore_kube.kube_api.apply.managers import APPLY
 from kvstore_kube.kube_api.decoding import check_depth, json_problem, json_type
@@ -109,7 +109,7 @@ class Target:
         return cls(kind, schema, rules.shape_of(kind), has_status=True)
 
 
-def function(call: Call, patch: Patch, target: Target) -> PatchFunction:
+def patcher(call: RegistryCall, patch: Patch, target: Target) -> PatchFunction:
     """Return a function that applies a patch, and decodes the result like a request body.
 
     Raises:
@@ -125,24 +125,24 @@ def function(call: Call, patch: Patch, target: Target) -> PatchFunction:
         if not isinstance(patched, dict):
             raise bad_request("a patch must leave an object")
         try:
-            made = _decoded(call, patched, target)
+            result = _decoded(call, patched, target)
         except Undecodable as error:
             if patch.media_type == STRATEGIC_PATCH:
                 raise bad_patch(go_printed(patch.value), error.in_patch) from None
             raise bad_patch(compact(patched), error.why) from None
-        call.check_identity(made)
-        return made
+        call.check_identity(result)
+        return result
 
     return apply
 
 
-Application = Callable[[JsonObject | None], JsonObject]
+ApplyFunction = Callable[[JsonObject | None], JsonObject]
 """Takes the live object, or None if there is none; returns the result with its managedFields."""
 
 
-def application(
-    call: Call, patch: Patch, target: Target, *, is_status: bool = False
-) -> Application:
+def applier(
+    call: RegistryCall, patch: Patch, target: Target, *, is_status: bool = False
+) -> ApplyFunction:
     """Return a function that performs a server-side apply.
 
     Raises:
@@ -161,15 +161,15 @@ def application(
     writer = rules.writer(call, APPLY, target.kind)
 
     def apply(live: JsonObject | None) -> JsonObject:
-        made = applied(config, live, target.schema, writer, force=bool(options.force))
+        result = applied(config, live, target.schema, writer, force=bool(options.force))
         repeated = patch.repeated and f"error converting YAML to JSON: {patch.repeated}"
         if repeated and options.field_validation == "Strict":
             raise bad_request(f"error strict decoding YAML: {repeated}")
         if repeated and options.field_validation == "Warn":
             call.warnings[:] = dict.fromkeys([*call.warnings, repeated])
-        made = target.shape(made)[0]
-        call.check_identity(made)
-        return made
+        result = target.shape(result)[0]
+        call.check_identity(result)
+        return result
 
     return apply
 
@@ -182,7 +182,7 @@ def _applied(obj: JsonObject, patch: Patch, schema: Schema) -> Any:
     return strategic_merge_patch(obj, patch.value, schema)
 
 
-def _decoded(call: Call, patched: JsonObject, target: Target) -> JsonObject:
+def _decoded(call: RegistryCall, patched: JsonObject, target: Target) -> JsonObject:
     check_depth(patched, target.kind.kind)
     warnings: list[str] = []
     obj = typed(

@@ -9,11 +9,10 @@ from dataclasses import dataclass
 import msgspec
 
 from kvstore_kube.apiserver.context import READ_TIMEOUT_S
-from kvstore_kube.apiserver.endpoints.options import ListOptions
-from kvstore_kube.apiserver.endpoints.presenting import ListMeta
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.selecting import Selection
 from kvstore_kube.apiserver.registry.versions import served_entries
+from kvstore_kube.apiserver.request.options import ListOptions
 from kvstore_kube.apiserver.storage.store import Compacted, FutureRevision, Page
 from kvstore_kube.apiserver.storage.watch_cache import CacheBehind, Entry, entry_of
 from kvstore_kube.kube_api.errors import (
@@ -23,6 +22,7 @@ from kvstore_kube.kube_api.errors import (
     expired,
     too_large_resource_version,
 )
+from kvstore_kube.kube_api.objects import JsonObject
 
 SLICE = 500
 """Yield to the event loop after filtering this many objects."""
@@ -34,6 +34,24 @@ INCONSISTENT = -1
 """The revision in a continue token that resumes at the latest state instead of a snapshot."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListMeta:
+    """The metadata of a list."""
+
+    revision: int
+    continue_token: str = ""
+    remaining: int | None = None
+
+    def to_json(self) -> JsonObject:
+        """Return the ListMeta."""
+        metadata: JsonObject = {"resourceVersion": str(self.revision)}
+        if self.continue_token:
+            metadata["continue"] = self.continue_token
+        if self.remaining:
+            metadata["remainingItemCount"] = self.remaining
+        return metadata
+
+
 @dataclass(frozen=True, slots=True)
 class Listed:
     """A list, or a page of one."""
@@ -42,7 +60,7 @@ class Listed:
     meta: ListMeta
 
 
-async def get(call: Call, revision: int | None) -> Entry:
+async def get(call: RegistryCall, revision: int | None) -> Entry:
     """Return an object in its latest state, or not older than `revision`.
 
     Raises:
@@ -60,7 +78,7 @@ async def get(call: Call, revision: int | None) -> Entry:
     return (await served_entries(call, [entry]))[0]
 
 
-async def at_least(call: Call, revision: int) -> None:
+async def at_least(call: RegistryCall, revision: int) -> None:
     """Wait until the cache has `revision`; with 0, do not wait.
 
     Raises:
@@ -71,7 +89,7 @@ async def at_least(call: Call, revision: int) -> None:
         raise too_large_resource_version(revision, cache.revision)
 
 
-async def list_objects(call: Call, options: ListOptions, selection: Selection) -> Listed:
+async def list_objects(call: RegistryCall, options: ListOptions, selection: Selection) -> Listed:
     """Return the selected objects of a collection, in the order of their keys.
 
     Raises:
@@ -104,7 +122,7 @@ async def list_objects(call: Call, options: ListOptions, selection: Selection) -
 
 
 async def _from_cache(
-    call: Call, options: ListOptions, selection: Selection, prefix: str, after: str
+    call: RegistryCall, options: ListOptions, selection: Selection, prefix: str, after: str
 ) -> Listed:
     cache = call.context.cache
     revision = cache.revision
@@ -141,7 +159,12 @@ async def filtered(entries: Iterable[Entry], selection: Selection, limit: int) -
 
 
 async def _from_store(  # noqa: PLR0913, PLR0917  # the start key and the revision
-    call: Call, options: ListOptions, selection: Selection, prefix: str, after: str, revision: int
+    call: RegistryCall,
+    options: ListOptions,
+    selection: Selection,
+    prefix: str,
+    after: str,
+    revision: int,
 ) -> Listed:
     found: list[Entry] = []
     while True:
@@ -162,7 +185,9 @@ async def _from_store(  # noqa: PLR0913, PLR0917  # the start key and the revisi
         after = page.items[-1].key + "\0"
 
 
-async def _page(call: Call, options: ListOptions, prefix: str, after: str, revision: int) -> Page:
+async def _page(
+    call: RegistryCall, options: ListOptions, prefix: str, after: str, revision: int
+) -> Page:
     store = call.context.store
     end = prefix[:-1] + chr(ord(prefix[-1]) + 1)
     limit = (
@@ -201,18 +226,18 @@ def read_token(token: str) -> tuple[int, str]:
     """
     try:
         text = base64.urlsafe_b64decode(token[:TOKEN_CHARS_MAX] + "=" * (-len(token) % 4))
-        said = msgspec.json.decode(text, type=_Token)
+        parsed = msgspec.json.decode(text, type=_Token)
     except (ValueError, binascii.Error, msgspec.MsgspecError) as error:
         raise _bad_token(str(error)) from None
-    if said.v != FORMAT:
-        raise _bad_token(f"server does not recognize this encoded version {said.v}")
-    if not said.start:
+    if parsed.v != FORMAT:
+        raise _bad_token(f"server does not recognize this encoded version {parsed.v}")
+    if not parsed.start:
         raise _bad_token(f"encoded start key empty (version {FORMAT})")
-    if not set(said.start.removeprefix("/").split("/")).isdisjoint(("", ".", "..")):
-        raise _bad_token(said.start)
-    if not said.rv or not INCONSISTENT <= said.rv < 1 << 63:
+    if not set(parsed.start.removeprefix("/").split("/")).isdisjoint(("", ".", "..")):
+        raise _bad_token(parsed.start)
+    if not parsed.rv or not INCONSISTENT <= parsed.rv < 1 << 63:
         raise _bad_token(f"incorrect encoded start resourceVersion (version {FORMAT})")
-    return said.rv, said.start.removeprefix("/")
+    return parsed.rv, parsed.start.removeprefix("/")
 
 
 class _Token(msgspec.Struct):

@@ -3,10 +3,10 @@
 import asyncio
 from collections.abc import Callable
 
-from kvstore_kube.apiserver.endpoints.bodies import Shape
-from kvstore_kube.apiserver.endpoints.wire_form import encode
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.conversion import conversion_of
+from kvstore_kube.apiserver.request.bodies import Shape
+from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.kube_api import defaults, validation
 from kvstore_kube.kube_api.apply import Manager, Writer, updated
 from kvstore_kube.kube_api.apply.managers import UPDATE
@@ -25,13 +25,13 @@ from kvstore_kube.kube_api.tables import printer_of
 from kvstore_kube.kube_api.tables.cells import Printer
 
 ZERO_VERSION = Printed("0x0")
-JUDGED_AT_ONCE_BYTES_MAX = 4096
+INLINE_VALIDATION_BYTES_MAX = 4096
 """Larger custom objects are validated in a thread, because a CRD's patterns can be slow."""
 
 _OF_CERTIFICATE_REQUESTS = {"": (), "approval": ("conditions",), "status": ("certificate",)}
 """The status fields of a CertificateSigningRequest that each subresource writes."""
 
-Ownership = Callable[[Call, JsonObject, JsonObject | None], JsonObject]
+Ownership = Callable[[RegistryCall, JsonObject, JsonObject | None], JsonObject]
 """Takes the call, the new object and the old one or None; returns the new one with
 managedFields."""
 
@@ -86,7 +86,7 @@ async def _custom_errors(
     obj: JsonObject, resource: CustomResource, old: JsonObject | None
 ) -> list[FieldError]:
     """Validate a custom object; use a thread for a large one, so as not to block the event loop."""
-    if len(encode(obj)) <= JUDGED_AT_ONCE_BYTES_MAX:
+    if len(encode(obj)) <= INLINE_VALIDATION_BYTES_MAX:
         return custom_errors(obj, resource, old)
     return await asyncio.to_thread(custom_errors, obj, resource, old)
 
@@ -109,7 +109,7 @@ def printer(resource: Resource) -> Printer:
     return resource.printer if isinstance(resource, CustomResource) else printer_of(resource)
 
 
-def owned_by_update(call: Call, new: JsonObject, old: JsonObject | None) -> JsonObject:
+def owned_by_update(call: RegistryCall, new: JsonObject, old: JsonObject | None) -> JsonObject:
     """Record in managedFields the fields that a create or update has set.
 
     An update of a custom object's scale records no manager.
@@ -118,11 +118,11 @@ def owned_by_update(call: Call, new: JsonObject, old: JsonObject | None) -> Json
         return new
     seen = None if old is None else _ownable(call, old)
     writes = writer(call, UPDATE, call.resource.gvk)
-    made = updated(_ownable(call, new), seen, schema(call.resource), writes)
-    return new | {"metadata": made["metadata"]}
+    result = updated(_ownable(call, new), seen, schema(call.resource), writes)
+    return new | {"metadata": result["metadata"]}
 
 
-def _ownable(call: Call, obj: JsonObject) -> JsonObject:
+def _ownable(call: RegistryCall, obj: JsonObject) -> JsonObject:
     """Return the fields that a request can own; the status is only owned through /status.
 
     The spec of a CertificateSigningRequest is immutable and has no manager.
@@ -137,12 +137,12 @@ def _ownable(call: Call, obj: JsonObject) -> JsonObject:
     return obj
 
 
-def owned_already(call: Call, new: JsonObject, old: JsonObject | None) -> JsonObject:
+def owned_already(call: RegistryCall, new: JsonObject, old: JsonObject | None) -> JsonObject:
     """Keep the managedFields that an apply has set."""
     return new
 
 
-def writer(call: Call, operation: str, kind: Kind) -> Writer:
+def writer(call: RegistryCall, operation: str, kind: Kind) -> Writer:
     """Return the field manager of a call, as its managedFields entry identifies it."""
     manager = Manager(call.manager, operation, "", call.subresource).writing_in(kind.api_version)
     return Writer(manager, kind.api_version, call.context.now())

@@ -1,7 +1,7 @@
 """The `scale` subresource: a workload's replica count."""
 
-from kvstore_kube.apiserver.registry.call import Call
-from kvstore_kube.apiserver.registry.patching import Application
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.registry.patching import ApplyFunction
 from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.apply import scale_managers, workload_managers
 from kvstore_kube.kube_api.crd import CustomResource
@@ -50,7 +50,7 @@ def _selector(resource: Resource, paths: ScalePaths, obj: JsonObject) -> str:
     return str(label_selector(found))
 
 
-def scaled(call: Call, live: JsonObject, scale: JsonObject) -> JsonObject:
+def scaled(call: RegistryCall, live: JsonObject, scale: JsonObject) -> JsonObject:
     """Return the object with the replicas, UID and resourceVersion of a Scale.
 
     Raises:
@@ -61,15 +61,15 @@ def scaled(call: Call, live: JsonObject, scale: JsonObject) -> JsonObject:
         why = "must be greater than or equal to 0"
         problem = field_errors.invalid("spec.replicas", replicas, why)
         raise invalid("Scale", "autoscaling", call.name, [problem])
-    said = {
+    preconditions = {
         k: v for k, v in object_at(scale, "metadata").items() if k in ("uid", "resourceVersion")
     }
-    said = {name: value for name, value in said.items() if value}
+    preconditions = {name: value for name, value in preconditions.items() if value}
     changed = with_member(live, paths_of(call.resource).spec_replicas, replicas)
-    return changed | {"metadata": object_at(live, "metadata") | said}
+    return changed | {"metadata": object_at(live, "metadata") | preconditions}
 
 
-def applied(call: Call, live: JsonObject, apply: Application) -> JsonObject:
+def applied(call: RegistryCall, live: JsonObject, apply: ApplyFunction) -> JsonObject:
     """Return the object after a server-side apply to its scale, with managedFields.
 
     Raises:
@@ -80,8 +80,8 @@ def applied(call: Call, live: JsonObject, apply: Application) -> JsonObject:
     managed = object_at(live, "metadata").get("managedFields")
     scale = scale_of(resource, live)
     scale["metadata"]["managedFields"] = scale_managers(managed, replicas)
-    made = apply(scale)
-    changed = scaled(call, live, made)
-    owners = object_at(made, "metadata").get("managedFields")
+    result = apply(scale)
+    changed = scaled(call, live, result)
+    owners = object_at(result, "metadata").get("managedFields")
     left = workload_managers(managed, owners, replicas, resource.api_version)
     return changed | {"metadata": changed["metadata"] | {"managedFields": left}}

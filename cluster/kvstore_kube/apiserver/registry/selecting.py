@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from kvstore_kube.apiserver.registry import rules
-from kvstore_kube.apiserver.storage.watch_cache import ANYTHING, Entry, Wanted
+from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, Entry, IndexFilter
 from kvstore_kube.kube_api.errors import bad_request
 from kvstore_kube.kube_api.field_selectors import (
     EVERY_FIELD,
@@ -55,13 +55,13 @@ class Selection:
         )
 
     @property
-    def wanted(self) -> Wanted:
+    def wanted(self) -> IndexFilter:
         """The first equality requirement on a kind-specific field, used to index watchers."""
         for one in self.fields.requirements:
             if not one.negated and one.field in self.resource.fields:
                 name = f"{self.resource.api_version} {one.field}"
-                return Wanted(name, one.value, partial(self._field, one.field))
-        return ANYTHING
+                return IndexFilter(name, one.value, partial(self._field, one.field))
+        return NO_FILTER
 
     def _field(self, name: str, entry: Entry) -> str:
         values = entry.fields.get(self.resource.api_version)

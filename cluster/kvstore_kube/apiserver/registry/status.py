@@ -33,5 +33,5 @@ def with_status_of(resource: Resource, new: JsonObject, old: JsonObject) -> Json
     fixed = fixed_metadata(resource)
     metadata = {name: one for name, one in new["metadata"].items() if name not in fixed}
     metadata |= {name: one for name, one in old["metadata"].items() if name in fixed}
-    made = {name: one for name, one in old.items() if name != "status"} | {"metadata": metadata}
-    return made if new.get("status") is None else made | {"status": new["status"]}
+    result = {name: one for name, one in old.items() if name != "status"} | {"metadata": metadata}
+    return result if new.get("status") is None else result | {"status": new["status"]}

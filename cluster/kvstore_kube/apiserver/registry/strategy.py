@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from kvstore_kube.apiserver.endpoints.options import DeleteOptions
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.request.options import DeleteOptions
 from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member
 
@@ -22,24 +22,26 @@ class Strategy:
     ttl_s = 0
     """The object's time to live; 0 means that it does not expire."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Set server-controlled fields, after mutating admission and before validation."""
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Set server-controlled fields, after defaulting and before admission."""
 
-    async def create_errors(self, call: Call, obj: JsonObject) -> list[FieldError]:
+    async def create_errors(self, call: RegistryCall, obj: JsonObject) -> list[FieldError]:
         """Validate a new object against server state, in addition to the rules of `kube_api`."""
         return []
 
-    async def update_errors(self, call: Call, new: JsonObject, old: JsonObject) -> list[FieldError]:
+    async def update_errors(
+        self, call: RegistryCall, new: JsonObject, old: JsonObject
+    ) -> list[FieldError]:
         """Validate an update against server state, in addition to the rules of `kube_api`."""
         return []
 
-    async def reserve(self, call: Call, obj: JsonObject, old: JsonObject | None) -> None:
+    async def reserve(self, call: RegistryCall, obj: JsonObject, old: JsonObject | None) -> None:
         """Allocate resources for the object before it is written. Not called for a dry run."""
 
-    async def release(self, call: Call, obj: JsonObject, left: JsonObject | None) -> None:
+    async def release(self, call: RegistryCall, obj: JsonObject, left: JsonObject | None) -> None:
         """Release the allocations of `obj` that `left`, the stored object or None, does not use."""
 
     def grace_s(self, obj: JsonObject, options: DeleteOptions) -> int:
@@ -50,7 +52,7 @@ class Strategy:
         """Whether an object that is being deleted has no finalizers left."""
         return not list_at(obj, "metadata", "finalizers")
 
-    def begin_deletion(self, call: Call, obj: JsonObject) -> None:
+    def begin_deletion(self, call: RegistryCall, obj: JsonObject) -> None:
         """Modify an object that has just been marked for deletion."""
 
     def is_graceful(self, obj: JsonObject) -> bool:

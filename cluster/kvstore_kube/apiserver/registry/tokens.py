@@ -1,8 +1,8 @@
 """TokenRequest: issues a service account token, optionally bound to another object."""
 
-from kvstore_kube.apiserver.authentication.tokens import Account
-from kvstore_kube.apiserver.endpoints.wire_form import decode
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.serviceaccount.tokens import Account
+from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import (
@@ -26,7 +26,7 @@ _BOUND = {
 }
 
 
-async def create(call: Call, wanted: JsonObject) -> JsonObject:
+async def create(call: RegistryCall, wanted: JsonObject) -> JsonObject:
     """Return the TokenRequest with its token.
 
     Raises:
@@ -81,7 +81,7 @@ def _check(lifetime_s: int) -> None:
     raise invalid("TokenRequest", "authentication.k8s.io", "", [problem])
 
 
-async def _bound(call: Call, reference: JsonObject) -> dict[str, dict[str, str]]:
+async def _bound(call: RegistryCall, reference: JsonObject) -> dict[str, dict[str, str]]:
     """Return the claims of the object to which the token is bound."""
     kind = (string_at(reference, "apiVersion"), string_at(reference, "kind"))
     resource = _BOUND.get(kind)
@@ -107,7 +107,7 @@ async def _bound(call: Call, reference: JsonObject) -> dict[str, dict[str, str]]
     return bound
 
 
-def _node_uid(call: Call, name: str) -> str:
+def _node_uid(call: RegistryCall, name: str) -> str:
     entry = call.context.cache.get(call.context.key(_BOUND["v1", "Node"], "", name))
     return "" if entry is None else string_at(entry.decoded(), "metadata", "uid")
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.apiserver.registry import rules
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.conversion import conversion_of
 from kvstore_kube.apiserver.storage.watch_cache import Change, Entry
 from kvstore_kube.kube_api.crd import CustomResource
@@ -12,7 +12,7 @@ from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
 
 
-async def served(call: Call, obj: JsonObject) -> JsonObject:
+async def served(call: RegistryCall, obj: JsonObject) -> JsonObject:
     """Return an object in the version of the call's resource.
 
     Raises:
@@ -24,7 +24,7 @@ async def served(call: Call, obj: JsonObject) -> JsonObject:
     return rules.served_form(resource, obj)
 
 
-async def stored(call: Call, obj: JsonObject) -> JsonObject:
+async def stored(call: RegistryCall, obj: JsonObject) -> JsonObject:
     """Return an object in its stored version.
 
     Raises:
@@ -38,7 +38,7 @@ async def stored(call: Call, obj: JsonObject) -> JsonObject:
     return obj if conversion is None else conversion.to_stored(obj)
 
 
-def _stored_version(call: Call, resource: CustomResource) -> str:
+def _stored_version(call: RegistryCall, resource: CustomResource) -> str:
     """Return the version in which objects are stored; it need not be served."""
     versions = call.context.resources.versions(resource)
     found = (one for one in versions if isinstance(one, CustomResource) and one.is_stored)
@@ -65,7 +65,7 @@ def needs_webhook(resource: Resource) -> bool:
     return isinstance(resource, CustomResource) and bool(resource.conversion)
 
 
-async def served_entries(call: Call, entries: Sequence[Entry]) -> Sequence[Entry]:
+async def served_entries(call: RegistryCall, entries: Sequence[Entry]) -> Sequence[Entry]:
     """Return stored entries in the served version, if a conversion webhook is needed for that.
 
     Raises:
@@ -77,16 +77,16 @@ async def served_entries(call: Call, entries: Sequence[Entry]) -> Sequence[Entry
     return await call.context.converter.entries(resource, entries)
 
 
-async def served_changes(call: Call, changes: Sequence[Change]) -> Sequence[Change]:
+async def served_changes(call: RegistryCall, changes: Sequence[Change]) -> Sequence[Change]:
     """Return changes of stored objects, converted like `served_entries`."""
     if not needs_webhook(call.resource):
         return changes
     touched = dict.fromkeys(_entries(changes))
-    made = dict(zip(touched, await served_entries(call, list(touched)), strict=True))
+    result = dict(zip(touched, await served_entries(call, list(touched)), strict=True))
     return [
         Change(
-            made[change.entry],
-            None if change.previous is None else made[change.previous],
+            result[change.entry],
+            None if change.previous is None else result[change.previous],
             is_delete=change.is_delete,
         )
         for change in changes

@@ -3,24 +3,23 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from kvstore_kube.apiserver.admission.plugin import Operation
-from kvstore_kube.apiserver.endpoints.wire_form import (
+from kvstore_kube.apiserver.admission_interface import Operation
+from kvstore_kube.apiserver.registry import rules, versions
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.registry.scaling import scale_of, scaled
+from kvstore_kube.apiserver.registry.status import with_status_of
+from kvstore_kube.apiserver.registry.strategies import strategy_of
+from kvstore_kube.apiserver.storage.codec import (
     decode,
-    encode,
     object_of,
     stored_bytes,
     with_revision,
 )
-from kvstore_kube.apiserver.registry import rules, versions
-from kvstore_kube.apiserver.registry.call import Call
-from kvstore_kube.apiserver.registry.scaling import scale_of, scaled
-from kvstore_kube.apiserver.registry.status import with_status_of
-from kvstore_kube.apiserver.registry.strategies import strategy_of
 from kvstore_kube.apiserver.storage.store import Exists, Modified, Stored
 from kvstore_kube.kube_api.errors import ApiError, already_exists, invalid
 from kvstore_kube.kube_api.field_errors import FieldError, Problem
 from kvstore_kube.kube_api.metadata import kept_metadata, metadata_errors, metadata_update_errors
-from kvstore_kube.kube_api.objects import JsonObject, member, object_at, same, string_at
+from kvstore_kube.kube_api.objects import JsonObject, copied, member, object_at, same, string_at
 
 CREATE_ATTEMPTS = 8
 """How many random names to try for an object with `generateName`."""
@@ -48,7 +47,9 @@ class Written:
     """Whether the last finalizer was removed, and with it the object."""
 
 
-async def create(call: Call, obj: JsonObject, *, owns: rules.Ownership | None = None) -> Written:
+async def create(
+    call: RegistryCall, obj: JsonObject, *, owns: rules.Ownership | None = None
+) -> Written:
     """Store a new object.
 
     Raises:
@@ -59,22 +60,26 @@ async def create(call: Call, obj: JsonObject, *, owns: rules.Ownership | None = 
         raise ApiError(500, "", "resourceVersion should not be set on objects to be created")
     call.check_namespace(obj)
     _put_in_namespace(call, metadata)
-    drawn = not metadata.get("name") and bool(metadata.get("generateName"))
+    is_generated = not metadata.get("name") and bool(metadata.get("generateName"))
     for attempt in range(CREATE_ATTEMPTS):
-        candidate = decode(encode(obj)) if drawn else obj
-        if drawn:
+        candidate = copied(obj) if is_generated else obj
+        if is_generated:
             name = call.context.generated_name(string_at(metadata, "generateName"))
             candidate["metadata"]["name"] = name
         try:
-            return await _create_once(call, candidate, owns, is_drawn=drawn)
+            return await _create_once(call, candidate, owns, is_generated=is_generated)
         except ApiError as error:
-            if not drawn or error.reason != "AlreadyExists" or attempt == CREATE_ATTEMPTS - 1:
+            if (
+                not is_generated
+                or error.reason != "AlreadyExists"
+                or attempt == CREATE_ATTEMPTS - 1
+            ):
                 raise
     raise AssertionError("unreachable: the last attempt raises")
 
 
 async def _create_once(
-    call: Call, obj: JsonObject, owns: rules.Ownership | None, *, is_drawn: bool
+    call: RegistryCall, obj: JsonObject, owns: rules.Ownership | None, *, is_generated: bool
 ) -> Written:
     context, resource = call.context, call.resource
     strategy = strategy_of(resource)
@@ -93,14 +98,14 @@ async def _create_once(
     obj = rules.defaulted(resource, obj)
     obj = (owns or rules.owned_by_update)(call, obj, None)
     attributes = call.attributes(Operation.CREATE, obj)
-    if is_drawn:  # plugins see a generated name only after mutating admission
+    if is_generated:  # plugins see a generated name only after mutating admission
         del obj["metadata"]["name"]
         attributes.name = string_at(obj, "metadata", "generateName")
     await context.mutate(attributes)
-    if is_drawn:
+    if is_generated:
         call.name = attributes.name = string_at(obj, "metadata", "name") or call.name
         obj["metadata"] = {"name": call.name} | obj["metadata"]
-    if attributes.left_by_webhooks:
+    if attributes.webhook_results:
         obj = rules.defaulted(resource, obj)
     await strategy.prepare_create(call, obj)
     attributes.obj = obj = rules.defaulted(resource, obj)
@@ -110,7 +115,7 @@ async def _create_once(
     return await _insert(call, obj)
 
 
-async def _insert(call: Call, obj: JsonObject) -> Written:
+async def _insert(call: RegistryCall, obj: JsonObject) -> Written:
     context, resource = call.context, call.resource
     strategy = strategy_of(resource)
     if call.options.is_dry_run:
@@ -129,7 +134,7 @@ async def _insert(call: Call, obj: JsonObject) -> Written:
     return Written(with_revision(obj, revision), is_created=True)
 
 
-def _taken(call: Call, stored: Stored | None) -> ApiError:
+def _taken(call: RegistryCall, stored: Stored | None) -> ApiError:
     """Return the AlreadyExists error, which mentions it if the existing object is terminating."""
     is_going = stored is not None and (
         member(decode(stored.value), "metadata", "deletionTimestamp") is not None
@@ -139,7 +144,7 @@ def _taken(call: Call, stored: Stored | None) -> ApiError:
 
 
 async def update(
-    call: Call,
+    call: RegistryCall,
     make: Change,
     *,
     may_create: bool = False,
@@ -166,22 +171,22 @@ async def update(
             ):
                 raise
         call.check_may_create()  # only the update was authorized so far
-        made = await make({})
-        if call.is_patch and (uid := string_at(made, "metadata", "uid")):
+        result = await make({})
+        if call.is_patch and (uid := string_at(result, "metadata", "uid")):
             raise call.conflict(
                 f"uid mismatch: the provided object specified uid {uid}, and no existing object"
                 " was found"
             )
-        object_at(made, "metadata").pop("resourceVersion", None)
+        object_at(result, "metadata").pop("resourceVersion", None)
         try:
-            return await create(call, made, owns=owns)
+            return await create(call, result, owns=owns)
         except ApiError as error:
             if error.reason != "AlreadyExists":
                 raise  # AlreadyExists: it was created concurrently, so retry as an update
 
 
 async def _updated(
-    call: Call,
+    call: RegistryCall,
     new: JsonObject,
     live: JsonObject,
     owns: rules.Ownership | None,
@@ -190,7 +195,7 @@ async def _updated(
 ) -> JsonObject:
     context, resource = call.context, call.resource
     strategy = strategy_of(resource)
-    new, old = decode(encode(new)), decode(encode(live))
+    new, old = copied(new), copied(live)
     metadata = new["metadata"] = dict(object_at(new, "metadata"))
     _put_in_namespace(call, metadata)
     check_preconditions(call, metadata, old)
@@ -203,7 +208,7 @@ async def _updated(
             new["status"] = old["status"]
     new["metadata"].pop("resourceVersion", None)
     _keep_generation(new, old)
-    new = decode(encode(rules.defaulted(resource, new)))
+    new = copied(rules.defaulted(resource, new))
     new = (owns or rules.owned_by_update)(call, new, old)
     await strategy.prepare_update(call, new, old)
     is_scale = call.subresource == "scale"  # admission then sees the Scale
@@ -223,7 +228,7 @@ async def _updated(
     return new
 
 
-async def modify(call: Call, change: Change) -> Written:
+async def modify(call: RegistryCall, change: Change) -> Written:
     """Read, modify and write an object, retrying on conflict. A no-op change writes nothing.
 
     The first attempt reads from the watch cache; if that is stale, the transaction fails. An error
@@ -232,33 +237,33 @@ async def modify(call: Call, change: Change) -> Written:
     context = call.context
     entry = context.cache.get(call.key)
     current = None if entry is None else Stored(entry.key, entry.value, entry.revision)
-    is_certain = False
+    is_fresh = False
     for _ in range(UPDATE_ATTEMPTS):
         if current is None:
-            if not is_certain:
+            if not is_fresh:
                 current = await context.store.get(call.key)
             if current is None:
                 raise call.not_found()
-            is_certain = True
+            is_fresh = True
         try:
             live = object_of(current.value, current.revision)
             new = await change(await versions.served(call, live))
-            written = await _replace(call, current, new, is_certain=is_certain)
+            written = await _replace(call, current, new, is_fresh=is_fresh)
         except Modified as newer:
-            current, is_certain = newer.current, True
+            current, is_fresh = newer.current, True
             continue
         except ApiError:
-            if is_certain:
+            if is_fresh:
                 raise
             written = None
         if written is not None:
             return written
-        current, is_certain = await context.store.get(call.key), True
+        current, is_fresh = await context.store.get(call.key), True
     raise call.conflict()
 
 
 async def _replace(
-    call: Call, current: Stored, new: JsonObject, *, is_certain: bool
+    call: RegistryCall, current: Stored, new: JsonObject, *, is_fresh: bool
 ) -> Written | None:
     """Write `new`, or remove the object. Return None for a no-op on a possibly stale read."""
     context, strategy = call.context, strategy_of(call.resource)
@@ -266,8 +271,8 @@ async def _replace(
     new["metadata"].pop("resourceVersion", None)
     old = decode(current.value)
     if rules.is_same(new, old):
-        return Written(with_revision(old, current.revision)) if is_certain else None
-    if is_over(call, new):
+        return Written(with_revision(old, current.revision)) if is_fresh else None
+    if is_finalized(call, new):
         if call.options.is_dry_run:
             return Written(with_revision(new, current.revision), is_removed=True)
         revision = await context.store.delete(call.key, seen=current.revision)
@@ -288,7 +293,7 @@ async def _replace(
     return Written(with_revision(new, revision))
 
 
-def is_over(call: Call, obj: JsonObject) -> bool:
+def is_finalized(call: RegistryCall, obj: JsonObject) -> bool:
     """Whether an object is marked for deletion and has no finalizers or grace period left."""
     if member(obj, "metadata", "deletionTimestamp") is None:
         return False
@@ -296,13 +301,13 @@ def is_over(call: Call, obj: JsonObject) -> bool:
     return strategy.is_removable(obj) and not strategy.is_graceful(obj)
 
 
-def _put_in_namespace(call: Call, metadata: JsonObject) -> None:
+def _put_in_namespace(call: RegistryCall, metadata: JsonObject) -> None:
     """Set the namespace of the URL, which a body may leave out."""
     if call.resource.is_namespaced:
         metadata["namespace"] = call.namespace
 
 
-def check_preconditions(call: Call, metadata: JsonObject, old: JsonObject) -> None:
+def check_preconditions(call: RegistryCall, metadata: JsonObject, old: JsonObject) -> None:
     """Check the request's UID and resourceVersion against the stored object.
 
     Raises:
@@ -336,7 +341,7 @@ def _keep_generation(new: JsonObject, old: JsonObject) -> None:
         new["metadata"]["generation"] = generation
 
 
-def _count_generation(call: Call, new: JsonObject, old: JsonObject) -> None:
+def _count_generation(call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
     if not (call.resource.tracks_generation or call.resource.is_custom):
         return
     aside = {"metadata", "status"} if call.resource.has_status else {"metadata"}
@@ -348,10 +353,10 @@ def _without(obj: JsonObject, names: set[str]) -> JsonObject:
     return {name: value for name, value in obj.items() if name not in names}
 
 
-def _metadata_errors(call: Call, obj: JsonObject) -> list[FieldError]:
+def _metadata_errors(call: RegistryCall, obj: JsonObject) -> list[FieldError]:
     return metadata_errors(call.resource, obj["metadata"])
 
 
-def _refuse(call: Call, errors: list[FieldError]) -> None:
+def _refuse(call: RegistryCall, errors: list[FieldError]) -> None:
     if errors:
         raise invalid(call.resource.kind, call.resource.group, call.name, errors)

@@ -117,7 +117,7 @@ class Store:
         result = await self._client.range(COMPACT_KEY, count_only=True)
         return result.header.revision
 
-    async def tells_progress_in_order(self) -> bool:
+    async def has_ordered_progress(self) -> bool:
         """Return whether a progress notification is sent only after all events that it covers.
 
         Early releases of etcd 3.4 and 3.5 may send it before them (etcd-io/etcd#15220).
@@ -206,7 +206,7 @@ class Store:
         except Compacted:
             return
 
-    async def compaction_turn(self, seen_version: int, revision: int) -> tuple[bool, int, int]:
+    async def claim_compaction(self, seen_version: int, revision: int) -> tuple[bool, int, int]:
         """Claim the next compaction round, unless another server did so since `seen_version`.
 
         Returns whether the claim succeeded, the round's number, and the revision recorded with it.
@@ -218,11 +218,11 @@ class Store:
         )
         if result.succeeded:
             return True, seen_version + 1, revision
-        answer = result.results[0]
-        assert isinstance(answer, RangeResult)
-        if not answer.kvs:
+        response = result.results[0]
+        assert isinstance(response, RangeResult)
+        if not response.kvs:
             return False, 0, 0
-        return False, answer.kvs[0].version, int(answer.kvs[0].value)
+        return False, response.kvs[0].version, int(response.kvs[0].value)
 
     async def _shared_lease(self, ttl_s: int) -> int:
         now = self._clock.monotonic()

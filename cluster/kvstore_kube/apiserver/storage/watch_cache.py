@@ -19,7 +19,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from kvstore_kube.apiserver.endpoints.wire_form import decode
+from kvstore_kube.apiserver.storage.codec import decode
 from kvstore_kube.apiserver.storage.store import (
     Compacted,
     RpcError,
@@ -44,9 +44,9 @@ LOAD_PAGE = 1000
 RETRY_PAUSE_S = 0.2
 PROGRESS_PAUSE_S = 0.05
 """The minimum interval between progress requests, whose responses can delay events."""
-EVENTS_FIRST_S = 0.01
+PROGRESS_DELAY_S = 0.01
 """How long to wait for events before requesting progress, which is more expensive."""
-EVENTS_SURELY_FIRST_S = 0.25
+UNORDERED_PROGRESS_DELAY_S = 0.25
 """The longer wait for stores that may report progress early, which could make a list stale."""
 
 
@@ -112,7 +112,7 @@ class Change:
         return len(self.entry.value)
 
 
-class Wanted(NamedTuple):
+class IndexFilter(NamedTuple):
     """A field value by which a watcher is indexed, such as a kubelet's `spec.nodeName`."""
 
     field: str
@@ -121,14 +121,16 @@ class Wanted(NamedTuple):
     value_of: Callable[[Entry], str]
 
 
-ANYTHING = Wanted("", "", lambda _: "")
+NO_FILTER = IndexFilter("", "", lambda _: "")
 """The filter of a watcher that is not indexed by any field."""
 
 
 class Watcher:
     """Queues the changes of keys that begin with `prefix`, for one task."""
 
-    def __init__(self, prefix: str, backlog: Sequence[Change], wanted: Wanted = ANYTHING) -> None:
+    def __init__(
+        self, prefix: str, backlog: Sequence[Change], wanted: IndexFilter = NO_FILTER
+    ) -> None:
         self.prefix = prefix
         self.wanted = wanted
         self.has_ended = False
@@ -228,7 +230,7 @@ class Watchers:
         return found
 
 
-class Folder:
+class Partition:
     """The cached keys that share their first path segment."""
 
     def __init__(self, revision: int) -> None:
@@ -282,46 +284,46 @@ class WatchCache:
         self.is_ready = asyncio.Event()
         self._store = store
         self._root = root
-        self._folders: dict[str, Folder] = {}
+        self._partitions: dict[str, Partition] = {}
         self._waiters: list[tuple[int, int, asyncio.Future[None]]] = []
         self._waiters_made = 0
         self._request_progress: Callable[[], None] = _nothing
-        self._progress_asked_at = -PROGRESS_PAUSE_S
+        self._progress_requested_at = -PROGRESS_PAUSE_S
         self._loaded_at = 0
-        self._events_first_s = EVENTS_FIRST_S
+        self._progress_delay_s = PROGRESS_DELAY_S
 
     # --- reading ---
 
     def get(self, key: str) -> Entry | None:
         """Return the entry of a key."""
-        folder = self._folders.get(self._folder_name(key))
-        return folder.entries.get(key) if folder else None
+        partition = self._partitions.get(self._partition_name(key))
+        return partition.entries.get(key) if partition else None
 
     def range(self, prefix: str, *, after: str = "") -> Iterator[Entry]:
         """Yield the entries of the keys that begin with `prefix`, in order.
 
         Do not keep the iterator over an await: the cache changes meanwhile.
         """
-        folder = self._folders.get(self._folder_name(prefix))
-        if folder is None:
+        partition = self._partitions.get(self._partition_name(prefix))
+        if partition is None:
             return
-        at = bisect_left(folder.keys, max(after, prefix))
-        while at < len(folder.keys) and folder.keys[at].startswith(prefix):
-            yield folder.entries[folder.keys[at]]
+        at = bisect_left(partition.keys, max(after, prefix))
+        while at < len(partition.keys) and partition.keys[at].startswith(prefix):
+            yield partition.entries[partition.keys[at]]
             at += 1
 
     def count(self, prefix: str, *, after: str = "") -> int:
         """Return how many keys begin with `prefix`, after the key `after` if given."""
-        folder = self._folders.get(self._folder_name(prefix))
-        if folder is None:
+        partition = self._partitions.get(self._partition_name(prefix))
+        if partition is None:
             return 0
-        end = bisect_left(folder.keys, prefix[:-1] + chr(ord(prefix[-1]) + 1))
-        return max(0, end - bisect_left(folder.keys, max(after, prefix)))
+        end = bisect_left(partition.keys, prefix[:-1] + chr(ord(prefix[-1]) + 1))
+        return max(0, end - bisect_left(partition.keys, max(after, prefix)))
 
     def changed(self, prefix: str) -> int:
         """Return the revision of the last change in this prefix's partition."""
-        folder = self._folders.get(self._folder_name(prefix))
-        return folder.changed if folder else 0
+        partition = self._partitions.get(self._partition_name(prefix))
+        return partition.changed if partition else 0
 
     async def wait_until(self, revision: int, *, timeout_s: float) -> bool:
         """Return whether the cache reached `revision` within the time."""
@@ -332,20 +334,20 @@ class WatchCache:
         heapq.heappush(self._waiters, (revision, self._waiters_made, future))
         try:
             async with asyncio.timeout(timeout_s):
-                await asyncio.wait([future], timeout=self._events_first_s)
+                await asyncio.wait([future], timeout=self._progress_delay_s)
                 while not future.done():
                     # The last writes may be to keys outside the root, which cause no events here.
                     # The member that serves the watch may also be lagging.
-                    self._ask_for_progress()
+                    self._request_progress_throttled()
                     await asyncio.wait([future], timeout=PROGRESS_PAUSE_S)
         except TimeoutError:
             return False
         return True
 
-    def _ask_for_progress(self) -> None:
+    def _request_progress_throttled(self) -> None:
         now = asyncio.get_running_loop().time()
-        if now - self._progress_asked_at >= PROGRESS_PAUSE_S:
-            self._progress_asked_at = now
+        if now - self._progress_requested_at >= PROGRESS_PAUSE_S:
+            self._progress_requested_at = now
             self._request_progress()
 
     async def catch_up(self, *, timeout_s: float) -> int:
@@ -362,31 +364,35 @@ class WatchCache:
 
     # --- watching ---
 
-    def watch(self, prefix: str, *, after: int | None, wanted: Wanted = ANYTHING) -> Watcher | None:
+    def watch(
+        self, prefix: str, *, after: int | None, wanted: IndexFilter = NO_FILTER
+    ) -> Watcher | None:
         """Watch the changes after a revision; return None if the window does not go back that far.
 
         If `after` is None, the watch starts now. `wanted` lets the cache skip changes that cannot
         match.
         """
-        folder = self._folders.get(self._folder_name(prefix))
-        if folder is None:
-            folder = self._folders[self._folder_name(prefix)] = Folder(self._loaded_at)
-        if after is not None and after < folder.window_start:
+        partition = self._partitions.get(self._partition_name(prefix))
+        if partition is None:
+            partition = self._partitions[self._partition_name(prefix)] = Partition(self._loaded_at)
+        if after is not None and after < partition.window_start:
             return None
         backlog = (
             []
             if after is None
-            else [c for c in folder.window if c.revision > after and c.entry.key.startswith(prefix)]
+            else [
+                c for c in partition.window if c.revision > after and c.entry.key.startswith(prefix)
+            ]
         )
         watcher = Watcher(prefix, backlog, wanted)
-        folder.watchers.add(watcher)
+        partition.watchers.add(watcher)
         return watcher
 
     def unwatch(self, watcher: Watcher) -> None:
         """Remove a watcher, which may already have been terminated."""
-        folder = self._folders.get(self._folder_name(watcher.prefix))
-        if folder is not None:
-            folder.watchers.discard(watcher)
+        partition = self._partitions.get(self._partition_name(watcher.prefix))
+        if partition is not None:
+            partition.watchers.discard(watcher)
 
     # --- following the store ---
 
@@ -394,8 +400,10 @@ class WatchCache:
         """List and watch the store until cancelled. Each relist terminates all watchers."""
         while True:
             try:
-                is_ordered = await self._store.tells_progress_in_order()
-                self._events_first_s = EVENTS_FIRST_S if is_ordered else EVENTS_SURELY_FIRST_S
+                is_ordered = await self._store.has_ordered_progress()
+                self._progress_delay_s = (
+                    PROGRESS_DELAY_S if is_ordered else UNORDERED_PROGRESS_DELAY_S
+                )
                 await self._load()
                 await self._follow()
             except Compacted:
@@ -408,28 +416,28 @@ class WatchCache:
         start, end = self._root, self._root[:-1] + chr(ord(self._root[-1]) + 1)
         page = await self._store.list(start, end, limit=LOAD_PAGE)
         revision = page.revision
-        folders: dict[str, Folder] = {}
+        partitions: dict[str, Partition] = {}
         while True:
             for stored in page.items:
-                name = self._folder_name(stored.key)
-                folder = folders.get(name)
-                if folder is None:
-                    folder = folders[name] = Folder(revision)
-                folder.add(Entry(stored.key, stored.value, stored.revision))
+                name = self._partition_name(stored.key)
+                partition = partitions.get(name)
+                if partition is None:
+                    partition = partitions[name] = Partition(revision)
+                partition.add(Entry(stored.key, stored.value, stored.revision))
             if not page.remaining:
                 break
             start = page.items[-1].key + "\0"
             page = await self._store.list(start, end, limit=LOAD_PAGE, revision=revision)
         self.end_watchers()
-        self._folders = folders
+        self._partitions = partitions
         self._loaded_at = revision
         self._advance(revision)
         self.is_ready.set()
 
     def end_watchers(self) -> None:
         """End all watches."""
-        for folder in self._folders.values():
-            for watcher in folder.watchers:
+        for partition in self._partitions.values():
+            for watcher in partition.watchers:
                 watcher.end()
 
     async def _follow(self) -> None:
@@ -444,19 +452,19 @@ class WatchCache:
     def _apply(self, batch: WatchBatch) -> None:
         for event in batch.events:
             key = event.kv.key.decode()
-            name = self._folder_name(key)
-            folder = self._folders.get(name)
-            if folder is None:
-                folder = self._folders[name] = Folder(self._loaded_at)
+            name = self._partition_name(key)
+            partition = self._partitions.get(name)
+            if partition is None:
+                partition = self._partitions[name] = Partition(self._loaded_at)
             if event.is_delete:
-                previous = folder.remove(key)
+                previous = partition.remove(key)
                 if previous is None:
                     continue
                 last = Entry(key, previous.value, event.kv.mod_revision)
-                folder.publish(Change(last, previous, is_delete=True))
+                partition.publish(Change(last, previous, is_delete=True))
             else:
                 entry = Entry(key, event.kv.value, event.kv.mod_revision)
-                folder.publish(Change(entry, folder.add(entry), is_delete=False))
+                partition.publish(Change(entry, partition.add(entry), is_delete=False))
         self._advance(batch.revision)
 
     def _advance(self, revision: int) -> None:
@@ -466,7 +474,7 @@ class WatchCache:
             if not future.done():
                 future.set_result(None)
 
-    def _folder_name(self, key: str) -> str:
+    def _partition_name(self, key: str) -> str:
         end = key.find("/", len(self._root))
         return key[len(self._root) : end] if end > 0 else key[len(self._root) :]
 

@@ -12,7 +12,7 @@ A line with more indentation continues the rule above it.
 
 from collections.abc import Iterator, Sequence
 
-from kvstore_kube.apiserver.authorization.default_roles import components, controllers, people
+from kvstore_kube.apiserver.authorization.default_roles import components, controllers, user_facing
 from kvstore_kube.kube_api.objects import JsonObject
 
 GROUP = "rbac.authorization.k8s.io"
@@ -60,7 +60,7 @@ _NAMESPACED_SUBJECTS = {
 
 def objects() -> Iterator[JsonObject]:
     """Yield the cluster-wide roles and bindings, except those of controllers."""
-    rules = dict(_roles(people.ROLES + components.ROLES))
+    rules = dict(_roles(user_facing.ROLES + components.ROLES))
     for name, own in rules.items():
         yield _role(name, own)
     for name, parts in _AGGREGATED.items():

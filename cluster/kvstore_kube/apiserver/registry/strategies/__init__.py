@@ -10,18 +10,18 @@ api_machinery  CRDs, APIServices, FlowSchemas, ServiceCIDRs
 
 from collections.abc import Mapping
 
+from kvstore_kube.apiserver.registry.strategies.api_machinery import (
+    ApiServiceStrategy,
+    DefinitionStrategy,
+    FlowSchemaStrategy,
+    ServiceRangeStrategy,
+)
 from kvstore_kube.apiserver.registry.strategies.certificates import CertificateRequestStrategy
 from kvstore_kube.apiserver.registry.strategies.core import (
     NamespaceStrategy,
     NodeStrategy,
     SecretStrategy,
     VolumeStrategy,
-)
-from kvstore_kube.apiserver.registry.strategies.own import (
-    ApiServiceStrategy,
-    DefinitionStrategy,
-    FlowSchemaStrategy,
-    ServiceRangeStrategy,
 )
 from kvstore_kube.apiserver.registry.strategies.pods import PodStrategy
 from kvstore_kube.apiserver.registry.strategies.services import ServiceStrategy
@@ -53,7 +53,7 @@ _BY_RESOURCE: Mapping[tuple[str, str], Strategy] = {
     ("networking.k8s.io", "servicecidrs"): ServiceRangeStrategy(),
 }
 
-_ANSWERED_WITH = frozenset(
+_RETURNS_DELETED_OBJECT = frozenset(
     {
         *(("", "namespaces"), ("", "persistentvolumeclaims"), ("", "persistentvolumes")),
         *(("", "pods"), ("", "podtemplates"), ("", "resourcequotas"), ("", "serviceaccounts")),
@@ -70,4 +70,4 @@ def strategy_of(resource: Resource) -> Strategy:
 
 def returns_deleted_object(resource: Resource) -> bool:
     """Whether a delete always responds with the object instead of a Status."""
-    return (resource.group, resource.plural) in _ANSWERED_WITH
+    return (resource.group, resource.plural) in _RETURNS_DELETED_OBJECT

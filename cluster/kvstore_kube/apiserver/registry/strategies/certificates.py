@@ -3,8 +3,8 @@
 import base64
 from typing import TYPE_CHECKING
 
-from kvstore_kube.apiserver.late import Late
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.lazy_import import LazyModule
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api import names
 from kvstore_kube.kube_api.field_errors import (
@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from cryptography import exceptions, x509
     from cryptography.hazmat.primitives.asymmetric import rsa
 else:
-    exceptions = Late("cryptography.exceptions")
-    rsa = Late("cryptography.hazmat.primitives.asymmetric.rsa")
-    x509 = Late("cryptography.x509")
+    exceptions = LazyModule("cryptography.exceptions")
+    rsa = LazyModule("cryptography.hazmat.primitives.asymmetric.rsa")
+    x509 = LazyModule("cryptography.x509")
 
 DECISIONS = ("Approved", "Denied")
 _FINAL = (*DECISIONS, "Failed")
@@ -48,7 +48,7 @@ USAGES = frozenset(
         *("server auth", "signing", "timestamping"),
     }
 )
-_ASKER = ("username", "uid", "groups", "extra")
+_REQUESTER_FIELDS = ("username", "uid", "groups", "extra")
 _CONDITIONS = "status.conditions"
 _BEGIN, _END = b"-----BEGIN ", b"-----END "
 
@@ -56,13 +56,13 @@ _BEGIN, _END = b"-----BEGIN ", b"-----END "
 class CertificateRequestStrategy(Strategy):
     """The spec is immutable; /approval sets the decision, and /status sets the certificate."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Overwrite the requester's identity in the spec with the authenticated user."""
         spec = object_at(obj, "spec")
-        kept = {name: value for name, value in spec.items() if name not in _ASKER}
+        kept = {name: value for name, value in spec.items() if name not in _REQUESTER_FIELDS}
         obj["spec"] = kept | call.user.to_json()
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Preserve the fields that this subresource cannot write, and timestamp the conditions."""
         new["spec"] = old.get("spec", {})
         if not call.subresource:
@@ -87,7 +87,7 @@ class CertificateRequestStrategy(Strategy):
         else:
             object_at(new, "status").pop("conditions", None)
 
-    async def create_errors(self, call: Call, obj: JsonObject) -> list[FieldError]:
+    async def create_errors(self, call: RegistryCall, obj: JsonObject) -> list[FieldError]:
         """Validate the PKCS #10 request, usages, signer name and expiration."""
         spec = object_at(obj, "spec")
         problems = []
@@ -104,7 +104,9 @@ class CertificateRequestStrategy(Strategy):
             problems.append(invalid("spec.expirationSeconds", lifetime_s, why))
         return problems
 
-    async def update_errors(self, call: Call, new: JsonObject, old: JsonObject) -> list[FieldError]:
+    async def update_errors(
+        self, call: RegistryCall, new: JsonObject, old: JsonObject
+    ) -> list[FieldError]:
         """Validate the conditions, and reject changes to a decision or an issued certificate."""
         if not call.subresource:
             return []

@@ -2,7 +2,7 @@
 
 import base64
 
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 
@@ -21,14 +21,14 @@ class NamespaceStrategy(Strategy):
     Only the /finalize subresource can change `spec.finalizers`.
     """
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Add the `kubernetes` finalizer, the Active phase and the name label."""
         finalizers = list_at(obj, "spec", "finalizers")
         obj["spec"] = {"finalizers": list(dict.fromkeys([*finalizers, FINALIZER]))}
         obj["status"] = {"phase": "Active"}
         obj["metadata"]["labels"] = (obj["metadata"].get("labels") or {}) | {NAME_LABEL: call.name}
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Preserve the spec, except through /finalize, and restore the name label."""
         if call.subresource != "finalize":
             new["spec"] = old.get("spec", {})
@@ -40,7 +40,7 @@ class NamespaceStrategy(Strategy):
         """Whether both `metadata.finalizers` and `spec.finalizers` are empty."""
         return super().is_removable(obj) and not list_at(obj, "spec", "finalizers")
 
-    def begin_deletion(self, call: Call, obj: JsonObject) -> None:
+    def begin_deletion(self, call: RegistryCall, obj: JsonObject) -> None:
         """Set the phase Terminating: no new objects are accepted."""
         obj["status"] = (obj.get("status") or {}) | {"phase": "Terminating"}
         del obj["metadata"]["deletionGracePeriodSeconds"]
@@ -55,11 +55,11 @@ class NodeStrategy(Strategy):
 class VolumeStrategy(Strategy):
     """Sets `lastPhaseTransitionTime` when the phase changes."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Record the time of the initial phase."""
         obj["status"] = object_at(obj, "status") | {_SINCE: call.context.now()}
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Set the time of a new phase, unless the update sets it."""
         after, before = object_at(new, "status"), object_at(old, "status")
         if after.get("phase") != before.get("phase") and after.get(_SINCE) == before.get(_SINCE):
@@ -69,17 +69,17 @@ class VolumeStrategy(Strategy):
 class SecretStrategy(Strategy):
     """Warns about TLS secrets that contain no PEM data."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Add a warning if a TLS secret is unusable."""
-        if problem := wrong_with_certificate(obj):
+        if problem := tls_secret_warning(obj):
             call.warnings.append(problem)
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Add a warning if a TLS secret is unusable."""
         await self.prepare_create(call, new)
 
 
-def wrong_with_certificate(secret: JsonObject) -> str:
+def tls_secret_warning(secret: JsonObject) -> str:
     """Return why a TLS secret is unusable, or "". Does not check that the key and cert match."""
     if string_at(secret, "type") != "kubernetes.io/tls":
         return ""

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.wire_form import decode, encode
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.storage.codec import decode, encode
 from kvstore_kube.apiserver.storage.store import Exists, Modified
 from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.errors import internal, invalid
@@ -18,7 +18,7 @@ _KEPT = 86
 _KEY = "ranges/servicenodeports"
 
 
-class _Place(NamedTuple):
+class _PortField(NamedTuple):
     """A field that holds a node port."""
 
     owner: JsonObject
@@ -42,63 +42,63 @@ def needs_health_check(service: JsonObject) -> bool:
     return spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
 
 
-def _places(service: JsonObject) -> Iterator[_Place]:
+def _port_fields(service: JsonObject) -> Iterator[_PortField]:
     """Yield the fields of a service that have a node port, or need one."""
     spec = object_at(service, "spec")
     is_given_one = spec.get("allocateLoadBalancerNodePorts") is not False
     for index, port in enumerate(list_at(spec, "ports") if has_node_ports(service) else ()):
         if port.get("nodePort") or is_given_one:
-            yield _Place(port, "nodePort", f"spec.ports[{index}].nodePort")
+            yield _PortField(port, "nodePort", f"spec.ports[{index}].nodePort")
     if needs_health_check(service):
-        yield _Place(spec, "healthCheckNodePort", "spec.healthCheckNodePort")
+        yield _PortField(spec, "healthCheckNodePort", "spec.healthCheckNodePort")
 
 
 def node_ports(service: JsonObject) -> set[int]:
     """Return the node ports of a service."""
-    return {place.number for place in _places(service) if place.number}
+    return {field.number for field in _port_fields(service) if field.number}
 
 
-async def take_ports(call: Call, service: JsonObject, held: set[int]) -> None:
+async def allocate_ports(call: RegistryCall, service: JsonObject, held: set[int]) -> None:
     """Allocate the node ports that the service requests, and pick free ones for the rest.
 
     Raises:
         ApiError: 422, a port is already allocated; 500, the range is full.
     """
-    places = list(_places(service))
-    if all(place.number in held for place in places):
+    fields = list(_port_fields(service))
+    if all(field.number in held for field in fields):
         return
     key = f"{call.context.root}{_KEY}"
     while True:
         stored = await call.context.store.get(key)
         taken = _bitmap(stored.value if stored else None)
         chosen: dict[str, int] = {}
-        for place in places:
-            number = place.number or _shared(place, places, chosen) or _free_port(call, taken)
+        for field in fields:
+            number = field.number or _shared(field, fields, chosen) or _free_port(call, taken)
             if number not in held and number not in chosen.values():
                 if taken >> (number - NODE_PORTS[0]) & 1:
                     why = "provided port is already allocated"
-                    problem = field_errors.invalid(place.path, number, why)
+                    problem = field_errors.invalid(field.path, number, why)
                     raise invalid("Service", "", call.name, [problem])
                 taken |= 1 << (number - NODE_PORTS[0])
-            chosen[place.path] = number
+            chosen[field.path] = number
         if await _put_bitmap(call.context, key, taken, stored.revision if stored else 0):
-            for place in places:
-                place.owner[place.name] = chosen[place.path]
+            for field in fields:
+                field.owner[field.name] = chosen[field.path]
             return
 
 
-def _shared(wanted: _Place, places: list[_Place], chosen: dict[str, int]) -> int:
+def _shared(wanted: _PortField, fields: list[_PortField], chosen: dict[str, int]) -> int:
     """Return the node port of the same service port under another protocol, or 0."""
     numbers = (
-        chosen.get(place.path) or place.number
-        for place in places
-        if place.name == wanted.name == "nodePort"
-        and place.owner.get("port") == wanted.owner.get("port")
+        chosen.get(field.path) or field.number
+        for field in fields
+        if field.name == wanted.name == "nodePort"
+        and field.owner.get("port") == wanted.owner.get("port")
     )
     return next(filter(None, numbers), 0)
 
 
-def _free_port(call: Call, taken: int) -> int:
+def _free_port(call: RegistryCall, taken: int) -> int:
     free = [p for p in NODE_PORTS if not taken >> (p - NODE_PORTS[0]) & 1]
     upper = [p for p in free if p >= NODE_PORTS[_KEPT]]
     if not free:
@@ -107,7 +107,7 @@ def _free_port(call: Call, taken: int) -> int:
     return choice[int(call.context.entropy.fraction() * len(choice))]
 
 
-async def give_ports(context: ServerContext, ports: set[int]) -> None:
+async def release_ports(context: ServerContext, ports: set[int]) -> None:
     """Release node ports."""
     key = f"{context.root}{_KEY}"
     while True:

@@ -1,8 +1,8 @@
 """Pods start as Pending, and are removed once the kubelet has stopped their containers."""
 
-from kvstore_kube.apiserver.endpoints.options import DeleteOptions
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
+from kvstore_kube.apiserver.request.options import DeleteOptions
 from kvstore_kube.kube_api import apparmor
 from kvstore_kube.kube_api.field_errors import FieldError, invalid
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
@@ -17,7 +17,7 @@ class PodStrategy(Strategy):
 
     is_deleted_as_marked = True
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Set the Pending phase and QoS class, merge label keys, and sync the AppArmor settings."""
         compare_label_keys(obj)
         call.warnings += apparmor.agree(obj)
@@ -32,12 +32,14 @@ class PodStrategy(Strategy):
                 }
             ]
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Preserve the QoS class if the update omits it."""
         if "qosClass" in object_at(old, "status") and isinstance(new.get("status"), dict):
             new["status"].setdefault("qosClass", old["status"]["qosClass"])
 
-    async def update_errors(self, call: Call, new: JsonObject, old: JsonObject) -> list[FieldError]:
+    async def update_errors(
+        self, call: RegistryCall, new: JsonObject, old: JsonObject
+    ) -> list[FieldError]:
         """Reject a resize that would change the pod's QoS class."""
         wanted = qos_class(object_at(new, "spec"))
         if call.subresource != "resize" or wanted == qos_class(object_at(old, "spec")):

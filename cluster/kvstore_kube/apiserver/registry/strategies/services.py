@@ -3,27 +3,25 @@
 An address is allocated by creating its IPAddress object, as in kube-apiserver 1.33.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Network, ip_address
 
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.wire_form import stored_bytes
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategies.node_ports import (
     NODE_PORTS,
-    give_ports,
+    allocate_ports,
+    has_node_ports,
+    needs_health_check,
     node_ports,
-    take_ports,
-)
-from kvstore_kube.apiserver.registry.strategies.service_types import (
-    drop_fields_of_other_types,
-    has_address,
-    keep_node_ports,
+    release_ports,
 )
 from kvstore_kube.apiserver.registry.strategy import Strategy
+from kvstore_kube.apiserver.storage.codec import stored_bytes
 from kvstore_kube.apiserver.storage.store import Exists, Modified
 from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
+from kvstore_kube.kube_api.defaults.setting import default
 from kvstore_kube.kube_api.errors import internal, invalid
 from kvstore_kube.kube_api.field_errors import FieldError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, string_at
@@ -36,21 +34,21 @@ ATTEMPTS = 32
 class ServiceStrategy(Strategy):
     """Allocates addresses and ports before a service is written, and releases them afterwards."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Default the service's IP families."""
         _set_families(obj)
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Keep addresses and ports that the update leaves out."""
         _set_families(new)
         spec, before = new.setdefault("spec", {}), old["spec"]
-        if has_address(new) and has_address(old) and not spec.get("clusterIP"):
+        if _has_address(new) and _has_address(old) and not spec.get("clusterIP"):
             spec["clusterIP"], spec["clusterIPs"] = before["clusterIP"], before["clusterIPs"]
-        keep_node_ports(new, old)
+        _keep_node_ports(new, old)
         if not call.subresource:
-            drop_fields_of_other_types(new, old)
+            _drop_fields_of_other_types(new, old)
 
-    async def create_errors(self, call: Call, obj: JsonObject) -> list[FieldError]:
+    async def create_errors(self, call: RegistryCall, obj: JsonObject) -> list[FieldError]:
         """Validate the requested cluster IP and node ports."""
         errors = []
         address = string_at(obj, "spec", "clusterIP")
@@ -60,56 +58,58 @@ class ServiceStrategy(Strategy):
             )
             errors.append(field_errors.invalid("spec.clusterIPs", [address], f"{why} range"))
         for index, port in enumerate(list_at(obj, "spec", "ports")):
-            asked = port.get("nodePort") or 0
-            if asked and asked not in NODE_PORTS:
+            requested = port.get("nodePort") or 0
+            if requested and requested not in NODE_PORTS:
                 why = (
                     "provided port is not in the valid range. The range of valid ports is"
                     f" {NODE_PORTS[0]}-{NODE_PORTS[-1]}"
                 )
                 path = f"spec.ports[{index}].nodePort"
-                errors.append(field_errors.invalid(path, asked, why))
+                errors.append(field_errors.invalid(path, requested, why))
         return errors
 
-    async def update_errors(self, call: Call, new: JsonObject, old: JsonObject) -> list[FieldError]:
+    async def update_errors(
+        self, call: RegistryCall, new: JsonObject, old: JsonObject
+    ) -> list[FieldError]:
         """Validate the cluster IP, which is immutable, and the node ports."""
         errors = await self.create_errors(call, new)
         address, before = (string_at(one, "spec", "clusterIP") for one in (new, old))
-        if before and address != before and has_address(new) and has_address(old):
+        if before and address != before and _has_address(new) and _has_address(old):
             addresses = list_at(new, "spec", "clusterIPs") or [address]
             why = "may not change once set"
             errors.append(field_errors.invalid("spec.clusterIPs[0]", addresses[0], why))
         return errors
 
-    async def reserve(self, call: Call, obj: JsonObject, old: JsonObject | None) -> None:
+    async def reserve(self, call: RegistryCall, obj: JsonObject, old: JsonObject | None) -> None:
         """Allocate a cluster IP and node ports, picking any that the service does not specify."""
         spec = obj.setdefault("spec", {})
         held = _address(old) if old is not None else ""
-        if has_address(obj) and spec.get("clusterIP") != HEADLESS and not held:
-            spec["clusterIP"] = await _take_address(call, string_at(spec, "clusterIP"))
+        if _has_address(obj) and spec.get("clusterIP") != HEADLESS and not held:
+            spec["clusterIP"] = await _allocate_address(call, string_at(spec, "clusterIP"))
             spec["clusterIPs"] = [spec["clusterIP"]]
         elif spec.get("clusterIP") == HEADLESS:
             spec["clusterIPs"] = [HEADLESS]
         try:
-            await take_ports(call, obj, node_ports(old) if old is not None else set())
+            await allocate_ports(call, obj, node_ports(old) if old is not None else set())
         except BaseException:
             if (taken := _address(obj)) and not held:
-                await _give_address(call.context, taken)
+                await _release_address(call.context, taken)
             raise
 
-    async def release(self, call: Call, obj: JsonObject, left: JsonObject | None) -> None:
+    async def release(self, call: RegistryCall, obj: JsonObject, left: JsonObject | None) -> None:
         """Release the address and ports of `obj` that `left` does not use."""
         kept = _address(left) if left is not None else ""
         if (address := _address(obj)) and address != kept:
-            await _give_address(call.context, address)
+            await _release_address(call.context, address)
         ports = node_ports(obj) - (node_ports(left) if left is not None else set())
         if ports:
-            await give_ports(call.context, ports)
+            await release_ports(call.context, ports)
 
 
 def _set_families(obj: JsonObject) -> None:
     """Default to IPv4, or to dual-stack for a headless service without a selector."""
     spec = obj.setdefault("spec", {})
-    if not has_address(obj):
+    if not _has_address(obj):
         return
     families, policy = ["IPv4"], "SingleStack"
     if spec.get("clusterIP") == HEADLESS:
@@ -123,7 +123,7 @@ def _set_families(obj: JsonObject) -> None:
 def _address(obj: JsonObject) -> str:
     """Return a service's address; empty if it has none."""
     address = string_at(obj, "spec", "clusterIP")
-    return "" if address == HEADLESS or not has_address(obj) else address
+    return "" if address == HEADLESS or not _has_address(obj) else address
 
 
 def _is_in(address: str, network: IPv4Network) -> bool:
@@ -133,10 +133,70 @@ def _is_in(address: str, network: IPv4Network) -> bool:
         return False
 
 
+# --- fields that depend on the service's type ---
+
+
+def _has_address(obj: JsonObject) -> bool:
+    """Whether a service's type has a cluster IP."""
+    return string_at(obj, "spec", "type") != "ExternalName"
+
+
+def _is_balanced(service: JsonObject) -> bool:
+    return string_at(service, "spec", "type") == "LoadBalancer"
+
+
+def _is_reached_from_outside(service: JsonObject) -> bool:
+    return has_node_ports(service) or bool(list_at(service, "spec", "externalIPs"))
+
+
+_FIELDS: Sequence[tuple[Callable[[JsonObject], bool], Sequence[str]]] = (
+    (_has_address, ("ipFamilies",)),
+    (_has_address, ("ipFamilyPolicy",)),
+    (_has_address, ("clusterIP", "clusterIPs")),
+    (needs_health_check, ("healthCheckNodePort",)),
+    (_is_balanced, ("allocateLoadBalancerNodePorts",)),
+    (_is_balanced, ("loadBalancerClass",)),
+    (_is_reached_from_outside, ("externalTrafficPolicy",)),
+)
+"""Type-specific fields, each with a predicate for the services that may have them."""
+
+
+def _keep_node_ports(new: JsonObject, old: JsonObject) -> None:
+    """Restore node ports that an update leaves out; ports are matched by name."""
+    if needs_health_check(new) and needs_health_check(old):
+        default(new["spec"], healthCheckNodePort=old["spec"].get("healthCheckNodePort"))
+    wants_none = new["spec"].get("allocateLoadBalancerNodePorts") is False
+    if wants_none or not (has_node_ports(new) and has_node_ports(old)):
+        return
+    before = {port.get("name"): port.get("nodePort") for port in list_at(old, "spec", "ports")}
+    used = node_ports(new)
+    for port in list_at(new, "spec", "ports"):
+        number = before.get(port.get("name"))
+        if not port.get("nodePort") and number and number not in used:
+            port["nodePort"] = number
+            used.add(number)
+
+
+def _drop_fields_of_other_types(new: JsonObject, old: JsonObject) -> None:
+    """Drop the fields that only the old type allows, unless the update changes them."""
+    spec, before = new["spec"], old["spec"]
+    for may_have, names in _FIELDS:
+        is_same = all(spec.get(name) == before.get(name) for name in names)
+        if may_have(old) and not may_have(new) and is_same:
+            for name in names:
+                spec.pop(name, None)
+    ports = {port.get("nodePort") for port in list_at(spec, "ports")}
+    if has_node_ports(old) and not has_node_ports(new) and ports <= node_ports(old) | {None, 0}:
+        for port in list_at(spec, "ports"):
+            port.pop("nodePort", None)
+    if not _is_balanced(new) and "status" in new:
+        new["status"] = new["status"] | {"loadBalancer": {}}
+
+
 # --- addresses ---
 
 
-def _candidates(call: Call) -> Iterator[IPv4Address]:
+def _candidates(call: RegistryCall) -> Iterator[IPv4Address]:
     """Yield addresses to try: random ones from the upper part of the range, then all."""
     network = call.context.service_network
     kept = min(max(16, network.num_addresses // 16), 256)
@@ -148,7 +208,7 @@ def _candidates(call: Call) -> Iterator[IPv4Address]:
         yield network[offset]
 
 
-async def _take_address(call: Call, wanted: str) -> str:
+async def _allocate_address(call: RegistryCall, wanted: str) -> str:
     context = call.context
     if wanted:
         if not await _try_address(call, wanted):
@@ -164,7 +224,7 @@ async def _take_address(call: Call, wanted: str) -> str:
     raise internal("failed to allocate a serviceIP: range is full")
 
 
-async def _try_address(call: Call, address: str) -> bool:
+async def _try_address(call: RegistryCall, address: str) -> bool:
     context = call.context
     parent = {
         "group": "",
@@ -193,7 +253,7 @@ async def _try_address(call: Call, address: str) -> bool:
     return True
 
 
-async def _give_address(context: ServerContext, address: str) -> None:
+async def _release_address(context: ServerContext, address: str) -> None:
     key = context.key(IP_ADDRESSES, "", address)
     stored = await context.store.get(key)
     while stored is not None:

@@ -1,7 +1,7 @@
 """Strategies for jobs, replication controllers, autoscalers and events."""
 
 from kvstore_kube.apiserver.registry import autoscalers
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api.defaults.setting import default, struct
 from kvstore_kube.kube_api.objects import JsonObject
@@ -25,7 +25,7 @@ class JobStrategy(OrphaningStrategy):
         " this warning",
     )
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Set the job's selector."""
         select_own_pods(obj)
 
@@ -46,17 +46,17 @@ def select_own_pods(job: JsonObject) -> None:
 class AutoscalerStrategy(Strategy):
     """In v1, annotations carry spec and status fields, and are only writable with their part."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Remove the status, which a create cannot set."""
         if call.resource.version == "v1":
-            autoscalers.keep_notes(obj, None, autoscalers.OF_STATUS)
+            autoscalers.keep_annotations(obj, None, autoscalers.OF_STATUS)
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Preserve the annotations that this subresource cannot write."""
         if call.resource.version == "v1":
             is_status = call.subresource == "status"
             aside = autoscalers.OF_SPEC if is_status else autoscalers.OF_STATUS
-            autoscalers.keep_notes(new, old, aside)
+            autoscalers.keep_annotations(new, old, aside)
 
 
 class EventStrategy(Strategy):

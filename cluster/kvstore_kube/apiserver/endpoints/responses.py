@@ -7,23 +7,23 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.endpoints.negotiation import JSON, YAML, Form
-from kvstore_kube.apiserver.endpoints.routes import is_true
-from kvstore_kube.apiserver.endpoints.wire_form import encode
-from kvstore_kube.apiserver.late import Late
+from kvstore_kube.apiserver.lazy_import import LazyModule
+from kvstore_kube.apiserver.request.info import is_true
+from kvstore_kube.apiserver.request.negotiation import JSON, YAML, Form
+from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject
 
 if TYPE_CHECKING:
     import yaml
 else:
-    yaml = Late("yaml")
+    yaml = LazyModule("yaml")
 
-_PEOPLE = ("curl/", "Mozilla/", "Wget/")
+_INTERACTIVE_AGENTS = ("curl/", "Mozilla/", "Wget/")
 WARNING_CHARS_MAX = 1024
 
 
-def answer(  # noqa: PLR0913  each a keyword, with a default
+def json_response(  # noqa: PLR0913  each a keyword, with a default
     request: web.BaseRequest,
     body: bytes,
     *,
@@ -53,7 +53,7 @@ def add_warnings(response: web.StreamResponse, warnings: Iterable[str]) -> None:
         response.headers.add("Warning", f"299 - {_quoted(warning)}")
 
 
-def answer_object(
+def object_response(
     request: web.BaseRequest,
     obj: JsonObject,
     *,
@@ -62,27 +62,27 @@ def answer_object(
     warnings: Sequence[str] = (),
 ) -> web.Response:
     """Return a response that contains an object."""
-    return answer(request, encode(obj), code=code, form=form, warnings=warnings)
+    return json_response(request, encode(obj), code=code, form=form, warnings=warnings)
 
 
-def answer_error(request: web.BaseRequest, error: ApiError) -> web.Response:
+def error_response(request: web.BaseRequest, error: ApiError) -> web.Response:
     """Return a response that contains an error's Status."""
-    response = answer_object(request, error.status(), code=error.code)
+    response = object_response(request, error.status(), code=error.code)
     if error.retry_after_s:
         response.headers["Retry-After"] = str(error.retry_after_s)
     return response
 
 
-def answer_text(text: str, *, code: int = HTTPStatus.OK) -> web.Response:
+def text_response(text: str, *, code: int = HTTPStatus.OK) -> web.Response:
     """Return a text/plain response."""
     response = web.Response(status=code, text=text, content_type="text/plain")
     response.headers["X-Content-Type-Options"] = "nosniff"
     return response
 
 
-def not_found_text() -> web.Response:
+def not_found_response() -> web.Response:
     """Return the 404 response for an unknown path."""
-    return answer_text("404 page not found\n", code=HTTPStatus.NOT_FOUND)
+    return text_response("404 page not found\n", code=HTTPStatus.NOT_FOUND)
 
 
 def wants_indented(request: web.BaseRequest) -> bool:
@@ -90,7 +90,7 @@ def wants_indented(request: web.BaseRequest) -> bool:
     pretty = request.query.get("pretty")
     if pretty is not None:
         return is_true(pretty or "true")
-    return request.headers.get("User-Agent", "").startswith(_PEOPLE)
+    return request.headers.get("User-Agent", "").startswith(_INTERACTIVE_AGENTS)
 
 
 def _quoted(text: str) -> str:

@@ -33,8 +33,8 @@ class User:
         return {key: value for key, value in info.items() if value}
 
 
-NOBODY = User(ANONYMOUS, (UNAUTHENTICATED,))
-ITSELF = User("system:apiserver", (MASTERS, AUTHENTICATED))
+ANONYMOUS_USER = User(ANONYMOUS, (UNAUTHENTICATED,))
+LOOPBACK_USER = User("system:apiserver", (MASTERS, AUTHENTICATED))
 """The identity of the API server when it writes on its own behalf."""
 
 

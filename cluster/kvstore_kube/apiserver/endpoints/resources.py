@@ -6,34 +6,28 @@ from http import HTTPStatus
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.authentication.users import User
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints import bodies, options
-from kvstore_kube.apiserver.endpoints.answers import answer, answer_object
+from kvstore_kube.apiserver.endpoints import watching
 from kvstore_kube.apiserver.endpoints.event_stream import EventStream
-from kvstore_kube.apiserver.endpoints.negotiation import APPLY_YAML, Form, content_type, form_of
-from kvstore_kube.apiserver.endpoints.options import (
+from kvstore_kube.apiserver.endpoints.presenter import Presenter
+from kvstore_kube.apiserver.endpoints.responses import json_response, object_response
+from kvstore_kube.apiserver.endpoints.web_sockets import NoTransport, is_web_socket, send_events
+from kvstore_kube.apiserver.registry import deleting, patching, reading, rules, versions, writing
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.registry.reading import ListMeta
+from kvstore_kube.apiserver.registry.selecting import Selection, selection
+from kvstore_kube.apiserver.registry.strategies import returns_deleted_object
+from kvstore_kube.apiserver.request import bodies, options
+from kvstore_kube.apiserver.request.info import RequestInfo
+from kvstore_kube.apiserver.request.negotiation import APPLY_YAML, Form, content_type, form_of
+from kvstore_kube.apiserver.request.options import (
     DeleteOptions,
     WriteOptions,
     delete_options,
     list_options,
     write_options,
 )
-from kvstore_kube.apiserver.endpoints.presenting import ListMeta, Presenter
-from kvstore_kube.apiserver.endpoints.routes import RequestInfo
-from kvstore_kube.apiserver.endpoints.web_sockets import NoTransport, is_web_socket, send_events
-from kvstore_kube.apiserver.registry import (
-    deleting,
-    patching,
-    reading,
-    rules,
-    versions,
-    watching,
-    writing,
-)
-from kvstore_kube.apiserver.registry.call import Call
-from kvstore_kube.apiserver.registry.selecting import Selection, selection
-from kvstore_kube.apiserver.registry.strategies import returns_deleted_object
+from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.kube_api.crd import CustomResource
 from kvstore_kube.kube_api.errors import (
     bad_request,
@@ -49,7 +43,7 @@ _OPTIONS_KINDS = {"create": "CreateOptions", "update": "UpdateOptions", "patch":
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Asked:
+class ResourceRequest:
     """An authorized HTTP request for a served resource.
 
     Handlers decode it into a `RegistryCall`, which knows nothing of HTTP.
@@ -72,11 +66,11 @@ class Asked:
         """
         return form_of(self.http.headers.get("Accept", ""))
 
-    def call(self, write: WriteOptions | None = None) -> Call:
+    def call(self, write: WriteOptions | None = None) -> RegistryCall:
         """Return the registry call for this request."""
         manager = write.field_manager if write else ""
         agent = self.http.headers.get("User-Agent", "").partition("/")[0]
-        return Call(
+        return RegistryCall(
             context=self.context,
             resource=self.resource,
             user=self.user,
@@ -88,7 +82,7 @@ class Asked:
             is_patch=self.info.verb == "patch",
         )
 
-    def write_call(self) -> Call:
+    def write_call(self) -> RegistryCall:
         """Return the registry call for a create, update or patch, with the query's options.
 
         Raises:
@@ -115,7 +109,7 @@ class Asked:
         """
         return await read_body(self.http)
 
-    async def object(self, call: Call, *, kind: Kind | None = None) -> JsonObject:
+    async def object(self, call: RegistryCall, *, kind: Kind | None = None) -> JsonObject:
         """Decode the body as an object of `kind`, by default the resource's kind.
 
         Raises:
@@ -133,7 +127,7 @@ class Asked:
             warnings=call.warnings,
         )
 
-    async def replacement(self, call: Call, *, kind: Kind | None = None) -> JsonObject:
+    async def replacement(self, call: RegistryCall, *, kind: Kind | None = None) -> JsonObject:
         """Decode the body of an update, and check that it names the object in the URL.
 
         Raises:
@@ -143,13 +137,13 @@ class Asked:
         call.check_identity(obj)
         return obj
 
-    async def answer(
-        self, call: Call, obj: JsonObject, *, code: int = HTTPStatus.OK
+    async def respond(
+        self, call: RegistryCall, obj: JsonObject, *, code: int = HTTPStatus.OK
     ) -> web.Response:
         """Return a response with a stored object, converted to the requested version."""
         form = self.form
         shown = self.presenter(form).shown(await versions.served(call, obj))
-        return answer_object(self.http, shown, code=code, form=form, warnings=call.warnings)
+        return object_response(self.http, shown, code=code, form=form, warnings=call.warnings)
 
 
 async def read_body(request: web.BaseRequest) -> bytes:
@@ -164,62 +158,62 @@ async def read_body(request: web.BaseRequest) -> bytes:
         raise bodies.too_large(bodies.BODY_BYTES_MAX) from None
 
 
-async def serve(asked: Asked) -> web.StreamResponse:
+async def serve(request: ResourceRequest) -> web.StreamResponse:
     """Serve a request for a resource, as opposed to a subresource.
 
     Raises:
         ApiError: the request failed.
     """
-    verb = asked.info.verb
+    verb = request.info.verb
     handler = _HANDLERS.get(verb)
-    if handler is None or verb not in asked.resource.verbs:
+    if handler is None or verb not in request.resource.verbs:
         raise method_not_allowed()
-    return await handler(asked)
+    return await handler(request)
 
 
-async def _get(asked: Asked) -> web.StreamResponse:
-    form = asked.form
-    version = asked.http.query.get("resourceVersion", "")
-    entry = await reading.get(asked.call(), options.revision_of(version) if version else None)
-    return answer(asked.http, asked.presenter(form).object_bytes(entry), form=form)
+async def _get(request: ResourceRequest) -> web.StreamResponse:
+    form = request.form
+    version = request.http.query.get("resourceVersion", "")
+    entry = await reading.get(request.call(), options.revision_of(version) if version else None)
+    return json_response(request.http, request.presenter(form).object_bytes(entry), form=form)
 
 
-async def _list(asked: Asked) -> web.StreamResponse:
-    form = asked.form
-    wanted = list_options(asked.http.query, is_watch=False)
-    chosen = selection(asked.resource, wanted.label_selector, wanted.field_selector)
-    call = asked.call()
+async def _list(request: ResourceRequest) -> web.StreamResponse:
+    form = request.form
+    wanted = list_options(request.http.query, is_watch=False)
+    chosen = selection(request.resource, wanted.label_selector, wanted.field_selector)
+    call = request.call()
     _narrow(call, chosen)
     listed = await reading.list_objects(call, wanted, chosen)
-    body = asked.presenter(form).list_bytes(listed.entries, listed.meta)
-    return answer(asked.http, body, form=form)
+    body = request.presenter(form).list_bytes(listed.entries, listed.meta)
+    return json_response(request.http, body, form=form)
 
 
-def _narrow(call: Call, chosen: Selection) -> None:
+def _narrow(call: RegistryCall, chosen: Selection) -> None:
     """Narrow an all-namespaces call to the one namespace that its field selector allows."""
     if call.resource.is_namespaced and not call.namespace and chosen.namespace:
         call.namespace = chosen.namespace
 
 
-async def _watch(asked: Asked) -> web.StreamResponse:
-    form = asked.form
-    wanted = list_options(asked.http.query, is_watch=True)
-    chosen = selection(asked.resource, wanted.label_selector, wanted.field_selector)
-    call = asked.call()
+async def _watch(request: ResourceRequest) -> web.StreamResponse:
+    form = request.form
+    wanted = list_options(request.http.query, is_watch=True)
+    chosen = selection(request.resource, wanted.label_selector, wanted.field_selector)
+    call = request.call()
     _narrow(call, chosen)
-    if asked.info.name:
+    if request.info.name:
         chosen = selection(
-            asked.resource, wanted.label_selector, f"metadata.name={asked.info.name}"
+            request.resource, wanted.label_selector, f"metadata.name={request.info.name}"
         )
-    if is_web_socket(asked.http):
-        watch = watching.Watch(call, wanted, chosen, asked.presenter(form), NoTransport())
+    if is_web_socket(request.http):
+        watch = watching.Watch(call, wanted, chosen, request.presenter(form), NoTransport())
         await watch.begin()
         try:
-            return await send_events(asked.http, watch.lines())
+            return await send_events(request.http, watch.lines())
         finally:
             watch.end()
-    stream = EventStream(asked.http, asked.headers, warning=asked.resource.deprecation)
-    watch = watching.Watch(call, wanted, chosen, asked.presenter(form), stream)
+    stream = EventStream(request.http, request.headers, warning=request.resource.deprecation)
+    watch = watching.Watch(call, wanted, chosen, request.presenter(form), stream)
     await watch.begin()
     try:
         await stream.begin()
@@ -232,62 +226,66 @@ async def _watch(asked: Asked) -> web.StreamResponse:
         watch.end()
 
 
-async def _create(asked: Asked) -> web.StreamResponse:
-    if asked.info.name:
+async def _create(request: ResourceRequest) -> web.StreamResponse:
+    if request.info.name:
         raise method_not_allowed()
-    if isinstance(asked.resource, CustomResource) and asked.resource.is_going:
+    if isinstance(request.resource, CustomResource) and request.resource.is_going:
         raise definition_terminating()
-    call = asked.write_call()
-    obj = await asked.object(call)
+    call = request.write_call()
+    obj = await request.object(call)
     written = await writing.create(call, obj)
-    return await asked.answer(call, written.obj, code=HTTPStatus.CREATED)
+    return await request.respond(call, written.obj, code=HTTPStatus.CREATED)
 
 
-async def _update(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    obj = await asked.replacement(call)
+async def _update(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    obj = await request.replacement(call)
 
     async def make(_: JsonObject) -> JsonObject:
         return obj
 
-    written = await writing.update(call, make, may_create=asked.resource.creates_on_update)
-    return await asked.answer(
+    written = await writing.update(call, make, may_create=request.resource.creates_on_update)
+    return await request.respond(
         call, written.obj, code=HTTPStatus.CREATED if written.is_created else HTTPStatus.OK
     )
 
 
-async def _patch(asked: Asked) -> web.StreamResponse:
-    call = asked.write_call()
-    written = await patched(asked, call, is_status=False)
-    return await asked.answer(
+async def _patch(request: ResourceRequest) -> web.StreamResponse:
+    call = request.write_call()
+    written = await patched(request, call, is_status=False)
+    return await request.respond(
         call, written.obj, code=HTTPStatus.CREATED if written.is_created else HTTPStatus.OK
     )
 
 
-async def read_patch(asked: Asked, call: Call, *, kind: str = "") -> patching.Patch:
+async def read_patch(
+    request: ResourceRequest, call: RegistryCall, *, kind: str = ""
+) -> patching.Patch:
     """Return the patch in the body.
 
     Raises:
         ApiError: 400, 413, 415.
     """
     return patching.read(
-        await asked.body(),
-        content_type(asked.http.headers.get("Content-Type", "")),
+        await request.body(),
+        content_type(request.http.headers.get("Content-Type", "")),
         kind=kind or call.resource.kind,
         is_custom=call.resource.is_custom,
     )
 
 
-async def patched(asked: Asked, call: Call, *, is_status: bool) -> writing.Written:
+async def patched(
+    request: ResourceRequest, call: RegistryCall, *, is_status: bool
+) -> writing.Written:
     """Apply the patch in the body to the object or its status.
 
     Raises:
         ApiError: the patch is malformed, does not apply, or produces an invalid object.
     """
-    patch = await read_patch(asked, call)
+    patch = await read_patch(request, call)
     if patch.media_type == APPLY_YAML:
         return await _applied(call, patch, is_status=is_status)
-    apply = patching.function(call, patch, patching.Target.of(call.resource))
+    apply = patching.patcher(call, patch, patching.Target.of(call.resource))
 
     async def make(live: JsonObject) -> JsonObject:
         return apply(rules.served_form(call.resource, live))
@@ -295,9 +293,11 @@ async def patched(asked: Asked, call: Call, *, is_status: bool) -> writing.Writt
     return await writing.update(call, make, is_status=is_status)
 
 
-async def _applied(call: Call, patch: patching.Patch, *, is_status: bool) -> writing.Written:
+async def _applied(
+    call: RegistryCall, patch: patching.Patch, *, is_status: bool
+) -> writing.Written:
     target = patching.Target.of(call.resource)
-    make = patching.application(call, patch, target, is_status=is_status)
+    make = patching.applier(call, patch, target, is_status=is_status)
 
     async def change(live: JsonObject) -> JsonObject:
         return make(rules.served_form(call.resource, live) if live else None)
@@ -307,53 +307,55 @@ async def _applied(call: Call, patch: patching.Patch, *, is_status: bool) -> wri
     )
 
 
-async def _delete(asked: Asked) -> web.StreamResponse:
-    wanted = await deletion(asked)
-    call = asked.call(WriteOptions(is_dry_run=wanted.is_dry_run))
+async def _delete(request: ResourceRequest) -> web.StreamResponse:
+    wanted = await deletion(request)
+    call = request.call(WriteOptions(is_dry_run=wanted.is_dry_run))
     obj, is_gone = await deleting.delete(call, wanted)
-    if is_gone and not returns_deleted_object(asked.resource):
-        group, plural = asked.resource.group, asked.resource.plural
+    if is_gone and not returns_deleted_object(request.resource):
+        group, plural = request.resource.group, request.resource.plural
         status = success(call.name, group, plural, obj["metadata"]["uid"])
-        return answer_object(asked.http, status, form=_plain(asked.form), warnings=call.warnings)
-    return await asked.answer(call, obj)
+        return object_response(
+            request.http, status, form=_status_form(request.form), warnings=call.warnings
+        )
+    return await request.respond(call, obj)
 
 
-def _plain(form: Form) -> Form:
+def _status_form(form: Form) -> Form:
     return Form(is_yaml=form.is_yaml)
 
 
-async def deletion(asked: Asked) -> DeleteOptions:
+async def deletion(request: ResourceRequest) -> DeleteOptions:
     """Return the options of a delete, from its query and body.
 
     Raises:
         ApiError: 400, 422.
     """
-    body = await asked.body()
+    body = await request.body()
     value: JsonObject = {}
     if body.strip():
-        media_type = content_type(asked.http.headers.get("Content-Type", ""))
+        media_type = content_type(request.http.headers.get("Content-Type", ""))
         parsed = bodies.parse(body, media_type, DELETE_OPTIONS)
         value = parsed.value
         if value.get("kind") not in (None, "", "DeleteOptions"):
             raise bad_request(f'no kind "{value["kind"]}" is registered for DeleteOptions')
         if value:
             value, _ = rules.shape_of(DELETE_OPTIONS)(value)
-    query = asked.http.query
+    query = request.http.query
     return delete_options(query, query.getall("dryRun", []), value)
 
 
-async def _delete_collection(asked: Asked) -> web.StreamResponse:
-    form = asked.form
-    wanted = await deletion(asked)
-    listing = list_options(asked.http.query, is_watch=False)
-    chosen = selection(asked.resource, listing.label_selector, listing.field_selector)
-    call = asked.call(WriteOptions(is_dry_run=wanted.is_dry_run))
+async def _delete_collection(request: ResourceRequest) -> web.StreamResponse:
+    form = request.form
+    wanted = await deletion(request)
+    listing = list_options(request.http.query, is_watch=False)
+    chosen = selection(request.resource, listing.label_selector, listing.field_selector)
+    call = request.call(WriteOptions(is_dry_run=wanted.is_dry_run))
     entries, revision = await deleting.delete_collection(call, wanted, listing, chosen)
     meta = ListMeta(revision=revision)
-    return answer(asked.http, asked.presenter(form).list_bytes(entries, meta), form=form)
+    return json_response(request.http, request.presenter(form).list_bytes(entries, meta), form=form)
 
 
-Handler = Callable[[Asked], Awaitable[web.StreamResponse]]
+Handler = Callable[[ResourceRequest], Awaitable[web.StreamResponse]]
 _HANDLERS: Mapping[str, Handler] = {
     "get": _get,
     "list": _list,

@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-from kvstore_kube.apiserver.custom import CustomResources
+from kvstore_kube.apiserver.crd_controller import CustomResources
 from kvstore_kube.kube_api.crd import established
 from tests.support.kube_rights import Rights
 

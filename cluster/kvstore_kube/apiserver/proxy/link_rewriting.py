@@ -21,7 +21,7 @@ _ATTRIBUTE = re.compile(
 )
 
 
-def through(prefix: str, url: str, hosts: frozenset[str]) -> str:
+def rewrite_url(prefix: str, url: str, hosts: frozenset[str]) -> str:
     """Rewrite a URL to go through the proxy at `prefix`.
 
     Only absolute paths and URLs on one of `hosts`, the backend's own names, are rewritten.
@@ -36,22 +36,22 @@ def through(prefix: str, url: str, hosts: frozenset[str]) -> str:
     return parts._replace(scheme="", netloc="", path=prefix + parts.path).geturl()
 
 
-def with_links_through(prefix: str, page: str, hosts: frozenset[str]) -> str:
+def rewrite_links(prefix: str, page: str, hosts: frozenset[str]) -> str:
     """Rewrite the links of an HTML page to go through the proxy at `prefix`."""
     finder = _Tags(page)
-    made, at = [], 0
+    result, at = [], 0
     for start, tag, text in finder.found:
 
         def led(found: re.Match[str], tag: str = tag) -> str:
             if (tag, found["name"].lower()) not in _LINKS:
                 return found[0]
             url = unescape(found["value"].strip("\"'"))
-            leads = through(prefix, url, hosts)
+            leads = rewrite_url(prefix, url, hosts)
             return found[0] if leads == url else f'{found["head"]}"{escape(leads)}"'
 
-        made += [page[at:start], _ATTRIBUTE.sub(led, text)]
+        result += [page[at:start], _ATTRIBUTE.sub(led, text)]
         at = start + len(text)
-    return "".join([*made, page[at:]])
+    return "".join([*result, page[at:]])
 
 
 class _Tags(HTMLParser):

@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field
 from enum import Enum
 
-from kvstore_kube.apiserver.authentication.users import User
-from kvstore_kube.apiserver.endpoints.options import DeleteOptions, WriteOptions
+from kvstore_kube.apiserver.request.options import DeleteOptions, WriteOptions
+from kvstore_kube.apiserver.request.user import User
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.resource import Resource
 
@@ -36,9 +36,9 @@ class Attributes:
     options: WriteOptions | DeleteOptions = field(default_factory=WriteOptions)
     warnings: list[str] = field(default_factory=list)
     """Sent to the client as Warning headers."""
-    left_by_webhooks: dict[str, JsonObject | None] = field(default_factory=dict)
+    webhook_results: dict[str, JsonObject | None] = field(default_factory=dict)
     """The object as each mutating webhook left it; empty unless a webhook changed it."""
-    is_asked_again: bool = False
+    is_reinvocation: bool = False
     """Whether the mutating plugins are being reinvoked."""
 
     @property

@@ -20,13 +20,13 @@ from cryptography.hazmat.primitives.asymmetric.ec import (
 )
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey, RSAPublicKey
 
-from kvstore_kube.apiserver.late import Late
+from kvstore_kube.apiserver.lazy_import import LazyModule
 from kvstore_kube.kube_api.objects import JsonObject
 
 if TYPE_CHECKING:
     from cryptography import x509
 else:
-    x509 = Late("cryptography.x509")
+    x509 = LazyModule("cryptography.x509")
 
 PrivateKey = RSAPrivateKey | EllipticCurvePrivateKey
 PublicKey = RSAPublicKey | EllipticCurvePublicKey
@@ -37,7 +37,7 @@ _BLOCK = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----", re.DOTA
 
 
 @dataclass(frozen=True, slots=True)
-class BelievedKey:
+class VerificationKey:
     """A public key that verifies tokens."""
 
     public: PublicKey
@@ -47,7 +47,7 @@ class BelievedKey:
     """The `kid` header of the tokens that this key verifies."""
 
     @classmethod
-    def of(cls, public: object) -> "BelievedKey":
+    def of(cls, public: object) -> "VerificationKey":
         """Wrap a public key.
 
         Raises:
@@ -93,13 +93,13 @@ def private_key(pem: bytes) -> PrivateKey:
     return key
 
 
-def believed_keys(pem: bytes) -> Sequence[BelievedKey]:
+def verification_keys(pem: bytes) -> Sequence[VerificationKey]:
     """Return the public key of every private key, public key and certificate in a PEM file.
 
     Raises:
         ValueError: the file has no key, or a key of an unsupported type.
     """
-    found = [BelievedKey.of(_public(match[1], match[0])) for match in _BLOCK.finditer(pem)]
+    found = [VerificationKey.of(_public(match[1], match[0])) for match in _BLOCK.finditer(pem)]
     if not found:
         raise ValueError("no PEM key or certificate found")
     return found

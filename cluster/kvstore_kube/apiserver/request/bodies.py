@@ -5,8 +5,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from kvstore_kube.apiserver.endpoints.negotiation import JSON, PROTOBUF, YAML
-from kvstore_kube.apiserver.late import Late
+from kvstore_kube.apiserver.lazy_import import LazyModule
+from kvstore_kube.apiserver.request.negotiation import JSON, PROTOBUF, YAML
 from kvstore_kube.kube_api import protobuf
 from kvstore_kube.kube_api.decoding import check_depth, field_problems, parse_json
 from kvstore_kube.kube_api.errors import (
@@ -25,7 +25,7 @@ from kvstore_kube.kube_api.yaml_text import read_yaml
 if TYPE_CHECKING:
     import yaml
 else:
-    yaml = Late("yaml")
+    yaml = LazyModule("yaml")
 
 __all__ = [
     "BODY_BYTES_MAX",

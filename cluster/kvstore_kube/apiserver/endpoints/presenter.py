@@ -5,40 +5,23 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from kvstore.base.clock import Clock
-from kvstore_kube.apiserver.endpoints.negotiation import Form, Shape
-from kvstore_kube.apiserver.endpoints.wire_form import (
+from kvstore_kube.apiserver.registry import rules
+from kvstore_kube.apiserver.registry.reading import ListMeta
+from kvstore_kube.apiserver.registry.selecting import Selection
+from kvstore_kube.apiserver.request.negotiation import Form, Shape
+from kvstore_kube.apiserver.storage.codec import (
     encode,
     item_bytes,
     list_bytes,
     object_bytes,
     object_of,
 )
-from kvstore_kube.apiserver.registry import rules
-from kvstore_kube.apiserver.registry.selecting import Selection
 from kvstore_kube.apiserver.storage.watch_cache import Change, Entry
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.tables import partial_object, table
 
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ListMeta:
-    """The metadata of a list."""
-
-    revision: int
-    continue_token: str = ""
-    remaining: int | None = None
-
-    def to_json(self) -> JsonObject:
-        """Return the ListMeta."""
-        metadata: JsonObject = {"resourceVersion": str(self.revision)}
-        if self.continue_token:
-            metadata["continue"] = self.continue_token
-        if self.remaining:
-            metadata["remainingItemCount"] = self.remaining
-        return metadata
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -165,14 +148,14 @@ class Presenter:
     def _table(
         self, objects: Sequence[JsonObject], metadata: JsonObject, *, with_columns: bool = True
     ) -> JsonObject:
-        made = table(
+        result = table(
             rules.printer(self.resource),
             objects,
             datetime.fromtimestamp(self.clock.unix(), UTC),
             include=self.include_object,
             with_columns=with_columns,
         )
-        return made | {"apiVersion": self.meta_api_version, "metadata": metadata}
+        return result | {"apiVersion": self.meta_api_version, "metadata": metadata}
 
 
 def _untyped(obj: JsonObject) -> JsonObject:

@@ -122,13 +122,15 @@ def test_a_store_with_tls_is_asked_with_a_certificate(tmp_path: Path) -> None:
         member.wait_for_log(READY_LINE)
         certificate, key = files.pair("client")
         words = ("--cacert", files.path("ca"), "--cert", certificate, "--key", key)
-        assert "remembers no pod x" in said(member.endpoint, "history", "pod", "x", *words, code=1)
+        assert "no history found for pod x" in said(
+            member.endpoint, "history", "pod", "x", *words, code=1
+        )
     finally:
         member.stop()
 
 
 def test_what_was_never_there_is_an_error(store: str) -> None:
-    assert "remembers no pod x" in said(store, "history", "pod", "x", code=1)
-    assert "no resource is called moons.example.com" in said(
+    assert "no history found for pod x" in said(store, "history", "pod", "x", code=1)
+    assert "unknown resource moons.example.com" in said(
         store, "diff", "moons.example.com", "x", code=1
     )

@@ -9,7 +9,7 @@ else:
 from importlib import import_module
 
 
-class Late:
+class LazyModule:
     """Imports a module when it is first used."""
 
     def __init__(self, name: str) -> None:

@@ -5,14 +5,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from kvstore.base.clock import Clock
-from kvstore_kube.apiserver.authentication.token_keys import BelievedKey, private_key
-from kvstore_kube.apiserver.late import Late
+from kvstore_kube.apiserver.lazy_import import LazyModule
+from kvstore_kube.apiserver.serviceaccount.keys import VerificationKey, private_key
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 
 if TYPE_CHECKING:
     import jwt
 else:
-    jwt = Late("jwt")
+    jwt = LazyModule("jwt")
 
 TOKEN_CHARS_MAX = 64 * 1024
 KEY_SET_PATH = "/openid/v1/jwks"
@@ -50,12 +50,12 @@ class TokenSigner:
         issuers: Sequence[str],
         clock: Clock,
         key_set_uri: str = "",
-        believed: Sequence[BelievedKey] = (),
+        trusted: Sequence[VerificationKey] = (),
     ) -> None:
         self._key = private_key(key_pem)
-        own = BelievedKey.of(self._key.public_key())
+        own = VerificationKey.of(self._key.public_key())
         self._algorithm = own.algorithm
-        self._believed = {key.key_id: key for key in (own, *believed)}
+        self._trusted = {key.key_id: key for key in (own, *trusted)}
         self._issuers = frozenset(issuers)
         self.issuer = issuers[0]
         self.audience = issuers[0]
@@ -118,10 +118,10 @@ class TokenSigner:
         given = claims["aud"] if isinstance(claims["aud"], list) else [claims["aud"]]
         return _account(claims), [one for one in wanted if one in given]
 
-    def _key_of(self, header: Mapping[str, Any]) -> BelievedKey:
+    def _key_of(self, header: Mapping[str, Any]) -> VerificationKey:
         """Return the key that the `kid` header names; without one, the signing key."""
         try:
-            return self._believed[header.get("kid") or self.key_id]
+            return self._trusted[header.get("kid") or self.key_id]
         except KeyError:
             raise BadToken("the token is signed with an unknown key") from None
 
@@ -134,7 +134,7 @@ class TokenSigner:
 
     def key_set(self) -> JsonObject:
         """Return all keys that verify tokens, as a JSON Web Key Set."""
-        return {"keys": [key.to_json() for key in self._believed.values()]}
+        return {"keys": [key.to_json() for key in self._trusted.values()]}
 
     def configuration(self) -> JsonObject:
         """Return the OpenID provider's configuration."""
@@ -144,7 +144,7 @@ class TokenSigner:
             "response_types_supported": ["id_token"],
             "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": sorted(
-                {key.algorithm for key in self._believed.values()}
+                {key.algorithm for key in self._trusted.values()}
             ),
         }
 

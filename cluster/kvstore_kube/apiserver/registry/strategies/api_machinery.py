@@ -3,7 +3,7 @@
 They set the status that kube-apiserver's built-in controllers would set.
 """
 
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.strategy import Strategy
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.crd.definition import CLEANUP_FINALIZER
@@ -16,7 +16,7 @@ _LEVELS = BY_PLURAL["flowcontrol.apiserver.k8s.io", "v1", "prioritylevelconfigur
 class ApiServiceStrategy(Strategy):
     """Local APIServices are always available; `proxy.aggregation` probes the others."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Mark a local APIService as available."""
         if member(obj, "spec", "service") is None:
             why = "Local APIServices are always available"
@@ -27,7 +27,7 @@ class ApiServiceStrategy(Strategy):
 class FlowSchemaStrategy(Strategy):
     """Maintains the Dangling condition, which reports a missing priority level."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Set the Dangling condition, except in a dry run, where Kubernetes would not have it."""
         if call.options.is_dry_run:
             return
@@ -50,7 +50,7 @@ class FlowSchemaStrategy(Strategy):
         conditions = [*others, _condition(call, _DANGLING, *found)]
         obj["status"] = object_at(obj, "status") | {"conditions": conditions}
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Restore the condition if it is gone, or if the schema names another level."""
         await self.prepare_create(call, new)
 
@@ -58,14 +58,14 @@ class FlowSchemaStrategy(Strategy):
 class ServiceRangeStrategy(Strategy):
     """The ServiceCIDR of the server's own service IP range is ready from the start."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Set the Ready condition if the CIDR is the server's range."""
         if list_at(obj, "spec", "cidrs") == [str(call.context.service_network)]:
             why = "Kubernetes default Service CIDR is ready"
             obj["status"] = {"conditions": [_condition(call, "Ready", "True", "", why)]}
 
 
-def _condition(call: Call, kind: str, status: str, reason: str, message: str) -> JsonObject:
+def _condition(call: RegistryCall, kind: str, status: str, reason: str, message: str) -> JsonObject:
     return {
         "type": kind,
         "status": status,
@@ -78,18 +78,18 @@ def _condition(call: Call, kind: str, status: str, reason: str, message: str) ->
 class DefinitionStrategy(Strategy):
     """Defaults a CRD's names and begins its deletion; `crd_controller` does the rest."""
 
-    async def prepare_create(self, call: Call, obj: JsonObject) -> None:
+    async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Default `singular` and `listKind` from the kind."""
         names = obj.get("spec", {}).get("names")
         if isinstance(names, dict) and string_at(names, "kind"):
             names["singular"] = names.get("singular") or names["kind"].lower()
             names["listKind"] = names.get("listKind") or f"{names['kind']}List"
 
-    async def prepare_update(self, call: Call, new: JsonObject, old: JsonObject) -> None:
+    async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
         """Default `singular` and `listKind` from the kind."""
         await self.prepare_create(call, new)
 
-    def begin_deletion(self, call: Call, obj: JsonObject) -> None:
+    def begin_deletion(self, call: RegistryCall, obj: JsonObject) -> None:
         """Add the cleanup finalizer and the Terminating condition."""
         metadata = obj["metadata"]
         finalizers = list_at(metadata, "finalizers")

@@ -8,18 +8,18 @@ from collections.abc import Mapping, Sequence
 
 from aiohttp import web
 
-from kvstore_kube.apiserver.authentication.tokens import Account, BadToken
-from kvstore_kube.apiserver.authentication.users import (
+from kvstore_kube.apiserver.authorization.rbac import Rbac, impersonations
+from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.apiserver.request.user import (
+    ANONYMOUS_USER,
     AUTHENTICATED,
-    NOBODY,
     UNAUTHENTICATED,
     User,
     service_account_groups,
     service_account_name,
     service_account_of,
 )
-from kvstore_kube.apiserver.authorization.rbac import Rbac, impersonations
-from kvstore_kube.apiserver.context import ServerContext
+from kvstore_kube.apiserver.serviceaccount.tokens import Account, BadToken
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import internal, unauthorized
 from kvstore_kube.kube_api.objects import JsonObject, string_at
@@ -60,7 +60,7 @@ class Authenticator:
         found = certificate_user(request) or self._token_user(request)
         if found is None and not self._accepts_anonymous:
             raise unauthorized()
-        return found or NOBODY
+        return found or ANONYMOUS_USER
 
     def _token_user(self, request: web.BaseRequest) -> User | None:
         token = _bearer(request)
@@ -147,7 +147,7 @@ def _impersonated_groups(name: str, groups: list[str]) -> tuple[str, ...]:
     account = service_account_of(name)
     if not groups and account is not None:
         groups = list(service_account_groups(account[0]))
-    if name == NOBODY.name:
+    if name == ANONYMOUS_USER.name:
         return tuple(dict.fromkeys([*groups, UNAUTHENTICATED]))
     if UNAUTHENTICATED in groups:
         return tuple(groups)

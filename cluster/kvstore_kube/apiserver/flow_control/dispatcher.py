@@ -7,10 +7,10 @@ sum of `--max-requests-inflight` and `--max-mutating-requests-inflight`; 0 means
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
-from kvstore_kube.apiserver.authentication.users import User, service_account_of
-from kvstore_kube.apiserver.endpoints.routes import RequestInfo
 from kvstore_kube.apiserver.flow_control import default_levels
-from kvstore_kube.apiserver.flow_control.fair_queue import FairQueue, Refused
+from kvstore_kube.apiserver.flow_control.fair_queue import FairQueue, Rejected
+from kvstore_kube.apiserver.request.info import RequestInfo
+from kvstore_kube.apiserver.request.user import User, service_account_of
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.kube_api import flow_control
 from kvstore_kube.kube_api.errors import too_many_requests
@@ -18,18 +18,18 @@ from kvstore_kube.kube_api.flow_control import Asked, FlowSchema, Level
 from kvstore_kube.kube_api.objects import JsonObject
 
 WAIT_S_MAX = 15.0
-_LASTING = frozenset({"attach", "exec", "log", "portforward", "proxy"})
-_FOLDERS = ("flowschemas", "prioritylevelconfigurations")
+_LONG_RUNNING = frozenset({"attach", "exec", "log", "portforward", "proxy"})
+_PARTITIONS = ("flowschemas", "prioritylevelconfigurations")
 _LAST_DEFAULT = "catch-all"
 
 
 class FlowControl:
     """The priority levels, each with its queue."""
 
-    def __init__(self, cache: WatchCache, *, root: str, places: int) -> None:
+    def __init__(self, cache: WatchCache, *, root: str, seats: int) -> None:
         self._cache = cache
         self._root = root
-        self._places = places
+        self._seats = seats
         self._seen: tuple[int, ...] = ()
         self._schemas: list[FlowSchema] = []
         self._levels: dict[str, Level] = {}
@@ -43,9 +43,9 @@ class FlowControl:
             ApiError: 429, there are too many requests.
         """
         self._refresh()
-        asked = _asked(user, info)
-        schema = next((one for one in self._schemas if one.matches(asked)), None)
-        if schema is None or info.subresource in _LASTING:
+        digest = _digest(user, info)
+        schema = next((one for one in self._schemas if one.matches(digest)), None)
+        if schema is None or info.subresource in _LONG_RUNNING:
             yield {}
             return
         level = self._levels[schema.level]
@@ -53,28 +53,28 @@ class FlowControl:
             "X-Kubernetes-Pf-Flowschema-Uid": schema.uid,
             "X-Kubernetes-Pf-Prioritylevel-Uid": level.uid,
         }
-        if level.is_exempt or info.verb == "watch" or not self._places:
+        if level.is_exempt or info.verb == "watch" or not self._seats:
             yield headers
             return
         try:
-            async with self._queues[level.name].place(schema.flow(asked), timeout_s=WAIT_S_MAX):
+            async with self._queues[level.name].seat(schema.flow(digest), timeout_s=WAIT_S_MAX):
                 yield headers
-        except Refused:
+        except Rejected:
             raise too_many_requests("Too many requests, please try again later.") from None
 
     def _refresh(self) -> None:
-        seen = tuple(self._cache.changed(f"{self._root}{folder}/") for folder in _FOLDERS)
+        seen = tuple(self._cache.changed(f"{self._root}{partition}/") for partition in _PARTITIONS)
         if seen == self._seen:
             return
         self._seen = seen
         found, configured = (
-            [one.decoded() for one in self._cache.range(f"{self._root}{folder}/")]
-            for folder in _FOLDERS
+            [one.decoded() for one in self._cache.range(f"{self._root}{partition}/")]
+            for partition in _PARTITIONS
         )
         # The catch-all schema is the last default that bootstrap creates.
         if _LAST_DEFAULT not in {one["metadata"]["name"] for one in found}:
-            made = list(default_levels.objects())
-            found, configured = _of(made, "FlowSchema"), _of(made, "PriorityLevelConfiguration")
+            result = list(default_levels.objects())
+            found, configured = _of(result, "FlowSchema"), _of(result, "PriorityLevelConfiguration")
         self._levels = flow_control.levels(configured)
         self._schemas = [one for one in flow_control.schemas(found) if one.level in self._levels]
         self._resize()
@@ -84,7 +84,7 @@ class FlowControl:
         shares = sum(one.shares for one in self._levels.values() if not one.is_exempt)
         for level in self._levels.values():
             queue = self._queues.setdefault(level.name, FairQueue(0, waiting_max=0))
-            queue.places = level.places(self._places, shares)
+            queue.seats = level.places(self._seats, shares)
             queue.waiting_max = level.waiting_max
 
 
@@ -92,7 +92,7 @@ def _of(objects: list[JsonObject], kind: str) -> list[JsonObject]:
     return [one for one in objects if one["kind"] == kind]
 
 
-def _asked(user: User, info: RequestInfo) -> Asked:
+def _digest(user: User, info: RequestInfo) -> Asked:
     resource = f"{info.resource}/{info.subresource}" if info.subresource else info.resource
     return Asked(
         user=user.name,

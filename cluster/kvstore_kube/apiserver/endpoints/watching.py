@@ -4,15 +4,15 @@ from collections.abc import AsyncIterator, Sequence
 
 from kvstore_kube.apiserver.context import READ_TIMEOUT_S
 from kvstore_kube.apiserver.endpoints.event_stream import EventStream, chunk_of
-from kvstore_kube.apiserver.endpoints.options import ListOptions
-from kvstore_kube.apiserver.endpoints.presenting import Presenter, error_line
+from kvstore_kube.apiserver.endpoints.presenter import Presenter, error_line
 from kvstore_kube.apiserver.endpoints.web_sockets import NoTransport
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
 from kvstore_kube.apiserver.registry.reading import at_least, filtered
 from kvstore_kube.apiserver.registry.selecting import Selection
 from kvstore_kube.apiserver.registry.versions import needs_webhook, served_changes, served_entries
+from kvstore_kube.apiserver.request.options import ListOptions
 from kvstore_kube.apiserver.storage.store import Compacted, RpcError, WatchBatch
-from kvstore_kube.apiserver.storage.watch_cache import ANYTHING, Change, Entry, Watcher
+from kvstore_kube.apiserver.storage.watch_cache import NO_FILTER, Change, Entry, Watcher
 from kvstore_kube.kube_api.errors import expired
 
 BOOKMARK_EVERY_S = 60.0
@@ -28,7 +28,7 @@ class Watch:
 
     def __init__(
         self,
-        call: Call,
+        call: RegistryCall,
         options: ListOptions,
         selection: Selection,
         presenter: Presenter,
@@ -38,7 +38,7 @@ class Watch:
         self._stream = stream
         self._options = options
         self._selection = selection
-        self._wanted = ANYTHING if needs_webhook(call.resource) else selection.wanted
+        self._wanted = NO_FILTER if needs_webhook(call.resource) else selection.wanted
         self._presenter = presenter
         self._view = presenter.view(selection)
         self._is_first = True
@@ -109,7 +109,7 @@ class Watch:
             until = min(bookmark_at, self._deadline)
             changes = await watcher.take(max(0.0, until - clock.monotonic()), send)
             # There was no await since `take`, so `changes` is complete up to this revision.
-            told = max(cache.revision, self._after)
+            sent_up_to = max(cache.revision, self._after)
             chunk = await self._lines(changes)
             if chunk:
                 yield chunk
@@ -117,7 +117,7 @@ class Watch:
             if changes or now < until:
                 continue
             if self._options.allows_bookmarks:
-                yield self._presenter.bookmark_line(told)
+                yield self._presenter.bookmark_line(sent_up_to)
             if now >= self._deadline:
                 return
             bookmark_at = now + BOOKMARK_EVERY_S

@@ -3,12 +3,12 @@
 import logging
 from functools import cached_property
 
-from kvstore_kube.apiserver.authentication.users import ITSELF
 from kvstore_kube.apiserver.bootstrap import MANAGER
 from kvstore_kube.apiserver.context import ServerContext
-from kvstore_kube.apiserver.endpoints.options import DeleteOptions
 from kvstore_kube.apiserver.registry import deleting, rules, writing
-from kvstore_kube.apiserver.registry.call import Call
+from kvstore_kube.apiserver.registry.call import RegistryCall
+from kvstore_kube.apiserver.request.options import DeleteOptions
+from kvstore_kube.apiserver.request.user import LOOPBACK_USER
 from kvstore_kube.apiserver.storage.watch_cache import Entry
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.crd import custom_resources, established
@@ -65,11 +65,11 @@ class CustomResources:
         """Serve established CRDs, establish new ones, and finalize deleted ones."""
         self._is_unfinished = False
         definitions = [one.content for one in self._definitions()]
-        if any(map(_is_going, definitions)):
+        if any(map(_is_terminating, definitions)):
             self._serve()  # first, so that no new objects are created
         for definition in definitions:
             try:
-                if _is_going(definition):
+                if _is_terminating(definition):
                     await self._clean_up(definition)
                 else:
                     await self._establish(definition, definitions)
@@ -105,8 +105,8 @@ class CustomResources:
         call = self._call(definition)
 
         async def change(live: JsonObject) -> JsonObject:
-            made = live | {"status": established(live, others, now)["status"]}
-            return rules.owned_by_update(call, made, live)
+            result = live | {"status": established(live, others, now)["status"]}
+            return rules.owned_by_update(call, result, live)
 
         await writing.modify(call, change)
 
@@ -121,10 +121,10 @@ class CustomResources:
         ) in stored:  # all versions share their objects; the storage version needs no webhook
             for entry in list(self._context.cache.range(self._context.prefix(resource))):
                 obj = entry.decoded()
-                call = Call(
+                call = RegistryCall(
                     context=self._context,
                     resource=resource,
-                    user=ITSELF,
+                    user=LOOPBACK_USER,
                     namespace=string_at(obj, "metadata", "namespace"),
                     name=string_at(obj, "metadata", "name"),
                 )
@@ -143,16 +143,16 @@ class CustomResources:
 
         await writing.modify(self._call(definition), change)
 
-    def _call(self, definition: JsonObject) -> Call:
-        return Call(
+    def _call(self, definition: JsonObject) -> RegistryCall:
+        return RegistryCall(
             context=self._context,
             resource=DEFINITIONS,
-            user=ITSELF,
+            user=LOOPBACK_USER,
             name=string_at(definition, "metadata", "name"),
             subresource="status",
             manager=MANAGER,
         )
 
 
-def _is_going(definition: JsonObject) -> bool:
+def _is_terminating(definition: JsonObject) -> bool:
     return member(definition, "metadata", "deletionTimestamp") is not None

@@ -4,7 +4,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvstore_kube.apiserver.endpoints.wire_form import (
+from kvstore_kube.apiserver.storage.codec import (
     decode,
     item_bytes,
     list_bytes,

@@ -14,22 +14,22 @@ logger = logging.getLogger(__name__)
 
 async def run(store: Store, *, every_s: float) -> None:
     """Compact every `every_s` seconds until cancelled; a failure waits for the next round."""
-    version, noted = 0, 0
+    version, recorded = 0, 0
     while True:
         await asyncio.sleep(every_s)
         try:
-            version, noted = await turn(store, version, noted)
+            version, recorded = await run_round(store, version, recorded)
         except RpcError as failure:
             logger.warning("compaction failed", extra={"failure": str(failure)})
 
 
-async def turn(store: Store, version: int, noted: int) -> tuple[int, int]:
+async def run_round(store: Store, version: int, recorded: int) -> tuple[int, int]:
     """Attempt one round; return its number, and the revision to compact to in the next round.
 
     `version` and `recorded` are the previous round's results, or 0 for the first.
     """
     revision = await store.revision()
-    is_ours, version, written = await store.compaction_turn(version, revision)
-    if is_ours and noted:
-        await store.compact_to(noted)
+    is_ours, version, written = await store.claim_compaction(version, revision)
+    if is_ours and recorded:
+        await store.compact_to(recorded)
     return version, written

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from kvstore_kube.apiserver.endpoints.routes import is_true
+from kvstore_kube.apiserver.request.info import is_true
 from kvstore_kube.kube_api import field_errors
 from kvstore_kube.kube_api.errors import ApiError, bad_request, invalid_options
 from kvstore_kube.kube_api.field_errors import FieldError

@@ -1,6 +1,6 @@
 import pytest
 
-from kvstore_kube.apiserver.endpoints.routes import RequestInfo, check_route, read
+from kvstore_kube.apiserver.request.info import RequestInfo, check_route, read
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError
 

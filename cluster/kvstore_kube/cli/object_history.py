@@ -1,0 +1,139 @@
+"""Reads the past versions of an object from the store, for `kvstore kube history` and `diff`.
+
+The Kubernetes API does not expose them. A watch on the store that starts at a past revision returns
+every version and deletion that has not been compacted.
+"""
+
+import asyncio
+import difflib
+from dataclasses import dataclass
+
+import yaml
+
+from kvstore.base.clock import SystemClock
+from kvstore_kube.apiserver.storage.codec import decode
+from kvstore_kube.apiserver.storage.store import Compacted, Store, StoreWatch, Tls, connect
+from kvstore_kube.kube_api.catalogue import BUILT_IN
+from kvstore_kube.kube_api.objects import JsonObject, string_at
+from kvstore_kube.kube_api.resource import Resource
+
+ROOT = "/registry/"
+PROGRESS_PAUSE_S = 0.1
+_DEFINITIONS = f"{ROOT}apiextensions.k8s.io/customresourcedefinitions/"
+
+
+class UnknownResource(Exception):
+    """No resource has this name; custom ones are named by PLURAL.GROUP."""
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """An object as of one revision; `obj` is None if that revision deleted it."""
+
+    revision: int
+    obj: JsonObject | None
+
+
+def read(
+    endpoints: str, tls: Tls | None, resource: str, namespace: str, name: str
+) -> list[Version]:
+    """Return the uncompacted versions of an object, newest first.
+
+    Raises:
+        UnknownResource: there is no resource with this name.
+        RpcError: the store is unreachable.
+    """
+
+    async def work() -> list[Version]:
+        async with connect(endpoints, tls=tls) as client:
+            store = Store(client, clock=SystemClock())
+            return await versions(store, await key_of(store, resource, namespace, name))
+
+    return asyncio.run(work())
+
+
+async def key_of(store: Store, resource: str, namespace: str, name: str) -> str:
+    """Return the key of an object; `resource` is any name that kubectl accepts.
+
+    A custom resource is named PLURAL.GROUP. Its scope is read from its CRD, which may have been
+    deleted since.
+
+    Raises:
+        UnknownResource: there is no such resource.
+    """
+    found = next((one for one in BUILT_IN if resource.lower() in _names(one)), None)
+    if found is not None:
+        prefix, is_namespaced = found.key_prefix, found.is_namespaced
+    else:
+        known = await versions(store, f"{_DEFINITIONS}{resource}")
+        definition = next((one.obj for one in known if one.obj is not None), None)
+        if definition is None:
+            raise UnknownResource(resource)
+        plural, _, group = resource.partition(".")
+        prefix = f"{group}/{plural}"
+        is_namespaced = string_at(definition, "spec", "scope") == "Namespaced"
+    return f"{ROOT}{prefix}/{f'{namespace}/' if is_namespaced else ''}{name}"
+
+
+def _names(resource: Resource) -> set[str]:
+    plural = resource.plural
+    return {plural, resource.singular, *resource.short_names, f"{plural}.{resource.group}"}
+
+
+async def versions(store: Store, key: str) -> list[Version]:
+    """Return the uncompacted values of a key, newest first."""
+    first = 0
+    while True:
+        try:
+            return (await _since(store, key, first))[::-1]
+        except Compacted as error:
+            first = error.compact_revision
+
+
+async def _since(store: Store, key: str, first: int) -> list[Version]:
+    """Return a key's value at revision `first` (0: the beginning), and all later values.
+
+    Raises:
+        Compacted: that revision is compacted.
+    """
+    found = []
+    if first and (held := await store.get(key, revision=first)) is not None:
+        found.append(Version(held.revision, decode(held.value)))
+    last = await store.revision()
+    async with store.watch(key, start_revision=first + 1) as watch:
+        polling = asyncio.create_task(_poll_progress(watch))
+        try:
+            async for batch in watch.batches():
+                for event in batch.events:
+                    if event.kv.key == key.encode():  # the prefix watch also matches longer keys
+                        obj = None if event.is_delete else decode(event.kv.value)
+                        found.append(Version(event.kv.mod_revision, obj))
+                if batch.revision >= last:
+                    break
+        finally:
+            polling.cancel()
+    return found
+
+
+async def _poll_progress(watch: StoreWatch) -> None:
+    """Keep requesting progress, which the store reports once it has sent all past events."""
+    while True:
+        watch.request_progress()
+        await asyncio.sleep(PROGRESS_PAUSE_S)
+
+
+def difference(older: Version, newer: Version) -> str:
+    """Return a unified diff of two versions as YAML."""
+    return "".join(
+        difflib.unified_diff(
+            _lines(older), _lines(newer), f"revision {older.revision}", f"revision {newer.revision}"
+        )
+    )
+
+
+def _lines(moment: Version) -> list[str]:
+    if moment.obj is None:
+        return []
+    metadata = {k: v for k, v in moment.obj["metadata"].items() if k != "managedFields"}
+    text = yaml.dump(moment.obj | {"metadata": metadata}, Dumper=yaml.CSafeDumper, sort_keys=False)
+    return text.splitlines(keepends=True)
