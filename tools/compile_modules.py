@@ -34,8 +34,8 @@ MODULES = {
     "base": "histogram",
     "lease": "expiry_queue lessor",
     "member": "guarded keyspace lease_keeper member node roster",
-    "member/loop": "admission agenda announcements applier forwarding proposals"
-    " proposed_room proposer publisher reads syncer",
+    "member/loop": "admission applier commit_announcer forwarding proposals"
+    " proposer publisher reads ready syncer",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "batch plan read_cache",
     "raft": "consensus following journal leading messages pre_vote raft read_index state transfer",

@@ -75,9 +75,11 @@ class LeaseKeeper:
         self._next_id = first_number(member.incarnation)
         self._expiry_due = self._log_not_before = 0.0
         self._expiry_under_way = False
-        member.receivers[Channel.LEASE] = self._receive
-        member.leadership_listeners.append(self._leadership_changed)
-        member.applied_listeners.append(self._settle)
+        member.register(
+            receivers={Channel.LEASE: self._receive},
+            on_leader_change=self._leadership_changed,
+            on_applied=self._settle,
+        )
 
     def renew(self, lease: LeaseId, answered: Answered) -> None:
         """Start the TTL of `lease` again."""

@@ -8,7 +8,7 @@ enter the log before it is sent to peers and handed to the disk thread.
 """
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from kvstore.apply import AppliedTurn, StateMachine
@@ -27,18 +27,20 @@ from kvstore.member.config import MemberConfig
 from kvstore.member.guarded import GuardedScheduler, GuardedWorker
 from kvstore.member.keyspace import Keyspace
 from kvstore.member.loop.admission import Admission
-from kvstore.member.loop.agenda import Agenda
-from kvstore.member.loop.announcements import Announcements
-from kvstore.member.loop.applier import Applying
+from kvstore.member.loop.applier import Applier
+from kvstore.member.loop.commit_announcer import CommitAnnouncer
 from kvstore.member.loop.proposals import Done, DoneEach, Proposals
-from kvstore.member.loop.proposer import Proposing
-from kvstore.member.loop.publisher import Publishing
+from kvstore.member.loop.proposer import Proposer
+from kvstore.member.loop.publisher import Publisher
+from kvstore.member.loop.quorum_space import QuorumSpace
 from kvstore.member.loop.reads import Read, Reads
+from kvstore.member.loop.ready import ReadyPoller
 from kvstore.member.loop.stalls import StallDetector
-from kvstore.member.loop.syncer import Syncing
+from kvstore.member.loop.syncer import Syncer
 from kvstore.member.meters import Meters
 from kvstore.member.ports import PeerLinks, Scheduler, Worker
 from kvstore.member.roster import Roster, stored_membership
+from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
 from kvstore.raft.raft import Raft
 from kvstore.transport.session import Channel
@@ -69,21 +71,27 @@ class Member(ConsensusHost):
         log_worker: Worker,
         clock: Clock,
         stopped: Callable[[BaseException], None],
+        publish: Callable[[Iterable[Changes]], None],
+        has_watchers: Callable[[], bool],
+        flush_responses: Callable[[], None],
+        round_confirmed: Callable[[], None] | None,
     ) -> None:
+        """`publish` passes applied changes to the watch hub. `Node` describes the other hooks."""
         self.config = config
         self.clock = clock
         self._monotonic = clock.monotonic
         self._request_timeout_s = config.request_timeout_s
+        self._unapplied_max = config.limits.unapplied_entries_max
         self.incarnation = incarnation
         self.links = links
         self.scheduler: Scheduler = GuardedScheduler(scheduler, self)
         self._wal = wal
         self._stopped = stopped
         self._failure: BaseException | None = None
-        self._turn_due = False
+        self._is_scheduled = False
         self._gathered: list[Callable[[], None]] = []
-        self._is_overloaded = False
-        self.keyspace = Keyspace(machine, self._apply_rest)
+        self._flush_responses = flush_responses
+        self.keyspace = Keyspace(machine, self._apply_deferred)
         """Keys, leases, alarms and users, for everybody who reads them."""
         self.roster = Roster(
             config,
@@ -97,7 +105,7 @@ class Member(ConsensusHost):
         self._term = Term(0)
         self.leader_changes = 0
         self.meters = Meters()
-        self._applying = Applying(
+        self._applier = Applier(
             config.limits.slice_s,
             clock=clock,
             scheduler=self.scheduler,
@@ -106,45 +114,49 @@ class Member(ConsensusHost):
             applied=self._applied,
             ended=self.schedule_turn,
         )
-        self.publishing = Publishing(clock=clock, scheduler=self.scheduler, apply=self._apply_rest)
-        self.send_answers: Callable[[], None] = lambda: None
-        """Writes answers to clients now, not at the end of the loop's iteration."""
-        self.leadership_listeners: list[Callable[[bool], None]] = []
-        self.applied_listeners: list[Callable[[], None]] = []
-        self.snapshot_requests: Callable[[MemberId], None] | None = None
+        self.publisher = Publisher(
+            clock=clock,
+            scheduler=self.scheduler,
+            apply_deferred=self._apply_deferred,
+            publish=publish,
+            has_watchers=has_watchers,
+        )
+        self._leadership_listeners: list[Callable[[bool], None]] = []
+        self._applied_listeners: list[Callable[[], None]] = []
+        self._snapshot_listeners: list[Callable[[MemberId], None]] = []
         self.consensus = consensus(self)
-        self._announcements = Announcements(
+        self._announcer = CommitAnnouncer(
             self.consensus, self.roster, links=links, scheduler=self.scheduler
         )
         self._admission = Admission(
-            clock,
-            config.limits.request_bytes_max,
-            transfer_leadership=lambda: self._proposing.hand_over(),  # noqa: PLW0108 - made next
+            clock, config.limits.request_bytes_max, transfer_leadership=self._on_disk_full
         )
-        self._proposing: Proposing = Proposing(
+        self._quorum_space = QuorumSpace(self.consensus, links, clock)
+        self._proposer = Proposer(
             config,
             self.consensus,
             self._proposals,
             admission=self._admission,
-            backend=lambda: self.keyspace.machine.backend,
-            announcements=self._announcements,
+            quorum_space=self._quorum_space,
+            keyspace=self.keyspace,
+            announcer=self._announcer,
             links=links,
             wal=wal,
         )
-        self._syncing = Syncing(
+        self._syncer = Syncer(
             wal,
             GuardedWorker(log_worker, self),
             clock=clock,
             scheduler=self.scheduler,
             meters=self.meters,
             synced=self._log_synced,
-            lacks_room=self._proposing.hand_over,
+            lacks_room=self._on_disk_full,
             failed=self.stop,
         )
         self.stalls = StallDetector(self.consensus)
-        self.receivers: dict[int, Receive] = {
+        self._receivers: dict[int, Receive] = {
             Channel.RAFT: self._receive_raft,
-            Channel.FORWARD: self._proposing.receive,
+            Channel.FORWARD: self._proposer.receive,
         }
         self._reads = Reads(
             self.consensus.read_index,
@@ -152,19 +164,47 @@ class Member(ConsensusHost):
             links=links,
             scheduler=self.scheduler,
             schedule_turn=self.schedule_turn,
-            send_answers=lambda: self.send_answers(),  # noqa: PLW0108 - the server sets it later
+            flush_responses=flush_responses,
+            round_confirmed=round_confirmed,
         )
-        self._agenda = Agenda(
+        self._ready = ReadyPoller(
             config.limits,
             keyspace=self.keyspace,
             consensus=self.consensus,
             proposals=self._proposals,
-            proposing=self._proposing,
+            proposer=self._proposer,
             reads=self._reads,
-            applying=self._applying,
-            publishing=self.publishing,
+            applier=self._applier,
+            publisher=self.publisher,
+            syncer=self._syncer,
+            links=links,
             wal=wal,
         )
+
+    def register(
+        self,
+        *,
+        receivers: Mapping[int, Receive] | None = None,
+        on_leader_change: Callable[[bool], None] | None = None,
+        on_applied: Callable[[], None] | None = None,
+        on_snapshot_needed: Callable[[MemberId], None] | None = None,
+        on_removed: Callable[[], None] | None = None,
+    ) -> None:
+        """Register the callbacks of a service that is built on top of this member.
+
+        `receivers` handle peer messages, by channel. `on_leader_change` gets whether this member is
+        now the leader, `on_snapshot_needed` a follower whose next entry is no longer in the log.
+        """
+        if receivers is not None:
+            self._receivers.update(receivers)
+        if on_leader_change is not None:
+            self._leadership_listeners.append(on_leader_change)
+        if on_applied is not None:
+            self._applied_listeners.append(on_applied)
+        if on_snapshot_needed is not None:
+            self._snapshot_listeners.append(on_snapshot_needed)
+        if on_removed is not None:
+            self.roster.removal_listeners.append(on_removed)
 
     # --- for the services
 
@@ -204,17 +244,17 @@ class Member(ConsensusHost):
     @property
     def is_applying(self) -> bool:
         """Whether a write transaction is open, across iterations of the loop."""
-        return self._applying.is_under_way
+        return self._applier.is_under_way
 
     @property
     def is_apply_blocked(self) -> bool:
         """Whether committed entries wait for disk space."""
-        return self._applying.is_disk_full
+        return self._applier.is_disk_full
 
     @property
     def is_waiting_for_space(self) -> bool:
         """Whether that transaction cannot go on before the disk has more space."""
-        return self._applying.is_under_way and self._applying.is_disk_full
+        return self._applier.is_under_way and self._applier.is_disk_full
 
     @property
     def failure(self) -> BaseException | None:
@@ -253,20 +293,19 @@ class Member(ConsensusHost):
         if self._failure is not None:
             done(0, [Stopped()] * len(payloads))
             return
+        machine = self.keyspace.machine
         try:
-            if self._is_overloaded:
+            if self.consensus.commit_index - machine.applied.index > self._unapplied_max:
                 raise TooManyRequests  # noqa: TRY301 - all refusals are answered below
-            if self._syncing.is_disk_full:
+            if self._syncer.is_disk_full:
                 raise SpaceExceeded  # noqa: TRY301
-            done = self._admission.admit(
-                self.keyspace.machine.backend, kind, payloads, changes, done
-            )
+            done = self._admission.admit(machine.backend, kind, payloads, changes, done)
             deadline = self._monotonic() + self._request_timeout_s
             self._proposals.add(kind, payloads, done, deadline=deadline, is_leaders=is_leaders)
         except (TooManyRequests, SpaceExceeded) as refusal:
             done(0, [refusal] * len(payloads))
             return
-        if not self._syncing.is_under_way or not self.consensus.is_leader:
+        if not self._syncer.is_under_way or not self.consensus.is_leader:
             self.schedule_turn()  # else the end of the sync takes care of it
 
     def read(self, read: Read) -> None:
@@ -341,60 +380,52 @@ class Member(ConsensusHost):
 
     def schedule_turn(self) -> None:
         """Make sure that a turn runs in the next iteration of the loop."""
-        if not self._turn_due:
-            self._turn_due = True
-            self.scheduler.soon(self._due_turn)
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self.scheduler.soon(self._run_scheduled)
 
     # --- the turn
 
     def tick(self) -> None:
         """Do the work that is due at this time; called a few times per heartbeat."""
-        self._proposing.try_again()
         self._admission.tick()
         if self._failure is None:
-            self.stalls.check(self._monotonic(), self._syncing.started_at)
-            self._proposing.check_space(
-                self._monotonic(), self.keyspace.machine, is_log_full=self._syncing.is_disk_full
-            )
-        self.turn()
-        self._apply_rest()
-        if not self._applying.is_under_way or self._applying.is_disk_full:
+            self.stalls.check(self._monotonic(), self._syncer.started_at)
+            self._quorum_space.tick(self.keyspace.machine, is_log_full=self._syncer.is_disk_full)
+            self._proposer.tick()
+        self.iterate()
+        self._apply_deferred()
+        if not self._applier.is_under_way or self._applier.is_disk_full:
             # While a long delete is being applied, requests that wait for it do not expire.
             now = self._monotonic()
             self._proposals.expire(now)
             self._reads.expire(now)
 
-    def turn(self, *, lets_disk_go_first: bool = False) -> None:
-        """Do everything that can be done now without waiting.
-
-        A follower defers committed entries that nobody waits for, until the next tick at most.
-        With `lets_disk_go_first` a few of them also wait for a sync under way.
-        """
+    def iterate(self, *, prefers_sync: bool = False) -> None:
+        """Carry out one `Ready`, and schedule another iteration if work remains."""
         if self._failure is not None:
             return
         try:
             if self._gathered:
-                self._hand_over()
-            self._proposing.propose(self.keyspace.machine, is_syncing=self._syncing.is_under_way)
-            self._reads.begin()
+                self._flush_gathered()
+            ready = self._ready.poll(prefers_sync=prefers_sync)
+            self.keyspace.is_behind = ready.defer_apply
+            if ready.propose:
+                self._proposer.propose()
+            if ready.read_index:
+                self._reads.begin()
             self.consensus.turn(announces_commit=False)
-            self._announcements.look()
-            self.links.flush()  # the others work while this member applies
-            can_wait = self._agenda.can_apply_later(
-                waits_for_disk=lets_disk_go_first
-                and (self._syncing.is_under_way or self._wal.has_unsynced)
-            )
-            self.keyspace.is_behind = can_wait
-            if not can_wait:
+            self._announcer.poll()
+            self.links.flush()  # peers work while this member applies
+            if ready.apply:
                 self.consensus.apply()
             self._reads.serve()
-            self._syncing.begin()
-            # If applying can wait, there is not too much of it: no need to count again.
-            self._is_overloaded = not can_wait and self._agenda.is_overloaded()
+            if ready.sync:
+                self._syncer.begin()
         except Exception as failure:  # any error stops the member
             self.stop(failure)
             return
-        if self._agenda.is_turn_due(is_syncing=self._syncing.is_under_way):
+        if self._ready.poll(prefers_sync=True).has_work:
             self.schedule_turn()
 
     def stop(self, failure: BaseException) -> None:
@@ -402,8 +433,8 @@ class Member(ConsensusHost):
         if self._failure is not None:
             return
         self._failure = failure
-        self._syncing.is_stopped = True
-        self._hand_over()
+        self._syncer.is_stopped = True
+        self._flush_gathered()
         self._proposals.fail_all(Stopped())
         self._reads.fail_all(Stopped())
         self.keyspace.changed()
@@ -415,7 +446,7 @@ class Member(ConsensusHost):
         `membership` is the one at its applied index. Nobody can tell whether forwarded batches are
         part of the snapshot, so their outcome is unknown.
         """
-        self.publishing.flush()  # the hub goes on from the new history
+        self.publisher.flush()  # the hub goes on from the new history
         self.keyspace.replace(machine)
         self._proposals.lose(ProposalConnectionLost)
         self.schedule_turn()
@@ -426,18 +457,18 @@ class Member(ConsensusHost):
         self.keyspace.machine.move_to(copy)
         self.keyspace.changed()
 
-    def _due_turn(self) -> None:
-        self._turn_due = False
-        self.turn(lets_disk_go_first=True)
+    def _run_scheduled(self) -> None:
+        self._is_scheduled = False
+        self.iterate(prefers_sync=True)
 
-    def _hand_over(self) -> None:
+    def _flush_gathered(self) -> None:
         gathered, self._gathered = self._gathered, []
-        was_due, self._turn_due = self._turn_due, True  # by the turn under way
+        was_due, self._is_scheduled = self._is_scheduled, True  # by the turn under way
         for hand_over in gathered:
             hand_over()
-        self._turn_due = was_due
+        self._is_scheduled = was_due
 
-    def _apply_rest(self) -> None:
+    def _apply_deferred(self) -> None:
         """Apply the entries that were put off: somebody is about to read, or it is time."""
         keyspace = self.keyspace
         if not keyspace.is_behind or self._failure is not None:
@@ -449,13 +480,16 @@ class Member(ConsensusHost):
             self.stop(failure)
 
     def _log_synced(self) -> None:
-        # On a follower a turn would only apply, and the agenda decides about that.
-        is_turn_due = self.consensus.log_durable() and self.consensus.is_leader
+        # Raft has sent a follower's acknowledgment by now; `Ready` decides about applying.
+        raft_has_work = self.consensus.log_durable() and self.consensus.is_leader
         self.links.flush()
-        if is_turn_due or self._wal.has_unsynced or self._agenda.is_turn_due(is_syncing=False):
-            self.turn()
+        if raft_has_work or (ready := self._ready.poll(prefers_sync=False)).has_work:
+            self.iterate()
         else:
-            self.keyspace.is_behind = not self.consensus.is_leader
+            self.keyspace.is_behind = ready.defer_apply
+
+    def _on_disk_full(self) -> None:
+        self._proposer.transfer_leadership()
 
     # --- messages of peers
 
@@ -467,7 +501,7 @@ class Member(ConsensusHost):
         """
         if self._failure is not None:
             return
-        receiver = self.receivers.get(channel)
+        receiver = self._receivers.get(channel)
         if receiver is None:
             raise ProtocolError(f"message on unknown channel {channel}")
         try:
@@ -484,6 +518,7 @@ class Member(ConsensusHost):
         """A link to `member` is up."""
         self.roster.linked_since[member] = self._monotonic()
         self.consensus.peer_connected(member)
+        self._quorum_space.peer_connected(member)
         self.schedule_turn()
 
     def peer_disconnected(self, member: MemberId) -> None:
@@ -503,18 +538,18 @@ class Member(ConsensusHost):
 
     def apply(self, entries: Sequence[Entry]) -> bool:
         """Start to apply committed entries in one transaction; mostly it ends before the return."""
-        self.send_answers()  # clients go on meanwhile
-        return self._applying.begin(self.keyspace.machine, entries)
+        self._flush_responses()  # clients go on meanwhile
+        return self._applier.begin(self.keyspace.machine, entries)
 
     def _applied(self, applied: AppliedTurn, membership: Membership | None) -> None:
         self.keyspace.changed()
         if membership is not None:
             self.roster.note_applied(membership)
-        self.publishing.tell(applied.changes)
+        self.publisher.publish(applied.changes)
         for batch_id, outcomes in applied.batches:
             self._admission.release(batch_id)
             self._proposals.applied(batch_id, outcomes)
-        for listener in self.applied_listeners:
+        for listener in self._applied_listeners:
             listener()
 
     def send(self, member: MemberId, message: bytes) -> None:
@@ -531,13 +566,13 @@ class Member(ConsensusHost):
         else:
             self._no_leader_since = None
             self.leader_changes += 1
-        self._proposing.leader_changed()
+        self._proposer.leader_changed()
         # A follower that only misses its leader may hear from it again, and apply its batches.
         self._proposals.lose(ProposalLeaderLost, sent_to=self.id if term == self._term else None)
         self._term = term
         if not self.consensus.is_leader:
             self._proposals.withdraw()
-        for listener in self.leadership_listeners:
+        for listener in self._leadership_listeners:
             listener(leader == self.id)
         self.schedule_turn()
 
@@ -547,5 +582,5 @@ class Member(ConsensusHost):
 
     def snapshot_wanted(self, member: MemberId) -> None:
         """Have a snapshot sent to `member`: the log no longer holds the entries that it needs."""
-        if self.snapshot_requests is not None:
-            self.snapshot_requests(member)
+        for listener in self._snapshot_listeners:
+            listener(member)

@@ -4,12 +4,13 @@ The server gives it sockets and threads, the simulation neither.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from kvstore.base.clock import Clock
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import MemberFailed, Stopped, StorageFull
+from kvstore.base.ids import LogIndex
 from kvstore.base.key_range import KeyRange
 from kvstore.member.bootstrap import OpenedMember
 from kvstore.member.config import MemberConfig
@@ -74,11 +75,18 @@ class Node:
         entropy: Entropy,
         header: Callable[[int, int], bytes],
         stopped: Callable[[BaseException], None],
+        flush_responses: Callable[[], None] = lambda: None,
+        round_confirmed: Callable[[], None] | None = None,
+        publish: Callable[[Iterable[Changes]], None] | None = None,
     ) -> None:
-        """`header` returns the header field of a response at (store revision, term).
+        """Build the member, the watch hub and the maintenance services.
 
-        `copy_worker` takes long jobs; without it, `disk_worker` does.
-        `stopped` is called once, with the exception that ended the member.
+        * `copy_worker` runs long jobs; by default `disk_worker` does.
+        * `header` returns the header field of a response at (store revision, term).
+        * `stopped` is called once, with the exception that stopped the member.
+        * `flush_responses` writes responses to the sockets without waiting for the event loop.
+        * `round_confirmed` is called for each confirmed ReadIndex round.
+        * `publish` replaces the call of `hub.publish`, so that a simulation sees all changes.
         """
         self._wal = opened.wal
         self._clock = clock
@@ -94,6 +102,10 @@ class Node:
             log_worker=log_worker,
             clock=clock,
             stopped=stopped,
+            publish=publish or self._publish,
+            has_watchers=self._has_watchers,
+            flush_responses=flush_responses,
+            round_confirmed=round_confirmed,
         )
         history = KeyspaceHistory(member)
         self.hub = WatchHub(
@@ -103,21 +115,26 @@ class Node:
             entropy,
             progress_interval_s=config.watch_progress_interval_s,
             wake=self._watchers_fell_behind,
+            flush=member.publisher.flush,
         )
-        self.hub.settle = member.publishing.flush
-        member.publishing.publish = lambda changes: self._tell(partial(self.hub.publish, changes))
-        member.publishing.is_watched = lambda: self.hub.stream_count > 0
         worker = GuardedWorker(disk_worker, member)
         self.keeper = LeaseKeeper(member)
         self.reconfiguration = Reconfiguration(member)
         self._auto_compaction = AutoCompaction(member, config.auto_compaction)
         self.timekeeper = Timekeeper(member)
         self.corruption = CorruptionCheck(member, config.corruption)
-        self.housekeeping = Housekeeping(member, opened.wal, opened.journal, worker)
-        self._snapshots = Snapshots(
-            member, opened.keyspaces, opened.applied.generation, self.housekeeping, worker
+        self.housekeeping = Housekeeping(
+            member, opened.wal, opened.journal, worker, sent_index=self._lowest_sent_index
         )
-        self._snapshots.rebase_watches(self.hub, history)
+        self._snapshots = Snapshots(
+            member,
+            opened.keyspaces,
+            opened.applied.generation,
+            self.housekeeping,
+            worker,
+            before_receiving=self._cancel_defragmentation,
+            installed=partial(self.hub.rebase, history),
+        )
         self.defragmentation = Defragmentation(
             member,
             opened.keyspaces,
@@ -164,14 +181,26 @@ class Node:
         self.member.tick()
         self.keeper.tick()
         self.reconfiguration.tick()
-        self._tell(partial(self.hub.tick, self._clock.monotonic()))
+        self._run_hub_step(partial(self.hub.tick, self._clock.monotonic()))
         self.housekeeping.tick()
         self._auto_compaction.tick()
         self.timekeeper.tick()
         self._snapshots.tick()
         self.corruption.tick()
 
-    def _tell(self, step: Callable[[], None]) -> None:
+    def _lowest_sent_index(self) -> LogIndex | None:
+        return self._snapshots.lowest_sent_index()
+
+    def _cancel_defragmentation(self) -> None:
+        self.defragmentation.cancel()
+
+    def _has_watchers(self) -> bool:
+        return self.hub.stream_count > 0
+
+    def _publish(self, changes: Iterable[Changes]) -> None:
+        self._run_hub_step(partial(self.hub.publish, changes))
+
+    def _run_hub_step(self, step: Callable[[], None]) -> None:
         """Run a step of the watch hub; if it fails, all watchers start anew."""
         try:
             step()
@@ -185,7 +214,7 @@ class Node:
 
     def _catch_up(self) -> None:
         """Feed the watchers that are behind one slice, and go on in the next iteration."""
-        self._tell(self.hub.catch_up)
+        self._run_hub_step(self.hub.catch_up)
         self._is_catching_up = self.hub.has_backlog
         if self._is_catching_up:
             self.member.scheduler.soon(self._catch_up)

@@ -44,6 +44,7 @@ from kvstore.member.changes import (
     check_quorum,
     with_voter,
 )
+from kvstore.member.loop.proposals import first_number
 from kvstore.member.member import Member
 from kvstore.raft.consensus import Membership
 from kvstore.transport.session import Channel
@@ -121,14 +122,16 @@ class Reconfiguration:
     def __init__(self, member: Member) -> None:
         self._member = member
         self._asked: dict[int, _Asked] = {}
-        self._next_number = 1
+        self._next_number = first_number(member.incarnation)
         self._queue: deque[_Queued] = deque()
         self._under_way: _UnderWay | None = None
         self._rounds: dict[MemberId, _Round] = {}
-        member.receivers[Channel.CLUSTER] = self._receive
-        member.leadership_listeners.append(self._leadership_changed)
-        member.applied_listeners.append(self._applied)
-        member.roster.removal_listeners.append(self._removed)
+        member.register(
+            receivers={Channel.CLUSTER: self._receive},
+            on_leader_change=self._leadership_changed,
+            on_applied=self._applied,
+            on_removed=self._removed,
+        )
 
     def change(self, change: Change, done: Done) -> None:
         """Carry out `change`, unless it would endanger the quorum.

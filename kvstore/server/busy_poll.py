@@ -27,7 +27,7 @@ _CONTAINER_LIMIT: Final = Path("/sys/fs/cgroup/cpu.max")
 """The processor time that a container may use (or `max`), and the period in which it may."""
 
 
-class StayingAwake:
+class BusyPoller:
     """Lets the loop look for news again and again, in place of waiting for it.
 
     It uses only processor time that nobody else wants: between two looks it offers its processor
@@ -51,7 +51,7 @@ class StayingAwake:
         self._awake_until = self._rests_until = -float("inf")
         self._is_awake = False
 
-    def note_round(self) -> None:
+    def round_confirmed(self) -> None:
         """Note that a round of reads was confirmed."""
         now = self._monotonic()
         self._in_a_row = self._in_a_row + 1 if now < self._awake_until else 1

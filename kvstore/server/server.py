@@ -43,7 +43,7 @@ from kvstore.rpc.http.cors import CrossOrigin
 from kvstore.rpc.http.endpoints import HttpRoutes
 from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.rpc.http.host_whitelist import HostWhitelist
-from kvstore.server.busy_poll import StayingAwake, has_processor_to_spare
+from kvstore.server.busy_poll import BusyPoller, has_processor_to_spare
 from kvstore.server.config.discovery import DiscoveryRefused
 from kvstore.server.config.settings import ClusterConfig, ConfigurationRefused, ServerConfig
 from kvstore.server.discovery.join import joined
@@ -129,6 +129,7 @@ class Server:
         self._tick_timer: asyncio.TimerHandle | None = None
         self._tick_due = self._clock.monotonic()
         self._listeners: list[Listener] = []
+        self._grpc_listener: Listener | None = None
         self._has_to_replay = False
         self._tallies = rpc_tallies(
             self._clock, measures_all=config.measures_rpcs, slow_s=config.slow_rpc_s
@@ -164,6 +165,9 @@ class Server:
             peer, self, self._clock, self._entropy, limits=config.limits, tls=self._tls.peers
         )
         headers = ResponseHeaders(identity.cluster_id, identity.member_id)
+        poller = None
+        if config.busy_poll_s > 0 and has_processor_to_spare():
+            poller = BusyPoller(config.busy_poll_s, clock=self._clock, scheduler=self._scheduler)
         self._node = Node(
             MemberConfig(
                 cluster_id=identity.cluster_id,
@@ -200,12 +204,11 @@ class Server:
             entropy=self._entropy,
             header=headers.field,
             stopped=self._member_stopped,
+            flush_responses=self._flush_responses,
+            round_confirmed=None if poller is None else poller.round_confirmed,
         )
         self._member = self._node.member
         self.peer_message = self._member.receive  # so that a message passes no call in between
-        if config.awake_s > 0 and has_processor_to_spare():
-            awake = StayingAwake(config.awake_s, clock=self._clock, scheduler=self._scheduler)
-            self._member.reads.round_confirmed = awake.note_round
         if identity.member_id in self._member.roster.applied.removed:
             raise MemberRemoved("this member was removed from the cluster")
         self._transport.describe = self._description
@@ -307,7 +310,7 @@ class Server:
         )
         self._listeners.append(listener)
         if methods:
-            self._member.send_answers = listener.flush
+            self._grpc_listener = listener
         self._closers.append(lambda: listener.close(grace_s=_SHUTDOWN_GRACE_S))
         schemes: dict[tuple[str, int], set[str]] = {}
         for url in urls:
@@ -468,6 +471,10 @@ class Server:
             own = self._member.id
             self._member.stop(MemberFailed(f"member {own:x} has already been bootstrapped"))
 
+    def _flush_responses(self) -> None:
+        if self._grpc_listener is not None:
+            self._grpc_listener.flush()
+
     def _description(self) -> bytes:
         membership = self._member.roster.applied
         return ClusterDescription(self._member.config.cluster_id, membership).encode()
@@ -529,7 +536,7 @@ class Server:
             return
         logger.info("handing leadership over")
         deposed = asyncio.Event()
-        member.leadership_listeners.append(lambda is_leader: None if is_leader else deposed.set())
+        member.register(on_leader_change=lambda is_leader: None if is_leader else deposed.set())
         member.consensus.transfer_leadership()
         member.schedule_turn()
         with contextlib.suppress(TimeoutError):  # nobody could take it: the others will elect

@@ -59,10 +59,10 @@ class WatchHub:
         *,
         progress_interval_s: float = PROGRESS_INTERVAL_S,
         wake: Callable[[], None] = lambda: None,
+        flush: Callable[[], None] = lambda: None,
     ) -> None:
-        """`wake` is called when `catch_up` has new work."""
-        self.settle: Callable[[], None] = lambda: None
-        """Publishes the changes that the member has deferred."""
+        """`wake` is called when `catch_up` has new work; `flush` publishes deferred changes."""
+        self._flush = flush
         self._wake = wake
         self._history = history
         self._header = header
@@ -82,11 +82,15 @@ class WatchHub:
 
     @property
     def revision(self) -> int:
-        """The last published revision, at least as new as any that a client has seen.
+        """The last revision published."""
+        return self._revision
 
-        Streams read it before they handle a request.
+    def flush(self) -> int:
+        """Publish the changes that the member has deferred, and return `revision`.
+
+        Streams call this before they respond, so that a watch starts after all acknowledged writes.
         """
-        self.settle()
+        self._flush()
         return self._revision
 
     @property

@@ -181,14 +181,14 @@ class WatchStream:
         else:
             watcher = Watcher(self, watch_id or self._free_id(), spec)
             self._watchers[watcher.watch_id] = watcher
-            self.send(self._hub.header(self._hub.revision) + watcher.id_field + CREATED)
+            self.send(self._hub.header(self._hub.flush()) + watcher.id_field + CREATED)
             self._hub.start(watcher)
             if watcher.progress_notify:
                 self._hub.remind(self)
 
     def refuse(self, reason: str) -> None:
         """Reject a create request; the stream stays open."""
-        header = self._hub.header(self._hub.revision)
+        header = self._hub.header(self._hub.flush())
         self.send(header + _NO_WATCHER_FIELD + refusal_fields(reason))
 
     def cancel(self, watch_id: WatchId) -> None:
@@ -196,7 +196,7 @@ class WatchStream:
         watcher = self._watchers.get(watch_id)
         if watcher is not None:
             self._remove(watcher)
-            self.send(self._hub.header(self._hub.revision) + watcher.id_field + CANCELED)
+            self.send(self._hub.header(self._hub.flush()) + watcher.id_field + CANCELED)
 
     def cancel_compacted(self, watcher: Watcher, compact_revision: int) -> None:
         """Cancel a compacted watcher; as in etcd, the response header has revision 0."""
@@ -211,7 +211,7 @@ class WatchStream:
         """
         if not self._watchers or not self.has_room():
             return
-        revision = self._hub.revision
+        revision = self._hub.flush()
         if all(_is_synced_at(watcher, revision) for watcher in self._watchers.values()):
             self.send(self._hub.header(revision) + _NO_WATCHER_FIELD)
 
@@ -220,7 +220,7 @@ class WatchStream:
 
         Returns whether the stream needs another notification later.
         """
-        revision = self._hub.revision
+        revision = self._hub.flush()
         is_wanted = False
         for watcher in self._watchers.values():
             if not watcher.progress_notify:

@@ -8,17 +8,26 @@ A leader also refuses data for which no quorum has space (`quorum_space`).
 """
 
 import logging
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from kvstore.apply import Outcome
-from kvstore.apply.command import BatchId, OperationKind, decode_entry, encode_entry
+from kvstore.apply import Outcome, StateMachine
+from kvstore.apply.command import (
+    BatchId,
+    OperationKind,
+    count_operations,
+    decode_entry,
+    encode_entry,
+)
 from kvstore.apply.demand import SMALL_REQUEST_BYTES, Demand
 from kvstore.backend.backend import Backend
 from kvstore.base.clock import Clock
-from kvstore.base.errors import SpaceExceeded
+from kvstore.base.errors import SpaceExceeded, StorageFull
+from kvstore.base.ids import LogIndex
 from kvstore.base.limits import GIB, KIB, MIB
 from kvstore.member.loop.proposals import DoneEach
+from kvstore.wal import WriteAheadLog
 
 logger = logging.getLogger(__name__)
 
@@ -32,11 +41,15 @@ _LOOKUP_BYTES_MAX: Final = 16 * MIB
 """How much of the keyspace is read at once to judge requests: some 100,000 keys."""
 _LOOKUP_BYTES_PER_TICK: Final = MIB
 """How fast that allowance is restored: retries of a refused delete must not occupy the loop."""
-_AMPLE_BYTES: Final = GIB
-"""With as much to spare after a delete of all keys, a leader does not decode forwarded batches."""
+AMPLE_BYTES: Final = GIB
+"""With this much free space the detailed checks are skipped: it cannot run out within a tick."""
 _TRANSFER_INTERVAL_S: Final = 30.0
 """If all disks are full, leadership would otherwise move on with each refused request."""
 _LOG_INTERVAL_S: Final = 10.0
+_SPARE_CHANGES: Final = 128
+"""Room beyond what an entry seems to need: deletes and transactions can make more changes."""
+_LAST_RESORT_BYTES: Final = 1024
+"""Entries of this size, such as a compaction, may use all of the space that is kept back."""
 
 
 class Admission:
@@ -106,7 +119,7 @@ class Admission:
     def admit_forwarded(self, backend: Backend, batch: bytes) -> bool:
         """Whether this leader has space for a forwarded batch; it counts until `release`."""
         if self._is_ample is None:
-            needed = _DELETE_OF_ALL_FACTOR * backend.live_bytes + _AMPLE_BYTES
+            needed = _DELETE_OF_ALL_FACTOR * backend.live_bytes + AMPLE_BYTES
             self._is_ample = backend.spare_bytes >= needed
         if self._is_ample:
             return True
@@ -249,6 +262,57 @@ class Admission:
             self._transfer_not_before = now + _TRANSFER_INTERVAL_S
             self._transfer_leadership()
         return SpaceExceeded()
+
+
+class EntryReservations:
+    """The room that this leader's unapplied entries need."""
+
+    def __init__(self, wal: WriteAheadLog) -> None:
+        self._wal = wal
+        self._proposed: deque[tuple[LogIndex, int, int]] = deque()
+        """Index, bytes and operations of each entry; `reserve` drops the applied ones."""
+        self._bytes = self._operations = 0
+        """The sums of both."""
+
+    def reserve(self, machine: StateMachine, entry: bytes) -> int:
+        """Make sure that `entry` can be logged, and applied after those already proposed.
+
+        Returns how many operations it holds.
+
+        Raises:
+            StorageFull: the disk has no room for it.
+        """
+        proposed, applied = self._proposed, machine.applied.index
+        while proposed and proposed[0][0] <= applied:
+            _, size, operations = proposed.popleft()
+            self._bytes -= size
+            self._operations -= operations
+        operations = count_operations(entry)
+        changes = self._operations + operations
+        if self._wal.is_full:
+            self._wal.require_room(len(entry))
+        size, backend = self._bytes + len(entry), machine.backend
+        try:
+            backend.reserve(size, changes + _SPARE_CHANGES)
+        except StorageFull:
+            # The members that took these requests have refused puts first: deletes and
+            # compactions must get through, and a checkpoint may be about to release space.
+            if not backend.has_space(size, changes, 0, frees_space=True):
+                if size > _LAST_RESORT_BYTES:
+                    raise
+                backend.reserve(size, changes, is_promised=True)
+        return operations
+
+    def add(self, index: LogIndex, size: int, operations: int) -> None:
+        """Note that an entry, for which there is room, was proposed."""
+        self._proposed.append((index, size, operations))
+        self._bytes += size
+        self._operations += operations
+
+    def clear(self) -> None:
+        """Forget the entries: the leader has changed."""
+        self._proposed.clear()
+        self._bytes = self._operations = 0
 
 
 def adds_data(kind: int, payloads: list[bytes]) -> bool:

@@ -28,7 +28,7 @@ _SHORT_BYTES_MAX: Final = 1 * MIB
 _FULL_DISK_RETRY_S: Final = 1.0
 
 
-class Applying:
+class Applier:
     """Applies a member's committed entries.
 
     Invariant: at most one write transaction is open, and it ends before the next begins.

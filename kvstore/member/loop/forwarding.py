@@ -90,10 +90,6 @@ class Relay:
         self._waiting: deque[bytes] = deque()
         self.waiting_bytes = 0
 
-    def __bool__(self) -> bool:
-        """Whether batches wait."""
-        return bool(self._waiting)
-
     def add(self, batch: bytes) -> bool:
         """Take a batch; False if too much waits already."""
         if self.waiting_bytes > self._bytes_max:

@@ -1,20 +1,18 @@
 """Brings requests into the log: as the leader, or by sending them to the leader."""
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
-from kvstore.apply import StateMachine
 from kvstore.apply.command import BATCH_OVERHEAD_BYTES, batch_id_of, encode_entry
-from kvstore.backend.backend import Backend
 from kvstore.base.errors import SpaceExceeded, StorageFull
 from kvstore.base.ids import MemberId
 from kvstore.member.config import MemberConfig
+from kvstore.member.keyspace import Keyspace
 from kvstore.member.loop import forwarding
-from kvstore.member.loop.admission import Admission, adds_data
-from kvstore.member.loop.announcements import Announcements
+from kvstore.member.loop.admission import Admission, EntryReservations, adds_data
+from kvstore.member.loop.commit_announcer import CommitAnnouncer
 from kvstore.member.loop.forwarding import NoSpace, Relay, SpaceReport
 from kvstore.member.loop.proposals import Proposals
-from kvstore.member.loop.proposed_room import ProposedRoom
 from kvstore.member.loop.quorum_space import QuorumSpace
 from kvstore.member.ports import PeerLinks
 from kvstore.raft.raft import Raft
@@ -24,11 +22,8 @@ from kvstore.wal import WriteAheadLog
 logger = logging.getLogger(__name__)
 
 
-class Proposing:
+class Proposer:
     """Appends waiting requests and forwarded batches as the leader, or forwards the requests."""
-
-    _refused_by: MemberId | None = None
-    """The member that refused a batch since the last tick: it would only do so again."""
 
     def __init__(  # noqa: PLR0913 - the parts of its member
         self,
@@ -37,8 +32,9 @@ class Proposing:
         proposals: Proposals,
         *,
         admission: Admission,
-        backend: Callable[[], Backend],
-        announcements: Announcements,
+        quorum_space: QuorumSpace,
+        keyspace: Keyspace,
+        announcer: CommitAnnouncer,
         links: PeerLinks,
         wal: WriteAheadLog,
     ) -> None:
@@ -47,49 +43,24 @@ class Proposing:
         self._consensus = consensus
         self._proposals = proposals
         self._admission = admission
-        self._backend = backend
-        self._announcements = announcements
+        self._keyspace = keyspace
+        self._announcer = announcer
         self._links = links
         self._relay = Relay(config.limits.forwarded_bytes_max)
-        self._room = ProposedRoom(wal)
-        self._quorum_space = QuorumSpace(consensus, links)
+        self._reservations = EntryReservations(wal)
+        self._quorum_space = quorum_space
+        self.refused_by: MemberId | None = None
+        """The leader that refused a batch; nothing is forwarded to it until the next tick."""
 
     @property
-    def waiting_bytes(self) -> int:
-        """Bytes of the requests and forwarded batches that wait for an entry."""
-        return self._proposals.waiting_bytes + self._relay.waiting_bytes
+    def has_queued(self) -> bool:
+        """Whether requests or forwarded batches wait for an entry."""
+        return self._proposals.has_waiting or self._relay.waiting_bytes > 0
 
-    def can_propose(self, *, is_syncing: bool) -> bool:
-        """Whether requests of this member's clients would be taken up now.
-
-        `is_syncing`: the log's disk is at work. Requests that come meanwhile share the next entry.
-        """
+    def propose(self) -> None:
+        """Append one entry as the leader, or else forward all queued requests to the leader."""
         if self._consensus.is_leader:
-            # During a transfer everything waits: for the next leader, or for its failure.
-            in_flight = self._consensus.last_index - self._consensus.commit_index
-            return (
-                not is_syncing
-                and in_flight < self._limits.entries_in_flight_max
-                and not self._consensus.is_transferring
-            )
-        leader = self._consensus.leader
-        if leader is None or leader in {self._id, self._refused_by}:
-            return False
-        return self._links.is_linked(leader)
-
-    def propose(self, machine: StateMachine, *, is_syncing: bool) -> None:
-        """Propose the waiting requests, if they can be taken now.
-
-        `machine` is the state machine that will apply it.
-        """
-        if self._relay and not self._consensus.is_leader:
-            self._refuse(self._relay.take_all())
-        if not (self._proposals.has_waiting or self._relay):
-            return
-        if not self.can_propose(is_syncing=is_syncing):
-            return
-        if self._consensus.is_leader:
-            self._append_entry(machine)
+            self._append_entry()
             return
         leader = self._consensus.leader
         assert leader is not None
@@ -105,11 +76,11 @@ class Proposing:
         """
         received = forwarding.decode(sender, message)
         if isinstance(received, int):
-            if self._admission.is_overcommitted(self._backend()):
+            if self._admission.is_overcommitted(self._keyspace.machine.backend):
                 self._proposals.reject(received, SpaceExceeded())  # no retry would succeed
             else:
                 self._proposals.refused(received)
-            self._refused_by = sender
+            self.refused_by = sender
         elif isinstance(received, SpaceReport):
             self._quorum_space.receive(sender, received)
         elif isinstance(received, NoSpace):
@@ -121,32 +92,31 @@ class Proposing:
             self._refuse_for_space(sender, received)
         elif not (
             self._consensus.is_leader
-            and self._admission.admit_forwarded(self._backend(), received)
+            and self._admission.admit_forwarded(self._keyspace.machine.backend, received)
             and self._relay.add(received)
         ):
             self._refuse([received])
 
-    def check_space(self, now: float, machine: StateMachine, *, is_log_full: bool) -> None:
-        """Report this member's disk space, and limit admission to that of a quorum; once a tick."""
-        self._quorum_space.tick(now, machine, is_log_full=is_log_full)
+    def tick(self) -> None:
+        """Allow forwarding again after a refusal, and refresh the quorum's disk limit."""
+        self.refused_by = None
         self._limit_to_quorum()
-
-    def try_again(self) -> None:
-        """Allow sending to the member that refused a batch."""
-        self._refused_by = None
 
     def leader_changed(self) -> None:
         """Forget the state that concerned the former leader."""
-        self._refused_by = None
-        self._room.clear()
+        self.refused_by = None
+        self._reservations.clear()
         self._admission.release_forwarded()
+        if not self._consensus.is_leader:
+            self._refuse(self._relay.take_all())
         self._limit_to_quorum()
 
     def _limit_to_quorum(self) -> None:
         writable = self._quorum_space.writable_bytes()
-        self._admission.quorum_bytes = None if writable is None else writable - self.waiting_bytes
+        queued = self._proposals.waiting_bytes + self._relay.waiting_bytes
+        self._admission.quorum_bytes = None if writable is None else writable - queued
 
-    def _append_entry(self, machine: StateMachine) -> None:
+    def _append_entry(self) -> None:
         room = self._limits.entry_bytes_max
         relayed = self._relay.take(room)
         room -= sum(map(len, relayed))
@@ -155,19 +125,19 @@ class Proposing:
             own = self._proposals.take_batch(self._id, room=room)
         entry = encode_entry(relayed if own is None else [*relayed, own])
         try:
-            operations = self._room.reserve(machine, entry)
+            operations = self._reservations.reserve(self._keyspace.machine, entry)
             index = self._consensus.propose(entry)
-            self._room.add(index, len(entry), operations)
+            self._reservations.add(index, len(entry), operations)
             if relayed:
-                self._announcements.awaited_index = index
+                self._announcer.awaited_index = index
         except StorageFull:
             self._refuse(relayed)
             if own is not None:
                 self._proposals.reject(self._proposals.sequence, SpaceExceeded())
             logger.exception("disk full: writes are refused, and somebody else should lead")
-            self.hand_over()
+            self.transfer_leadership()
 
-    def hand_over(self) -> None:
+    def transfer_leadership(self) -> None:
         """Hand leadership to another voter, if one is linked: this member's disk is full."""
         others = self._consensus.membership.voters - {self._id}
         if self._consensus.is_leader and any(map(self._links.is_linked, others)):

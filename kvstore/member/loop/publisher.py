@@ -13,7 +13,7 @@ _PAUSE: Final = 5
 _PAUSE_MAX_S: Final = 0.02
 
 
-class Publishing:
+class Publisher:
     """Tells the watch hub of changes.
 
     If telling all watchers takes long, a pause follows, and then they hear of several entries at
@@ -21,40 +21,45 @@ class Publishing:
     are buffered here; it lasts 20 ms at most.
     """
 
-    def __init__(self, *, clock: Clock, scheduler: Scheduler, apply: Callable[[], None]) -> None:
-        """`apply` applies entries that were put off; it is called before a flush."""
+    def __init__(
+        self,
+        *,
+        clock: Clock,
+        scheduler: Scheduler,
+        apply_deferred: Callable[[], None],
+        publish: Callable[[Iterable[Changes]], None],
+        has_watchers: Callable[[], bool],
+    ) -> None:
         self._clock = clock
         self._scheduler = scheduler
-        self._apply = apply
+        self._apply = apply_deferred
         self._is_pausing = False
         self._buffered: list[Changes] = []
-        self.publish: Callable[[Iterable[Changes]], None] | None = None
-        self.is_watched: Callable[[], bool] = lambda: False
+        self._publish = publish
+        self._has_watchers = has_watchers
 
     @property
     def is_due(self) -> bool:
         """Whether to apply and tell at once: somebody watches, and no pause is under way."""
-        return self.is_watched() and not self._is_pausing
+        return self._has_watchers() and not self._is_pausing
 
-    def tell(self, changes: Iterable[Changes]) -> None:
+    def publish(self, changes: Iterable[Changes]) -> None:
         """Tell watchers of `changes`: now, or at the end of the pause."""
         if self._is_pausing:
             self._buffered.extend(changes)
         else:
-            self._publish(changes)
+            self._fan_out(changes)
 
     def flush(self) -> None:
         """Bring the hub up to the newest revision, even during a pause."""
         self._apply()
         if self._buffered:
             buffered, self._buffered = self._buffered, []
-            self._publish(buffered)
+            self._fan_out(buffered)
 
-    def _publish(self, changes: Iterable[Changes]) -> None:
-        if self.publish is None:
-            return
+    def _fan_out(self, changes: Iterable[Changes]) -> None:
         started = self._clock.monotonic()
-        self.publish(changes)
+        self._publish(changes)
         took_s = self._clock.monotonic() - started
         if took_s > _LONG_TELLING_S and not self._is_pausing:
             self._is_pausing = True

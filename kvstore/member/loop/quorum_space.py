@@ -6,20 +6,21 @@ A voter without a recent report counts as having space: it has plenty, or is of 
 """
 
 import sys
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from typing import Final
 
 from kvstore.apply import StateMachine
 from kvstore.backend.backend import Backend
+from kvstore.base.clock import Clock
 from kvstore.base.ids import LogIndex, MemberId
-from kvstore.base.limits import GIB, KIB
+from kvstore.base.limits import KIB
+from kvstore.member.loop.admission import AMPLE_BYTES
 from kvstore.member.loop.forwarding import SpaceReport, space_message
 from kvstore.member.ports import PeerLinks
 from kvstore.raft.raft import Raft
 from kvstore.transport.session import Channel
 
 _PLENTY: Final = sys.maxsize
-_AMPLE_SPARE_BYTES: Final = GIB
 _WRITE_SIZES: Final = [4 * KIB << step for step in range(17)]
 """The amounts that are reported, up to 256 MiB: more than arrives between two ticks."""
 _REPEAT_S: Final = 1.0
@@ -28,37 +29,50 @@ _EXPIRY_S: Final = 5.0
 
 
 class QuorumSpace:
-    """Sends this member's space reports, and keeps those of the others."""
+    """Sends this member's space reports, and keeps those of its peers."""
 
-    def __init__(self, consensus: Raft, links: PeerLinks) -> None:
+    def __init__(self, consensus: Raft, links: PeerLinks, clock: Clock) -> None:
         self._consensus = consensus
         self._links = links
+        self._clock = clock
         self._reports: dict[MemberId, tuple[SpaceReport, float]] = {}
         """The last report of each member that is short of space, and when it expires."""
         self._own = SpaceReport(LogIndex(0), _PLENTY)
-        self._now = self._repeat_at = 0.0
+        self._is_log_full = False
+        self._repeat_at = 0.0
+        self._new_peers: set[MemberId] = set()
+        """Peers that connected since the last report."""
 
-    def tick(self, now: float, machine: StateMachine, *, is_log_full: bool) -> None:
+    def peer_connected(self, member: MemberId) -> None:
+        """Send `member` a report at the next tick, even if space is ample.
+
+        After a restart of either side it has no report from this member, or an outdated one.
+        """
+        self._new_peers.add(member)
+        self._repeat_at = 0.0
+
+    def tick(self, machine: StateMachine, *, is_log_full: bool) -> None:
         """Report this member's space if it is scarce, or was until now."""
-        self._now = now
-        others, applied = self._consensus.other_voters, machine.applied.index
-        if not others or (applied == self._own.applied and now < self._repeat_at):
+        now, others = self._clock.monotonic(), self._consensus.other_voters
+        before, applied = self._own, machine.applied.index
+        is_unchanged = applied == before.applied and is_log_full == self._is_log_full
+        if not others or (is_unchanged and now < self._repeat_at):
             return
-        self._repeat_at = now + _REPEAT_S
-        before = self._own
-        self._own = SpaceReport(applied, 0 if is_log_full else _writable_bytes(machine.backend))
-        if before.writable_bytes == self._own.writable_bytes == _PLENTY:
-            return
+        self._repeat_at, self._is_log_full = now + _REPEAT_S, is_log_full
+        writable = 0 if is_log_full else _writable_bytes(machine.backend, before.writable_bytes)
+        self._own = SpaceReport(applied, writable)
+        is_for_all = min(writable, before.writable_bytes) < _PLENTY
         for member in others:
-            if self._links.knows_disk_space(member):
+            if (is_for_all or member in self._new_peers) and self._links.knows_disk_space(member):
                 self._links.send(member, Channel.FORWARD, space_message(self._own))
+        self._new_peers.clear()
 
     def receive(self, sender: MemberId, report: SpaceReport) -> None:
-        """Take the report of another member."""
+        """Record the report of a peer."""
         if report.writable_bytes >= _PLENTY:
             self._reports.pop(sender, None)
         elif sender in self._consensus.membership.members:
-            self._reports[sender] = (report, self._now + _EXPIRY_S)
+            self._reports[sender] = (report, self._clock.monotonic() + _EXPIRY_S)
 
     def writable_bytes(self) -> int | None:
         """Return how much a quorum can store beyond this leader's log; None if there is no limit.
@@ -67,13 +81,15 @@ class QuorumSpace:
         """
         if not self._reports:
             return None
-        self._reports = {one: kept for one, kept in self._reports.items() if kept[1] > self._now}
+        now = self._clock.monotonic()
+        self._reports = {one: kept for one, kept in self._reports.items() if kept[1] > now}
         consensus = self._consensus
         if not consensus.is_leader:
             return None
         # The space of a voter that is down commits nothing.
         linked = filter(self._links.is_linked, consensus.other_voters)
-        amounts = sorted([_PLENTY, *map(self._left_to, linked)], reverse=True)
+        own = [_PLENTY] if consensus.me in consensus.membership.voters else []
+        amounts = sorted([*own, *map(self._left_to, linked)], reverse=True)
         last_of_quorum = len(consensus.membership.voters) // 2
         if last_of_quorum >= len(amounts) or amounts[last_of_quorum] == _PLENTY:
             return None
@@ -89,11 +105,23 @@ class QuorumSpace:
         return report.writable_bytes - journal.bytes_between(since, journal.last_index)
 
 
-def _writable_bytes(backend: Backend) -> int:
-    """Return the largest write that admission would accept here, rounded down to a power of two."""
-    if backend.spare_bytes >= _AMPLE_SPARE_BYTES:
+def _writable_bytes(backend: Backend, previous: int) -> int:
+    """Return the largest write that admission would accept here, rounded down to a power of two.
+
+    `has_space` is expensive on a nearly full disk, so the `previous` result is tried first.
+    """
+    if backend.spare_bytes >= AMPLE_BYTES:
         return _PLENTY
-    fitting = bisect_left(_WRITE_SIZES, 1, key=lambda size: not backend.has_space(size, 1, 0))
-    if fitting == len(_WRITE_SIZES):
+
+    def is_too_large(size: int) -> bool:
+        return not backend.has_space(size, 1, 0)
+
+    count = len(_WRITE_SIZES)
+    fitting = bisect_right(_WRITE_SIZES, previous)
+    if fitting > 0 and is_too_large(_WRITE_SIZES[fitting - 1]):
+        fitting = bisect_left(_WRITE_SIZES, 1, hi=fitting - 1, key=is_too_large)
+    elif fitting < count and not is_too_large(_WRITE_SIZES[fitting]):
+        fitting = bisect_left(_WRITE_SIZES, 1, lo=fitting + 1, key=is_too_large)
+    if fitting == count:
         return _PLENTY
     return _WRITE_SIZES[fitting - 1] if fitting else 0

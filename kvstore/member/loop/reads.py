@@ -52,14 +52,16 @@ class Reads:
         links: PeerLinks,
         scheduler: Scheduler,
         schedule_turn: Callable[[], None],
-        send_answers: Callable[[], None],
+        flush_responses: Callable[[], None],
+        round_confirmed: Callable[[], None] | None,
     ) -> None:
         self._read_index = read_index
         self._applied_index = applied_index
         self._links = links
         self._scheduler = scheduler
-        self._schedule_turn = schedule_turn
-        self._send_answers = send_answers
+        self._schedule_iteration = schedule_turn
+        self._flush_responses = flush_responses
+        self._round_confirmed = round_confirmed
         self._is_due = False
         self._joining: list[_Waiting] = []
         self.newest: Read | None = None
@@ -69,13 +71,11 @@ class Reads:
         self._confirmed: list[_Confirmed] = []
         self.failed = 0
         """Reads that no round confirmed in time."""
-        self.round_confirmed: Callable[[], None] = lambda: None
-        """Called for each round that is confirmed; the server sets it."""
 
     @property
-    def can_begin(self) -> bool:
-        """Whether reads wait and no round is under way."""
-        return bool(self._joining) and self.round is None
+    def has_queued(self) -> bool:
+        """Whether reads wait for the next round."""
+        return bool(self._joining)
 
     @property
     def is_serving(self) -> bool:
@@ -105,7 +105,7 @@ class Reads:
         if self._confirmed:
             self.serve()
             if self._confirmed:
-                self._schedule_turn()  # which applies what they wait for
+                self._schedule_iteration()  # which applies what they wait for
 
     def serve(self) -> None:
         """Call the reads whose round is confirmed and whose index is applied."""
@@ -119,7 +119,7 @@ class Reads:
                 except Exception as cause:  # any error ends this read only
                     fail_request(waiting.read, cause)
                 if (before + 1) % _SENT_TOGETHER == 0:
-                    self._send_answers()
+                    self._flush_responses()
 
     def expire(self, now: float) -> None:
         """Fail reads at their deadline."""
@@ -158,7 +158,8 @@ class Reads:
         self.round = None
         if isinstance(answer, int):
             self._confirmed.append(_Confirmed(answer, joined))
-            self.round_confirmed()
+            if self._round_confirmed is not None:
+                self._round_confirmed()
         else:
             for waiting in joined:
                 _tell(waiting.read, answer)

@@ -16,7 +16,7 @@ logger = logging.getLogger(__name__)
 _FULL_DISK_RETRY_S: Final = 1.0
 
 
-class Syncing:
+class Syncer:
     """Syncs a member's log.
 
     Invariant: at most one sync is under way; records appended meanwhile share the next one.

@@ -101,7 +101,7 @@ class CorruptionCheck:
         self._due = now + config.interval_s
         self._compaction_due = now + config.compaction_interval_s
         self._compared_compaction = 0
-        member.receivers[Channel.HASH] = self._receive
+        member.register(receivers={Channel.HASH: self._receive})
 
     def tick(self) -> None:
         """Start comparisons that are due, and end those that have waited too long."""

@@ -68,7 +68,6 @@ class Defragmentation:
         self._applying: Iterator[None] | None = None
         self._durable_index = LogIndex(0)
         self._is_given_up = False
-        snapshots.before_receiving = self._give_up
 
     @property
     def is_running(self) -> bool:
@@ -231,7 +230,7 @@ class Defragmentation:
         )
         self._end(None, None)
 
-    def _give_up(self) -> None:
+    def cancel(self) -> None:
         """Drop the copy: another member's snapshot will be the next generation."""
         if self.is_running:
             self._is_given_up = True  # the next step removes the copy

@@ -35,8 +35,15 @@ class Housekeeping:
     """One member's background work; `tick` is called a few times per second."""
 
     def __init__(
-        self, member: Member, wal: WriteAheadLog, journal: Journal, disk_worker: Worker
+        self,
+        member: Member,
+        wal: WriteAheadLog,
+        journal: Journal,
+        disk_worker: Worker,
+        *,
+        sent_index: Callable[[], LogIndex | None],
     ) -> None:
+        """`sent_index` returns the lowest index of a snapshot in flight: later entries stay."""
         self._member = member
         self._wal = wal
         self._journal = journal
@@ -60,9 +67,8 @@ class Housekeeping:
         self._waiting_for_removal: list[Callable[[], None]] = []
         self.holds_log = False
         """Whether the log must be kept for a copy of the keyspace that is not in force yet."""
-        self.sent_index: Callable[[], LogIndex | None] = lambda: None
-        """Returns the lowest index of the snapshots on their way: the log must go on from it."""
-        member.applied_listeners.append(self._look_for_removal)
+        self._sent_index = sent_index
+        member.register(on_applied=self._look_for_removal)
         self._look_for_removal()
 
     @property
@@ -177,7 +183,7 @@ class Housekeeping:
         )
         if not is_due:
             return
-        needed = (self._member.consensus.slowest_match(), self.sent_index())
+        needed = (self._member.consensus.slowest_match(), self._sent_index())
         slowest = min((index for index in needed if index is not None), default=None)
         self._is_trim_due = False
         point = journal.tail_start(upto, limits)

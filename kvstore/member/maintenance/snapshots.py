@@ -28,7 +28,6 @@ from kvstore.member.member import Member
 from kvstore.member.ports import Keyspaces, Worker
 from kvstore.raft.membership import decode_membership
 from kvstore.transport.session import Channel
-from kvstore.watch import History, WatchHub
 
 logger = logging.getLogger(__name__)
 
@@ -86,14 +85,18 @@ class _Incoming:
 class Snapshots:
     """Both sides of one member's snapshot transfers."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - one argument for each part
         self,
         member: Member,
         keyspaces: Keyspaces,
         generation: int,
         housekeeping: Housekeeping,
         disk_worker: Worker,
+        *,
+        before_receiving: Callable[[], None],
+        installed: Callable[[], None],
     ) -> None:
+        """`installed` is called when a received snapshot has become the current keyspace."""
         self._member = member
         self._keyspaces = keyspaces
         self._generation = self._last_generation = generation
@@ -104,13 +107,11 @@ class Snapshots:
         self._incoming: _Incoming | None = None
         self._is_no_space_logged = False
         self._next_stream = member.incarnation
-        self.before_receiving: Callable[[], None] = _nothing
-        """Called before a snapshot is received."""
-        self._hub: WatchHub | None = None
-        self._history: History | None = None
-        member.receivers[Channel.SNAPSHOT] = self._receive
-        member.snapshot_requests = self._wanted
-        housekeeping.sent_index = self._sent_index
+        self._before_receiving = before_receiving
+        self._installed = installed
+        member.register(
+            receivers={Channel.SNAPSHOT: self._receive}, on_snapshot_needed=self._wanted
+        )
 
     @property
     def generation(self) -> int:
@@ -131,10 +132,6 @@ class Snapshots:
         """Note that a copy is the keyspace in force now, and remove the former one."""
         self._retire(former, self._generation)
         self._generation = generation
-
-    def rebase_watches(self, hub: WatchHub, history: History) -> None:
-        """Name the watch hub that goes on from the new keyspace after a switch."""
-        self._hub, self._history = hub, history
 
     def tick(self) -> None:
         """Send the next chunks, and give up silent transfers."""
@@ -196,7 +193,7 @@ class Snapshots:
         logger.info("sending a snapshot", extra={"to": f"{to:x}", "index": head.index})
         self._send_chunks(to, outgoing)
 
-    def _sent_index(self) -> LogIndex | None:
+    def lowest_sent_index(self) -> LogIndex | None:
         """Return the lowest index of a snapshot whose receiver has not gone on from it yet."""
         match_index = self._member.consensus.match_index
         return min(
@@ -323,7 +320,7 @@ class Snapshots:
 
     def _begin(self, sender: MemberId, stream: int) -> _Incoming:
         config = self._member.config
-        self.before_receiving()
+        self._before_receiving()
         generation = self.next_generation()
         self._keyspaces.remove(generation)
         backend = self._keyspaces.open(generation)
@@ -384,8 +381,7 @@ class Snapshots:
         self._generation = incoming.generation
         member.replace_machine(StateMachine(incoming.backend), membership)
         self._housekeeping.keyspace_replaced(head.index)
-        if self._hub is not None and self._history is not None:
-            self._hub.rebase(self._history)
+        self._installed()
         logger.info("installed a snapshot", extra={"index": head.index, "term": head.term})
         self._retire(former, former_generation)
 
@@ -433,10 +429,6 @@ class Snapshots:
     def _tell_failed(self, sender: MemberId, stream: int) -> None:
         message = _FAILURE.pack(_FAILED, stream)
         self._member.links.send(sender, Channel.SNAPSHOT, message)
-
-
-def _nothing() -> None:
-    """Do nothing."""
 
 
 def _ignore(result: object) -> None:

@@ -177,11 +177,12 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         Flag("max-request-bytes", "1572864", "Bytes in one request at most.", natural),
         Flag("max-concurrent-streams", "4294967295", "Open streams per connection.", natural),
         Flag(
-            "stay-awake",
-            "500us",
-            "While reads follow each other within this time, do not sleep between them (0: always"
-            " sleep). (Not a flag of etcd.)",
+            "busy-poll",
+            "0",
+            "Busy-poll the sockets for this long after each linearizable read, such as 500us."
+            " Lowers latency and uses a CPU core (0: off). (Not a flag of etcd.)",
             duration_s,
+            aliases=("stay-awake",),
         ),
         Flag("grpc-keepalive-min-time", "5s", "Shortest time between two pings.", duration_s),
         Flag("grpc-keepalive-interval", "2h", "Time between our pings (0: none).", duration_s),

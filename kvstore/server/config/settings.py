@@ -229,8 +229,8 @@ class ServerConfig:
     """Whether the metrics hold the time of every rpc."""
     slow_rpc_s: float = 0.0
     """Unary rpcs that take longer are logged; 0: none, and nothing is measured for it."""
-    awake_s: float = 0.0
-    """The loop does not sleep while rounds of reads are at most this far apart."""
+    busy_poll_s: float = 0.0
+    """The loop busy-polls while ReadIndex rounds are at most this far apart; 0: never."""
     defragments_above_bytes: int = 0
     """Defragment at the start if this much of the data file is free; 0: never."""
     notes: tuple[str, ...] = ()
@@ -443,7 +443,7 @@ def _config(
         features=features,
         measures_rpcs=values.text("metrics") == "extensive",
         slow_rpc_s=values.duration_s("warning-unary-request-duration"),
-        awake_s=values.duration_s("stay-awake"),
+        busy_poll_s=values.duration_s("busy-poll"),
         defragments_above_bytes=values.integer("bootstrap-defrag-threshold-megabytes") * MIB,
         notes=notes,
     )

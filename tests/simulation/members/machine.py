@@ -96,6 +96,8 @@ class Machine:
         self.id = member_id
         self.is_alive = False
         self.is_removed = False
+        self.fan_out_s = 0.0
+        """Virtual time that each call of the watch hub takes."""
         self.methods: dict[str, Method] = {}
         self.connections: dict[object, Callable[[], None]] = {}
         """Whoever is to be told when the process ends."""
@@ -374,8 +376,8 @@ class Machine:
             entropy=entropy,
             header=headers.field,
             stopped=self._stopped,
+            publish=self._publish,
         )
-        self.node.member.publishing.publish = self._publish
         self._services = Services(
             self.node,
             headers,
@@ -389,6 +391,7 @@ class Machine:
         turn = list(changes)
         self._oracle.revisions_applied(self.id, turn)
         self.node.hub.publish(turn)
+        self._world.now += self.fan_out_s
 
     def _tick(self) -> None:
         self.node.tick()

@@ -16,9 +16,8 @@ from kvstore.base.errors import SpaceExceeded
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import GIB, MIB
-from kvstore.member.loop.admission import Admission
+from kvstore.member.loop.admission import Admission, EntryReservations
 from kvstore.member.loop.proposals import DoneEach
-from kvstore.member.loop.proposed_room import ProposedRoom
 from kvstore.wal import WriteAheadLog
 from kvstore.wire.pb import rpc_pb2
 from tests.support.entries import batch_of
@@ -199,7 +198,7 @@ def test_a_compaction_is_proposed_when_deletes_have_used_their_share(store: Stor
     assert store.admit(OperationKind.COMPACT, compact)
     entry = encode_entry([forwarded(1, OperationKind.COMPACT, compact)[1]])
     wal = Mock(spec=WriteAheadLog, is_full=False)
-    assert ProposedRoom(wal).reserve(StateMachine(store.backend), entry) == 1
+    assert EntryReservations(wal).reserve(StateMachine(store.backend), entry) == 1
 
 
 @pytest.mark.parametrize("is_looked_up", [False, True])

@@ -1,9 +1,6 @@
 """A follower applies several entries at once while nobody looks, and nobody can tell."""
 
-from collections.abc import Iterable
-
 from kvstore.apply.command import OperationKind
-from kvstore.mvcc import Changes
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Answer
 from tests.simulation.members.machine import Machine
@@ -86,12 +83,12 @@ def test_what_was_put_off_is_applied_while_a_read_waits_for_its_round() -> None:
     follower = lab.follower()
     put_until_unapplied(lab, follower)
     member = follower.node.member
-    member.turn()
+    member.iterate()
     assert unapplied(follower)
 
     answers: list[object] = []
     member.read(answers.append)
-    member.turn()
+    member.iterate()
 
     assert (unapplied(follower), answers) == (0, [])
 
@@ -124,17 +121,7 @@ def test_many_watchers_hear_of_several_entries_at_once_and_soon() -> None:
     lab = MemberLab()
     leader = lab.leader()
     watched = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
-    member, rounds = leader.node.member, 0
-    publish = member.publishing.publish
-    assert publish is not None
-
-    def telling_takes_long(changes: Iterable[Changes]) -> None:
-        nonlocal rounds
-        rounds += 1
-        publish(changes)
-        lab.world.now += 0.002
-
-    member.publishing.publish = telling_takes_long
+    leader.fan_out_s = 0.002
     answers: list[object] = []
     for number in range(40):
         request = rpc_pb2.PutRequest(key=b"k", value=b"%d" % number)
@@ -144,7 +131,7 @@ def test_many_watchers_hear_of_several_entries_at_once_and_soon() -> None:
 
     assert len(answers) == 40
     assert watched.values == [b"%d" % number for number in range(40)]
-    assert rounds < 25
+    assert len(watched.responses) < 25
 
 
 @needs_fast_paths
@@ -152,15 +139,7 @@ def test_a_pause_after_telling_many_watchers_ends_by_itself() -> None:
     lab = MemberLab()
     leader = lab.leader()
     watched = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
-    member = leader.node.member
-    publish = member.publishing.publish
-    assert publish is not None
-
-    def telling_takes_long(changes: Iterable[Changes]) -> None:
-        publish(changes)
-        lab.world.now += 0.004
-
-    member.publishing.publish = telling_takes_long
+    leader.fan_out_s = 0.004
     answers: list[object] = []
     for number in range(12):
         lab.elapse(0.1 + number * 0.0037)  # another moment between two ticks each time
@@ -174,15 +153,7 @@ def test_a_watch_created_during_a_pause_gets_no_event_from_before() -> None:
     lab = MemberLab()
     leader = lab.leader()
     first = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
-    publishing = leader.node.member.publishing
-    publish = publishing.publish
-    assert publish is not None
-
-    def slow_publish(changes: Iterable[Changes]) -> None:
-        publish(changes)
-        lab.world.now += 0.004
-
-    publishing.publish = slow_publish
+    leader.fan_out_s = 0.004
     for value in (b"starts the pause", b"buffered"):
         answers: list[Answer] = []
         lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), answers)

@@ -39,7 +39,7 @@ def test_a_relay_hands_out_what_fits_but_at_least_one_batch() -> None:
     assert [len(batch) for batch in relay.take(10)] == [50]
     assert [len(batch) for batch in relay.take(59)] == [30]
     assert [len(batch) for batch in relay.take_all()] == [30]
-    assert not relay
+    assert relay.waiting_bytes == 0
 
 
 def test_a_full_relay_takes_no_more_until_it_has_handed_out() -> None:

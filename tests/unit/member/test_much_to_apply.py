@@ -35,7 +35,7 @@ def settled_lab() -> MemberLab:
 def at_each_step(machine: Machine, look: Callable[[], _Seen]) -> list[_Seen]:
     """Return a list that gets the result of `look` whenever the member has applied entries."""
     seen: list[_Seen] = []
-    machine.node.member.applied_listeners.append(lambda: seen.append(look()))
+    machine.node.member.register(on_applied=lambda: seen.append(look()))
     return seen
 
 

@@ -1,14 +1,20 @@
 """A leader refuses data for which no quorum has disk space."""
 
+import sys
+from unittest.mock import Mock
+
 import pytest
 
 from kvstore.apply import Outcome
 from kvstore.apply.command import OperationKind
 from kvstore.base.errors import RpcError, SpaceExceeded
-from kvstore.base.limits import KIB
+from kvstore.base.ids import MemberId
+from kvstore.base.limits import KIB, MIB
+from kvstore.member.loop.quorum_space import QuorumSpace, _writable_bytes
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Answer, Status
 from tests.simulation.members.machine import Machine
+from tests.support.manual_clock import ManualClock
 from tests.support.sim_member import SimBackend, SimLinks
 from tests.support.sim_member_lab import MemberLab
 
@@ -17,10 +23,10 @@ DELETE = rpc_pb2.DeleteRangeRequest(key=b"k")
 
 
 class Cluster:
-    """Three members; `leave` makes some short of space for puts, but not for deletes."""
+    """A cluster; `leave` makes some short of space for puts, but not for deletes."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.lab = MemberLab(3)
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, members: int = 3) -> None:
+        self.lab = MemberLab(members)
         self.leader = self.lab.leader()
         self.followers = [one for one in self.lab.machines if one is not self.leader]
         self._left: dict[object, int] = {}
@@ -34,9 +40,9 @@ class Cluster:
         monkeypatch.setattr(SimBackend, "spare_bytes", property(spare_bytes))
         monkeypatch.setattr(SimBackend, "has_space", has_space)
 
-    def leave(self, size: int, *machines: Machine) -> None:
+    def leave(self, size: int, *machines: Machine, wait_s: float = 1.5) -> None:
         self._left = {one.node.member.machine.backend: size for one in machines}
-        self.lab.elapse(1.5)
+        self.lab.elapse(wait_s)
 
     def refuses(self, machine: Machine, request: rpc_pb2.PutRequest = PUT) -> bool:
         answer = self.lab.call(machine, "KV/Put", request, rpc_pb2.PutResponse)
@@ -115,3 +121,68 @@ def test_a_leader_of_an_earlier_release_is_sent_no_reports(cluster: Cluster) -> 
         links.older.add(cluster.leader.id)
     cluster.leave(0, *cluster.followers)
     assert not cluster.refuses(cluster.leader)
+
+
+def test_a_member_that_restarts_with_free_space_withdraws_its_report(cluster: Cluster) -> None:
+    cluster.leave(0, *cluster.followers)
+    restarted = cluster.followers[0]
+    restarted.kill()
+    cluster.leave(0, cluster.followers[1], wait_s=0.0)
+    restarted.restart()
+    cluster.lab.elapse(0.5)
+    assert cluster.lab.leader() is cluster.leader
+    assert not cluster.refuses(cluster.leader)
+
+
+def test_a_new_leader_already_has_the_reports(cluster: Cluster) -> None:
+    successor, other = cluster.followers
+    cluster.leave(0, cluster.leader, other)
+    cluster.leader.node.member.consensus.transfer_leadership(successor.id)
+    while not successor.leads:
+        cluster.lab.elapse(0.001)
+    assert cluster.refuses(successor)
+
+
+def test_of_two_voters_both_need_space(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(monkeypatch, 2)
+    cluster.leave(0, *cluster.followers)
+    assert cluster.refuses(cluster.leader)
+
+
+def test_a_full_learner_does_not_limit_a_single_voter(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(monkeypatch, 1)
+    lab = cluster.lab
+    lab.publish()
+    request = rpc_pb2.MemberAddRequest(peerURLs=["http://new:1"], isLearner=True)
+    added = lab.call(cluster.leader, "Cluster/MemberAdd", request, rpc_pb2.MemberAddResponse)
+    assert not isinstance(added, Status)
+    cluster.leave(0, lab.join(MemberId(added.member.ID)))
+    assert not cluster.refuses(cluster.leader)
+
+
+def test_a_full_wal_is_reported_at_the_next_tick(cluster: Cluster) -> None:
+    member = cluster.followers[0].node.member
+    space = QuorumSpace(member.consensus, links := Mock(), ManualClock())
+    space.tick(member.machine, is_log_full=False)
+    links.send.assert_not_called()
+    space.tick(member.machine, is_log_full=True)
+    assert links.send.call_count == 2
+
+
+@pytest.mark.parametrize("previous", [0, 4 * KIB, 64 * KIB, 128 * MIB, sys.maxsize])
+@pytest.mark.parametrize(
+    ("free", "expected"),
+    [
+        (0, 0),
+        (5 * KIB, 4 * KIB),
+        (65 * KIB, 64 * KIB),
+        (255 * MIB, 128 * MIB),
+        (256 * MIB, sys.maxsize),
+    ],
+)
+def test_a_report_takes_two_space_checks_unless_it_changes(
+    previous: int, free: int, expected: int
+) -> None:
+    backend = Mock(spare_bytes=free, has_space=Mock(side_effect=lambda size, *_: size <= free))
+    assert _writable_bytes(backend, previous) == expected
+    assert backend.has_space.call_count <= (2 if previous == expected else 7)

@@ -28,13 +28,15 @@ class World:
         self.applied = LogIndex(0)
         self.steps: list[Callable[[], None]] = []
         self.turns = 0
+        self.confirmed: list[int] = []
         self.reads = Reads(
             self.rounds.read_index,
             lambda: self.applied,
             links=self,  # type: ignore[arg-type]
             scheduler=self,
             schedule_turn=self.schedule_turn,
-            send_answers=lambda: self.sent.append(len(self.told)),
+            flush_responses=lambda: self.sent.append(len(self.told)),
+            round_confirmed=lambda: self.confirmed.append(len(self.rounds.asked)),
         )
         self.told: dict[str, RpcError | None] = {}
         self.sent: list[int] = []
@@ -65,14 +67,12 @@ class World:
 
 def test_the_server_hears_once_of_each_round_that_is_confirmed() -> None:
     world = World()
-    heard: list[int] = []
-    world.reads.round_confirmed = lambda: heard.append(len(world.rounds.asked))
     for number, answer in enumerate((LogIndex(0), ReadLeaderChanged(), LogIndex(0))):
         world.join(f"first {number}")
         world.join(f"second {number}")
         world.reads.begin()
         world.rounds.asked[-1](answer)
-    assert heard == [1, 3]
+    assert world.confirmed == [1, 3]
 
 
 def test_clients_go_on_while_many_others_are_answered() -> None:

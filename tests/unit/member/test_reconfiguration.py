@@ -3,9 +3,12 @@
 import pytest
 
 from kvstore.base.ids import MemberId
+from kvstore.member.changes import Change, ChangeKind
+from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
 from tests.simulation.members.machine import Machine
+from tests.support.sim_member import SimLinks
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
 
@@ -162,3 +165,34 @@ def test_a_change_that_a_deposed_leader_took_ends_as_unknown_or_done() -> None:
     assert isinstance(answer, Status)
     assert answer.text.startswith(("etcdserver: request timed out", "etcdserver: unhealthy"))
     assert set(listed(lab, lab.leader())) == {1, 2, 3}
+
+
+def test_a_response_to_an_earlier_incarnation_completes_no_change(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    lab = lab_of(3)
+    leader, follower = lab.leader(), lab.follower()
+    sent: list[tuple[Channel, bytes]] = []
+    send = SimLinks.send
+
+    def hold_changes(links: SimLinks, to: MemberId, channel: Channel, payload: bytes) -> bool:
+        if channel is not Channel.CLUSTER:
+            return send(links, to, channel, payload)
+        sent.append((channel, payload))
+        return True
+
+    monkeypatch.setattr(SimLinks, "send", hold_changes)
+    outcomes: list[object] = []
+    unknown = Change(kind=ChangeKind.PROMOTE, member=MemberId(99))
+    follower.node.reconfiguration.change(unknown, outcomes.append)
+    leader.node.member.receive(follower.id, *sent.pop())
+    late_refusal = sent.pop()
+    follower.kill()
+    follower.restart()
+    lab.elapse(1.0)
+
+    follower.node.reconfiguration.change(unknown, outcomes.append)
+    assert sent
+    follower.node.member.receive(leader.id, *late_refusal)
+
+    assert outcomes == []

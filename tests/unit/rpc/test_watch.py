@@ -51,11 +51,16 @@ class Access:
 class World:
     def __init__(self) -> None:
         self.history = ListHistory()
-        self.hub = WatchHub(self.history, header, Limits(), ManualEntropy())
+        self.deferred: list[bytes] = []
+        self.hub = WatchHub(self.history, header, Limits(), ManualEntropy(), flush=self._flush)
         self.guard = Guard()
         self.access = Access()
         self.member = Voter()
         self.service = WatchService(self.hub, self.guard, Pipeline(self.member), self.access)
+
+    def _flush(self) -> None:
+        while self.deferred:
+            self.put(self.deferred.pop())
 
     def open(self) -> tuple[FakeStreamCall, StreamHandler]:
         call = FakeStreamCall()
@@ -85,8 +90,7 @@ def test_the_service_has_etcds_path(world: World) -> None:
 
 def test_a_watch_of_an_open_stream_begins_behind_what_was_put_off(world: World) -> None:
     call, handler = world.open()
-    put_off = [b"k"]
-    world.hub.settle = lambda: world.put(put_off.pop()) if put_off else None
+    world.deferred.append(b"k")
 
     handler.message_received(create(key=b"k"))
     world.put(b"k")

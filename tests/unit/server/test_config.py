@@ -38,9 +38,10 @@ def test_a_member_alone_is_a_cluster_at_the_urls_it_advertises() -> None:
     assert config.bootstrap_problems() == []
 
 
-def test_a_member_stays_awake_between_reads_unless_it_is_told_not_to() -> None:
-    assert load([], {}).awake_s == pytest.approx(0.0005)
-    assert load(["--stay-awake=0"], {}).awake_s == 0
+@pytest.mark.parametrize("flag", ["--busy-poll", "--stay-awake"])
+def test_busy_polling_is_opt_in(flag: str) -> None:
+    assert load([], {}).busy_poll_s == 0
+    assert load([f"{flag}=500us"], {}).busy_poll_s == pytest.approx(0.0005)
 
 
 def test_the_queues_of_a_member_grow_with_the_request_limit() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.server.busy_poll import ROUNDS_IN_A_ROW, StayingAwake, has_processor_to_spare
+from kvstore.server.busy_poll import ROUNDS_IN_A_ROW, BusyPoller, has_processor_to_spare
 from tests.support.manual_clock import ManualClock
 
 AWAKE_S = 0.0005
@@ -21,7 +21,7 @@ class Machine(ManualClock):
         self.others_take_s = 0.0
         """For how long others keep a processor that they are offered."""
         self.due: list[Callable[[], None]] = []
-        self.awake = StayingAwake(AWAKE_S, clock=self, scheduler=self, offer_processor=self._offer)
+        self.awake = BusyPoller(AWAKE_S, clock=self, scheduler=self, offer_processor=self._offer)
 
     def soon(self, action: Callable[[], None]) -> None:
         self.due.append(action)
@@ -33,7 +33,7 @@ class Machine(ManualClock):
         """Confirm rounds, with a pause after each; return for how long the loop was awake."""
         awake_s = 0.0
         for _ in range(count):
-            self.awake.note_round()
+            self.awake.round_confirmed()
             end = self.now + apart_s
             while self.due and self.now < end:
                 assert len(self.due) == 1

@@ -13,7 +13,7 @@ from kvstore.raft.raft import Raft
 _AFTER_S: Final = 0.002
 
 
-class Announcements:
+class CommitAnnouncer:
     """Sends a leader's commit index to its followers."""
 
     def __init__(
@@ -29,7 +29,7 @@ class Announcements:
         """The commit index that followers are told when the timer ends, at the latest."""
         self._is_timer_running = False
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Announce a new commit index, or start the timer for it."""
         commit, owed = self._consensus.commit_index, self._owed
         if commit == owed or not self._roster.peers or not self._consensus.is_leader:
@@ -52,4 +52,4 @@ class Announcements:
             self._links.flush()
         else:
             self._owed = announced
-            self.look()
+            self.poll()
