@@ -1,1 +1,1 @@
-"""Benchmarks that need this repository; those of `kvstore bench` are in `kvstore.bench`."""
+"""Benchmarks that need this repository. `kvstore bench` itself is in `src/kvstore_bench`."""

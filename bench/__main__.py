@@ -1,4 +1,4 @@
-"""`python -m bench`: what `kvstore bench` does, and a command for this repository."""
+"""`python -m bench`: the commands of `kvstore bench`, plus `publish`."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from kvstore.cli.bench import bench, measured
 @bench.command()
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 def publish(file: Path) -> None:
-    """Write a run into README, with its picture, and every row into docs/performance.md."""
+    """Write a run's results into README.md and the performance page (default: the latest run)."""
     for path in written(measured(file), Path(__file__).parent.parent):
         click.echo(f"written: {path}")
 

@@ -1,8 +1,8 @@
-"""`python -m bench.control_plane`: from a ReplicaSet to running pods, ours beside the real ones.
+"""`python -m bench.control_plane`: time from creating a ReplicaSet until its pods run.
 
-Both control planes have the same API server and store (ours) and the same idle nodes; each gets a
-fresh set. The real controllers and scheduler may ask as often as they like: by default they hold
-themselves back to 20 and 50 requests a second.
+Compares our controllers and scheduler with Kubernetes' own. Each side gets a fresh cluster of our
+API server, our store and idle nodes. The client-side rate limits of the real components (20 and 50
+requests per second by default) are lifted.
 """
 
 import argparse
@@ -31,7 +31,7 @@ PODS = "/api/v1/namespaces/default/pods"
 TIMEOUT_S = 300.0
 UNHURRIED = ("--kube-api-qps=5000", "--kube-api-burst=10000")
 ControlPlane = Callable[[Path, Path], AbstractContextManager[None]]
-"""Runs controllers and scheduler; takes a directory for logs, and a kubeconfig."""
+"""Runs the controllers and the scheduler, given a log directory and a kubeconfig."""
 
 
 @contextmanager
@@ -47,7 +47,7 @@ def own_control_plane(directory: Path, config: Path) -> Iterator[None]:
 
 @contextmanager
 def idle_nodes(directory: Path, config: Path, count: int) -> Iterator[None]:
-    """Run nodes in a process of their own; they are registered when the block begins."""
+    """Run idle nodes in a separate process, and wait until they are registered."""
     log = directory / "nodes.log"
     command = [sys.executable, "-m", "bench.idle_nodes", str(config), str(count)]
     with running(log, command):
@@ -56,7 +56,7 @@ def idle_nodes(directory: Path, config: Path, count: int) -> Iterator[None]:
 
 
 def replica_set(pods: int) -> dict[str, Any]:
-    """One that wants this many pods, each with something to be scheduled by."""
+    """Return a ReplicaSet with `pods` replicas, each with resource requests."""
     labels = {"app": "idle"}
     requests = {"cpu": "100m", "memory": "64Mi"}
     container = {"name": "idle", "image": "busybox", "resources": {"requests": requests}}
@@ -70,7 +70,7 @@ def replica_set(pods: int) -> dict[str, Any]:
                 "spec": {
                     "containers": [container],
                     "automountServiceAccountToken": False,  # this API server signs no tokens
-                    "enableServiceLinks": False,  # variables for each of a thousand services
+                    "enableServiceLinks": False,  # avoids variables for each of a thousand services
                 },
             },
         },
@@ -78,7 +78,7 @@ def replica_set(pods: int) -> dict[str, Any]:
 
 
 def seconds_to_run(client: KubeClient, pods: int) -> list[float]:
-    """Create the ReplicaSet; return when each pod was told to run, in seconds from then."""
+    """Create the ReplicaSet; return the seconds until each pod was reported as Running."""
     account = "/api/v1/namespaces/default/serviceaccounts/default"
     wait_until(lambda: client.request("GET", account).code == 200, TIMEOUT_S, "no account")
     version = client.get(PODS)["metadata"]["resourceVersion"]
@@ -97,7 +97,7 @@ def seconds_to_run(client: KubeClient, pods: int) -> list[float]:
 
 
 def run(control_plane: ControlPlane, nodes: int, pods: int) -> Figures:
-    """Measure one control plane on a cluster of its own."""
+    """Measure one control plane on a fresh cluster."""
     directory = Path(tempfile.mkdtemp(prefix="bench-control-plane-"))
     with kube_cluster(directory, program=PLAIN_KVSTORED) as client:
         config = write_kubeconfig(directory, client.url)
@@ -105,13 +105,13 @@ def run(control_plane: ControlPlane, nodes: int, pods: int) -> Figures:
             seconds = seconds_to_run(client, pods)
     shutil.rmtree(directory)
     return {
-        "s until half of the pods run": statistics.median(seconds),
-        "s until all pods run": seconds[-1],
+        "50% of pods running, s": statistics.median(seconds),
+        "all pods running, s": seconds[-1],
     }
 
 
 def main(words: Sequence[str] | None = None) -> int:
-    """Measure both; 0 also where there are no real ones, which is said."""
+    """Measure both control planes. If the real one cannot be built, say so and return 0."""
     parser = argparse.ArgumentParser(prog="python -m bench.control_plane", description=__doc__)
     parser.add_argument("--nodes", type=int, default=10)
     parser.add_argument("--pods", type=int, default=1000)
@@ -131,7 +131,7 @@ def main(words: Sequence[str] | None = None) -> int:
     RESULTS.mkdir(parents=True, exist_ok=True)
     file = RESULTS / time.strftime("control-plane-%Y%m%d-%H%M%S.json", time.gmtime())
     file.write_text(json.dumps({**figures, **vars(given), **facts.fields()}, indent=2))
-    print(table(figures["real"], figures["ours"]), f"as data: {file}", sep="\n")
+    print(table(figures["real"], figures["ours"]), f"results: {file}", sep="\n")
     return 0
 
 

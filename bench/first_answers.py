@@ -1,4 +1,4 @@
-"""How long until a cluster that did not exist answers: to kubectl, and to a test."""
+"""Startup time of a new cluster: until kubectl gets a response, and until a test can run."""
 
 import shutil
 import statistics
@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.support.ports import free_base_port
 
 Start = Callable[[Path], AbstractContextManager[Path]]
-"""Starts a cluster in an empty directory; yields a kubeconfig when it says that it serves."""
+"""Starts a cluster in an empty directory, and yields a kubeconfig once it reports ready."""
 TIMEOUT_S = 120.0
 _KUBECONFIG = "kubeconfig: "
 _FIXTURE = """
@@ -27,10 +27,10 @@ with KubeCluster() as cluster:
 
 
 def until_kubectl_answers_s(start: Start, kubectl: Path, times: int) -> float:
-    """Return the time from a start to the first list of namespaces, the median of several."""
+    """Return the median time from starting a cluster until `kubectl get namespaces` succeeds."""
     took = []
     for _ in range(times):
-        directory = Path(tempfile.mkdtemp(prefix="bench-first-answer-"))
+        directory = Path(tempfile.mkdtemp(prefix="bench-startup-"))
         started = time.perf_counter()
         with start(directory) as kubeconfig:
             words = (
@@ -41,7 +41,7 @@ def until_kubectl_answers_s(start: Start, kubectl: Path, times: int) -> float:
             while subprocess.run(
                 (*words, "get", "namespaces"), check=False, capture_output=True
             ).returncode:
-                assert time.perf_counter() - started < TIMEOUT_S, "kubectl is not answered"
+                assert time.perf_counter() - started < TIMEOUT_S, "kubectl gets no response"
             took.append(time.perf_counter() - started)
         shutil.rmtree(directory, ignore_errors=True)
     return statistics.median(took)
@@ -49,7 +49,7 @@ def until_kubectl_answers_s(start: Start, kubectl: Path, times: int) -> float:
 
 @contextmanager
 def local_up(directory: Path) -> Iterator[Path]:
-    """One member and an API server, by the command that people type; its keys are made, too."""
+    """Start one member and an API server with `kvstore local up`, which also generates keys."""
     program = (sys.executable, "-m", "kvstore.cli.umbrella", "local", "up", "-n", "1", "--kube")
     place = (f"--dir={directory}", f"--base-port={free_base_port(1)}")
     with subprocess.Popen((*program, *place), stdout=subprocess.PIPE, text=True) as process:
@@ -63,9 +63,9 @@ def local_up(directory: Path) -> Iterator[Path]:
 
 
 def until_a_test_has_a_cluster_s(times: int) -> float:
-    """Return what the fixture of `kvstore_kube.testing` takes in a new process, the median.
+    """Return the median startup time of `KubeCluster` in a new process.
 
-    The first one is not counted: it makes the keys that all later ones have.
+    The first start is not counted, because it generates the keys that later ones reuse.
     """
     took = []
     for _ in range(times + 1):

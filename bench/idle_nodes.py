@@ -1,7 +1,7 @@
-"""`python -m bench.idle_nodes KUBECONFIG COUNT`: nodes whose containers are no processes.
+"""`python -m bench.idle_nodes KUBECONFIG COUNT`: nodes that only pretend to run containers.
 
-Each is a whole kubelet with its own connection, informers and lease; only its runtime is idle. They
-share a process, so that many of them fit on one machine.
+Each node is a complete kubelet with its own connection, informers and lease, but a fake container
+runtime. The nodes share one process, so that many fit on a machine.
 """
 
 import asyncio
@@ -73,10 +73,10 @@ async def _run(kubeconfig: Path, directories: Sequence[Path]) -> None:
 
 
 def main(words: Sequence[str] | None = None) -> None:
-    """Run until the process is ended."""
+    """Run until the process is terminated."""
     kubeconfig, count = sys.argv[1:] if words is None else words
     log_to_standard_error()
-    with contextlib.suppress(PermissionError):  # other machines would have their own processors
+    with contextlib.suppress(PermissionError):  # real nodes would have their own CPUs
         os.nice(-10)
     with tempfile.TemporaryDirectory() as directory:
         directories = [Path(directory, str(number)) for number in range(int(count))]

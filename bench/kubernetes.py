@@ -1,7 +1,7 @@
-"""`python -m bench.kubernetes`: our API server beside a real kube-apiserver on a real etcd.
+"""`python -m bench.kubernetes`: compares our API server and store with kube-apiserver and etcd.
 
-Each pair of a store of one member and an API server starts in its turn, with the same certificates,
-and does what `kubernetes.toml` says. `tools/build_kubernetes.sh` builds the real one.
+The two stacks run one after the other, each with a single-member store and the same certificates,
+under the workload in `kubernetes.toml`. `tools/build_kubernetes.sh` builds kube-apiserver.
 """
 
 import argparse
@@ -43,7 +43,7 @@ Figures = dict[str, float]
 
 
 class Credentials:
-    """The certificates that both servers and their client have."""
+    """The certificates shared by both servers and their client."""
 
     def __init__(self, directory: Path) -> None:
         self.files, authority = pki.ensure(directory, ["127.0.0.1", "localhost"])
@@ -54,7 +54,7 @@ class Credentials:
 
     @property
     def flags(self) -> list[str]:
-        """What both API servers call them."""
+        """The TLS flags, which both API servers accept."""
         return [
             f"--tls-cert-file={self.files.server}",
             f"--tls-private-key-file={self.files.server_key}",
@@ -62,7 +62,7 @@ class Credentials:
         ]
 
     def kubeconfig(self, directory: Path, port: int) -> Path:
-        """Write down how kubectl finds a server."""
+        """Write a kubeconfig for the server on `port`."""
         access = kubeconfig.Access(
             name="bench",
             server=f"https://127.0.0.1:{port}",
@@ -74,7 +74,7 @@ class Credentials:
 
 
 class Watcher(asyncio.Protocol):
-    """Counts the changes that one watch is told of."""
+    """Counts the MODIFIED events of one watch."""
 
     def __init__(self, request: bytes, told: Callable[[int], None]) -> None:
         self._request = request
@@ -88,7 +88,7 @@ class Watcher(asyncio.Protocol):
 
 
 class Load:
-    """Clients of one server."""
+    """Generates load against one API server."""
 
     def __init__(self, session: aiohttp.ClientSession, port: int, context: ssl.SSLContext) -> None:
         self._session = session
@@ -96,14 +96,14 @@ class Load:
         self._context = context
 
     async def ensured(self, path: str, name: str) -> None:
-        """Create an object, unless the server has done so itself."""
+        """Create an object unless it already exists."""
         async with self._session.post(path, json={"metadata": {"name": name}}) as response:
             assert response.status in {201, 409}, await response.text()
 
     async def created(
         self, path: str, count: int, in_flight: int, body: Callable[[str], Any]
     ) -> float:
-        """Create objects; return how many a second."""
+        """Create objects; return the throughput per second."""
         numbers = iter(range(count))
         started = time.perf_counter()
 
@@ -117,7 +117,7 @@ class Load:
         return count / (time.perf_counter() - started)
 
     async def listed_ms(self, path: str, count: int, times: int) -> float:
-        """Return how long a whole list takes, the median of several."""
+        """Return the median latency of an unpaginated list."""
         took = []
         for _ in range(times):
             started = time.perf_counter()
@@ -128,7 +128,7 @@ class Load:
         return 1000 * statistics.median(took)
 
     async def told_ms(self, namespace: str, watchers: int, changes: int) -> float:
-        """Return how long until the last of many watchers knows of a change, the median."""
+        """Return the median time until all watchers have received a change."""
         path = f"/api/v1/namespaces/{namespace}/configmaps"
         async with self._session.post(path, json={"metadata": {"name": "seen"}}) as response:
             version = (await response.json())["metadata"]["resourceVersion"]
@@ -163,19 +163,19 @@ class Load:
             took.append(time.perf_counter() - started)
         for transport in connections:
             transport.abort()
-        return 1000 * statistics.median(took[1:])  # the first one finds watches that still begin
+        return 1000 * statistics.median(took[1:])  # the first change includes watch setup
 
 
 @asynccontextmanager
 async def load(port: int, context: ssl.SSLContext, in_flight: int) -> AsyncIterator[Load]:
-    """Return clients whose connections are kept."""
+    """Return a load generator with keep-alive connections."""
     connector = aiohttp.TCPConnector(limit=in_flight, ssl=context)
     async with aiohttp.ClientSession(f"https://127.0.0.1:{port}", connector=connector) as session:
         yield Load(session, port, context)
 
 
 async def measured(port: int, credentials: Credentials, workload: dict[str, Any]) -> Figures:
-    """Do what the workload says."""
+    """Run the workload."""
     in_flight = workload["in_flight"]
     async with load(port, credentials.context, in_flight) as clients:
         home = "/api/v1/namespaces/b"
@@ -189,10 +189,10 @@ async def measured(port: int, credentials: Credentials, workload: dict[str, Any]
         listed = await clients.listed_ms(f"{home}/pods", workload["pods"], workload["lists"])
         told = await clients.told_ms("default", workload["watchers"], workload["changes"])
     return {
-        "config maps created a second": maps,
-        "pods created a second": pods,
-        f"ms a list of {workload['pods']:,} pods": listed,
-        f"ms until {workload['watchers']:,} watchers know": told,
+        "ConfigMap creates/s": maps,
+        "Pod creates/s": pods,
+        f"list of {workload['pods']:,} pods, ms": listed,
+        f"fan-out to {workload['watchers']:,} watchers, ms": told,
     }
 
 
@@ -210,7 +210,7 @@ def pod(name: str) -> dict[str, Any]:
 
 @contextmanager
 def ours(directory: Path, credentials: Credentials) -> Iterator[int]:
-    """Our pair; yields the API server's port."""
+    """Run kvstore and our API server; yield the API server's port."""
     flags = [*credentials.flags, f"--service-account-key-file={credentials.files.signing_key}"]
     log = directory / "apiserver.log"
     with store(PLAIN_KVSTORED, directory) as endpoint, api_server(endpoint, log, *flags) as url:
@@ -219,7 +219,7 @@ def ours(directory: Path, credentials: Credentials) -> Iterator[int]:
 
 @contextmanager
 def theirs(directory: Path, credentials: Credentials, program: Path) -> Iterator[int]:
-    """The real pair."""
+    """Run etcd and kube-apiserver; yield the API server's port."""
     etcd = etcd_program()
     assert etcd is not None
     with store(etcd, directory) as endpoint:
@@ -236,11 +236,11 @@ def store(program: Program, directory: Path) -> Iterator[str]:
 
 
 def memory_mib() -> Figures:
-    """Return the anonymous memory of the servers that run below this process."""
-    found = {"MiB of the API server": 0.0, "MiB of the store": 0.0}
+    """Return the anonymous memory of the servers that this process has started."""
+    found = {"API server memory, MiB": 0.0, "store memory, MiB": 0.0}
     for pid in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
-        name = "MiB of the API server" if b"apiserver" in command else "MiB of the store"
+        name = "API server memory, MiB" if b"apiserver" in command else "store memory, MiB"
         for line in Path(f"/proc/{pid}/status").read_text().splitlines():
             if line.startswith("RssAnon:"):
                 found[name] += int(line.split()[1]) / 1024
@@ -252,7 +252,7 @@ def run(
     credentials: Credentials,
     workload: dict[str, Any],
 ) -> Figures:
-    """Start a pair in a directory of its own and measure it."""
+    """Start a store and an API server in a temporary directory, and measure them."""
     directory = Path(tempfile.mkdtemp(prefix="bench-kubernetes-"))
     try:
         with (
@@ -267,7 +267,7 @@ def run(
 def first_answers(
     credentials: Credentials, programs: Path, workload: dict[str, Any]
 ) -> dict[str, Figures]:
-    """Return how soon either answers kubectl; ours has to make its keys, too."""
+    """Measure both startup times. Ours includes key generation."""
 
     @contextmanager
     def start(directory: Path) -> Iterator[Path]:
@@ -275,39 +275,39 @@ def first_answers(
             yield credentials.kubeconfig(directory, port)
 
     kubectl, times = programs / "kubectl", workload["starts"]
-    name = "s from the start to kubectl's answer"
+    name = "startup until kubectl works, s"
     return {
         "real": {name: until_kubectl_answers_s(start, kubectl, times)},
         "ours": {
             name: until_kubectl_answers_s(local_up, kubectl, times),
-            "s until a test has a cluster": until_a_test_has_a_cluster_s(times),
+            "startup of the test fixture, s": until_a_test_has_a_cluster_s(times),
         },
     }
 
 
 def table(real: Figures, own: Figures) -> str:
-    """Return the figures side by side; a ratio above 1 is in our favour."""
+    """Format the results side by side. A ratio above 1 favors kvstore."""
     lines = [f"{'':36} {'real':>9} {'ours':>9} {'ratio':>7}"]
     for name, figure in real.items():
-        ratio = own[name] / figure if name.endswith("a second") else figure / own[name]
+        ratio = own[name] / figure if name.endswith("/s") else figure / own[name]
         lines.append(f"{name:36} {figure:9,.1f} {own[name]:9,.1f} {ratio:6.2f}x")
     lines += [f"{name:36} {'':9} {own[name]:9,.1f}" for name in own if name not in real]
     return "\n".join(lines)
 
 
 def built(*programs: str) -> Path | None:
-    """Return where the real programs are; None, with the reason printed, if they cannot be had."""
+    """Return the directory of the Kubernetes binaries, or None if they cannot be built."""
     script = Path(__file__).parents[1] / "tools" / "build_kubernetes.sh"
     done = subprocess.run([str(script), *programs], check=False, stdout=subprocess.PIPE, text=True)
     return Path(done.stdout.strip()) if done.returncode == 0 else None
 
 
 def main(words: Sequence[str] | None = None) -> int:
-    """Measure both pairs; 0 also where there is no real one, which is said."""
+    """Measure both stacks. If the real one is not available, say so and return 0."""
     parser = argparse.ArgumentParser(prog="python -m bench.kubernetes", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="a tenth of everything")
+    parser.add_argument("--quick", action="store_true", help="run a tenth of the workload")
     given = parser.parse_args(words)
-    # Installed programs have their bytecode: without it each start would compile every module.
+    # Cache bytecode as an installed package does, or each start would compile every module.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     workload = tomllib.loads(WORKLOAD.read_text())
     if given.quick:
@@ -318,7 +318,7 @@ def main(words: Sequence[str] | None = None) -> int:
         print("no real kube-apiserver or no etcd: nothing to compare with", file=sys.stderr)
         return 0
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))  # a socket a watcher, on both sides
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))  # one socket per watcher on each side
     credentials = Credentials(Path(tempfile.mkdtemp(prefix="bench-keys-")))
     facts = machine(Path(tempfile.gettempdir()))
     print(f"{facts.commit}, {facts.cpus} x {facts.cpu}, Python {facts.python}")
@@ -332,7 +332,7 @@ def main(words: Sequence[str] | None = None) -> int:
     RESULTS.mkdir(parents=True, exist_ok=True)
     file = RESULTS / time.strftime("kubernetes-%Y%m%d-%H%M%S.json", time.gmtime())
     file.write_text(json.dumps({**figures, "workload": workload, **facts.fields()}, indent=2))
-    print(table(figures["real"], figures["ours"]), f"as data: {file}", sep="\n")
+    print(table(figures["real"], figures["ours"]), f"results: {file}", sep="\n")
     shutil.rmtree(credentials.files.directory)
     return 0
 

@@ -1,7 +1,7 @@
-"""`python -m bench.kubernetes_growth`: what a large cluster takes of API server and controllers.
+"""`python -m bench.kubernetes_growth`: CPU time and memory of the control plane in a large cluster.
 
-First come custom kinds, then services, each with a ReplicaSet whose pods run on idle nodes. Ours is
-measured beside the real programs on a real etcd, where `tools/build_kubernetes.sh` can build them.
+Creates CRDs first, then Services, each with a ReplicaSet whose pods run on idle nodes. If
+`tools/build_kubernetes.sh` can build Kubernetes' own components, they are measured too, on etcd.
 """
 
 import argparse
@@ -33,7 +33,7 @@ IN_FLIGHT = 8
 PODS_OF_A_NODE = 100
 POLL_S = 1.0
 QUIET_S = 35.0
-"""Controllers look for new kinds every 30 s."""
+"""Controllers run API discovery every 30 s."""
 QUIET_CORES = 0.25
 PROGRAMS = {
     "apiserver": "API server",
@@ -45,7 +45,7 @@ HOME = "/api/v1/namespaces/default"
 
 
 class Size(NamedTuple):
-    """How much there is in the end."""
+    """The final size of the cluster."""
 
     kinds: int
     services: int
@@ -53,14 +53,14 @@ class Size(NamedTuple):
 
 
 class Spent(NamedTuple):
-    """What a program has taken so far."""
+    """The resource usage of a process so far."""
 
     cpu_s: float
     mib: float
 
 
 def spent() -> dict[str, Spent]:
-    """Return what each server that runs below this process has taken."""
+    """Return the resource usage of each server that this process has started."""
     found = {}
     for pid in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
         command = Path(f"/proc/{pid}/cmdline").read_text()
@@ -74,7 +74,7 @@ def spent() -> dict[str, Spent]:
 
 
 def settled() -> dict[str, Spent]:
-    """Wait until the servers have next to nothing to do; return what they have taken."""
+    """Wait until the servers are nearly idle; return their resource usage."""
     deadline = time.monotonic() + TIMEOUT_S
     before = spent()
     while time.monotonic() < deadline:
@@ -83,11 +83,11 @@ def settled() -> dict[str, Spent]:
         if sum(after[one].cpu_s - before[one].cpu_s for one in after) < QUIET_CORES * QUIET_S:
             return after
         before = after
-    raise TimeoutError("the servers still work")
+    raise TimeoutError("the servers are still busy")
 
 
 def custom_kind(number: int) -> dict[str, Any]:
-    """Return the definition of a kind with a few fields."""
+    """Return a CRD with a few fields."""
     plural, kind = f"things{number}", f"Thing{number}"
     properties = {name: {"type": "string"} for name in ("size", "colour", "owner")}
     spec = {"type": "object", "properties": properties}
@@ -104,14 +104,14 @@ def custom_kind(number: int) -> dict[str, Any]:
 
 
 def each(count: int, do: Callable[[int], object]) -> None:
-    """Do it for each number, several at once."""
+    """Call `do` concurrently for each number below `count`."""
     with ThreadPoolExecutor(IN_FLIGHT) as pool:
         for _ in pool.map(do, range(count)):
             pass
 
 
 def add_kinds(client: KubeClient, size: Size) -> None:
-    """Define custom kinds; return when all are served."""
+    """Create the CRDs, and wait until all are served."""
     each(size.kinds, lambda number: client.create(CRDS, custom_kind(number)))
     served = "/apis/example.com/v1"
     wait_until(
@@ -125,7 +125,7 @@ def add_kinds(client: KubeClient, size: Size) -> None:
 
 
 def add_services(client: KubeClient, size: Size) -> None:
-    """Create services and their pods; return when each service leads to all that are its own."""
+    """Create Services and their pods, and wait until every pod is a ready endpoint."""
     account = f"{HOME}/serviceaccounts/default"
     wait_until(lambda: client.request("GET", account).code == 200, TIMEOUT_S, "no account")
 
@@ -163,7 +163,7 @@ def run(
     credentials: Credentials,
     size: Size,
 ) -> Figures:
-    """Let one cluster grow; return what each stage took."""
+    """Grow one cluster; return the cost of each stage."""
     directory = Path(tempfile.mkdtemp(prefix="bench-kubernetes-growth-"))
     figures: Figures = {}
     with pair(directory) as port:
@@ -174,27 +174,27 @@ def run(
             idle_nodes(directory, config, -(-size.pods // PODS_OF_A_NODE)),
         ):
             before = settled()
-            figures |= {f"empty: MiB of the {name}": one.mib for name, one in before.items()}
+            figures |= {f"empty: {name} memory, MiB": one.mib for name, one in before.items()}
             for what, grow in (("kinds", add_kinds), ("pods", add_services)):
                 started = time.perf_counter()
                 grow(client, size)
-                figures[f"{what}: s until they work"] = time.perf_counter() - started
+                figures[f"{what}: time until ready, s"] = time.perf_counter() - started
                 after = settled()
                 for name, one in after.items():
-                    figures[f"{what}: CPU s of the {name}"] = one.cpu_s - before[name].cpu_s
-                    figures[f"{what}: MiB of the {name}"] = one.mib
+                    figures[f"{what}: {name} CPU time, s"] = one.cpu_s - before[name].cpu_s
+                    figures[f"{what}: {name} memory, MiB"] = one.mib
                 before = after
     shutil.rmtree(directory)
     return figures
 
 
 def main(words: Sequence[str] | None = None) -> int:
-    """Let both grow; ours alone where there are no real programs, which is said."""
+    """Measure both control planes, or only ours if the real one is not available."""
     parser = argparse.ArgumentParser(prog="python -m bench.kubernetes_growth", description=__doc__)
     parser.add_argument("--kinds", type=int, default=300)
     parser.add_argument("--services", type=int, default=1000)
     parser.add_argument("--pods", type=int, default=10_000)
-    parser.add_argument("--ours", action="store_true", help="do not build the real programs")
+    parser.add_argument("--ours", action="store_true", help="measure only our control plane")
     given = parser.parse_args(words)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     programs = None
@@ -213,7 +213,7 @@ def main(words: Sequence[str] | None = None) -> int:
         pair = partial(theirs, credentials=credentials, program=programs / "kube-apiserver")
 
         def controllers(directory: Path, config: Path) -> AbstractContextManager[None]:
-            # Else they end: on two processors that others use, too, they lose their leases.
+            # On two shared cores they would lose their leases and exit.
             flags = (*UNHURRIED, "--leader-elect=false")
             return real_control_plane(programs, directory, config, *flags)
 
@@ -223,7 +223,7 @@ def main(words: Sequence[str] | None = None) -> int:
     file.write_text(json.dumps({**figures, "size": size._asdict(), **facts.fields()}, indent=2))
     if "real" in figures:
         print(table(figures["real"], own))
-    print(f"as data: {file}")
+    print(f"results: {file}")
     shutil.rmtree(credentials.files.directory)
     return 0
 

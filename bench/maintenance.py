@@ -1,9 +1,8 @@
-"""`python -m bench.maintenance`: what a backup and a defragmentation cost the clients meanwhile.
+"""`python -m bench.maintenance`: the effect of a backup and a defragmentation on clients.
 
-A cluster is filled, and one connection puts random keys without a pause. The rate and the longest
-put are told for the seconds before and for the time of the operation: a backup to a file by
-kvstorectl, and on another cluster, after nine tenths of the keys were deleted and compacted, a
-defragmentation.
+One connection continuously puts random keys into a filled cluster. Throughput and maximum latency
+are reported before and during each operation: `kvstorectl snapshot save`, and, on a second cluster
+in which 90% of the keys were deleted and compacted, `kvstorectl defrag`.
 """
 
 import argparse
@@ -31,13 +30,13 @@ from tests.support.etcd_process import NO_ETCD, etcd_program
 from tests.support.target import Target
 
 BEFORE_S = 10.0
-"""Two intervals of a member's checkpoints: with one, the two rates would differ by chance."""
+"""Two checkpoint intervals; over a single one, throughput varies too much."""
 CONTROL = (sys.executable, "-m", "kvstore.cli.control")
 
 
 @dataclass(frozen=True, slots=True)
 class Puts:
-    """What the clients saw in one stretch of time."""
+    """Client-side statistics of one interval."""
 
     count: int
     seconds: float
@@ -45,14 +44,14 @@ class Puts:
 
     @property
     def rate(self) -> float:
-        """Puts a second."""
+        """Puts per second."""
         return self.count / self.seconds
 
 
 async def put_during(
     workload: Workload, endpoint: str, in_flight: int, work: Awaitable[None]
 ) -> tuple[Puts, Puts]:
-    """Put without a pause; return what that was like before `work`, and while it ran."""
+    """Put continuously; return the statistics before and during `work`."""
     connection, ended = await connected(Endpoint(endpoint), workload.calls(seed=1), in_flight)
     try:
         await asyncio.sleep(1.0)
@@ -70,7 +69,7 @@ async def _observed(connection: Connection, work: Awaitable[None]) -> Puts:
     started = time.perf_counter()
     await work
     took = time.perf_counter() - started
-    # Puts that are still in flight began during the work: they count with their time so far.
+    # Puts still in flight began during the work, so their latency so far counts.
     slowest_ms = 1000 * max(connection.took_s)
     return Puts(len(connection.took_s), took, max(slowest_ms, connection.oldest_ms))
 
@@ -79,7 +78,7 @@ async def control(*words: str) -> None:
     """Run kvstorectl.
 
     Raises:
-        RuntimeError: it failed.
+        RuntimeError: the command failed.
     """
     process = await asyncio.create_subprocess_exec(
         *CONTROL, *words, stdout=asyncio.subprocess.DEVNULL
@@ -90,26 +89,26 @@ async def control(*words: str) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """The clients that go on while something is done to the cluster."""
+    """The load that runs during a maintenance operation."""
 
     workload: Workload
     in_flight: int
 
     def during(self, what: str, endpoint: str, *command: str) -> None:
-        """Run a command of kvstorectl beside them, and print what they saw."""
+        """Run a kvstorectl command under load, and print the effect."""
         work = control("--endpoints", endpoint, "--command-timeout", "10m", *command)
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             report(what, *runner.run(put_during(self.workload, endpoint, self.in_flight, work)))
 
 
 def report(what: str, before: Puts, meanwhile: Puts) -> None:
-    """Print one operation."""
+    """Print the results of one operation."""
     print(
         f"{what}: {meanwhile.seconds:.2f} s\n"
-        f"  puts a second: {before.rate:,.0f} before, {meanwhile.rate:,.0f} meanwhile: "
+        f"  puts/s:        {before.rate:,.0f} before, {meanwhile.rate:,.0f} during: "
         f"{meanwhile.rate / before.rate:.2f}\n"
-        f"  longest put:   {before.longest_ms:.0f} ms before, "
-        f"{meanwhile.longest_ms:.0f} ms meanwhile"
+        f"  max latency:   {before.longest_ms:.0f} ms before, "
+        f"{meanwhile.longest_ms:.0f} ms during"
     )
 
 
@@ -149,7 +148,7 @@ def main(words: Sequence[str] | None = None) -> int:
         TemporaryDirectory(dir=given.directory) as backups,
     ):
         load.during("backup", endpoint, "snapshot", "save", str(Path(backups) / "backup"))
-    # On a cluster of its own: pages that are freed during a backup stay in the file.
+    # Use a fresh cluster: pages that are freed during a backup stay in the file.
     with _filled(given, program, workload) as endpoint:
         size = _delete_most(endpoint, workload)
         load.during(f"defragmentation of {size / 2**20:.0f} MiB", endpoint, "defrag")
@@ -160,7 +159,7 @@ def main(words: Sequence[str] | None = None) -> int:
 
 @contextmanager
 def _filled(given: argparse.Namespace, program: Program, workload: Workload) -> Iterator[str]:
-    """Run a cluster with all keys; yield the address of its leader."""
+    """Run a filled cluster; yield the address of its leader."""
     with (
         ClusterProcess(program, given.members, flags=QUOTA, directory=given.directory) as cluster,
         closing(Target(program.name, cluster.endpoints)) as target,
@@ -171,11 +170,11 @@ def _filled(given: argparse.Namespace, program: Program, workload: Workload) -> 
 
 
 def _delete_most(endpoint: str, workload: Workload) -> int:
-    """Delete nine tenths of the keys and their history; return the size of the file."""
+    """Delete 90% of the keys and compact; return the size of the database file."""
     with Client(endpoint, timing=Timing(timeout_s=600)) as client:
         end = workload.key(workload.keys * 9 // 10)
         client.delete(between(workload.key(0), end))
-        # What was deleted at the very revision of a compaction stays noted until the next one.
+        # A tombstone at exactly the compact revision is kept until the next compaction.
         later = client.put(end, "")
         client.compact(later.header.revision, physical=True)
         return client.status().db_size

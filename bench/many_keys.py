@@ -1,8 +1,8 @@
-"""`python -m bench.many_keys`: what puts, reads and pages cost as a store grows, beside etcd.
+"""`python -m bench.many_keys`: how puts, reads and paginated lists scale with the number of keys.
 
-A store of each size runs at the same time, and they are measured in turns: a machine's speed
-changes from minute to minute. Each is one member, and kvstore's come after etcd's, since all share
-this machine's memory.
+Single-member stores of all sizes run at the same time and are measured alternately, because a
+machine's speed changes from minute to minute. kvstore runs after etcd, so that they do not compete
+for memory.
 """
 
 import argparse
@@ -26,13 +26,16 @@ from kvstore.testing.program import KVSTORED, Program
 
 QUOTA = ("--quota-backend-bytes", str(64 * 1024**3))
 TOUCHING_S = 6.0
-"""Some kernels take back what was idle while the other store was measured. Reads bring it in again
-far sooner than puts."""
+"""Warm-up for reads.
+
+Some kernels reclaim pages that were idle while another store was measured, and reads fault them
+back in much faster than puts.
+"""
 WARM_UP_S = 3.0
 SETTLING_S = 20.0
-"""After the first checkpoints a file stops growing, and puts go to pages that lie apart."""
+"""After the first checkpoints the file stops growing, and puts reuse scattered pages."""
 PUTS_S = 10.0
-"""Two checkpoints long."""
+"""Two checkpoint intervals."""
 READS_S = 3.0
 PAGES = 5
 PAGE_KEYS = 500
@@ -47,12 +50,12 @@ PUT = Workload(
 
 
 class FirstPages(Pages):
-    """The first pages of the list only: with ten million keys etcd needs seconds for each."""
+    """Reads only the first pages: with ten million keys, etcd needs seconds for each."""
 
     _left = PAGES
 
     def __next__(self) -> Call:
-        """Return the request of the next page."""
+        """Return the request for the next page."""
         if not self._left:
             raise StopIteration
         self._left -= 1
@@ -60,14 +63,14 @@ class FirstPages(Pages):
 
 
 def page_ms(server: Server, workload: Workload) -> float:
-    """Return how long a page takes, as a median."""
+    """Return the median latency of a page."""
     leader = Endpoint(server.endpoint(To.LEADER))
     took_s = own_client.send_all(leader, FirstPages(workload), 1, PATIENCE_S)
     return 1000 * median(took_s)
 
 
 class Round(NamedTuple):
-    """What one store has done in one round."""
+    """The results of one store in one round."""
 
     puts: Measurement
     reads: Measurement
@@ -75,18 +78,18 @@ class Round(NamedTuple):
 
 
 def one_round(server: Server, keys: int) -> Round:
-    """Measure a store of so many keys once."""
+    """Measure one store once."""
     put = replace(PUT, keys=keys)
     read = replace(put, shape=Shape.RANGE)
     pages = replace(put, shape=Shape.PAGES, list_fields={"limit": PAGE_KEYS})
-    # Puts come last: the checkpoint after them takes seconds, and would compete with the reads.
+    # Puts come last: the checkpoint after them takes seconds and would compete with the reads.
     reads = server.measure(read, warm_up_s=TOUCHING_S, seconds=READS_S)
     one_page_ms = page_ms(server, pages)
     return Round(server.measure(put, warm_up_s=WARM_UP_S, seconds=PUTS_S), reads, one_page_ms)
 
 
 def measure(program: Program, sizes: list[int], rounds: int, directory: Path) -> list[list[Round]]:
-    """Fill a store of each size, and measure them in turns; return the rounds of each."""
+    """Fill a store of each size and measure them alternately; return the rounds of each."""
     with ExitStack() as stack:
         servers = []
         for keys in sizes:
@@ -100,7 +103,7 @@ def measure(program: Program, sizes: list[int], rounds: int, directory: Path) ->
 
 
 def line(name: str, keys: int, rounds: list[Round], first: list[Round]) -> str:
-    """Return the table's line of a store; its rates are held against those of the `first`."""
+    """Return a store's table row, with its throughput relative to that of `first`."""
 
     def rate(of: Callable[[Round], Measurement]) -> str:
         rates = [of(one).load.rate for one in rounds]

@@ -1,9 +1,9 @@
-"""`python -m bench.open_pages`: what ten open pages cost the clients of a member.
+"""`python -m bench.open_pages`: the effect of ten open web UI tabs on a member's clients.
 
-One connection puts random keys of a folder without a pause. Rounds alternate between no pages and
-ten pages in a real Chromium, each of which shows that folder. The browser has the lowest priority,
-and yet takes time that it would take on another machine: the members' CPU time for each put is told
-as well, and says what pages cost them. Requests are counted, to see that the pages worked.
+One connection continuously puts random keys under a prefix. Rounds alternate between no tabs and
+ten Chromium tabs that show this prefix. The browser runs at the lowest priority but still competes
+for CPU, so the members' CPU time per put is reported too. The tabs' requests are counted to confirm
+that they were active.
 """
 
 import argparse
@@ -34,21 +34,21 @@ from tests.support.cluster_process import ClusterProcess
 from tests.support.target import Target
 
 SETTLE_S = 8.0
-"""Pages ask less and less often while changes go on; by then, their pace is steady."""
+"""The web UI backs off under continuous changes; after this time its request rate is steady."""
 
 
 class Pages:
-    """Pages in a browser of another process."""
+    """Controls the tabs of a browser in another process."""
 
     def __init__(self, process: "subprocess.Popen[str]") -> None:
         self._process = process
 
     def open(self) -> None:
-        """Open them; each shows keys when this ends."""
+        """Open the tabs, and wait until each shows keys."""
         self._order("open")
 
     def close(self) -> int:
-        """Close them; return how many requests they have made."""
+        """Close the tabs; return the number of requests they have sent."""
         return self._order("close")
 
     def _order(self, word: str) -> int:
@@ -61,7 +61,7 @@ class Pages:
 
 @contextmanager
 def browser_for(url: str, count: int) -> Iterator[Pages]:
-    """Start a browser whose pages are still closed."""
+    """Start a browser without any tabs."""
     command = ["nice", "-n", "19", sys.executable, "-m", "bench.open_pages", "--browse", url]
     with subprocess.Popen(
         [*command, "--pages", str(count)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -72,7 +72,7 @@ def browser_for(url: str, count: int) -> Iterator[Pages]:
 
 
 def browse(url: str, count: int) -> None:
-    """Open and close pages, as the lines of the standard input say; answer each with a number."""
+    """Open or close tabs for each line of standard input, and print the request count."""
     requests: list[str] = []
     with browsers.browser(is_root=os.geteuid() == 0) as browser:
         for line in sys.stdin:
@@ -81,7 +81,9 @@ def browse(url: str, count: int) -> None:
             if line == "open\n":
                 requests.clear()
                 for _ in range(count):
-                    context = browser.new_context()  # pages of one share six connections
+                    context = (
+                        browser.new_context()
+                    )  # tabs of one context would share six connections
                     context.on("request", lambda request: requests.append(request.url))
                     page = context.new_page()
                     page.goto(url)
@@ -91,17 +93,17 @@ def browse(url: str, count: int) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Rate:
-    """What one stretch of puts was like."""
+    """The results of one interval."""
 
     puts_per_s: float
     cpu_us: float
-    """The members' CPU time for each put."""
+    """The members' CPU time per put."""
 
 
 async def compare(
     given: argparse.Namespace, workload: Workload, cluster: ClusterProcess, endpoint: str
 ) -> list[tuple[Rate, Rate]]:
-    """Return the puts of each round, without pages and beside them."""
+    """Return the results of each round, without and with open tabs."""
     found = []
     url = f"http://{endpoint}/ui/#/keys/{quote(workload.key(0), safe='')}"
 
@@ -130,9 +132,9 @@ async def compare(
             requests = await asyncio.to_thread(pages.close)
             found.append((alone, beside))
             print(
-                f"  {alone.puts_per_s:,.0f} puts a second, {beside.puts_per_s:,.0f} beside "
-                f"{given.pages} pages ({requests} requests); {alone.cpu_us:.0f} µs of CPU a put, "
-                f"{beside.cpu_us:.0f} beside them",
+                f"  {alone.puts_per_s:,.0f} puts/s, {beside.puts_per_s:,.0f} with "
+                f"{given.pages} tabs ({requests} requests); {alone.cpu_us:.0f} µs CPU per put, "
+                f"{beside.cpu_us:.0f} with tabs",
                 flush=True,
             )
     return found
@@ -152,7 +154,7 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
 
 
 def main(words: Sequence[str] | None = None) -> int:
-    """Print the rounds, and their median."""
+    """Print each round, and the medians."""
     given = _arguments(words)
     if given.browse:
         browse(given.browse, given.pages)
@@ -176,7 +178,7 @@ def main(words: Sequence[str] | None = None) -> int:
             rounds = runner.run(compare(given, workload, cluster, endpoint))
     puts = statistics.median(beside.puts_per_s / alone.puts_per_s for alone, beside in rounds)
     cpu = statistics.median(alone.cpu_us / beside.cpu_us for alone, beside in rounds)
-    print(f"medians: {puts:.3f} of the puts, {cpu:.3f} by the members' CPU time")
+    print(f"median ratios with tabs: throughput {puts:.3f}, puts per CPU second {cpu:.3f}")
     return 0
 
 

@@ -1,18 +1,19 @@
-"""Benchmarks against a real etcd on the same machine, disk and minute.
+"""`kvstore bench`: compares kvstore with a real etcd on the same machine and disk.
 
-`kvstore bench` starts three members of etcd and three of ours, on one file system that is no tmpfs.
-It measures one cell (a workload with a number of requests in flight) after the other, on both
-servers, in rounds whose order alternates. The results that count are the median of the ratios, and
-the CPU time per operation of all three server processes. Rates are true only for the minute in
-which they were measured.
+A run starts one cluster of each. It measures every *cell* (a workload at one level, usually the
+number of requests in flight) on both, in several rounds of alternating order. Absolute throughput
+varies with the machine's load, so the results to read are the median ratio and the CPU time per
+operation, summed over all members.
 
-Parts: `workloads/*.toml` describe the requests and the question behind them; `drivers/` generate
-the load (`h2load` for fixed bodies, our own client for all else); `records` are keys and values as
-people store them; `updates` are transactions that need earlier answers; `members` runs the servers;
-`measuring` measures one cell on one of them, `running` a whole run; `machine` describes the
-machine; `report` writes JSON lines and the table; `results` reads runs back and compares them;
-`picture` draws one. People call `kvstore.cli.bench`.
+The load is either a closed loop (a fixed number of requests in flight) or an open loop (a fixed
+arrival rate).
 
-The load is a closed loop, with a fixed number of requests always in flight, or an open one, in
-which a fixed number begins each second.
+* `workload` loads `workloads/*.toml`. `records` generates realistic keys and values; `updates` and
+  `paging` generate requests that depend on earlier responses.
+* `drivers` has the load generators, which know nothing of workloads.
+* `reference` finds etcd, `members` runs a cluster, and `machine` describes the host.
+* `measurement` measures one cell on one cluster, and `runner` all cells in rounds.
+* `report` writes JSON lines and the table; `results` reads and compares runs; `latencies` merges
+  their histograms.
+* `cli` is the command, registered through the `kvstore.commands` entry point.
 """

@@ -1,6 +1,6 @@
-"""Latencies as a histogram with steps of 2 %, so that rounds can be judged together.
+"""Latency histograms with buckets 2% apart, so that percentiles can span several rounds.
 
-A member makes a checkpoint every few seconds; the median over short rounds would not show it.
+A member writes a checkpoint every few seconds, which a median over short rounds would hide.
 """
 
 from bisect import bisect_left
@@ -9,12 +9,12 @@ from collections.abc import Iterable, Mapping
 from math import exp, log
 
 Latencies = Mapping[int, int]
-"""Step → how many calls."""
+"""Number of calls by bucket."""
 _STEP = log(1.02)
 
 
 def counted(ordered_us: list[int]) -> Latencies:
-    """Count times in microseconds, which are in order."""
+    """Build a histogram from sorted latencies in microseconds."""
     counts: dict[int, int] = {}
     position = 0
     while position < len(ordered_us):
@@ -26,7 +26,7 @@ def counted(ordered_us: list[int]) -> Latencies:
 
 
 def together(rounds: Iterable[Latencies]) -> Latencies:
-    """Add up several."""
+    """Merge histograms."""
     total = Counter[int]()
     for one in rounds:
         total.update(one)
@@ -34,10 +34,10 @@ def together(rounds: Iterable[Latencies]) -> Latencies:
 
 
 def percentile_ms(counts: Latencies, share: float) -> float:
-    """Return the latency that `share` of the calls did not exceed, exact to 1 %.
+    """Return the latency that `share` of the calls did not exceed, accurate to 1%.
 
     Raises:
-        ValueError: there were no calls.
+        ValueError: the histogram is empty.
     """
     left = share * sum(counts.values())
     for step in sorted(counts):

@@ -1,4 +1,4 @@
-"""Describes the machine of a run: only results of the same machine can be compared."""
+"""Describes the machine of a run: only results from the same machine are comparable."""
 
 import os
 import platform
@@ -19,12 +19,12 @@ SYNCS = 200
 
 
 class UnfitDirectory(Exception):
-    """The data directory cannot give honest figures."""
+    """The data directory would give misleading results."""
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """Facts that belong to every result."""
+    """The environment, which is recorded with every result."""
 
     commit: str
     kernel: str
@@ -36,19 +36,19 @@ class Machine:
     fdatasync_p99_us: float
 
     def fields(self) -> dict[str, str | float]:
-        """Return the facts as fields of a JSON line."""
+        """Return the fields for a JSON line."""
         return asdict(self)
 
 
 def machine(directory: Path) -> Machine:
-    """Collect the facts; `directory` is where the servers will keep their data.
+    """Describe this machine; `directory` is where the servers will store their data.
 
     Raises:
-        UnfitDirectory: it lies in memory.
+        UnfitDirectory: the directory is on an in-memory file system.
     """
     file_system = file_system_of(directory)
     if file_system.split()[0] in MEMORY_FILE_SYSTEMS:
-        raise UnfitDirectory(f"{directory} is {file_system}: a sync costs nothing there")
+        raise UnfitDirectory(f"{directory} is {file_system}: fsync is a no-op there")
     p50, p99 = measured_fdatasync_us(directory)
     return Machine(
         commit=_commit(),
@@ -63,7 +63,7 @@ def machine(directory: Path) -> Machine:
 
 
 def file_system_of(directory: Path) -> str:
-    """Type and device of the file system, such as `ext4 /dev/vda`."""
+    """Return the file system's type and device, such as `ext4 /dev/vda`."""
     resolved = str(directory.resolve())
     best = ("", "unknown unknown")
     for line in Path("/proc/mounts").read_text().splitlines():
@@ -75,7 +75,7 @@ def file_system_of(directory: Path) -> str:
 
 
 def measured_fdatasync_us(directory: Path) -> tuple[float, float]:
-    """p50 and p99 of overwriting 4 KiB in place and syncing it, as a log does."""
+    """Return p50 and p99 latency of overwriting 4 KiB and syncing it, as a WAL does."""
     took = []
     with tempfile.NamedTemporaryFile(dir=directory) as file:
         descriptor = file.fileno()
@@ -90,7 +90,7 @@ def measured_fdatasync_us(directory: Path) -> tuple[float, float]:
 
 
 def version(program: Program) -> str:
-    """The name and version that a server prints, such as `etcd 3.5.1`."""
+    """Return a server's name and version, such as `etcd 3.7.4`."""
     printed = subprocess.run(
         [*program.command, "--version"], check=True, capture_output=True, text=True
     ).stdout
@@ -98,7 +98,7 @@ def version(program: Program) -> str:
 
 
 def _commit() -> str:
-    """The commit of a checkout; for an installed package, its version."""
+    """Return the commit of a checkout, or the version of an installed package."""
     try:
         _git_says("ls-files", "--error-unmatch", Path(__file__).name)
         return _git_says("describe", "--always", "--dirty", "--abbrev=12")
@@ -107,7 +107,7 @@ def _commit() -> str:
 
 
 def _git_says(*words: str) -> str:
-    place = Path(__file__).resolve().parent  # compiled modules stand beside links to the sources
+    place = Path(__file__).resolve().parent
     done = subprocess.run(["git", *words], cwd=place, capture_output=True, text=True, check=True)
     return done.stdout.strip()
 

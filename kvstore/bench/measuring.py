@@ -1,4 +1,4 @@
-"""One cell on one server: prepare the keys, run the loop, read the CPU time of all members."""
+"""Measures one cell on one cluster: loads the keys, runs the loop, and samples resource usage."""
 
 import os
 import threading
@@ -25,58 +25,58 @@ HISTORY_BYTES_MAX = 4 * 1024**3
 CPU_MARGIN_S = 0.1
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _CHECKS_S = 0.3
-"""The time that a driver needs to check answers before it measures."""
+"""The time a driver spends verifying responses before it measures."""
 
 _SAMPLE = 20
-"""Answers that are checked before anything is measured."""
+"""The number of responses that are verified before measuring."""
 PUTS_PER_TXN = 100
 TXN_BYTES = 60_000
-"""A connection may send 65,535 bytes before the server has to allow more."""
+"""Stays below the initial HTTP/2 flow-control window of 65,535 bytes."""
 TXNS_AT_ONCE = 1000
-"""Transactions in one call of the driver, which has a time limit."""
+"""Transactions per driver call, each of which has a timeout."""
 FILLING_TIMEOUT_S = 120.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Measurement:
-    """A load, and what it cost the servers."""
+    """The results of a load, and the servers' resource usage."""
 
     load: Load
     server_cpu_us: float
     """CPU time per operation, user and system, summed over all members."""
     server_cores: float
-    """How many cores the members kept busy together."""
+    """The average number of cores that all members used together."""
     anonymous_mib: float
-    """Anonymous memory of all members at the end: without the pages of files."""
+    """Anonymous memory of all members at the end, which excludes the page cache."""
     disk_bytes: float
     """Bytes written per operation, over all members. The kernel counts whole folios."""
     beside_rate: float = 0.0
-    """Operations a second of the other workload that ran at the same time."""
+    """Throughput of the background workload."""
     watchers_behind_ms: float = 0.0
-    """The time from the load's end until the last watcher had seen everything."""
+    """The time from the end of the load until all watchers had caught up."""
 
 
 class Server:
-    """A running cluster under its name in the report."""
+    """A running cluster, with its name in the report."""
 
     def __init__(self, name: str, members: Members) -> None:
         self.name = name
         self._members = members
         self._filled: set[tuple[bytes, int]] = set()
-        """Sets of keys that are stored already: first key and number of keys."""
+        """Key sets that are already stored, as first key and number of keys."""
         self._updates: dict[str, Updates] = {}
-        """The updates of each workload, by its name."""
+        """The state of each `UPDATE` workload, by name."""
         self._seeds = count(1)
-        """Both servers get the same requests, and each round new ones."""
+        """Both clusters get the same requests, and each round gets new ones."""
 
     def endpoint(self, to: To) -> str:
-        """The member to ask at present."""
+        """Return the address of the current leader, or of a follower."""
         leader = self._members.leader()
         endpoints = self._members.endpoints
         return endpoints[leader if to is To.LEADER else (leader + 1) % len(endpoints)]
 
     def prepare(self, workload: Workload) -> None:
-        """Put every key of the workload and of the one beside it; check that answers are right."""
+        """Store the keys of the workload and its background workload, and verify some responses."""
         if workload.beside:
             self.prepare(load_workloads()[workload.beside])
         leader = Endpoint(self.endpoint(To.LEADER))
@@ -90,17 +90,17 @@ class Server:
             check_answers(leader, workload)
 
     def forget_history(self) -> None:
-        """Compact the store when rounds of puts have made it large, before it reaches its quota."""
+        """Compact the store if its history has grown large, so that it stays below its quota."""
         with Client(self.endpoint(To.LEADER), timing=Timing(timeout_s=600)) as client:
             status = client.status()
             if status.db_size_in_use > HISTORY_BYTES_MAX:
                 client.compact(status.header.revision, physical=True)
 
     def measure(self, workload: Workload, *, warm_up_s: float, seconds: float) -> Measurement:
-        """Run one cell once.
+        """Measure one cell once.
 
         Raises:
-            LoadFailed: an answer was no OK.
+            LoadFailed: a request failed.
         """
         self._members.fetch_data()
         warm_up_s = max(warm_up_s, workload.warm_up_s)
@@ -143,7 +143,7 @@ class Server:
         )
 
     def _measure_whole(self, work: Callable[[], Load], *, restarts: bool = False) -> Measurement:
-        """Measure work that ends by itself, and all that the members use meanwhile."""
+        """Measure a task that runs to completion, and the members' resource usage meanwhile."""
         members = self._members
         cpu_before_s, written_before = _cpu_s(members.pids), _written_bytes(members.pids)
         load = work()
@@ -161,7 +161,7 @@ class Server:
     def _etcd_benchmark(self, workload: Workload, seconds: float) -> Callable[[], Load]:
         program = benchmark_program()
         if program is None:
-            raise LoadFailed(f"{workload.name} needs the program `benchmark` of etcd's makers")
+            raise LoadFailed(f"{workload.name} needs etcd's `benchmark` tool")
         endpoint = Endpoint(self.endpoint(workload.to))
         benchmark = EtcdBenchmark(program, endpoint, workload.in_flight, workload.words)
         return partial(benchmark.run, benchmark.requests_in(seconds))
@@ -186,7 +186,7 @@ class Server:
 
 
 class _Beside(threading.Thread):
-    """Runs another workload while one is measured."""
+    """Runs a background workload during a measurement."""
 
     def __init__(self, server: Server, workload: Workload, seconds: float) -> None:
         super().__init__()
@@ -204,17 +204,17 @@ class _Beside(threading.Thread):
         self.start()
 
     def run(self) -> None:
-        """Send requests until the time is over."""
+        """Send requests until the time is up."""
         try:
             self._load = own_client.run(self._endpoint, self._loop, repeat(self._call))
         except LoadFailed as failure:
             self._load = failure
 
     def rate(self) -> float:
-        """Wait for the end, and return the operations a second.
+        """Wait for completion, and return the throughput.
 
         Raises:
-            LoadFailed: an answer was no OK.
+            LoadFailed: a request failed.
         """
         self.join()
         assert self._load is not None
@@ -224,7 +224,7 @@ class _Beside(threading.Thread):
 
 
 class CpuMeter(threading.Thread):
-    """Reads processes' CPU time in the measured part of a loop, without a margin at each end."""
+    """Samples CPU time and disk writes during a measurement, leaving a margin at both ends."""
 
     def __init__(self, pids: list[int], seconds: float) -> None:
         super().__init__()
@@ -248,12 +248,12 @@ def _written_bytes(pids: list[int]) -> int:
 
 
 def _cpu_since(before: float, pids: list[int]) -> float:
-    """CPU time used since `before`; half a tick if the kernel has counted none yet."""
+    """Return the CPU time used since `before`, at least half a clock tick."""
     return max(_cpu_s(pids) - before, 0.5 / _TICKS_PER_S)
 
 
 def _cpu_s(pids: list[int]) -> float:
-    """CPU time used since the processes started."""
+    """Return the CPU time used since the processes started."""
     ticks = 0
     for pid in pids:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
@@ -262,7 +262,7 @@ def _cpu_s(pids: list[int]) -> float:
 
 
 def anonymous_mib(pid: int) -> float:
-    """Anonymous memory of a process: without the pages of files."""
+    """Return the anonymous memory of a process, which excludes the page cache."""
     return _proc_field(pid, "status", "RssAnon") / 1024
 
 
@@ -274,15 +274,15 @@ def _proc_field(pid: int, file: str, name: str) -> int:
 
 
 def check_answers(endpoint: Endpoint, workload: Workload) -> None:
-    """Make some of the workload's calls, and check the answers.
+    """Send a sample of the workload's calls, and verify the responses.
 
     Raises:
-        LoadFailed: an answer is wrong.
+        LoadFailed: a response is wrong.
     """
     calls = list(islice(workload.calls(seed=0), _SAMPLE))
     for call, answer in zip(calls, own_client.answers_to(endpoint, calls), strict=True):
         if not _is_right(call, answer, workload):
-            raise LoadFailed(f"{workload.name}: a wrong answer to {request_of(call)}")
+            raise LoadFailed(f"{workload.name}: wrong response to {request_of(call)}")
 
 
 def _is_right(call: Call, answer: bytes, workload: Workload) -> bool:
@@ -310,10 +310,10 @@ def _holds(request: rpc_pb2.RangeRequest, found: rpc_pb2.RangeResponse, keys: in
 
 
 def fill(endpoint: Endpoint, workload: Workload) -> None:
-    """Put every key of `workload`, in transactions: a million single puts take minutes.
+    """Store every key of `workload`, using transactions: a million single puts take minutes.
 
     Raises:
-        LoadFailed: an answer was no OK.
+        LoadFailed: a request failed.
     """
     calls = transactions(workload)
     while part := list(islice(calls, TXNS_AT_ONCE)):
@@ -321,7 +321,7 @@ def fill(endpoint: Endpoint, workload: Workload) -> None:
 
 
 def transactions(workload: Workload) -> Iterator[Call]:
-    """Yield transactions that put every key of `workload`, many in each."""
+    """Yield transactions that together put every key of `workload`."""
     puts = replace(workload, shape=Shape.PUT)
     request, size = rpc_pb2.TxnRequest(), 0
     for number in range(workload.keys):

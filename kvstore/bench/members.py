@@ -1,6 +1,6 @@
-"""The servers under load: processes of one cluster on this machine, connected directly.
+"""Runs the cluster under test: local processes that are connected directly.
 
-`kvstore.testing.Cluster` puts a relay between members, to break their links, which would cost time.
+`kvstore.testing.Cluster` is not used, because its fault-injection proxy would add overhead.
 """
 
 import contextlib
@@ -31,7 +31,7 @@ _LOG_SHOWN = 4000
 
 
 class Certificates:
-    """One certificate for all members, one for clients, and the authority behind both."""
+    """A CA, one certificate for all members, and one for clients."""
 
     def __init__(self, directory: Path) -> None:
         now = datetime.datetime.now(datetime.UTC)
@@ -42,7 +42,7 @@ class Certificates:
             signed(ca, name, HOSTS, now=now, days=2).write(*self._pair(name))
 
     def flags(self) -> list[str]:
-        """The flags of a member that requires certificates of clients and peers."""
+        """Return the flags that make a member require client and peer certificates."""
         certificate, key = self._pair("member")
         ca = self._pair("ca")[0]
         return [
@@ -53,7 +53,7 @@ class Certificates:
         ]
 
     def client_context(self) -> ssl.SSLContext:
-        """The TLS context of a client."""
+        """Return the TLS context for a client."""
         context = client_context(file=self._pair("ca")[0])
         context.load_cert_chain(*self._pair("client"))
         context.set_alpn_protocols(["h2"])
@@ -64,7 +64,7 @@ class Certificates:
 
 
 class Members:
-    """A context manager that starts a cluster and removes it."""
+    """A context manager that starts a cluster, and removes it on exit."""
 
     def __init__(
         self,
@@ -75,9 +75,10 @@ class Members:
         directory: Path | None = None,
         is_secured: bool = False,
     ) -> None:
-        """Prepare `size` members whose data lies in `directory`.
+        """Prepare `size` members that store their data under `directory`.
 
-        With `is_secured` peers speak mutual TLS only, and clients can on `secured_endpoints`.
+        With `is_secured`, peers use mTLS, and clients can use it on `secured_endpoints`. With
+        `has_auth`, authentication is enabled and requests need a `token`.
         """
         self._directory = Path(tempfile.mkdtemp(prefix=f"bench-{program.name}-", dir=directory))
         self._program = program
@@ -95,11 +96,11 @@ class Members:
 
     @property
     def pids(self) -> list[int]:
-        """The processes, in the order of the endpoints."""
+        """The process ids, in the order of the endpoints."""
         return [process.pid for process in self._processes]
 
     def leader(self) -> int:
-        """The number of the member that leads, as all see it; waits for one."""
+        """Wait until all members agree on a leader, and return its index."""
         found: list[int] = []
 
         def is_found() -> bool:
@@ -113,16 +114,16 @@ class Members:
         return found[0]
 
     def restart(self, number: int) -> None:
-        """Kill a member and start it again; it answers when it is ready."""
+        """Kill a member and start it again, without waiting until it is ready."""
         self._processes[number].kill()
         self._processes[number].wait()
         self._processes[number] = self._started(number)
 
     def fetch_data(self) -> None:
-        """Bring what is stored into the page cache.
+        """Load the data files into the page cache.
 
-        Some machines take memory back that was idle for a minute. Members that wait for their turn
-        would then be measured with an empty cache: reads of a million keys at a sixth of the rate.
+        Some kernels reclaim memory that has been idle for a minute, so a cluster would otherwise
+        start with a cold cache after the other one was measured.
         """
         for pattern in ("**/data.mdb", "**/snap/db"):
             for file in self._directory.glob(pattern):
@@ -168,8 +169,8 @@ class Members:
             f"--initial-cluster-token={self._directory.name}",
             *self._flags,
         ]
-        # Variables meant for another etcd must not change these members. And as installed programs
-        # have their bytecode, no start compiles every module.
+        # Do not inherit settings meant for another etcd. Cache bytecode as an installed package
+        # does, or each start would compile every module.
         inherited = {
             name: value
             for name, value in os.environ.items()
@@ -195,7 +196,7 @@ class Members:
         def is_healthy() -> bool:
             if self._processes[number].poll() is not None:
                 log = self._log(number).read_text(errors="replace")
-                raise MemberDidNotStart(f"{self._program.name} ended:\n{log[-_LOG_SHOWN:]}")
+                raise MemberDidNotStart(f"{self._program.name} exited:\n{log[-_LOG_SHOWN:]}")
             with contextlib.suppress(urllib.error.URLError, OSError):
                 url = f"http://{self.endpoints[number]}/health"
                 with urllib.request.urlopen(url, timeout=3) as answer:

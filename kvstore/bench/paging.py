@@ -1,4 +1,4 @@
-"""Reads a whole list page by page, as `kubectl get` does, and each informer at its start."""
+"""Reads a whole list page by page, as `kubectl get` and a starting informer do."""
 
 import time
 
@@ -10,7 +10,7 @@ PATIENCE_S = 300.0
 
 
 class Pages(Talk):
-    """One page after the other, each from where the last one ended."""
+    """Requests each page from the key after the end of the previous one."""
 
     def __init__(self, workload: Workload) -> None:
         request = workload.request(0)
@@ -25,7 +25,7 @@ class Pages(Talk):
         return call_of(self._request)
 
     def take(self, call: Call, answer: bytes) -> None:
-        """Check that every key came, in order."""
+        """Verify that the page is complete and in order."""
         del call
         page, keys = rpc_pb2.RangeResponse.FromString(answer), self._workload
         left = keys.keys - self._seen
@@ -43,10 +43,10 @@ class Pages(Talk):
 
 
 def read_pages(endpoint: Endpoint, workload: Workload) -> Load:
-    """Read all keys of the workload; the load counts pages.
+    """Read all keys of the workload; one operation is one page.
 
     Raises:
-        LoadFailed: a page was wrong, or it took too long.
+        LoadFailed: a page was wrong, or the list timed out.
     """
     started, cpu_started = time.perf_counter(), time.process_time()
     took_s = own_client.send_all(endpoint, Pages(workload), 1, PATIENCE_S)

@@ -1,14 +1,13 @@
-"""Keys of 8 to 200 bytes and values of 20 to 4,000; small ones are more frequent.
+"""Realistic keys of 8 to 200 bytes and values of 20 to 4,000 bytes, mostly short.
 
-Kubernetes, Patroni and programs with their configuration in a store have such records: names like
-paths, many in one folder, and documents whose length changes when they are written again. They are
-made from numbers, so every run has the same ones.
+They resemble what Kubernetes, Patroni and configuration clients store: path-like keys with shared
+prefixes, and documents whose length changes with each write. Generation is deterministic.
 """
 
 from random import Random
 
 FIRST_NEW, END = 1 << 27, 1 << 28
-"""The range of numbers for new keys, which are not stored in advance; all have seven digits."""
+"""The range of numbers for new keys, which are not stored in advance; all have seven hex digits."""
 _DIGITS = 7
 _FOLDERS, _VALUES = 500, 1000
 _WORDS = (
@@ -18,12 +17,12 @@ _WORDS = (
 
 
 def key(number: int) -> bytes:
-    """The key of this number; neighbours lie in different folders."""
+    """Return the key for a number; consecutive numbers have different prefixes."""
     return _folders[number % _FOLDERS] + b"%0*x" % (_DIGITS, number)
 
 
 def value(number: int) -> bytes:
-    """One of a thousand values."""
+    """Return one of a thousand values."""
     return _values[number % _VALUES]
 
 

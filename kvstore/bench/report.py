@@ -1,4 +1,4 @@
-"""Results: a JSON line per measurement as it is made, and the table of medians at the end."""
+"""The output of a run: one JSON line per measurement, and a summary table at the end."""
 
 import json
 import time
@@ -12,10 +12,10 @@ from kvstore.bench.workload import Workload
 
 
 class Report:
-    """Everything measured in one run; its file lies in `directory`."""
+    """Writes the measurements of one run to a file in `directory`."""
 
     def __init__(self, machine: Machine, reference: str, form: str, directory: Path) -> None:
-        """`reference` is the other server, with its version."""
+        """`reference` is the name and version of the server compared with."""
         directory.mkdir(parents=True, exist_ok=True)
         self.file = directory / time.strftime("%Y%m%d-%H%M%S.jsonl", time.gmtime())
         self._machine = machine
@@ -49,9 +49,9 @@ class Report:
 
 
 def table(results: Results) -> str:
-    """Medians over the rounds, and their ratios."""
+    """Format the medians over all rounds, and their ratios."""
     lines = [
-        f"beside {results.reference}; p99 is that of all rounds together",
+        f"compared with {results.reference}; medians of the rounds, p99 over all rounds",
         f"{'workload':25} {'at':>9} | {'etcd/s':>8} {'p50 ms':>7} {'p99 ms':>7}"
         f" {'p99.9':>7} {'max':>7} {'cpu µs':>7} {'MiB':>5} {'disk B':>7}"
         f" | {'ours/s':>8} {'p50 ms':>7} {'p99 ms':>7} {'p99.9':>7} {'max':>7} {'cpu µs':>7}"
@@ -86,6 +86,6 @@ def _columns(side: dict[str, float]) -> str:
 
 
 def _beside(theirs: dict[str, float], ours: dict[str, float]) -> str:
-    """The rates of the workloads that ran at the same time."""
+    """Format the throughput of the background workload, if there was one."""
     rates = theirs["beside_rate"], ours["beside_rate"]
-    return f", beside {rates[0]:.0f} → {rates[1]:.0f}/s" if any(rates) else ""
+    return f", background {rates[0]:.0f} → {rates[1]:.0f}/s" if any(rates) else ""

@@ -6,15 +6,15 @@ from kvstore.bench.drivers import Endpoint, Load, LoadFailed, own_client
 from kvstore.bench.members import Members
 from kvstore.bench.workload import Workload
 
-PATIENCE_S = 300.0
-_PAUSE_S = 0.005
+RESTART_TIMEOUT_S = 300.0
+_RETRY_INTERVAL_S = 0.005
 
 
 def restart(members: Members, workload: Workload) -> Load:
-    """Kill the only member, start it again, and wait for its first answer.
+    """Kill the only member, restart it, and wait for its first successful response.
 
     Raises:
-        LoadFailed: no answer came within `PATIENCE_S`.
+        LoadFailed: there was none within `RESTART_TIMEOUT_S`.
     """
     endpoint, call = Endpoint(members.endpoints[0]), workload.call()
     started = time.perf_counter()
@@ -23,10 +23,10 @@ def restart(members: Members, workload: Workload) -> Load:
         try:
             own_client.send_all(endpoint, iter([call]), 1)
             break
-        except (OSError, LoadFailed):  # it does not listen, or knows no leader yet
-            if time.perf_counter() - started > PATIENCE_S:
+        except (OSError, LoadFailed):  # not listening yet, or no leader yet
+            if time.perf_counter() - started > RESTART_TIMEOUT_S:
                 raise
-            time.sleep(_PAUSE_S)
+            time.sleep(_RETRY_INTERVAL_S)
     took = time.perf_counter() - started
     return Load.of(
         [int(1e6 * took)],

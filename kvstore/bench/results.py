@@ -1,4 +1,4 @@
-"""Reads the JSON lines of earlier runs, as medians over the rounds."""
+"""Reads the JSON lines of a run, and computes medians and ratios over its rounds."""
 
 import json
 import statistics
@@ -14,10 +14,10 @@ REFERENCE, OURS = "etcd", "kvstore"
 
 _WHOLE_FROM = 10
 _BUSY_CORES = 0.9
-"""A load generator that uses this share of its only core cannot make more load."""
+"""A load generator that uses this share of its single core is saturated."""
 
 Cell = tuple[str, int]
-"""A workload and its level: requests in flight, or another field that varies."""
+"""A workload name and a level: the requests in flight, or whichever field the workload varies."""
 
 FIELDS = (
     "rate",
@@ -31,28 +31,28 @@ FIELDS = (
     "beside_rate",
     "driver_cpu_us",
 )
-"""The fields of a measurement that are read; files of older runs may lack the last ones."""
+"""The measurement fields to read; files of older runs may lack the last ones."""
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """How much better than etcd we are by one measure."""
+    """The ratio between kvstore and etcd in one metric; above 1 favors kvstore."""
 
     what: str
     ratio: float
-    """The median over the rounds: both sides of each were measured in the same minute."""
+    """The median of the per-round ratios."""
     goal: float | None
     rounds: Sequence[float] = ()
     """The ratio of each round."""
 
     @property
     def label(self) -> str:
-        """The text before its figures in a table; empty for the rate, the usual measure."""
+        """The metric's label in a table; empty for throughput, the default."""
         return "" if self.what == "rate" else f"{self.what} "
 
     @property
     def is_missed(self) -> bool:
-        """Whether there is a goal that was not reached."""
+        """Whether the goal, if any, was missed."""
         return self.goal is not None and self.ratio < self.goal
 
     @property
@@ -73,15 +73,15 @@ class Results:
     against: dict[str, str]
     """The field that varies, by workload."""
     reference: str = "etcd"
-    """The other server, with its version."""
+    """The name and version of the server compared with."""
     latencies: dict[tuple[Cell, str], Latencies] = field(default_factory=dict)
-    """Latencies of all rounds together; files of older runs have none."""
+    """Latency histograms merged over all rounds; files of older runs have none."""
     titles: Mapping[Cell, str] = field(default_factory=dict)
     """Titles of cells, where the name of the workload is not used."""
 
     @property
     def cells(self) -> list[Cell]:
-        """The cells that were measured on both servers, in the order of the run."""
+        """The cells that were measured on both servers, in run order."""
         return [
             cell
             for cell in dict.fromkeys(cell for cell, _ in self.rounds)
@@ -89,7 +89,7 @@ class Results:
         ]
 
     def of(self, cell: Cell, server: str) -> dict[str, float]:
-        """The medians of one side of a cell; its p99 is that of all rounds together."""
+        """Return one server's medians for a cell; the p99 is over all rounds."""
         rounds = self.rounds[cell, server]
         found = {name: statistics.median(one[name] for one in rounds) for name in rounds[0]}
         if latencies := self.latencies.get((cell, server)):
@@ -97,24 +97,24 @@ class Results:
         return found
 
     def ratio(self, cell: Cell) -> float:
-        """Our rate divided by etcd's."""
+        """Return kvstore's throughput divided by etcd's."""
         return statistics.median(self._ratios(cell, "rate", OURS, REFERENCE))
 
     def cpu_ratio(self, cell: Cell) -> float:
-        """Etcd's CPU time per operation divided by ours."""
+        """Return etcd's CPU time per operation divided by kvstore's."""
         return statistics.median(self._ratios(cell, "server_cpu_us", REFERENCE, OURS))
 
     def client_cores(self, cell: Cell, server: str) -> float:
-        """How much of its core the load generator used."""
+        """Return the share of a core that the load generator used."""
         side = self.of(cell, server)
         return side.get("driver_cpu_us", 0.0) * side["rate"] / 1e6
 
     def is_held_back(self, cell: Cell) -> bool:
-        """Whether the load generator, and not our server, set the limit."""
+        """Whether the load generator, rather than kvstore, was the bottleneck."""
         return self.client_cores(cell, OURS) > _BUSY_CORES
 
     def comparisons(self, cell: Cell) -> list[Comparison]:
-        """Compare the rate, the p99, and all else for which the workload has a goal."""
+        """Compare throughput, p99 latency, and memory if the workload has a goal for it."""
         workload, level = load_workloads().get(cell[0]), cell[1]
         if workload is None:
             return [Comparison("rate", self.ratio(cell), None)]
@@ -135,7 +135,7 @@ class Results:
         return any(one.is_close for one in self.comparisons(cell))
 
     def round_count(self, cell: Cell) -> int:
-        """How often the cell was measured on both servers."""
+        """Return the number of rounds in which both servers were measured."""
         return min(len(self.rounds[cell, server]) for server in (REFERENCE, OURS))
 
     def only(self, titles: Mapping[Cell, str]) -> "Results":
@@ -149,7 +149,7 @@ class Results:
         return self.titles.get(cell, cell[0])
 
     def missed_goals(self) -> list[str]:
-        """The results that are below their workload's goals."""
+        """Describe the results that are below their workload's goals."""
         return [
             f"{cell[0]} at {cell[1]}: {one.what} {one.ratio:.2f}x, goal {one.goal}x"
             for cell in self.cells
@@ -193,14 +193,14 @@ def load_results(file: Path) -> Results:
 
 
 def rate_text(rate: float) -> str:
-    """A rate as tables show it: small ones with their fractions."""
+    """Format a throughput, with decimals if it is small."""
     return f"{rate:,.0f}" if rate >= _WHOLE_FROM else f"{rate:.2f}"
 
 
 def comparison(before: Results, after: Results) -> str:
-    """The cells that both runs measured, side by side.
+    """Format the cells that both runs measured, side by side.
 
-    Compare the ratios to etcd, each measured within one minute. Rates of two runs do not compare.
+    Compare the ratios to etcd: absolute throughput is not comparable between runs.
     """
     lines = [
         f"before: {before.commit}, {before.machine}",

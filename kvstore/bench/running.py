@@ -1,11 +1,11 @@
-"""Runs all workloads on both servers, in rounds whose order alternates.
+"""Runs all workloads on both servers, in rounds of alternating order.
 
-A round goes through all workloads of a cluster, so each is measured several times during the run.
-If the machine is busy with something else for a minute, that spoils one round, not a workload.
+Each round covers all workloads of a cluster, so a minute of interference on the machine spoils one
+round rather than one workload.
 
-On a noisy machine the ratios of two rounds can differ by a factor of two, and the median of a few
-is then chance. So a cell whose rounds disagree about a goal gets a fixed number of further rounds,
-whether it has reached the goal so far or not. All rounds count.
+On a noisy machine, ratios can differ by a factor of two between rounds, and the median of a few is
+unreliable. A cell whose rounds disagree about a goal therefore gets a fixed number of extra rounds,
+whether or not its median meets the goal so far. All rounds count.
 """
 
 import sys
@@ -22,19 +22,19 @@ from kvstore.bench.workload import Shape, Workload
 from kvstore.testing.program import Program
 
 QUOTA = ("--quota-backend-bytes", str(8 * 1024**3))
-"""Large, since the puts of several rounds stay as history."""
+"""Large, because the puts of several rounds accumulate as history."""
 
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How long each measurement takes, and how many rounds there are."""
+    """The duration of each measurement, and the number of rounds."""
 
     name: str
     rounds: int
     seconds: float
     warm_up_s: float
     further_rounds: int = 0
-    """For cells that are close to a goal."""
+    """Extra rounds for cells that are close to a goal."""
 
 
 QUICK = Form("quick", rounds=1, seconds=2, warm_up_s=0.5)
@@ -45,7 +45,7 @@ FORMS = {form.name: form for form in (QUICK, DEFAULT, FULL, CURVES)}
 
 
 class Progress:
-    """Shows the progress in one line, if the output is a terminal."""
+    """Shows a one-line progress bar if standard error is a terminal."""
 
     def __init__(self, cells: int) -> None:
         self._cells = cells
@@ -53,11 +53,11 @@ class Progress:
         self._started = time.monotonic()
 
     def add(self, cells: int) -> None:
-        """Note that so many more are to be measured."""
+        """Add cells to the total."""
         self._cells += cells
 
     def step(self, what: str) -> None:
-        """Say that `what` begins."""
+        """Show that the step `what` begins."""
         if sys.stderr.isatty():
             share = self._done / self._cells
             bar = "#" * round(30 * share)
@@ -68,7 +68,7 @@ class Progress:
 
     @property
     def took_s(self) -> float:
-        """Since the start."""
+        """The elapsed time."""
         return time.monotonic() - self._started
 
     def clear(self) -> None:
@@ -84,11 +84,11 @@ def run(
     programs: dict[str, Program],
     directory: Path,
 ) -> None:
-    """Measure every cell of the workloads on both programs, in turns.
+    """Measure every cell of the workloads on both servers.
 
     Raises:
-        MemberDidNotStart: a server ended, or was not ready in time.
-        LoadFailed: an answer was no OK.
+        MemberDidNotStart: a server exited, or was not ready in time.
+        LoadFailed: a request failed.
     """
     cells = sum(len(one.levels) * min(form.rounds, one.rounds_max) for one in workloads)
     progress = Progress(2 * cells)
@@ -110,10 +110,10 @@ def run(
 
 
 def _groups(workloads: list[Workload]) -> list[list[Workload]]:
-    """Group the workloads that can be measured in the same rounds.
+    """Group the workloads that can share rounds.
 
-    Workloads that restart members get rounds of their own. So do those whose level is the number of
-    keys in the store: all rounds of a level come before the next level.
+    Workloads that restart members get their own rounds. So do those that vary the number of keys:
+    all rounds of one level come before the next level.
     """
     together, groups = [], []
     for workload in workloads:
@@ -131,7 +131,7 @@ def measure_in_rounds(
     servers: list[Server],
     progress: Progress,
 ) -> None:
-    """Measure all cells of the workloads in the form's rounds, and then those close to a goal."""
+    """Measure all cells in the profile's rounds, then repeat those that are close to a goal."""
 
     def measure(cells: list[tuple[Workload, int]], turn: int, turns: int) -> None:
         for workload, level in cells:

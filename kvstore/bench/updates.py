@@ -1,11 +1,12 @@
-"""Updates as Kubernetes sends them: transactions that compare the mod revisions last read.
+"""Compare-and-swap transactions as Kubernetes sends them, guarded by the last known mod revision.
 
-Nobody else writes these keys, so each revision is known from the last answer. When a loop is cut
-off, the revisions of updates in flight are unknown. The next update of such a key compares with 0,
-which no key has, and learns the revision from the read that follows.
+There is no other writer, so each key's revision is known from the last response. When a loop stops,
+the revisions of updates in flight become unknown. The next update of such a key compares with 0,
+fails, and learns the revision from the read in the failure branch.
 
-The client shares the servers' processors. So it joins requests from prepared pieces, and does not
-decode an answer that differs from the last success in nothing but its revision.
+The client shares the CPUs with the servers. To stay cheap, it assembles requests from precomputed
+pieces, and does not decode a response that differs from the last successful one only in its
+revision.
 """
 
 from collections import deque
@@ -19,28 +20,31 @@ from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import WireType, encode_varint, message_field, tag
 
 _COMPARE = 1
-"""The number of the field `compare` in a TxnRequest."""
+"""The field number of `TxnRequest.compare`."""
 _MOD_REVISION = tag(6, WireType.VARINT)
-"""The field of a Compare. It is written even if it is 0: without it, etcd would not compare."""
+"""`Compare.mod_revision`.
+
+It is written even if it is 0, because etcd would not compare without it.
+"""
 _UNKNOWN = encode_varint(0)
 _new = tuple.__new__
 
 _Revisions = bytes | list[bytes]
-"""The mod revisions of a group's keys, as varints: one for all, or one for each."""
+"""The mod revisions of a group's keys as varints: one for all keys, or one per key."""
 
 
 class _Group(NamedTuple):
-    """Keys that are written together, as bytes; only the revisions change."""
+    """The encoded transaction for keys that are written together; only the revisions change."""
 
     compares: list[bytes]
-    """The Compare of each key, up to the revision."""
+    """Each key's Compare, without the revision."""
     operations: bytes
-    """The operations if all revisions are equal, and those otherwise."""
+    """The success and failure branches."""
     pieces: dict[int, list[bytes]]
-    """The whole body of a call, cut where revisions belong; by the length of their varints."""
+    """The request body split where the revisions go, by the length of their varints."""
 
     def body(self, revisions: _Revisions) -> bytes:
-        """Return the call's body."""
+        """Return the request body for the given revisions."""
         if isinstance(revisions, list):
             return self._joined(revisions)
         return revisions.join(self.pieces.get(len(revisions)) or self._cut(len(revisions)))
@@ -64,9 +68,9 @@ class _Group(NamedTuple):
 
 
 class Updates(Talk):
-    """Each group of keys in turn, never twice at once.
+    """Cycles through groups of keys, with at most one update per group in flight.
 
-    One object serves all loops of a workload on one cluster; `begin` comes before each.
+    One instance serves all loops of a workload on a cluster; call `begin` before each loop.
     """
 
     def __init__(self, workload: Workload) -> None:
@@ -76,18 +80,18 @@ class Updates(Talk):
             first: self._made(first) for first in range(0, workload.keys, workload.together)
         }
         self._revisions: dict[int, _Revisions] = {}
-        """The revisions of a group's keys, by group, unless it is in flight."""
+        """The known revisions of each group that is not in flight."""
         self._guesses: set[int] = set()
-        """Groups in flight whose revisions are not known."""
+        """Groups in flight whose revisions are unknown."""
         self._free: deque[int] = deque()
         self._once = False
         self._success: list[bytes] = []
-        """The last success that was decoded, cut wherever it has its revision."""
+        """The last decoded successful response, split at each occurrence of its revision."""
         self._revision_at = slice(0)
-        """The first of these places."""
+        """The position of the first occurrence."""
 
     def begin(self, seed: int, *, once: bool = False) -> Self:
-        """Return this talk at its beginning; with `once`, it updates each group only once."""
+        """Start a new loop; with `once`, it updates each group only once."""
         order = list(self._groups)
         Random(seed).shuffle(order)
         self._free = deque(order)
@@ -108,7 +112,7 @@ class Updates(Talk):
         return _new(Call, (self._path, self._groups[first].body(revisions), first))
 
     def take(self, call: Call, answer: bytes) -> None:
-        """Learn the revisions."""
+        """Record the group's new revisions."""
         first, varint = call.number, answer[self._revision_at]
         if varint and varint.join(self._success) == answer and first not in self._guesses:
             self._revisions[first] = varint
@@ -118,12 +122,12 @@ class Updates(Talk):
             self._free.append(first)
 
     def _decoded(self, first: int, answer: bytes) -> _Revisions:
-        """Check an answer, and return the revisions that it tells of."""
+        """Verify a response, and return the revisions that it reports."""
         said = rpc_pb2.TxnResponse.FromString(answer)
         if said.succeeded == (first in self._guesses):
-            raise LoadFailed(f"a comparison with a mod revision was answered {said.succeeded}")
+            raise LoadFailed(f"unexpected result of a mod revision comparison: {said.succeeded}")
         if len(said.responses) != self._workload.together:
-            raise LoadFailed(f"{len(said.responses)} answers to {self._workload.together} requests")
+            raise LoadFailed(f"{len(said.responses)} responses to {self._workload.together} ops")
         if not said.succeeded:
             self._guesses.discard(first)
             return [encode_varint(one.response_range.kvs[0].mod_revision) for one in said.responses]

@@ -1,4 +1,4 @@
-"""Workloads as data: the requests, how many at once, and the question that they answer."""
+"""Workload definitions: which requests to send, and at what concurrency."""
 
 import tomllib
 from collections.abc import Iterator
@@ -32,42 +32,41 @@ _METHODS: dict[type[Message], str] = {
 
 
 class Shape(Enum):
-    """The request that is repeated."""
+    """The kind of request that a workload repeats."""
 
     PUT = "put"
     RANGE = "range"
     SERIALIZABLE_RANGE = "serializable-range"
     TXN = "compare-and-put"
     UPDATE = "update"
-    """As Kubernetes writes: put a key if its mod revision is the one last read, else read it again;
-    `together` keys in one transaction."""
+    """Kubernetes-style compare-and-swap on `together` keys: put if the mod revision is the one last read, else get."""
     CREATE_OR_GET = "create-or-get"
     LIST = "list"
-    """All keys of the workload, by their prefix; `list_fields` says more."""
+    """A prefix range over all keys of the workload, with the options in `list_fields`."""
     PAGES = "pages"
-    """The whole list in pages, as `list_fields` says; the rate counts pages."""
+    """The whole list in pages, with the limit in `list_fields`; one operation is one page."""
     READS_AND_PUTS = "reads-and-puts"
-    """Nine ranges to one put."""
+    """90% ranges and 10% puts."""
     DELETE = "delete"
     """Delete one key, which may not exist."""
     LEASE_GRANT = "lease-grant"
     RESTART = "restart"
-    """Kill and start the only member, and wait until it answers a linearizable range."""
+    """Kill and restart the only member, and wait until it serves a linearizable range."""
 
 
 class Driver(Enum):
-    """The program that generates the load."""
+    """The load generator."""
 
     H2LOAD = "h2load"
-    """One fixed body; compiled, nearly free."""
+    """One fixed request body, at very little CPU cost."""
     OWN = "own"
-    """A body per request from random keys; its CPU time is reported beside the servers'."""
+    """Random keys; the generator's CPU time is reported along with the servers'."""
     ETCD_BENCHMARK = "etcd-benchmark"
-    """etcd's own benchmark program, if it is installed; `words` are its command."""
+    """etcd's own `benchmark` tool, if it is installed, called with `arguments`."""
 
 
 class To(Enum):
-    """The member that is asked."""
+    """The member that receives the requests."""
 
     LEADER = "leader"
     FOLLOWER = "follower"
@@ -75,7 +74,7 @@ class To(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Workload:
-    """One workload file."""
+    """The contents of one workload file."""
 
     name: str
     question: str
@@ -86,82 +85,81 @@ class Workload:
     keys: int = 1
     value_bytes: int = 128
     keys_of: str = ""
-    """The workload whose keys it uses; empty: its own."""
+    """The workload whose keys this one uses; empty for its own."""
     has_many_lengths: bool = False
     """Use the keys and values of `records`, which all such workloads share."""
     first_key: int = 0
-    """The number of its first key, if it shares its keys with no other workload."""
+    """The number of the first key, to keep it apart from other workloads."""
     new_keys: float = 0.0
-    """The share of requests on keys that do not exist yet."""
+    """The fraction of requests for keys that do not exist yet."""
     together: int = 1
-    """How many keys an `UPDATE` compares and writes."""
+    """The number of keys that an `UPDATE` compares and writes."""
     members: int = 3
-    """The size of the clusters that are compared."""
+    """The cluster size."""
     list_fields: dict[str, int] = field(default_factory=dict)
-    """More fields of a list's RangeRequest: a limit, keys only, count only."""
+    """Options of a list's RangeRequest: `limit`, `keys_only`, `count_only`."""
     at_one_revision: bool = False
     """Whether all `PAGES` are read at the revision of the first one, rather than the newest."""
     in_flight: int = 1
-    """Requests always in flight: a closed loop, in which a new one begins when one ends."""
+    """Concurrent requests in a closed loop: a new one starts when one completes."""
     arrivals_per_s: int = 0
-    """Requests that begin each second: an open loop, which does not wait for answers."""
+    """Requests started per second in an open loop, which does not wait for responses."""
     connections: int | None = None
-    """The connections that share the requests; None: few, as a busy client has."""
+    """Number of connections that share the requests; None picks a small number."""
     against: str = "in_flight"
-    """The field that differs from cell to cell: it has a list in the workload file."""
+    """The field that varies between cells, which is a list in the workload file."""
     levels: tuple[int, ...] = (1, 64, 256, 1000)
-    """Its values."""
+    """The values of that field."""
     default_levels: tuple[int, ...] = ()
-    """The levels measured by default; empty: the workload is not measured by default."""
+    """The levels that a default run measures; if empty, it skips the workload."""
     rounds_max: int = 100
-    """The most rounds that measure it, unless it is close to a goal; for those that take long."""
+    """Limits the rounds of a slow workload, unless it is close to a goal."""
     warm_up_s: float = 0.0
-    """The least time to warm up: some machines take an idle member's pages from it."""
+    """The minimum warm-up time; some kernels reclaim an idle member's pages."""
     watchers: int = 0
-    """Watchers that see the puts, spread over all keys."""
+    """The number of watchers, spread over all keys."""
     watch_streams: int = 1
-    """Connections of the watchers, each with one stream."""
+    """The number of watch connections, each with one stream."""
     is_secured: bool = False
-    """Whether clients and peers speak TLS, both sides with certificates."""
+    """Whether clients and peers use mTLS."""
     beside: str = ""
-    """Another workload that runs at the same time, with `beside_in_flight` requests."""
+    """A background workload that runs concurrently, with `beside_in_flight` requests."""
     beside_in_flight: int = 1
     goals: dict[int, float] = field(default_factory=dict)
-    """Level → least ratio to etcd's rate."""
+    """By level, the minimum ratio of kvstore's throughput to etcd's."""
     latency_goals: dict[int, float] = field(default_factory=dict)
-    """Level → least ratio of etcd's p99 to ours; by default 1 for each level with a goal for the
-    rate."""
+    """By level, the minimum ratio of etcd's p99 to kvstore's; 1 by default wherever `goals` has one."""
     memory_goals: dict[int, float] = field(default_factory=dict)
-    """Level → least ratio of etcd's anonymous memory to ours."""
+    """By level, the minimum ratio of etcd's anonymous memory to kvstore's."""
 
     def at(self, level: int) -> "Workload":
-        """One cell of it."""
+        """Return the workload at one level."""
         changed: dict[str, Any] = {self.against: level}
         return replace(self, **changed)
 
     @property
     def has_latencies(self) -> bool:
-        """Whether its p99 is judged; workloads that end by themselves have only a rate."""
+        """Whether its p99 is meaningful; workloads that run to completion have only a rate."""
         return self.shape not in (Shape.RESTART, Shape.PAGES)
 
     @property
     def takes_h2load(self) -> bool:
-        """Whether h2load can generate it: one request, a closed loop, no client certificate."""
+        """Whether h2load can generate the load: one fixed request, closed loop, no credentials."""
         is_fixed = self.driver is Driver.H2LOAD and not self.has_many_lengths
         return is_fixed and not self.is_secured and not self.arrivals_per_s
 
     def key(self, number: int) -> bytes:
-        """The key of this number."""
+        """Return the key for a number."""
         if self.has_many_lengths:
             return records.key(self.first_key + number)
         return b"bench/%s/%0*d" % ((self.keys_of or self.name).encode(), _KEY_DIGITS, number)
 
     def value(self, turn: int) -> bytes:
-        """The value that this turn writes."""
+        """Return the value that the request with this sequence number writes."""
         return records.value(turn) if self.has_many_lengths else b"x" * self.value_bytes
 
-    def request(self, number: int, turn: int = 0) -> Message:  # noqa: PLR0911 - a case a shape
-        """The request on the key of this number; what it writes depends on the turn."""
+    def request(self, number: int, turn: int = 0) -> Message:  # noqa: PLR0911  # one per shape
+        """Return the request for key `number`; the value written depends on `sequence`."""
         key = self.key(number)
         match self.shape:
             case Shape.PUT:
@@ -190,7 +188,7 @@ class Workload:
                 return self._transaction(number, turn)
 
     def _transaction(self, number: int, turn: int) -> rpc_pb2.TxnRequest:
-        """Compare and put; if the comparison fails, all shapes but `TXN` read."""
+        """Return a compare-and-put; all shapes but `TXN` read the key if the comparison fails."""
         request = rpc_pb2.TxnRequest()
         for one in range(number, number + self.together):
             key = self.key(one)
@@ -208,11 +206,11 @@ class Workload:
         return request
 
     def call(self, number: int = 0, turn: int = 0) -> Call:
-        """The request as it is sent."""
+        """Return the encoded request."""
         return call_of(self.request(number, turn), number)
 
     def calls(self, seed: int) -> Iterator[Call]:
-        """Yield calls on random keys, without end."""
+        """Yield an endless series of calls for random keys."""
         draw = Random(seed).random
         if not self.has_many_lengths:
             first, key = self.call(), self.key(0)
@@ -234,29 +232,29 @@ _EQUAL, _GREATER = rpc_pb2.Compare.EQUAL, rpc_pb2.Compare.GREATER
 
 
 def call_of(message: Message, number: int = 0) -> Call:
-    """Return the call of a request."""
+    """Encode a request as a call."""
     return Call(_METHODS[type(message)], framed(message), number)
 
 
 def request_of(call: Call) -> Message:
-    """Return the request of a call."""
+    """Decode the request of a call."""
     kind = next(kind for kind, path in _METHODS.items() if path == call.path)
     return kind.FromString(call.body[MESSAGE_HEAD_BYTES:])
 
 
 def framed(message: Message) -> bytes:
-    """The message as gRPC sends it."""
+    """Serialize a message, and add the gRPC prefix."""
     return packed(message.SerializeToString())
 
 
 def packed(data: bytes) -> bytes:
-    """A serialized message as gRPC sends it: not compressed, length, bytes."""
+    """Add the gRPC prefix (uncompressed, length) to a serialized message."""
     return b"\0" + len(data).to_bytes(4, "big") + data
 
 
 @cache
 def load_workloads() -> dict[str, Workload]:
-    """Every workload file by its name."""
+    """Return all workloads by name."""
     return {path.stem: _load(path) for path in sorted(WORKLOADS.glob("*.toml"))}
 
 
@@ -270,7 +268,7 @@ def _load(path: Path) -> Workload:
         raise ValueError(f"{path}: unknown names {sorted(unknown)}")
     lists = {name for name in LEVELLED if isinstance(fields.get(name), list)}
     if len(lists) > 1:
-        raise ValueError(f"{path}: only one of {sorted(lists)} can differ from cell to cell")
+        raise ValueError(f"{path}: only one of {sorted(lists)} can be a list")
     if not lists and "in_flight" in fields:
         fields["levels"] = (fields["in_flight"],)
     for name in lists:

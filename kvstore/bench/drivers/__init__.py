@@ -1,4 +1,8 @@
-"""Load generators: each runs one loop against one endpoint and returns a `Load`."""
+"""Load generators. Each runs one `Loop` against one endpoint and returns a `Load`.
+
+`h2load` and `etcd_benchmark` wrap external tools. `own_client` is a minimal gRPC client, built on
+`connection`, `responses` and `frames`. `watchers` keeps watch streams open during a run.
+"""
 
 import ssl
 from abc import ABC, abstractmethod
@@ -11,60 +15,60 @@ from kvstore.bench.latencies import Latencies, counted
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """The server to ask."""
+    """The server to send requests to."""
 
     address: str
     tls: ssl.SSLContext | None = None
 
 
 class Call(NamedTuple):
-    """One call."""
+    """One unary gRPC call."""
 
     path: str
     """The gRPC method."""
     body: bytes
     """The framed request."""
     number: int = 0
-    """Identifies the call to a `Talk`."""
+    """Lets a `Conversation` match the response to its request."""
 
 
 class Talk(Iterator[Call], ABC):
-    """Calls that depend on earlier answers: the driver passes each answer to `take`."""
+    """A source of calls that depend on earlier responses."""
 
     @abstractmethod
     def take(self, call: Call, answer: bytes) -> None:
-        """Take the answer to a call, a protobuf message.
+        """Process the serialized response to `call`.
 
         Raises:
-            LoadFailed: it is wrong.
+            LoadFailed: the response is wrong.
         """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Loop:
-    """The load: requests in flight or arrivals a second, and for how long."""
+    """The intensity and duration of a load."""
 
     in_flight: int
     arrivals_per_s: int = 0
-    """For an open loop; then `in_flight` is ignored."""
+    """If set, the loop is open and `in_flight` is ignored."""
     connections: int | None
-    """The connections that share the requests evenly; None: few, as a busy client has."""
+    """Number of connections that share the requests evenly; None picks a small number."""
     warm_up_s: float
     seconds: float
     on_start: Callable[[], None]
-    """Called when the warm-up is over and the measured part begins."""
+    """Called after the warm-up, when measurement begins."""
 
 
 class LoadFailed(Exception):
-    """A request ended with another status than OK, or the generator itself failed."""
+    """A request failed with a status other than OK, or the load generator itself failed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Load:
-    """What one loop measured, without the warm-up.
+    """The results of one loop, excluding the warm-up.
 
-    In a closed loop, a call's time runs from its start to its answer. In an open one, it runs from
-    the planned start, so that a server that stalls pays for all calls that were due meanwhile.
+    In a closed loop, latency is measured from when a request is sent. In an open loop, it is
+    measured from when the request was due, which avoids coordinated omission.
     """
 
     operations: int
@@ -74,15 +78,15 @@ class Load:
     p999_ms: float
     max_ms: float
     latencies: Latencies
-    """Of all calls, so that rounds can be judged together."""
+    """Histogram of all calls, so that rounds can be merged."""
     driver: str
     driver_cpu_us: float
-    """CPU time of the generator per operation: it shares the machine with the servers."""
+    """The load generator's CPU time per operation; it shares the machine with the servers."""
     status_check: str
-    """How the driver has checked that every answer was OK."""
+    """How the driver verified that every response was OK."""
 
     @classmethod
-    def of(  # noqa: PLR0913 - one for each field
+    def of(  # noqa: PLR0913  # one per field
         cls,
         took_us: list[int],
         *,
@@ -92,13 +96,13 @@ class Load:
         status_check: str,
         operations: int | None = None,
     ) -> Self:
-        """Make it from the time that each call took. `operations`: how many there were, if more.
+        """Build the results from per-call latencies. `operations` defaults to their number.
 
         Raises:
-            LoadFailed: there was not one answer.
+            LoadFailed: no call completed.
         """
         if not took_us:
-            raise LoadFailed(f"not one answer in {seconds:.1f} s")
+            raise LoadFailed(f"no response in {seconds:.1f} s")
         took_us = sorted(took_us)
         operations = operations or len(took_us)
 
@@ -120,5 +124,5 @@ class Load:
 
     @property
     def rate(self) -> float:
-        """Operations a second."""
+        """Throughput in operations per second."""
         return self.operations / self.seconds

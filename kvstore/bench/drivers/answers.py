@@ -1,10 +1,10 @@
-"""Finds the answers in the bytes of a connection, and reads the trailer of each.
+"""Splits a connection's bytes into responses, and checks the gRPC status of each.
 
-A server under load repeats the same few frames: equal header blocks, once its table has settled,
-and DATA of a few lengths. The reader goes frame by frame until it knows them. From then on, one
-regular expression takes many answers at once, at a thirtieth of the cost. If answers have many
-lengths, or their messages are needed, it takes one whole answer at a time. Bytes that do not match
-exactly are again read frame by frame.
+A server under load repeats the same few frames: identical header blocks once its HPACK table has
+settled, and DATA frames of a few lengths. The reader parses frame by frame until it has learned
+them, then matches many responses with one regular expression, which is far cheaper. If lengths vary
+or the messages are needed, it matches one whole response at a time. Anything that does not match
+exactly falls back to frame-by-frame parsing.
 """
 
 import re
@@ -34,33 +34,33 @@ _struct = cache(struct.Struct)
 _unpack_head = struct.Struct(">HBBB").unpack_from
 
 Control = Callable[[int, int, int, bytes], None]
-"""Takes a frame of another kind: kind, flags, stream, payload."""
+"""Handles a frame other than HEADERS or DATA: type, flags, stream id, payload."""
 
 
 class _Headers(NamedTuple):
-    """A HEADERS frame that a server repeats: all of it but the stream."""
+    """A HEADERS frame that the server repeats, without its stream id."""
 
     head: bytes
     block: bytes
 
     @property
     def alone(self) -> struct.Struct:
-        """Reads such a frame: head, stream, block."""
+        """Unpacks the frame into header, stream id and block."""
         return _struct(f">5s4s{len(self.block)}s")
 
     @property
     def with_data_head(self) -> struct.Struct:
-        """Reads its head and block, and of the next frame length with kind, flags and stream."""
+        """Unpacks header and block, then the next frame's length and type, flags and stream id."""
         return _struct(f">5s4x{len(self.block)}sIB4s")
 
 
 class _Runs(NamedTuple):
-    """Regular expressions for answers of few lengths."""
+    """Regular expressions for responses that have only a few distinct lengths."""
 
     run: re.Pattern[bytes]
-    """Group 1 is a run of whole answers; headers of further answers may follow."""
+    """Group 1 is a run of complete responses; headers of further responses may follow."""
     answer: re.Pattern[bytes]
-    """One answer; group 1 is its stream."""
+    """Matches one response; group 1 is its stream id."""
 
 
 class AnswerReader:
@@ -68,7 +68,7 @@ class AnswerReader:
 
     def __init__(self, control: Control, *, keeps_answers: bool = False) -> None:
         self.answers: list[bytes] = []
-        """With `keeps_answers`: the messages of the calls that the last `feed` saw end."""
+        """With `keeps_responses`, the messages of the calls that the last `feed` completed."""
         self._control = control
         self._keeps_answers = keeps_answers
         self._parts: dict[bytes, bytes] = {}
@@ -81,10 +81,10 @@ class AnswerReader:
         self._last: _Headers | None = None
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Return the streams whose calls ended, each as the four bytes of its number.
+        """Return the ids of the streams that completed, as four bytes each.
 
         Raises:
-            LoadFailed: a call ended with another status than OK, or a frame is none we expect.
+            LoadFailed: a call failed, or a frame is unexpected.
         """
         if self._rest:
             data = self._rest + data
@@ -114,7 +114,7 @@ class AnswerReader:
         return ended
 
     def _take_known(self, data: bytes, position: int, ended: list[bytes]) -> int:
-        """Take the answers that begin here, as long as they consist of known frames."""
+        """Consume responses from `position` on, as long as they consist of known frames."""
         if self._runs is not None:
             run = self._runs.run.match(data, position)
             assert run is not None, "it may be empty"
@@ -128,9 +128,9 @@ class AnswerReader:
     def _take_whole(
         self, data: bytes, position: int, ended: list[bytes], first: _Headers, last: _Headers
     ) -> int:
-        """Take the answers that consist of headers, one frame of data, and a trailer.
+        """Consume responses that consist of headers, one DATA frame and trailers.
 
-        Return where the first other one begins.
+        Return the position of the first response that does not.
         """
         opening, closing, end = first.with_data_head, last.alone, len(data)
         while (start := position + opening.size) <= end:
@@ -169,7 +169,7 @@ class AnswerReader:
         return True
 
     def _decoded(self, block: bytes) -> str | None:
-        """The grpc-status in a block; remembered if the block always decodes alike."""
+        """Return a block's grpc-status, and cache it unless the block changes the HPACK table."""
         table = self._decoder.header_table
         before = (table.maxsize, len(table.dynamic_entries), *list(table.dynamic_entries)[:1])
         fields: dict[str | bytes, str | bytes] = dict(self._decoder.decode(block))
@@ -184,7 +184,7 @@ class AnswerReader:
         return status
 
     def _learn(self) -> None:
-        """Make the expressions for whole answers, once enough frames are known."""
+        """Build the patterns for complete responses, once enough frames are known."""
         self._runs = self._first = self._last = None
         first = next((block for block, status in self._statuses.items() if status is None), None)
         last = next((block for block, status in self._statuses.items() if status == "0"), None)

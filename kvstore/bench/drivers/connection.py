@@ -1,9 +1,9 @@
-"""A cheap gRPC client connection on raw HTTP/2 frames: any calls, every trailer checked.
+"""A low-overhead gRPC client connection on raw HTTP/2 frames, which checks every status.
 
-It knows just enough of RFC 9113 for unary calls. It respects both flow-control windows. Once the
-request headers are in the server's table, they stay the same, and only the stream's number changes
-in prepared bytes. Answers that come in one read are handled together (`answers`): they get the same
-time, and one write follows. Unexpected frames (padding, CONTINUATION, GOAWAY, a reset) are errors.
+It implements just enough of RFC 9113 for unary calls, including both flow-control windows. Once the
+request headers are in the server's HPACK table their encoding is constant, so only the stream id
+changes in the precomputed bytes. Responses that arrive in one read share a timestamp and trigger a
+single write. Unexpected frames (padding, CONTINUATION, GOAWAY, RST_STREAM) are errors.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ _packed = struct.Struct(">I").pack
 
 
 class Connection(asyncio.Protocol):
-    """A connection with always `streams` calls in flight; with 0, only the calls it is offered."""
+    """Keeps `streams` calls in flight; with 0, sends only the calls passed to `offer`."""
 
     def __init__(
         self,
@@ -53,24 +53,24 @@ class Connection(asyncio.Protocol):
         ended: asyncio.Future[None],
     ) -> None:
         self.took_s: list[float] = []
-        """The time that each ended call took."""
+        """The latency of each completed call."""
         self.is_stopping = False
         self.reader = AnswerReader(self._take_control, keeps_answers=isinstance(calls, Talk))
         self._calls = calls
         self._talk = calls if isinstance(calls, Talk) else None
         self._asked: dict[bytes, Call] = {}
-        """Open calls of a `Talk`, by stream."""
+        """Pending calls of a `Conversation`, by stream id."""
         self._ended = ended
         self._streams = streams
         self._due: deque[float] = deque()
         self._endpoint = endpoint
         self._encoder = hpack.Encoder()
         self._headers: dict[str, tuple[bytes, bytes]] = {}
-        """By method: the bytes before and after the stream's number."""
+        """By method, the bytes before and after the stream id."""
         self._methods: set[str] = set()
         """Methods whose headers are in the encoder's table."""
         self._data_heads: dict[int, bytes] = {}
-        """The bytes before the stream's number in a DATA frame, by length of the body."""
+        """The bytes before the stream id in a DATA frame, by body length."""
         self._out: list[bytes] = []
         self._next_stream = 1
         self._started: dict[bytes, float] = {}
@@ -82,18 +82,18 @@ class Connection(asyncio.Protocol):
 
     @property
     def in_flight(self) -> int:
-        """Calls without an answer, including those that wait for the server's window."""
+        """Pending calls, including those that wait for the server's flow-control window."""
         return len(self._started) + len(self._due)
 
     @property
     def oldest_ms(self) -> float:
-        """How long the oldest call waits for its answer."""
+        """The age of the oldest pending call."""
         if not self._started:
             return 0.0
         return 1000 * (time.perf_counter() - min(self._started.values()))
 
     def offer(self, start: float, count: int) -> None:
-        """Make `count` calls, whose time runs from `start`."""
+        """Send `count` calls, whose latency is measured from `start`."""
         if self._ended.done():
             return
         self._due.extend(repeat(start, count))
@@ -114,7 +114,7 @@ class Connection(asyncio.Protocol):
             self._ended.set_exception(LoadFailed(f"connection lost: {exc}"))
 
     def close(self) -> None:
-        """Cut the connection; calls in flight are not waited for."""
+        """Abort the connection without waiting for pending calls."""
         if not self._ended.done():
             self._ended.set_result(None)
         if self._transport is not None:
@@ -186,18 +186,18 @@ class Connection(asyncio.Protocol):
                 out += (before, stream, block, data, stream, *_parts(body, stream))
 
     def _encoded(self, path: str) -> tuple[bytes, bytes]:
-        """The bytes before and after the stream's number in the headers of a call."""
+        """Return the bytes before and after the stream id in a call's HEADERS frame."""
         block = self._encoder.encode(call_fields(self._endpoint, path))
         headers = head(HEADERS, END_HEADERS, len(block)), block
         if path in self._methods:
             self._headers[path] = headers
-        else:  # it is in the table now; the entries of other methods have moved
+        else:  # the new table entry has shifted the indexes of the other methods
             self._methods.add(path)
             self._headers.clear()
         return headers
 
     def _data_head(self, length: int) -> bytes:
-        """The bytes before the stream's number in the first frame of a body of this length."""
+        """Return the bytes before the stream id in the first DATA frame of a body."""
         if length > self._stream_window:
             raise LoadFailed(f"a body of {length} bytes, a window of {self._stream_window}")
         is_whole = length <= FRAME_BYTES_MAX
@@ -214,7 +214,7 @@ class Connection(asyncio.Protocol):
 
 
 def _parts(body: bytes, stream: bytes) -> Iterator[bytes]:
-    """Yield a body too large for one frame, beginning with the first frame's payload."""
+    """Split a body that exceeds one frame, starting with the first frame's payload."""
     yield body[:FRAME_BYTES_MAX]
     for start in range(FRAME_BYTES_MAX, len(body), FRAME_BYTES_MAX):
         part = body[start : start + FRAME_BYTES_MAX]
@@ -225,7 +225,7 @@ def _parts(body: bytes, stream: bytes) -> Iterator[bytes]:
 async def connected(
     endpoint: Endpoint, calls: Iterator[Call], streams: int
 ) -> tuple[Connection, asyncio.Future[None]]:
-    """Open a connection that sends at once; return it, and a future that its end completes."""
+    """Connect and start sending; return the connection and a future for its completion."""
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[None] = loop.create_future()
     host, _, port = endpoint.address.rpartition(":")

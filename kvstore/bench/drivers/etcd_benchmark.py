@@ -1,7 +1,8 @@
-"""The load that etcd's own `benchmark` program makes: a goroutine for each request in flight.
+"""Generates load with etcd's own `benchmark` tool, which uses a goroutine per request in flight.
 
-It uses most of the CPU, so servers differ less under it than under our own load. It runs a number
-of requests, not for a time; a short run before shows how many are needed.
+The tool takes most of the CPU, so servers differ less under it than under our load generator. It
+runs a fixed number of requests rather than for a fixed time; a short trial run determines the
+number.
 """
 
 import re
@@ -25,7 +26,7 @@ _FIGURES = {
 
 
 class EtcdBenchmark:
-    """One command of the program, such as `put --val-size=128`, against one endpoint."""
+    """One command of the tool, such as `put --val-size=128`, against one endpoint."""
 
     def __init__(
         self, program: Path, endpoint: Endpoint, in_flight: int, words: Sequence[str]
@@ -40,14 +41,14 @@ class EtcdBenchmark:
         ]
 
     def requests_in(self, seconds: float) -> int:
-        """Find out by a short run how many requests it makes in this time."""
+        """Estimate from a trial run how many requests complete in `seconds`."""
         return max(_LEAST, int(self._figures(_LEAST)["rate"] * seconds))
 
     def run(self, requests: int) -> Load:
-        """Make this number of requests.
+        """Send the given number of requests.
 
         Raises:
-            LoadFailed: a request failed, or the program did.
+            LoadFailed: a request or the tool failed.
         """
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
         found = self._figures(requests)
@@ -63,19 +64,19 @@ class EtcdBenchmark:
             latencies={},
             driver="etcd's benchmark",
             driver_cpu_us=1e6 * cpu_s / requests,
-            status_check="etcd's client reads every answer",
+            status_check="etcd's client reads every response",
         )
 
     def _figures(self, requests: int) -> dict[str, float]:
         command = [*self._command, f"--total={requests}"]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         if done.returncode:
-            raise LoadFailed(f"{command[0]} ended with {done.returncode}:\n{done.stderr[-2000:]}")
+            raise LoadFailed(f"{command[0]} exited with {done.returncode}:\n{done.stderr[-2000:]}")
         return figures(done.stdout)
 
 
 def figures(output: str) -> dict[str, float]:
-    """Read the summary that the program prints at its end.
+    """Parse the summary that the tool prints.
 
     Raises:
         LoadFailed: it reports errors, or no requests.

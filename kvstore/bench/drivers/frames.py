@@ -1,4 +1,4 @@
-"""The parts of RFC 9113 that a load client needs: frames, and how connections and calls begin."""
+"""The parts of HTTP/2 (RFC 9113) and gRPC framing that a load generator needs."""
 
 from kvstore.bench.drivers import Endpoint
 
@@ -9,34 +9,37 @@ MAX_CONCURRENT_STREAMS, INITIAL_WINDOW_SIZE = 3, 4
 """Identifiers of HTTP/2 settings."""
 HEAD_BYTES = 9
 MESSAGE_HEAD_BYTES = 5
-"""Before each message, gRPC sends a byte for compression and four for the length."""
+"""gRPC prefixes each message with a compression flag and a four-byte length."""
 FRAME_BYTES_MAX = 16_384
-"""The longest payload of a frame, unless a server allows more."""
+"""The maximum frame payload, unless the server allows more."""
 DEFAULT_WINDOW = 65_535
 RECEIVE_WINDOW = 2**30
-"""Half of the largest window allowed. Our clients also give credit for the heads of frames, which
-fill the other half only after some 20 million answers."""
+"""Half the maximum window.
+
+Our clients also return credit for frame headers, which fills the other half only after about 20
+million responses.
+"""
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
-    """One frame (RFC 9113 §4.1)."""
+    """Encode one frame (RFC 9113 §4.1)."""
     return head(kind, flags, len(payload)) + stream.to_bytes(4, "big") + payload
 
 
 def head(kind: int, flags: int, length: int) -> bytes:
-    """The bytes of a frame before the stream's number."""
+    """Encode a frame header up to the stream id."""
     return length.to_bytes(3, "big") + bytes((kind, flags))
 
 
 def opening() -> bytes:
-    """The first bytes of a client: its preface, and a large receive window."""
+    """Return the client's connection preface, with a large receive window."""
     window = INITIAL_WINDOW_SIZE.to_bytes(2, "big") + RECEIVE_WINDOW.to_bytes(4, "big")
     more = (RECEIVE_WINDOW - DEFAULT_WINDOW).to_bytes(4, "big")
     return PREFACE + frame(SETTINGS, 0, 0, window) + frame(WINDOW_UPDATE, 0, 0, more)
 
 
 def call_fields(endpoint: Endpoint, path: str) -> list[tuple[str, str]]:
-    """The header fields of a call of this gRPC method."""
+    """Return the request headers for a gRPC method."""
     return [
         (":method", "POST"),
         (":scheme", "http" if endpoint.tls is None else "https"),

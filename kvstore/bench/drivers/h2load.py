@@ -1,9 +1,9 @@
-"""nghttp2's h2load: compiled and cheap, one fixed body for all requests.
+"""Generates load with nghttp2's h2load, which is cheap but sends the same body in every request.
 
-h2load sees only HTTP statuses, while gRPC's are in the trailers. So answers are checked in two
-other ways. Before and after, our own client sends the same body and reads every trailer. And since
-an error carries no message, the bytes received must be those of an OK answer times the number of
-requests (requests in flight at the end may add to it).
+h2load sees only HTTP statuses, while the gRPC status is in the trailers, so responses are verified
+in two other ways. Before and after the run, our own client sends the same body and checks the
+trailers. And since an error response has no message, the bytes received must equal the size of an
+OK response times the number of requests (plus those still in flight at the end).
 """
 
 import re
@@ -30,14 +30,14 @@ _DATA = re.compile(r"headers \(.*?\), \S+ \((?P<data>\d+)\) data")
 
 @dataclass(frozen=True, slots=True)
 class Connections:
-    """How many connections share the requests, with how many streams each."""
+    """The number of connections, and of concurrent streams on each."""
 
     count: int
     streams: int
 
 
 def spread(in_flight: int, connections: int | None = None) -> Connections:
-    """Return `connections`, or else few connections with many streams, as a busy client has."""
+    """Distribute the requests over `connections`, by default a few with many streams each."""
     if connections is not None:
         return Connections(connections, max(1, in_flight // connections))
     if in_flight < 8:
@@ -52,17 +52,17 @@ def is_available() -> bool:
 
 
 def run(endpoint: Endpoint, loop: Loop, call: Call) -> Load:
-    """Run a closed loop of one call.
+    """Repeat one call in a closed loop.
 
     Raises:
-        LoadFailed: an answer was no OK.
+        LoadFailed: a request failed.
     """
     size_before = _answer_bytes(endpoint, call)
     url = f"http://{endpoint.address}{call.path}"
     with tempfile.TemporaryDirectory() as directory:
         body_file, log_file = Path(directory) / "body", Path(directory) / "log"
         body_file.write_bytes(call.body)
-        # Not --warm-up-time: h2load would count the bytes of those answers, but not their number.
+        # Not --warm-up-time: h2load would count the bytes of those responses, but not their number.
         _h2load(url, loop, body_file, loop.warm_up_s, [])
         before = _children_cpu_s()
         loop.on_start()
@@ -82,7 +82,7 @@ def run(endpoint: Endpoint, loop: Loop, call: Call) -> Load:
 
 
 def _answer_bytes(endpoint: Endpoint, call: Call) -> int:
-    """Call some times, and read every trailer; return the bytes of data in the last answer."""
+    """Send the call a few times, checking each status; return the size of the last response."""
     return MESSAGE_HEAD_BYTES + len(answers_to(endpoint, repeat(call, CHECKS))[-1])
 
 
@@ -90,7 +90,7 @@ def _h2load(url: str, loop: Loop, body_file: Path, seconds: float, more: list[st
     connections = spread(loop.in_flight, loop.connections)
     done = subprocess.run(
         [
-            # Windows of 1 GiB, so that updates of the client's windows are not measured.
+            # 1 GiB windows keep the client's window updates out of the measurement.
             *("h2load", "--window-bits=30", "--connection-window-bits=30"),
             *("--threads=1", f"--duration={seconds * 1000:.0f}ms"),
             f"--clients={connections.count}",
@@ -105,14 +105,14 @@ def _h2load(url: str, loop: Loop, body_file: Path, seconds: float, more: list[st
         check=False,
     )
     if done.returncode:
-        raise LoadFailed(f"h2load ended with {done.returncode}:\n{done.stdout}{done.stderr}")
+        raise LoadFailed(f"h2load exited with {done.returncode}:\n{done.stdout}{done.stderr}")
     return done.stdout
 
 
 def _checked_operations(output: str, in_flight: int, size_before: int, size_after: int) -> int:
     summary, data = _SUMMARY.search(output), _DATA.search(output)
     if summary is None or data is None:
-        raise LoadFailed(f"h2load's output is not understood:\n{output}")
+        raise LoadFailed(f"cannot parse the output of h2load:\n{output}")
     operations = int(summary["succeeded"])
     if int(summary["failed"]) or int(summary["errored"]) or int(summary["timeout"]):
         raise LoadFailed(summary[0])
@@ -121,8 +121,8 @@ def _checked_operations(output: str, in_flight: int, size_before: int, size_afte
     most = (operations + in_flight) * max(size_before, size_after)
     if not least <= received <= most:
         raise LoadFailed(
-            f"{operations} answers of {size_before} to {size_after} bytes cannot be "
-            f"{received} bytes of data: some were no OK"
+            f"{operations} responses of {size_before} to {size_after} bytes cannot be "
+            f"{received} bytes of data: some requests failed"
         )
     return operations
 

@@ -1,7 +1,7 @@
-"""The load client for requests that differ from call to call, and for open loops.
+"""The load generator for requests that vary from call to call, and for open loops.
 
-`connection` keeps the calls in flight; this module starts, measures and ends them. Requests are
-encoded before the measured part.
+`connection` keeps calls in flight; this module starts, measures and stops the load. Requests are
+encoded before measurement begins.
 """
 
 import asyncio
@@ -20,23 +20,22 @@ OPEN_LOOP_CONNECTIONS = 4
 ANSWER_TIMEOUT_S = 30.0
 _DRAWN_PER_S = 150_000
 _DRAWN_PER_S_AND_CALL = 6000
-"""Requests prepared for each second and call in flight: each takes at least 1/6 ms."""
+"""Requests to precompute per second and call in flight: a call takes at least 1/6 ms."""
 _DRAWN_BYTES_MAX = 1 << 26
 
 _STEP_S = 0.001
-"""The clock's step: at more than one call a millisecond, several begin together."""
+"""The resolution of the arrival clock; at higher rates several calls start together."""
 
 Offer = Callable[[float, int], None]
-"""Takes the time at which calls were due, by `time.perf_counter`, and their number."""
+"""Takes the time at which calls were due (`time.perf_counter`), and their number."""
 
 
 class Arrivals(Thread):
-    """The clock of an open loop: calls begin at a fixed rate, even if earlier ones are unanswered.
+    """The clock of an open loop: starts calls at a fixed rate, regardless of responses.
 
-    Offers calls to each of `offers` in turn, until it is stopped.
-
-    A thread, since sleep is exact to 0.1 ms and a timer of the event loop only to 1 ms. If the
-    thread wakes late, the calls still count from the time at which they were due.
+    Calls go to `offers` round-robin. This is a thread because sleep is accurate to 0.1 ms, but an
+    event loop timer only to 1 ms. If the thread wakes late, latency still counts from when the
+    calls were due.
     """
 
     def __init__(self, per_s: int, offers: Sequence[Offer]) -> None:
@@ -48,7 +47,7 @@ class Arrivals(Thread):
         self._is_over = Event()
 
     def run(self) -> None:
-        """Sleep, offer, and so on."""
+        """Offer calls on schedule until stopped."""
         first = time.perf_counter()
         for number in count():
             due = first + number * self._step_s
@@ -59,7 +58,7 @@ class Arrivals(Thread):
             self._loop.call_soon_threadsafe(offer, due, self._together)
 
     def stop(self) -> None:
-        """End it; no call begins after that."""
+        """Stop the clock; no call is offered afterwards."""
         self._is_over.set()
         self.join()
 
@@ -72,7 +71,7 @@ async def _send_all(
         async with asyncio.timeout(patience_s):
             await ended
     except TimeoutError as error:
-        raise LoadFailed(f"{connection.in_flight} calls without an answer") from error
+        raise LoadFailed(f"{connection.in_flight} calls without a response") from error
     finally:
         connection.close()
     return connection.took_s
@@ -84,17 +83,17 @@ def send_all(
     streams: int,
     patience_s: float = ANSWER_TIMEOUT_S,
 ) -> list[float]:
-    """Make every call, at most `streams` at once; return how long each took, in seconds.
+    """Send all calls, at most `streams` concurrently; return their latencies in seconds.
 
     Raises:
-        LoadFailed: an answer was no OK, or not all came within `patience_s`.
+        LoadFailed: a request failed, or not all completed within `timeout_s`.
     """
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         return runner.run(_send_all(endpoint, calls, streams, patience_s))
 
 
 class _Noted(Talk):
-    """Calls that are known in advance; it keeps the answers."""
+    """Sends a fixed list of calls, and collects the responses."""
 
     def __init__(self, calls: Iterable[Call]) -> None:
         self.answers: list[bytes] = []
@@ -108,10 +107,10 @@ class _Noted(Talk):
 
 
 def answers_to(endpoint: Endpoint, calls: Iterable[Call]) -> list[bytes]:
-    """Make one call after the other; return the messages that come back.
+    """Send the calls sequentially, and return the response messages.
 
     Raises:
-        LoadFailed: an answer was no OK.
+        LoadFailed: a request failed.
     """
     noted = _Noted(calls)
     send_all(endpoint, noted, 1)
@@ -119,7 +118,7 @@ def answers_to(endpoint: Endpoint, calls: Iterable[Call]) -> list[bytes]:
 
 
 def _drawn(calls: Iterator[Call], loop: Loop) -> Iterator[Call]:
-    """The same calls, prepared now as far as the loop will need them and memory allows."""
+    """Precompute as many of the calls as the loop needs, within a memory limit."""
     if isinstance(calls, Talk):
         return calls
     per_s = min(_DRAWN_PER_S, loop.arrivals_per_s or loop.in_flight * _DRAWN_PER_S_AND_CALL)
@@ -168,7 +167,7 @@ async def _loop(endpoint: Endpoint, loop: Loop, calls: Iterator[Call]) -> Load:
 async def _pass(
     loop: Loop, connections: list[Connection], endings: list["asyncio.Future[None]"], seconds: float
 ) -> None:
-    """Let the loop run for this time; an open one, until all its calls are answered."""
+    """Run the loop for `seconds`; an open loop then waits for its pending calls."""
     if not loop.arrivals_per_s:
         await _none_ends_within(endings, seconds)
         return
@@ -180,26 +179,26 @@ async def _pass(
         arrivals.stop()
     deadline = time.perf_counter() + ANSWER_TIMEOUT_S
     while True:
-        await _none_ends_within(endings, 0.001)  # the last calls offered begin only now
+        await _none_ends_within(endings, 0.001)  # lets the last offered calls start
         left = sum(one.in_flight for one in connections)
         if not left:
             return
         if time.perf_counter() > deadline:
-            raise LoadFailed(f"{left} calls without an answer after {ANSWER_TIMEOUT_S} s")
+            raise LoadFailed(f"{left} calls without a response after {ANSWER_TIMEOUT_S} s")
 
 
 async def _none_ends_within(endings: list["asyncio.Future[None]"], seconds: float) -> None:
     done, _ = await asyncio.wait(endings, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
     for ended in done:
         ended.result()
-        raise LoadFailed("a connection ended before its time")
+        raise LoadFailed("a connection closed early")
 
 
 def run(endpoint: Endpoint, loop: Loop, calls: Iterator[Call]) -> Load:
-    """Keep a loop of these calls going.
+    """Run a loop of the given calls.
 
     Raises:
-        LoadFailed: an answer was no OK, or the connection broke.
+        LoadFailed: a request failed, or a connection was lost.
     """
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         return runner.run(_loop(endpoint, loop, calls))

@@ -1,8 +1,8 @@
-"""Watchers beside a load: they read as fast as a socket allows.
+"""Watch streams that run during a load, and read as fast as their sockets allow.
 
-A server that reports each put to a thousand watchers sends more than a client in Python can parse.
-So the bytes are only counted. When the load is over, a last put is made, and its revision has to
-arrive at the end of every stream.
+With a thousand watchers per put, a server sends more than a Python client can parse, so the bytes
+are only counted. After the load, one last put is made, and its revision must arrive at the end of
+every stream.
 """
 
 import selectors
@@ -34,7 +34,7 @@ _STREAM = 1
 
 
 class _Stream:
-    """One connection with one watch stream on it."""
+    """A connection with a single watch stream."""
 
     def __init__(self, endpoint: str, keys: list[bytes]) -> None:
         host, _, port = endpoint.rpartition(":")
@@ -50,7 +50,7 @@ class _Stream:
             self.socket.sendall(frame(DATA, 0, _STREAM, request))
 
     def read(self) -> int:
-        """Take what has come; return how many bytes.
+        """Read the available bytes, and return their number.
 
         Raises:
             LoadFailed: the server has closed the connection.
@@ -70,10 +70,10 @@ class _Stream:
 
 
 class Watchers(Thread):
-    """The watchers of a workload; `end` tells how far behind the load they were."""
+    """A set of watchers; `end` reports how far they lagged behind the load."""
 
     def __init__(self, endpoint: str, workload: Workload) -> None:
-        """Open the streams, each with its share of the watchers; return when all are created."""
+        """Create one watcher per item of `keys`, spread over `count` streams, and wait for them."""
         super().__init__(daemon=True)
         keys = [workload.key(number % workload.keys) for number in range(workload.watchers)]
         count = workload.watch_streams
@@ -88,7 +88,7 @@ class Watchers(Thread):
         self._wait_until_quiet()
 
     def run(self) -> None:
-        """Read until the end."""
+        """Read until stopped."""
         try:
             while not self._is_over:
                 for key, _ in self._selector.select(0.1):
@@ -98,10 +98,10 @@ class Watchers(Thread):
             self._failure = failure
 
     def end(self, revision: int) -> float:
-        """Wait until every stream has reported `revision`; return how many seconds that took.
+        """Wait until every stream has received `revision`; return the seconds that took.
 
         Raises:
-            LoadFailed: a stream did not.
+            LoadFailed: a stream failed or timed out.
         """
         needle = varint_field(3, revision)
         started = time.perf_counter()
@@ -110,7 +110,7 @@ class Watchers(Thread):
                 if self._failure is not None:
                     raise LoadFailed("a watcher failed") from self._failure
                 if time.perf_counter() - started > _PATIENCE_S:
-                    raise LoadFailed(f"not every watcher was told of revision {revision}")
+                    raise LoadFailed(f"not every watcher received revision {revision}")
                 time.sleep(0.001)
             return time.perf_counter() - started
         finally:
@@ -120,7 +120,7 @@ class Watchers(Thread):
                 stream.socket.close()
 
     def _wait_until_quiet(self) -> None:
-        """Wait until nothing more comes: then all watchers are created."""
+        """Wait until no more bytes arrive, which means that all watchers are created."""
         before = -1
         while before != self.received_bytes:
             before = self.received_bytes

@@ -1,4 +1,4 @@
-"""The load client finds every answer a real peer sends, and every trailer that is no OK."""
+"""The load generator finds every response of a real HTTP/2 peer, and every failed status."""
 
 from itertools import pairwise
 from random import Random
@@ -15,12 +15,12 @@ REQUEST = [(":method", "POST"), (":scheme", "http"), (":path", "/"), (":authorit
 
 
 def message(stream: int, lengths: int) -> bytes:
-    """What this call is answered; one of so many lengths."""
+    """Return the response message for a stream, with one of `lengths` distinct lengths."""
     return stream.to_bytes(4, "big") + b"\1\5" * (stream % lengths)
 
 
 def answered(order: str, *, lengths: int = 3, failed: int | None = None) -> bytes:
-    """What an h2 server sends for `CALLS` calls, one of them with another status."""
+    """Return an h2 server's output for `CALLS` calls; the stream `failed` gets an error."""
     client = H2Connection(H2Configuration(client_side=True))
     server = H2Connection(H2Configuration(client_side=False))
     client.initiate_connection()
@@ -51,7 +51,7 @@ def answered(order: str, *, lengths: int = 3, failed: int | None = None) -> byte
             parts = [(stream, begin) for stream in some]
             parts += [(stream, step) for stream in some for step in (tell, end)]
         else:
-            # An answer ends between the headers and the data of the next one.
+            # Each response completes after the data of the next one.
             parts = [(some[0], begin), (some[0], tell)]
             for before, after in pairwise(some):
                 parts += [(after, begin), (after, tell), (before, end)]
@@ -76,7 +76,7 @@ def in_pieces(data: bytes, bytes_max: int) -> list[bytes]:
 @pytest.mark.parametrize("bytes_max", [7, 200, 5_000, 1_000_000])
 @pytest.mark.parametrize("lengths", [3, 300])
 @pytest.mark.parametrize("keeps_answers", [False, True])
-def test_every_answer_is_found_once_however_it_comes(
+def test_every_response_is_found_once_however_the_bytes_are_split(
     order: str, bytes_max: int, lengths: int, *, keeps_answers: bool
 ) -> None:
     controls: list[int] = []
@@ -88,11 +88,11 @@ def test_every_answer_is_found_once_however_it_comes(
     assert found == list(range(1, 2 * CALLS, 2))
     if keeps_answers:
         assert answers == [message(stream, lengths) for stream in found]
-    assert controls.count(6) == CALLS // 20, "pings between the answers are seen, too"
+    assert controls.count(6) == CALLS // 20, "pings between the responses are seen, too"
 
 
 @pytest.mark.parametrize("order", ["one by one", "headers first", "mixed"])
-def test_one_failure_among_many_answers_is_seen(order: str) -> None:
+def test_one_failure_among_many_responses_is_detected(order: str) -> None:
     reader = AnswerReader(lambda *_: None)
     with pytest.raises(LoadFailed, match="grpc-status 14"):
         reader.feed(answered(order, failed=601))

@@ -1,4 +1,4 @@
-"""What `make compiled` makes stands beside links: only what was compiled can be out of date."""
+"""`make compiled` symlinks the sources, so only compiled modules can be out of date."""
 
 from pathlib import Path
 

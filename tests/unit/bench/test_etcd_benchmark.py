@@ -1,4 +1,4 @@
-"""What the program of etcd's makers prints is understood, its errors too."""
+"""Parsing the output of etcd's `benchmark` tool, including errors."""
 
 import pytest
 
@@ -18,7 +18,7 @@ Latency distribution:
 """
 
 
-def test_its_figures_are_read() -> None:
+def test_the_summary_is_parsed() -> None:
     assert figures(OUTPUT) == {
         "total_s": 1.25,
         "max_s": 0.1,
@@ -30,6 +30,6 @@ def test_its_figures_are_read() -> None:
 
 
 @pytest.mark.parametrize("output", ["", f"{OUTPUT}\nError distribution:\n  [3]\tunavailable.\n"])
-def test_errors_are_no_results(output: str) -> None:
+def test_output_with_errors_is_refused(output: str) -> None:
     with pytest.raises(LoadFailed):
         figures(output)

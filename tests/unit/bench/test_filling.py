@@ -1,4 +1,4 @@
-"""A store is filled with every key, in requests that servers take."""
+"""Loading a store writes every key, in requests below the size limit."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""What a run says is what README is given."""
+"""Reading a run's results, and publishing them in the documents."""
 
 import json
 from pathlib import Path
@@ -65,7 +65,7 @@ def test_published_tables_replace_those_before(tmp_path: Path) -> None:
     assert "<svg" in (tmp_path / PICTURE).read_text()
 
 
-def test_readme_has_only_what_matters_most(tmp_path: Path) -> None:
+def test_the_readme_has_only_the_selected_rows(tmp_path: Path) -> None:
     readme, performance = documents(tmp_path)
     file = results_file(tmp_path)
     file.write_text(f"{file.read_text()}\n{file.read_text().replace('put', 'delete')}")
@@ -74,7 +74,7 @@ def test_readme_has_only_what_matters_most(tmp_path: Path) -> None:
     assert "| delete |" in performance.read_text()
 
 
-def test_a_rate_that_the_load_generator_held_back_is_a_least_one(tmp_path: Path) -> None:
+def test_a_ratio_limited_by_the_load_generator_is_a_lower_bound(tmp_path: Path) -> None:
     readme, _ = documents(tmp_path)
     file = results_file(tmp_path)
     file.write_text(file.read_text().replace('"driver_cpu_us": 10', '"driver_cpu_us": 270'))
@@ -82,7 +82,7 @@ def test_a_rate_that_the_load_generator_held_back_is_a_least_one(tmp_path: Path)
     assert "at least **3.50x**" in readme.read_text()
 
 
-def test_the_slowest_in_a_hundred_is_found_over_all_rounds(tmp_path: Path) -> None:
+def test_p99_is_computed_over_all_rounds(tmp_path: Path) -> None:
     file = results_file(tmp_path)
     rounds = [counted([1000] * 950 + [1_000_000] * slow) for slow in (50, 0, 0)]
     lines = [json.loads(line) for line in file.read_text().splitlines()]
@@ -94,21 +94,21 @@ def test_the_slowest_in_a_hundred_is_found_over_all_rounds(tmp_path: Path) -> No
     assert load_results(file).of(cell, OURS)["p99_ms"] == pytest.approx(1, rel=0.02)
 
 
-def test_a_ratio_is_the_median_of_what_each_round_says(tmp_path: Path) -> None:
+def test_a_ratio_is_the_median_of_the_ratios_of_the_rounds(tmp_path: Path) -> None:
     file = results_file(tmp_path)
     slow_minute = file.read_text().replace("1000.0", "100.0").replace("3500.0", "400.0")
     file.write_text("\n".join([file.read_text(), slow_minute, slow_minute]))
     assert load_results(file).ratio(("put", 64)) == 4.0
 
 
-def test_rows_of_two_commits_are_published_under_both(tmp_path: Path) -> None:
+def test_results_of_two_commits_name_both(tmp_path: Path) -> None:
     file = results_file(tmp_path)
     later = file.read_text().replace('"abc"', '"def"').replace('"put"', '"txn"')
     file.write_text("\n".join([file.read_text(), later]))
     assert load_results(file).commit == "abc and def"
 
 
-def test_memory_above_its_goal_is_told(tmp_path: Path) -> None:
+def test_a_missed_memory_goal_is_reported(tmp_path: Path) -> None:
     results = load_results(results_file(tmp_path, "restart"))
     assert results.missed_goals() == [
         "restart at 1: rate 3.50x, goal 8.0x",
@@ -116,20 +116,20 @@ def test_memory_above_its_goal_is_told(tmp_path: Path) -> None:
     ]
 
 
-def test_a_readme_without_a_place_for_it_is_left_alone(tmp_path: Path) -> None:
+def test_a_document_without_markers_is_refused(tmp_path: Path) -> None:
     (tmp_path / "README.md").write_text("nothing")
     with pytest.raises(ValueError, match="benchmark"):
         publish(load_results(results_file(tmp_path)), tmp_path)
 
 
-def test_every_workload_can_be_loaded_and_makes_requests() -> None:
+def test_every_workload_loads_and_generates_requests() -> None:
     for workload in load_workloads().values():
         assert workload.request(0).SerializeToString()
         assert set(workload.goals) <= set(workload.levels)
         assert set(workload.default_levels) <= set(workload.levels)
 
 
-def test_what_readme_shows_is_measured_by_the_short_run() -> None:
+def test_the_default_run_measures_every_row_of_the_readme() -> None:
     workloads = load_workloads()
     for name, level in headline():
         assert level in workloads[name].default_levels

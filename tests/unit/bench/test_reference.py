@@ -1,4 +1,4 @@
-"""We are compared with the newest etcd that is at hand."""
+"""The benchmark compares with the newest available etcd."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ import pytest
 from kvstore.bench.reference import reference
 
 
-def test_the_newest_built_one_is_taken_unless_another_is_named(
+def test_the_newest_built_etcd_is_used_unless_a_path_is_given(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("KVSTORE_ETCD", raising=False)

@@ -1,4 +1,4 @@
-"""A run measures until a verdict is no chance, and its file has what was measured."""
+"""A run adds rounds when a result is inconclusive, and records what it measured."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -24,7 +24,7 @@ def measurement(rate: float, p99_ms: float) -> Measurement:
 
 
 class ToldServer:
-    """Has the rates and p99s that it is told, one pair a round; then the last pair again."""
+    """Returns scripted throughput and p99, one pair per round, and then repeats the last pair."""
 
     def __init__(self, name: str, rounds: list[tuple[float, float]]) -> None:
         self.name = name
@@ -41,13 +41,13 @@ class ToldServer:
 
 
 PUTS = ("put", 256)
-"""Its goals are three times etcd's rate, and etcd's p99."""
+"""A cell whose goals are three times etcd's throughput, and at most etcd's p99."""
 
 
 def run_of(
     directory: Path, rates: Iterable[float], p99s: Iterable[float] = (0.5,), form: Form = DEFAULT
 ) -> Results:
-    """Run `PUTS` beside an etcd whose rate and p99 are always 1."""
+    """Run `PUTS` against an etcd whose throughput and p99 are always 1."""
     report = report_in(directory)
     ours = [(rate, p99) for rate in rates for p99 in p99s]
     servers = cast("list[Server]", [ToldServer(REFERENCE, [(1, 1)]), ToldServer(OURS, ours)])
@@ -78,12 +78,12 @@ def test_rounds_that_disagree_about_the_p99_are_followed_by_more(tmp_path: Path)
     assert run_of(tmp_path, [4], p99s=[0.5, 2, 0.5]).round_count(PUTS) == 15
 
 
-def test_a_form_without_further_rounds_has_none(tmp_path: Path) -> None:
+def test_a_profile_without_further_rounds_has_none(tmp_path: Path) -> None:
     form = replace(DEFAULT, further_rounds=0)
     assert run_of(tmp_path, [2, 4], form=form).round_count(PUTS) == 4
 
 
-def test_what_takes_seconds_is_compared_exactly(tmp_path: Path) -> None:
+def test_rates_below_one_per_second_keep_their_precision(tmp_path: Path) -> None:
     report, restart = report_in(tmp_path), load_workloads()["restart"]
     for server, seconds in ((REFERENCE, 6.5), (OURS, 0.68)):
         report.add(restart, 1, server, measurement(1 / seconds, 1000 * seconds), 0)

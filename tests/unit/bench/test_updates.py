@@ -1,4 +1,4 @@
-"""Updates compare with the revision that their keys really have, and notice a store that errs."""
+"""Updates compare with the actual revisions of their keys, and detect wrong responses."""
 
 from dataclasses import replace
 
@@ -13,7 +13,7 @@ THREE_KEYS = replace(load_workloads()["txn-three-keys"], keys=12)
 
 
 class Store:
-    """As much of a store as answers such transactions."""
+    """A fake store that supports only these transactions."""
 
     def __init__(self) -> None:
         self.revision = 100
@@ -43,7 +43,7 @@ class Store:
         return said.SerializeToString()
 
 
-def test_only_what_nobody_knows_is_read_first() -> None:
+def test_only_unknown_revisions_are_read_first() -> None:
     store, updates = Store(), Updates(THREE_KEYS)
     for call in updates.begin(seed=0, once=True):
         updates.take(call, store.answer(call))
@@ -55,7 +55,7 @@ def test_only_what_nobody_knows_is_read_first() -> None:
     assert store.failures == 4
     assert store.revision == 120
 
-    next(updates)  # the loop ends before this one is answered
+    next(updates)  # the loop stops before this call gets a response
     updates.begin(seed=2)
     for _ in range(8):
         call = next(updates)
@@ -75,7 +75,7 @@ def test_revisions_of_any_length_are_sent_whether_the_keys_share_one_or_not() ->
     assert store.revision > 128, "its varint has become longer"
 
 
-def test_a_write_that_was_lost_is_noticed() -> None:
+def test_a_lost_write_is_detected() -> None:
     store, updates = Store(), Updates(THREE_KEYS)
     for call in updates.begin(seed=0, once=True):
         updates.take(call, store.answer(call))
@@ -94,18 +94,18 @@ def test_more_requests_in_flight_than_keys_are_refused() -> None:
         next(updates)
 
 
-def test_a_wrong_success_is_noticed_though_it_looks_like_the_right_ones() -> None:
+def test_a_wrong_success_is_detected_though_it_matches_the_cached_response() -> None:
     store, updates = Store(), Updates(THREE_KEYS).begin(seed=0)
     for _ in range(8):
         call = next(updates)
         updates.take(call, success := store.answer(call))
     lost = next(updates)
     guess = next(call for call in updates.begin(seed=1) if call.number == lost.number)
-    with pytest.raises(LoadFailed, match="answered True"):
+    with pytest.raises(LoadFailed, match="comparison: True"):
         updates.take(guess, success)
 
 
-def test_a_success_that_lacks_a_part_is_noticed_after_right_ones() -> None:
+def test_an_incomplete_success_is_detected_after_correct_ones() -> None:
     store, updates = Store(), Updates(THREE_KEYS).begin(seed=0)
     for _ in range(8):
         call = next(updates)
@@ -113,5 +113,5 @@ def test_a_success_that_lacks_a_part_is_noticed_after_right_ones() -> None:
     call = next(updates)
     said = rpc_pb2.TxnResponse.FromString(store.answer(call))
     del said.responses[-1]
-    with pytest.raises(LoadFailed, match="2 answers to 3"):
+    with pytest.raises(LoadFailed, match="2 responses to 3"):
         updates.take(call, said.SerializeToString())

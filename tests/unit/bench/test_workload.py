@@ -1,4 +1,4 @@
-"""What the workloads send: as different as what people store, and the same in each run."""
+"""Workloads generate realistic requests, deterministically."""
 
 from collections import Counter
 from itertools import islice
@@ -18,7 +18,7 @@ def test_keys_and_values_have_many_lengths() -> None:
     assert len(set(values)) > 500
 
 
-def test_half_of_the_keys_to_create_are_there() -> None:
+def test_half_of_the_keys_to_create_exist() -> None:
     workload = load_workloads()["txn-create-or-get"]
     stored = {workload.key(number) for number in range(workload.keys)}
     found = Counter[bool]()
