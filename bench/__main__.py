@@ -4,15 +4,20 @@ from pathlib import Path
 
 import click
 
-from bench.publishing import publish as written
-from kvstore.cli.bench import bench, measured
+from bench import publishing
+from kvstore_bench.cli import RESULTS, bench, measured
 
 
 @bench.command()
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
-def publish(file: Path) -> None:
+@click.argument(
+    "file", required=False, type=click.Path(exists=True, dir_okay=False, path_type=Path)
+)
+def publish(file: Path | None) -> None:
     """Write a run's results into README.md and the performance page (default: the latest run)."""
-    for path in written(measured(file), Path(__file__).parent.parent):
+    file = file or max(RESULTS.glob("*.jsonl"), default=None)
+    if file is None:
+        raise click.ClickException(f"no results in {RESULTS}: run `make bench` first")
+    for path in publishing.publish(measured(file), Path(__file__).parent.parent):
         click.echo(f"written: {path}")
 
 

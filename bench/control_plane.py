@@ -19,17 +19,17 @@ from pathlib import Path
 from typing import Any
 
 from bench.idle_nodes import READY_LINE
-from bench.kubernetes import Figures, built, table
-from bench.servers import PLAIN_KVSTORED
-from kvstore.bench.machine import machine
-from kvstore.cli.bench import RESULTS
+from bench.kubernetes import Metrics, built, table
+from bench.servers import BENCH_KVSTORED
+from kvstore_bench.cli import RESULTS
+from kvstore_bench.machine import machine
 from tests.support.cluster_process import wait_until
 from tests.support.kube_process import KubeClient, kube_cluster
 from tests.support.real_control_plane import real_control_plane, running, write_kubeconfig
 
 PODS = "/api/v1/namespaces/default/pods"
 TIMEOUT_S = 300.0
-UNHURRIED = ("--kube-api-qps=5000", "--kube-api-burst=10000")
+UNTHROTTLED = ("--kube-api-qps=5000", "--kube-api-burst=10000")
 ControlPlane = Callable[[Path, Path], AbstractContextManager[None]]
 """Runs the controllers and the scheduler, given a log directory and a kubeconfig."""
 
@@ -96,10 +96,10 @@ def seconds_to_run(client: KubeClient, pods: int) -> list[float]:
     raise TimeoutError(f"{len(running_after)} of {pods} pods run after {TIMEOUT_S:.0f} s")
 
 
-def run(control_plane: ControlPlane, nodes: int, pods: int) -> Figures:
+def run(control_plane: ControlPlane, nodes: int, pods: int) -> Metrics:
     """Measure one control plane on a fresh cluster."""
     directory = Path(tempfile.mkdtemp(prefix="bench-control-plane-"))
-    with kube_cluster(directory, program=PLAIN_KVSTORED) as client:
+    with kube_cluster(directory, program=BENCH_KVSTORED) as client:
         config = write_kubeconfig(directory, client.url)
         with control_plane(directory, config), idle_nodes(directory, config, nodes):
             seconds = seconds_to_run(client, pods)
@@ -110,28 +110,28 @@ def run(control_plane: ControlPlane, nodes: int, pods: int) -> Figures:
     }
 
 
-def main(words: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Measure both control planes. If the real one cannot be built, say so and return 0."""
     parser = argparse.ArgumentParser(prog="python -m bench.control_plane", description=__doc__)
     parser.add_argument("--nodes", type=int, default=10)
     parser.add_argument("--pods", type=int, default=1000)
-    given = parser.parse_args(words)
+    given = parser.parse_args(arguments)
     programs = built("kube-controller-manager", "kube-scheduler")
     if programs is None:
         print("no real controllers and scheduler: nothing to compare with", file=sys.stderr)
         return 0
-    facts = machine(Path(tempfile.gettempdir()))
-    print(f"{facts.commit}, {facts.cpus} x {facts.cpu}, {given.pods} pods, {given.nodes} nodes")
+    host = machine(Path(tempfile.gettempdir()))
+    print(f"{host.commit}, {host.cpus} x {host.cpu}, {given.pods} pods, {given.nodes} nodes")
 
     def real(directory: Path, config: Path) -> AbstractContextManager[None]:
-        return real_control_plane(programs, directory, config, *UNHURRIED)
+        return real_control_plane(programs, directory, config, *UNTHROTTLED)
 
     measure = partial(run, nodes=given.nodes, pods=given.pods)
-    figures = {"real": measure(real), "ours": measure(own_control_plane)}
+    results = {"real": measure(real), "ours": measure(own_control_plane)}
     RESULTS.mkdir(parents=True, exist_ok=True)
     file = RESULTS / time.strftime("control-plane-%Y%m%d-%H%M%S.json", time.gmtime())
-    file.write_text(json.dumps({**figures, **vars(given), **facts.fields()}, indent=2))
-    print(table(figures["real"], figures["ours"]), f"results: {file}", sep="\n")
+    file.write_text(json.dumps({**results, **vars(given), **host.fields()}, indent=2))
+    print(table(results["real"], results["ours"]), f"results: {file}", sep="\n")
     return 0
 
 

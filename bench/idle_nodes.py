@@ -72,9 +72,9 @@ async def _run(kubeconfig: Path, directories: Sequence[Path]) -> None:
         print(READY_LINE, flush=True)
 
 
-def main(words: Sequence[str] | None = None) -> None:
+def main(arguments: Sequence[str] | None = None) -> None:
     """Run until the process is terminated."""
-    kubeconfig, count = sys.argv[1:] if words is None else words
+    kubeconfig, count = sys.argv[1:] if arguments is None else arguments
     log_to_standard_error()
     with contextlib.suppress(PermissionError):  # real nodes would have their own CPUs
         os.nice(-10)

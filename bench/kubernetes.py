@@ -25,12 +25,12 @@ from typing import Any, cast
 import aiohttp
 import uvloop
 
-from bench.first_answers import local_up, until_a_test_has_a_cluster_s, until_kubectl_answers_s
-from bench.servers import PLAIN_KVSTORED
+from bench.servers import BENCH_KVSTORED
+from bench.startup_time import fixture_startup_s, kubectl_startup_s, local_up
 from kvstore.base.trust import client_context
-from kvstore.bench.machine import machine
-from kvstore.bench.running import QUOTA
-from kvstore.cli.bench import RESULTS
+from kvstore_bench.cli import RESULTS
+from kvstore_bench.machine import machine
+from kvstore_bench.runner import QUOTA
 from kvstore_kube.launcher import kubeconfig, pki
 from tests.support.cluster_process import ClusterProcess, Program
 from tests.support.etcd_process import etcd_program
@@ -39,15 +39,15 @@ from tests.support.real_kube_apiserver import real_api_server
 
 WORKLOAD = Path(__file__).with_suffix(".toml")
 TIMEOUT_S = 120.0
-Figures = dict[str, float]
+Metrics = dict[str, float]
 
 
 class Credentials:
     """The certificates shared by both servers and their client."""
 
     def __init__(self, directory: Path) -> None:
-        self.files, authority = pki.ensure(directory, ["127.0.0.1", "localhost"])
-        admin = pki.keep(directory / "admin", lambda: authority.user("admin", ["system:masters"]))
+        self.files, ca = pki.ensure(directory, ["127.0.0.1", "localhost"])
+        admin = pki.keep(directory / "admin", lambda: ca.user("admin", ["system:masters"]))
         self.context = client_context(file=self.files.ca)
         self.context.load_cert_chain(admin.certificate, admin.key)
         self._admin = pki.Pair(admin.certificate.read_bytes(), admin.key.read_bytes())
@@ -76,15 +76,15 @@ class Credentials:
 class Watcher(asyncio.Protocol):
     """Counts the MODIFIED events of one watch."""
 
-    def __init__(self, request: bytes, told: Callable[[int], None]) -> None:
+    def __init__(self, request: bytes, on_events: Callable[[int], None]) -> None:
         self._request = request
-        self._told = told
+        self._on_events = on_events
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         cast("asyncio.Transport", transport).write(self._request)
 
     def data_received(self, data: bytes) -> None:
-        self._told(data.count(b'"type":"MODIFIED"'))
+        self._on_events(data.count(b'"type":"MODIFIED"'))
 
 
 class Load:
@@ -127,39 +127,39 @@ class Load:
             assert len(json.loads(body)["items"]) == count
         return 1000 * statistics.median(took)
 
-    async def told_ms(self, namespace: str, watchers: int, changes: int) -> float:
+    async def fan_out_ms(self, namespace: str, watchers: int, changes: int) -> float:
         """Return the median time until all watchers have received a change."""
         path = f"/api/v1/namespaces/{namespace}/configmaps"
         async with self._session.post(path, json={"metadata": {"name": "seen"}}) as response:
             version = (await response.json())["metadata"]["resourceVersion"]
         query = f"watch=true&resourceVersion={version}"
         request = f"GET {path}?{query} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
-        seen, everybody = 0, asyncio.Event()
+        seen, all_received = 0, asyncio.Event()
 
-        def told(count: int) -> None:
+        def on_events(count: int) -> None:
             nonlocal seen
             seen += count
             if seen >= watchers:
-                everybody.set()
+                all_received.set()
 
         loop = asyncio.get_running_loop()
         connections = []
         for _ in range(watchers):
             transport, _ = await loop.create_connection(
-                lambda: Watcher(request, told), "127.0.0.1", self._port, ssl=self._context
+                lambda: Watcher(request, on_events), "127.0.0.1", self._port, ssl=self._context
             )
             connections.append(transport)
         took = []
         for number in range(changes + 1):
             seen = 0
-            everybody.clear()
+            all_received.clear()
             started = time.perf_counter()
             change = {"data": {"n": str(number)}}
             headers = {"Content-Type": "application/merge-patch+json"}
-            async with self._session.patch(f"{path}/seen", json=change, headers=headers) as answer:
-                assert answer.status == 200
+            async with self._session.patch(f"{path}/seen", json=change, headers=headers) as patched:
+                assert patched.status == 200
             async with asyncio.timeout(TIMEOUT_S):
-                await everybody.wait()
+                await all_received.wait()
             took.append(time.perf_counter() - started)
         for transport in connections:
             transport.abort()
@@ -174,7 +174,7 @@ async def load(port: int, context: ssl.SSLContext, in_flight: int) -> AsyncItera
         yield Load(session, port, context)
 
 
-async def measured(port: int, credentials: Credentials, workload: dict[str, Any]) -> Figures:
+async def measured(port: int, credentials: Credentials, workload: dict[str, Any]) -> Metrics:
     """Run the workload."""
     in_flight = workload["in_flight"]
     async with load(port, credentials.context, in_flight) as clients:
@@ -187,12 +187,12 @@ async def measured(port: int, credentials: Credentials, workload: dict[str, Any]
         )
         pods = await clients.created(f"{home}/pods", workload["pods"], in_flight, pod)
         listed = await clients.listed_ms(f"{home}/pods", workload["pods"], workload["lists"])
-        told = await clients.told_ms("default", workload["watchers"], workload["changes"])
+        fan_out = await clients.fan_out_ms("default", workload["watchers"], workload["changes"])
     return {
         "ConfigMap creates/s": maps,
         "Pod creates/s": pods,
         f"list of {workload['pods']:,} pods, ms": listed,
-        f"fan-out to {workload['watchers']:,} watchers, ms": told,
+        f"fan-out to {workload['watchers']:,} watchers, ms": fan_out,
     }
 
 
@@ -213,7 +213,7 @@ def ours(directory: Path, credentials: Credentials) -> Iterator[int]:
     """Run kvstore and our API server; yield the API server's port."""
     flags = [*credentials.flags, f"--service-account-key-file={credentials.files.signing_key}"]
     log = directory / "apiserver.log"
-    with store(PLAIN_KVSTORED, directory) as endpoint, api_server(endpoint, log, *flags) as url:
+    with store(BENCH_KVSTORED, directory) as endpoint, api_server(endpoint, log, *flags) as url:
         yield int(url.rpartition(":")[2])
 
 
@@ -235,7 +235,7 @@ def store(program: Program, directory: Path) -> Iterator[str]:
         yield cluster.members[0].endpoint
 
 
-def memory_mib() -> Figures:
+def memory_mib() -> Metrics:
     """Return the anonymous memory of the servers that this process has started."""
     found = {"API server memory, MiB": 0.0, "store memory, MiB": 0.0}
     for pid in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
@@ -251,7 +251,7 @@ def run(
     pair: Callable[[Path], AbstractContextManager[int]],
     credentials: Credentials,
     workload: dict[str, Any],
-) -> Figures:
+) -> Metrics:
     """Start a store and an API server in a temporary directory, and measure them."""
     directory = Path(tempfile.mkdtemp(prefix="bench-kubernetes-"))
     try:
@@ -264,9 +264,9 @@ def run(
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def first_answers(
+def startup_times(
     credentials: Credentials, programs: Path, workload: dict[str, Any]
-) -> dict[str, Figures]:
+) -> dict[str, Metrics]:
     """Measure both startup times. Ours includes key generation."""
 
     @contextmanager
@@ -277,20 +277,20 @@ def first_answers(
     kubectl, times = programs / "kubectl", workload["starts"]
     name = "startup until kubectl works, s"
     return {
-        "real": {name: until_kubectl_answers_s(start, kubectl, times)},
+        "real": {name: kubectl_startup_s(start, kubectl, times)},
         "ours": {
-            name: until_kubectl_answers_s(local_up, kubectl, times),
-            "startup of the test fixture, s": until_a_test_has_a_cluster_s(times),
+            name: kubectl_startup_s(local_up, kubectl, times),
+            "startup of the test fixture, s": fixture_startup_s(times),
         },
     }
 
 
-def table(real: Figures, own: Figures) -> str:
+def table(real: Metrics, own: Metrics) -> str:
     """Format the results side by side. A ratio above 1 favors kvstore."""
     lines = [f"{'':36} {'real':>9} {'ours':>9} {'ratio':>7}"]
-    for name, figure in real.items():
-        ratio = own[name] / figure if name.endswith("/s") else figure / own[name]
-        lines.append(f"{name:36} {figure:9,.1f} {own[name]:9,.1f} {ratio:6.2f}x")
+    for name, value in real.items():
+        ratio = own[name] / value if name.endswith("/s") else value / own[name]
+        lines.append(f"{name:36} {value:9,.1f} {own[name]:9,.1f} {ratio:6.2f}x")
     lines += [f"{name:36} {'':9} {own[name]:9,.1f}" for name in own if name not in real]
     return "\n".join(lines)
 
@@ -302,11 +302,11 @@ def built(*programs: str) -> Path | None:
     return Path(done.stdout.strip()) if done.returncode == 0 else None
 
 
-def main(words: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Measure both stacks. If the real one is not available, say so and return 0."""
     parser = argparse.ArgumentParser(prog="python -m bench.kubernetes", description=__doc__)
     parser.add_argument("--quick", action="store_true", help="run a tenth of the workload")
-    given = parser.parse_args(words)
+    given = parser.parse_args(arguments)
     # Cache bytecode as an installed package does, or each start would compile every module.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     workload = tomllib.loads(WORKLOAD.read_text())
@@ -320,19 +320,19 @@ def main(words: Sequence[str] | None = None) -> int:
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))  # one socket per watcher on each side
     credentials = Credentials(Path(tempfile.mkdtemp(prefix="bench-keys-")))
-    facts = machine(Path(tempfile.gettempdir()))
-    print(f"{facts.commit}, {facts.cpus} x {facts.cpu}, Python {facts.python}")
-    figures = first_answers(credentials, programs, workload)
-    figures["real"] |= run(
+    host = machine(Path(tempfile.gettempdir()))
+    print(f"{host.commit}, {host.cpus} x {host.cpu}, Python {host.python}")
+    results = startup_times(credentials, programs, workload)
+    results["real"] |= run(
         lambda directory: theirs(directory, credentials, programs / "kube-apiserver"),
         credentials,
         workload,
     )
-    figures["ours"] |= run(lambda directory: ours(directory, credentials), credentials, workload)
+    results["ours"] |= run(lambda directory: ours(directory, credentials), credentials, workload)
     RESULTS.mkdir(parents=True, exist_ok=True)
     file = RESULTS / time.strftime("kubernetes-%Y%m%d-%H%M%S.json", time.gmtime())
-    file.write_text(json.dumps({**figures, "workload": workload, **facts.fields()}, indent=2))
-    print(table(figures["real"], figures["ours"]), f"results: {file}", sep="\n")
+    file.write_text(json.dumps({**results, "workload": workload, **host.fields()}, indent=2))
+    print(table(results["real"], results["ours"]), f"results: {file}", sep="\n")
     shutil.rmtree(credentials.files.directory)
     return 0
 

@@ -19,10 +19,16 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from bench.control_plane import UNHURRIED, ControlPlane, idle_nodes, own_control_plane, replica_set
-from bench.kubernetes import Credentials, Figures, built, ours, table, theirs
-from kvstore.bench.machine import machine
-from kvstore.cli.bench import RESULTS
+from bench.control_plane import (
+    UNTHROTTLED,
+    ControlPlane,
+    idle_nodes,
+    own_control_plane,
+    replica_set,
+)
+from bench.kubernetes import Credentials, Metrics, built, ours, table, theirs
+from kvstore_bench.cli import RESULTS
+from kvstore_bench.machine import machine
 from tests.support.cluster_process import wait_until
 from tests.support.etcd_process import etcd_program
 from tests.support.kube_process import KubeClient
@@ -116,8 +122,8 @@ def add_kinds(client: KubeClient, size: Size) -> None:
     served = "/apis/example.com/v1"
     wait_until(
         lambda: (
-            (answer := client.request("GET", served)).code == 200
-            and len(answer.json["resources"]) >= size.kinds
+            (response := client.request("GET", served)).code == 200
+            and len(response.json["resources"]) >= size.kinds
         ),
         TIMEOUT_S,
         "the custom kinds are not served",
@@ -162,10 +168,10 @@ def run(
     control_plane: ControlPlane,
     credentials: Credentials,
     size: Size,
-) -> Figures:
+) -> Metrics:
     """Grow one cluster; return the cost of each stage."""
     directory = Path(tempfile.mkdtemp(prefix="bench-kubernetes-growth-"))
-    figures: Figures = {}
+    results: Metrics = {}
     with pair(directory) as port:
         config = credentials.kubeconfig(directory, port)
         client = KubeClient(f"https://127.0.0.1:{port}", tls=credentials.context)
@@ -174,28 +180,28 @@ def run(
             idle_nodes(directory, config, -(-size.pods // PODS_OF_A_NODE)),
         ):
             before = settled()
-            figures |= {f"empty: {name} memory, MiB": one.mib for name, one in before.items()}
+            results |= {f"empty: {name} memory, MiB": one.mib for name, one in before.items()}
             for what, grow in (("kinds", add_kinds), ("pods", add_services)):
                 started = time.perf_counter()
                 grow(client, size)
-                figures[f"{what}: time until ready, s"] = time.perf_counter() - started
+                results[f"{what}: time until ready, s"] = time.perf_counter() - started
                 after = settled()
                 for name, one in after.items():
-                    figures[f"{what}: {name} CPU time, s"] = one.cpu_s - before[name].cpu_s
-                    figures[f"{what}: {name} memory, MiB"] = one.mib
+                    results[f"{what}: {name} CPU time, s"] = one.cpu_s - before[name].cpu_s
+                    results[f"{what}: {name} memory, MiB"] = one.mib
                 before = after
     shutil.rmtree(directory)
-    return figures
+    return results
 
 
-def main(words: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Measure both control planes, or only ours if the real one is not available."""
     parser = argparse.ArgumentParser(prog="python -m bench.kubernetes_growth", description=__doc__)
     parser.add_argument("--kinds", type=int, default=300)
     parser.add_argument("--services", type=int, default=1000)
     parser.add_argument("--pods", type=int, default=10_000)
     parser.add_argument("--ours", action="store_true", help="measure only our control plane")
-    given = parser.parse_args(words)
+    given = parser.parse_args(arguments)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     programs = None
     if not given.ours and etcd_program() is not None:
@@ -203,26 +209,26 @@ def main(words: Sequence[str] | None = None) -> int:
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     credentials = Credentials(Path(tempfile.mkdtemp(prefix="bench-keys-")))
-    facts = machine(Path(tempfile.gettempdir()))
+    host = machine(Path(tempfile.gettempdir()))
     size = Size(given.kinds, given.services, given.pods)
-    print(f"{facts.commit}, {facts.cpus} x {facts.cpu}, {size}")
+    print(f"{host.commit}, {host.cpus} x {host.cpu}, {size}")
     own = run(partial(ours, credentials=credentials), own_control_plane, credentials, size)
     print(table({}, own), flush=True)
-    figures = {"ours": own}
+    results = {"ours": own}
     if programs is not None:
         pair = partial(theirs, credentials=credentials, program=programs / "kube-apiserver")
 
         def controllers(directory: Path, config: Path) -> AbstractContextManager[None]:
             # On two shared cores they would lose their leases and exit.
-            flags = (*UNHURRIED, "--leader-elect=false")
+            flags = (*UNTHROTTLED, "--leader-elect=false")
             return real_control_plane(programs, directory, config, *flags)
 
-        figures["real"] = run(pair, controllers, credentials, size)
+        results["real"] = run(pair, controllers, credentials, size)
     RESULTS.mkdir(parents=True, exist_ok=True)
     file = RESULTS / time.strftime("kubernetes-growth-%Y%m%d-%H%M%S.json", time.gmtime())
-    file.write_text(json.dumps({**figures, "size": size._asdict(), **facts.fields()}, indent=2))
-    if "real" in figures:
-        print(table(figures["real"], own))
+    file.write_text(json.dumps({**results, "size": size._asdict(), **host.fields()}, indent=2))
+    if "real" in results:
+        print(table(results["real"], own))
     print(f"results: {file}")
     shutil.rmtree(credentials.files.directory)
     return 0

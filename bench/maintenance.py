@@ -17,14 +17,14 @@ from tempfile import TemporaryDirectory, gettempdir
 
 import uvloop
 
-from bench.servers import PLAIN_KVSTORED
-from kvstore.bench.drivers import Endpoint
-from kvstore.bench.drivers.connection import Connection, connected
-from kvstore.bench.machine import machine
-from kvstore.bench.measuring import fill
-from kvstore.bench.running import QUOTA
-from kvstore.bench.workload import Shape, Workload
+from bench.servers import BENCH_KVSTORED
 from kvstore.client import Client, Timing, between
+from kvstore_bench.drivers import Endpoint
+from kvstore_bench.drivers.connection import Connection, connected
+from kvstore_bench.machine import machine
+from kvstore_bench.measurement import fill
+from kvstore_bench.runner import QUOTA
+from kvstore_bench.workload import Shape, Workload
 from tests.support.cluster_process import ClusterProcess, Program
 from tests.support.etcd_process import NO_ETCD, etcd_program
 from tests.support.target import Target
@@ -74,17 +74,17 @@ async def _observed(connection: Connection, work: Awaitable[None]) -> Puts:
     return Puts(len(connection.took_s), took, max(slowest_ms, connection.oldest_ms))
 
 
-async def control(*words: str) -> None:
+async def control(*arguments: str) -> None:
     """Run kvstorectl.
 
     Raises:
         RuntimeError: the command failed.
     """
     process = await asyncio.create_subprocess_exec(
-        *CONTROL, *words, stdout=asyncio.subprocess.DEVNULL
+        *CONTROL, *arguments, stdout=asyncio.subprocess.DEVNULL
     )
     if await process.wait():
-        raise RuntimeError(f"kvstorectl {' '.join(words)} failed")
+        raise RuntimeError(f"kvstorectl {' '.join(arguments)} failed")
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,7 @@ def report(what: str, before: Puts, meanwhile: Puts) -> None:
     )
 
 
-def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
+def _arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.maintenance", description=__doc__)
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--value-bytes", type=int, default=256)
@@ -120,27 +120,26 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--members", type=int, default=1)
     parser.add_argument("--in-flight", type=int, default=64)
     parser.add_argument("--etcd", action="store_true", help="measure a real etcd instead")
-    return parser.parse_args(words)
+    return parser.parse_args(arguments)
 
 
-def main(words: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Measure both operations."""
-    given = _arguments(words)
-    program: Program | None = etcd_program() if given.etcd else PLAIN_KVSTORED
+    given = _arguments(arguments)
+    program: Program | None = etcd_program() if given.etcd else BENCH_KVSTORED
     if program is None:
         print(NO_ETCD, file=sys.stderr)
         return 2
-    facts = machine(given.directory)
+    host = machine(given.directory)
     workload = Workload(
         name="keyspace",
-        question="",
         shape=Shape.PUT,
         keys=given.keys,
         value_bytes=given.value_bytes,
     )
     print(
-        f"{program.name}, {facts.commit}, {given.members} member(s), {given.keys:,} keys of "
-        f"{given.value_bytes} bytes, {given.in_flight} puts in flight, on {facts.file_system}"
+        f"{program.name}, {host.commit}, {given.members} member(s), {given.keys:,} keys of "
+        f"{given.value_bytes} bytes, {given.in_flight} puts in flight, on {host.file_system}"
     )
     load = Load(workload, given.in_flight)
     with (

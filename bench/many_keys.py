@@ -15,14 +15,14 @@ from statistics import median
 from tempfile import gettempdir
 from typing import NamedTuple
 
-from kvstore.bench.drivers import Call, Endpoint, own_client
-from kvstore.bench.machine import machine
-from kvstore.bench.measuring import Measurement, Server
-from kvstore.bench.members import Members
-from kvstore.bench.paging import PATIENCE_S, Pages
-from kvstore.bench.reference import reference
-from kvstore.bench.workload import Driver, Shape, To, Workload
 from kvstore.testing.program import KVSTORED, Program
+from kvstore_bench.drivers import Call, Endpoint, own_client
+from kvstore_bench.machine import machine
+from kvstore_bench.measurement import Measurement, Server
+from kvstore_bench.members import Members
+from kvstore_bench.paging import TIMEOUT_S, Pages
+from kvstore_bench.reference import reference
+from kvstore_bench.workload import Driver, Shape, To, Workload
 
 QUOTA = ("--quota-backend-bytes", str(64 * 1024**3))
 TOUCHING_S = 6.0
@@ -41,7 +41,6 @@ PAGES = 5
 PAGE_KEYS = 500
 PUT = Workload(
     name="many",
-    question="",
     shape=Shape.PUT,
     driver=Driver.OWN,
     value_bytes=200,
@@ -65,7 +64,7 @@ class FirstPages(Pages):
 def page_ms(server: Server, workload: Workload) -> float:
     """Return the median latency of a page."""
     leader = Endpoint(server.endpoint(To.LEADER))
-    took_s = own_client.send_all(leader, FirstPages(workload), 1, PATIENCE_S)
+    took_s = own_client.send_all(leader, FirstPages(workload), 1, TIMEOUT_S)
     return 1000 * median(took_s)
 
 
@@ -125,15 +124,15 @@ def line(name: str, keys: int, rounds: list[Round], first: list[Round]) -> str:
     return f"| {' | '.join(cells)} |"
 
 
-def main(words: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Measure stores of each size."""
     parser = argparse.ArgumentParser(prog="python -m bench.many_keys", description=__doc__)
     parser.add_argument("--keys", type=int, nargs="+", default=[1_000_000, 10_000_000])
     parser.add_argument("--rounds", type=int, default=11)
     parser.add_argument("--directory", type=Path, default=Path(gettempdir()))
-    given = parser.parse_args(words)
-    facts = machine(given.directory)
-    print(f"{facts.commit}, values of 200 bytes, 256 in flight, pages of {PAGE_KEYS}")
+    given = parser.parse_args(arguments)
+    host = machine(given.directory)
+    print(f"{host.commit}, values of 200 bytes, 256 in flight, pages of {PAGE_KEYS}")
     print("| keys | | puts/s | p99 ms | reads/s | page ms | MiB |\n|---|---|---|---|---|---|---|")
     for name, program in (("etcd", reference(None)), ("kvstore", KVSTORED)):
         found = measure(program, given.keys, given.rounds, given.directory)

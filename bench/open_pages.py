@@ -22,13 +22,13 @@ from urllib.parse import quote
 
 import uvloop
 
-from bench.servers import PLAIN_KVSTORED
-from kvstore.bench.drivers import Endpoint
-from kvstore.bench.drivers.connection import connected
-from kvstore.bench.machine import machine
-from kvstore.bench.measuring import fill
-from kvstore.bench.running import QUOTA
-from kvstore.bench.workload import Shape, Workload
+from bench.servers import BENCH_KVSTORED
+from kvstore_bench.drivers import Endpoint
+from kvstore_bench.drivers.connection import connected
+from kvstore_bench.machine import machine
+from kvstore_bench.measurement import fill
+from kvstore_bench.runner import QUOTA
+from kvstore_bench.workload import Shape, Workload
 from tests.support import browser as browsers
 from tests.support.cluster_process import ClusterProcess
 from tests.support.target import Target
@@ -140,7 +140,7 @@ async def compare(
     return found
 
 
-def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
+def _arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.open_pages", description=__doc__)
     parser.add_argument("--pages", type=int, default=10)
     parser.add_argument("--rounds", type=int, default=5)
@@ -150,27 +150,27 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--in-flight", type=int, default=64)
     parser.add_argument("--directory", type=Path, default=Path(gettempdir()))
     parser.add_argument("--browse", help=argparse.SUPPRESS)
-    return parser.parse_args(words)
+    return parser.parse_args(arguments)
 
 
-def main(words: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Print each round, and the medians."""
-    given = _arguments(words)
+    given = _arguments(arguments)
     if given.browse:
         browse(given.browse, given.pages)
         return 0
     if browsers.PROGRAM is None:
         print(browsers.MISSING, file=sys.stderr)
         return 2
-    facts = machine(given.directory)
-    workload = Workload(name="seen", question="", shape=Shape.PUT, keys=given.keys, value_bytes=256)
-    print(f"{facts.commit}, {given.members} member(s), {given.in_flight} puts in flight")
+    host = machine(given.directory)
+    workload = Workload(name="seen", shape=Shape.PUT, keys=given.keys, value_bytes=256)
+    print(f"{host.commit}, {given.members} member(s), {given.in_flight} puts in flight")
     flags = [*QUOTA, "--enable-ui"]
     with (
         ClusterProcess(
-            PLAIN_KVSTORED, given.members, flags=flags, directory=given.directory
+            BENCH_KVSTORED, given.members, flags=flags, directory=given.directory
         ) as cluster,
-        closing(Target(PLAIN_KVSTORED.name, cluster.endpoints)) as target,
+        closing(Target(BENCH_KVSTORED.name, cluster.endpoints)) as target,
     ):
         endpoint = cluster.endpoints[target.leader()]
         fill(Endpoint(endpoint), workload)

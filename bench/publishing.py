@@ -1,44 +1,44 @@
-"""A run in the documents: what matters most to users in README, with a picture, and every row."""
+"""Publishes a run: five rows in README.md, and the full table on the performance page."""
 
-import tomllib
 from pathlib import Path
 
-from kvstore.bench.picture import picture
-from kvstore.bench.results import OURS, REFERENCE, Cell, Results, rate_text
+from kvstore_bench.results import OURS, REFERENCE, Cell, Results, result_text
+from kvstore_bench.workload import load_workloads
 
 BEGIN, END = "<!-- benchmark -->", "<!-- /benchmark -->"
 README = Path("README.md")
-EVERY_ROW = Path("docs", "performance.md")
-PICTURE = Path("docs", "benchmark.svg")
-HEADLINE = Path(__file__).with_name("headline.toml")
+PERFORMANCE = Path("docs", "reference", "performance.md")
+README_ROWS: tuple[Cell, ...] = (
+    ("put", 256),
+    ("put-auth", 256),
+    ("range-many-lengths", 256),
+    ("txn-update", 256),
+    ("watch-many-streams", 8),
+)
+_LEVELS = {
+    "in_flight": "{:,} in flight",
+    "arrivals_per_s": "{:,} requests/s",
+    "connections": "{:,} connections",
+    "watchers": "{:,} watchers",
+    "keys": "{:,} keys",
+    "value_bytes": "{:,}-byte values",
+}
 
 
 def publish(results: Results, root: Path) -> list[Path]:
-    """Write all; return where they are.
+    """Replace the tables between the markers of both documents; return their paths.
 
     Raises:
-        ValueError: a document has no place for its table; nothing was written.
+        ValueError: a document lacks the markers; nothing was written.
     """
-    chosen = results.only(headline())
-    tables = {
-        README: f"{markdown(chosen)}\n![{_TITLE}]({PICTURE})\n",
-        EVERY_ROW: markdown(results),
-    }
-    texts = {root / path: _placed(root / path, table) for path, table in tables.items()}
-    texts[root / PICTURE] = picture(chosen)
+    tables = {README: _summary_table(results), PERFORMANCE: _full_table(results)}
+    texts = {root / path: _with_table(root / path, table) for path, table in tables.items()}
     for path, text in texts.items():
         path.write_text(text)
     return list(texts)
 
 
-def headline() -> dict[Cell, str]:
-    """What README shows, and what it calls that."""
-    rows = tomllib.loads(HEADLINE.read_text())["rows"]
-    return {(workload, level): title for workload, level, title in rows}
-
-
-def _placed(document: Path, table: str) -> str:
-    """The document with this table in place of the one before."""
+def _with_table(document: Path, table: str) -> str:
     before, begin, rest = document.read_text().partition(BEGIN)
     _, end, after = rest.partition(END)
     if not begin or not end:
@@ -46,38 +46,47 @@ def _placed(document: Path, table: str) -> str:
     return f"{before}{BEGIN}\n{table}{END}{after}"
 
 
-_TITLE = "Rates and latencies beside etcd's"
+def _summary_table(results: Results) -> str:
+    rows = [_summary(results, cell) for cell in README_ROWS if cell in results.cells]
+    return _markdown(["workload", "etcd", "kvstore", "ratio"], rows)
 
 
-def markdown(results: Results) -> str:
-    """The table: a row a cell, medians of both and their ratios."""
-    lines = [
-        f"kvstore {results.commit} beside {results.reference}; {results.machine}.",
-        "",
-        "| workload | in flight | etcd/s | kvstore/s | ratio | goal | p99 ms | CPU µs | MiB"
-        " | rounds |",
-        "|---|---|---|---|---|---|---|---|---|---|",
-        *(_row(results, cell) for cell in results.cells),
+def _full_table(results: Results) -> str:
+    columns = ["workload", "etcd", "kvstore", "ratio", "spread", "etcd p99", "kvstore p99"]
+    columns += ["etcd CPU/op", "kvstore CPU/op", "etcd memory", "kvstore memory", "name"]
+    rows = [_summary(results, cell) + _details(results, cell) for cell in results.cells]
+    return f"Compared with {results.reference} on {results.machine}.\n\n{_markdown(columns, rows)}"
+
+
+def _summary(results: Results, cell: Cell) -> list[str]:
+    workload = load_workloads()[cell[0]]
+    level = f"; {_LEVELS[workload.against].format(cell[1])}" if workload.has_latencies else ""
+    return [
+        workload.title + level,
+        *(result_text(cell, results.of(cell, server)["rate"]) for server in (REFERENCE, OURS)),
+        f"{'at least ' * results.is_client_bound(cell)}{results.ratio(cell):.1f}x",
     ]
-    return "\n".join(lines) + "\n"
 
 
-def _row(results: Results, cell: Cell) -> str:
-    theirs, ours = results.of(cell, REFERENCE), results.of(cell, OURS)
-    compared = results.comparisons(cell)
-    least = "at least " if results.is_held_back(cell) else ""
-    ratios = [f"{one.label}**{one.ratio:.2f}x**" for one in compared]
-    goals = [
-        f"{one.label}{one.goal:g}x" + (" **missed**" if one.is_missed else "")
-        for one in compared
-        if one.goal is not None
+def _details(results: Results, cell: Cell) -> list[str]:
+    sides = [results.of(cell, server) for server in (REFERENCE, OURS)]
+    ratios = results.comparisons(cell)[0].rounds
+    has_latencies = load_workloads()[cell[0]].has_latencies
+    return [
+        f"{min(ratios):.1f}x to {max(ratios):.1f}x" if len(ratios) > 1 else "",
+        *(_duration(1000 * side["p99_ms"]) if has_latencies else "" for side in sides),
+        *(_duration(side["server_cpu_us"]) for side in sides),
+        *(f"{side['anonymous_mib']:,.0f} MiB" for side in sides),
+        f"`{cell[0]}`",
     ]
-    return (
-        f"| {results.title(cell)} | {cell[1]}"
-        f" | {rate_text(theirs['rate'])} | {rate_text(ours['rate'])}"
-        f" | {least}{', '.join(ratios)} | {', '.join(goals)}"
-        f" | {theirs['p99_ms']:,.2f} → {ours['p99_ms']:,.2f}"
-        f" | {theirs['server_cpu_us']:,.0f} → {ours['server_cpu_us']:,.0f}"
-        f" | {theirs['anonymous_mib']:,.0f} → {ours['anonymous_mib']:,.0f}"
-        f" | {results.round_count(cell)} |"
-    )
+
+
+def _duration(microseconds: float) -> str:
+    if microseconds < 1e3:
+        return f"{microseconds:.0f} µs"
+    return f"{microseconds / 1e3:.1f} ms" if microseconds < 1e6 else f"{microseconds / 1e6:.1f} s"
+
+
+def _markdown(columns: list[str], rows: list[list[str]]) -> str:
+    alignment = ["---", *["--:"] * (len(columns) - 1)]
+    return "".join(f"| {' | '.join(row)} |\n" for row in (columns, alignment, *rows))

@@ -4,5 +4,5 @@ from dataclasses import replace
 
 from tests.support.cluster_process import KVSTORED
 
-PLAIN_KVSTORED = replace(KVSTORED, environment={"KVSTORE_FAILPOINTS": ""})
+BENCH_KVSTORED = replace(KVSTORED, environment={"KVSTORE_FAILPOINTS": ""})
 """The tests' server without failpoints, which add a file lookup to every fsync."""

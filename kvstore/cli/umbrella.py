@@ -13,7 +13,6 @@ from kvstore.base.version import form
 
 GROUP = "kvstore.commands"
 BUILT_IN = {
-    "bench": ("kvstore.cli.bench:bench", "Compare with a real etcd on this machine."),
     "chaos": ("kvstore.cli.chaos:chaos", "Break a cluster on purpose, and judge it."),
     "check": ("kvstore.cli.check:check", "Judge a recorded history, and draw it."),
     "doctor": ("kvstore.cli.doctor:doctor", "Look for what makes clusters ill."),

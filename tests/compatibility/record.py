@@ -19,11 +19,11 @@ from typing import Any
 import grpc
 
 from kvstore.base.errors import RpcError
-from kvstore.bench.drivers import Endpoint, own_client
-from kvstore.bench.workload import call_of
 from kvstore.client import Client, Delete, Get, Put, Txn, Value, Version, prefix
 from kvstore.testing import Member, Program, wait_until
 from kvstore.wire.pb import auth_pb2, rpc_pb2, rpc_pb2_grpc
+from kvstore_bench.drivers import Endpoint, own_client
+from kvstore_bench.workload import call_of
 from tests.compatibility import stored
 from tests.compatibility.contents import contents, login, opened
 from tests.compatibility.released import RELEASED, Release, released

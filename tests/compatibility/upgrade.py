@@ -21,8 +21,6 @@ from itertools import chain, pairwise
 from pathlib import Path
 
 from kvstore.base.errors import RpcError
-from kvstore.bench.drivers import Endpoint, own_client
-from kvstore.bench.workload import call_of
 from kvstore.check import History, Outcome, Verdict
 from kvstore.client import EVERYTHING, Client, Put
 from kvstore.testing import (
@@ -36,6 +34,8 @@ from kvstore.testing import (
 )
 from kvstore.testing.chaos import Load
 from kvstore.wire.pb import rpc_pb2
+from kvstore_bench.drivers import Endpoint, own_client
+from kvstore_bench.workload import call_of
 from tests.compatibility import stored
 from tests.compatibility.operator import ROOT, Operator
 from tests.compatibility.released import RELEASED, Release, ReleaseMissing, released

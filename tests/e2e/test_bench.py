@@ -9,17 +9,16 @@ from threading import Timer
 import pytest
 from click.testing import CliRunner
 
-from kvstore.bench.drivers import Endpoint, LoadFailed, Loop, own_client
-from kvstore.bench.machine import MEMORY_FILE_SYSTEMS, file_system_of
-from kvstore.bench.measuring import Server
-from kvstore.bench.members import Members
-from kvstore.bench.picture import picture
-from kvstore.bench.results import OURS, REFERENCE, load_results
-from kvstore.bench.running import Form, run
-from kvstore.bench.workload import To, load_workloads
 from kvstore.cli.umbrella import main
 from kvstore.client import Client, Compacted
 from kvstore.testing.program import KVSTORED
+from kvstore_bench.drivers import Endpoint, LoadFailed, Loop, own_client
+from kvstore_bench.machine import MEMORY_FILE_SYSTEMS, file_system_of
+from kvstore_bench.measurement import Server
+from kvstore_bench.members import Members
+from kvstore_bench.results import OURS, REFERENCE, load_results
+from kvstore_bench.runner import Profile, run
+from kvstore_bench.workload import To, load_workloads
 from tests.support.cluster_process import KVSTORED as BREAKABLE
 from tests.support.cluster_process import ClusterProcess
 from tests.support.reports import report_in
@@ -44,22 +43,20 @@ def test_the_command_measures_both_and_writes_what_it_found(tmp_path: Path) -> N
     assert result.exit_code == 0, result.output
     (file,) = tmp_path.glob("*.jsonl")
     assert load_results(file).cells == [("put-one-member", 8)]
-    assert "<svg" in file.with_suffix(".svg").read_text()
 
 
-def test_a_curve_is_measured_level_by_level_and_drawn(tmp_path: Path) -> None:
+def test_a_curve_is_measured_level_by_level(tmp_path: Path) -> None:
     keys = replace(load_workloads()["curve-keys"], members=1, levels=(1, 300), in_flight=8)
     report = report_in(tmp_path)
-    short = Form("test", rounds=1, seconds=0.5, warm_up_s=0.1)
+    short = Profile("test", rounds=1, seconds=0.5, warm_up_s=0.1)
     run(report, short, [keys], {REFERENCE: KVSTORED, OURS: KVSTORED}, tmp_path)
     results = load_results(report.file)
     assert results.cells == [("curve-keys", 1), ("curve-keys", 300)]
-    assert "operations a second, against keys" in picture(results)
 
 
 def test_puts_over_tls_are_measured_and_what_goes_on_beside_them() -> None:
     workloads = load_workloads()
-    puts = replace(workloads["put-tls"], beside="range", beside_in_flight=2)
+    puts = replace(workloads["put-tls"], keys=300, beside="range", beside_in_flight=2)
     with Members(KVSTORED, is_secured=True) as members:
         server = Server("kvstore", members)
         server.prepare(puts)
@@ -68,6 +65,17 @@ def test_puts_over_tls_are_measured_and_what_goes_on_beside_them() -> None:
     assert measured.load.operations > 8
     assert measured.beside_rate > 2
     assert measured.server_cpu_us > 0
+
+
+def test_puts_with_authentication_are_measured_and_need_their_token() -> None:
+    puts = replace(load_workloads()["put-auth"], keys=300, in_flight=8)
+    with Members(KVSTORED, has_auth=True) as members:
+        server = Server("kvstore", members)
+        server.prepare(puts)
+        assert server.measure(puts, warm_up_s=0.1, seconds=0.5).load.operations > 8
+        server.compact_if_large()
+        with pytest.raises(LoadFailed, match="grpc-status"):
+            own_client.responses_to(Endpoint(members.endpoints[0]), [puts.call()])
 
 
 @pytest.mark.parametrize(
@@ -113,10 +121,10 @@ def test_what_many_rounds_have_piled_up_is_compacted(
     with Client(member.endpoint(To.LEADER)) as client:
         before = client.put("k", "1").header.revision
         client.put("k", "2")
-        member.forget_history()
+        member.compact_if_large()
         assert client.get("k", revision=before) is not None
-        monkeypatch.setattr("kvstore.bench.measuring.HISTORY_BYTES_MAX", 0)
-        member.forget_history()
+        monkeypatch.setattr("kvstore_bench.measurement.HISTORY_BYTES_MAX", 0)
+        member.compact_if_large()
         with pytest.raises(Compacted):
             client.get("k", revision=before)
 

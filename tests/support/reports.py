@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from kvstore.bench.machine import Machine
-from kvstore.bench.report import Report
+from kvstore_bench.machine import Machine
+from kvstore_bench.report import Report
 
 _MACHINE = Machine(
     commit="0",

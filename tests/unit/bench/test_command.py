@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from kvstore.cli.bench import bench
+from kvstore_bench.cli import bench
 
 
 def test_a_missing_etcd_is_reported() -> None:

@@ -2,8 +2,8 @@
 
 import pytest
 
-from kvstore.bench.drivers import LoadFailed
-from kvstore.bench.drivers.etcd_benchmark import figures
+from kvstore_bench.drivers import LoadFailed
+from kvstore_bench.drivers.etcd_benchmark import parse_summary
 
 OUTPUT = """
 Summary:
@@ -19,7 +19,7 @@ Latency distribution:
 
 
 def test_the_summary_is_parsed() -> None:
-    assert figures(OUTPUT) == {
+    assert parse_summary(OUTPUT) == {
         "total_s": 1.25,
         "max_s": 0.1,
         "rate": 2400.5,
@@ -32,4 +32,4 @@ def test_the_summary_is_parsed() -> None:
 @pytest.mark.parametrize("output", ["", f"{OUTPUT}\nError distribution:\n  [3]\tunavailable.\n"])
 def test_output_with_errors_is_refused(output: str) -> None:
     with pytest.raises(LoadFailed):
-        figures(output)
+        parse_summary(output)

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from kvstore.bench.measuring import TXN_BYTES, transactions
-from kvstore.bench.workload import load_workloads, request_of
 from kvstore.wire.pb import rpc_pb2
+from kvstore_bench.measurement import TXN_BYTES, transactions
+from kvstore_bench.workload import load_workloads, request_of
 
 
 @pytest.mark.parametrize("name", ["put", "put-60k", "range-1m"])

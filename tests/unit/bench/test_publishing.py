@@ -5,17 +5,17 @@ from pathlib import Path
 
 import pytest
 
-from bench.publishing import BEGIN, END, EVERY_ROW, PICTURE, headline, publish
-from kvstore.bench.latencies import counted
-from kvstore.bench.results import OURS, load_results
-from kvstore.bench.workload import load_workloads
+from bench.publishing import BEGIN, END, PERFORMANCE, README_ROWS, publish
+from kvstore_bench.latencies import counted
+from kvstore_bench.results import OURS, load_results
+from kvstore_bench.workload import load_workloads
 
 
 def results_file(directory: Path, workload: str = "put") -> Path:
     lines = [
         {
             "workload": workload,
-            "in_flight": 64 if workload == "put" else 1,
+            "in_flight": 256 if workload == "put" else 1,
             "server": server,
             "rate": rate,
             "p99_ms": p99,
@@ -37,8 +37,8 @@ def results_file(directory: Path, workload: str = "put") -> Path:
 
 
 def documents(root: Path) -> tuple[Path, Path]:
-    (root / "docs").mkdir()
-    readme, performance = root / "README.md", root / EVERY_ROW
+    (root / PERFORMANCE).parent.mkdir(parents=True)
+    readme, performance = root / "README.md", root / PERFORMANCE
     for document in (readme, performance):
         document.write_text(f"before\n{BEGIN}\nold\n{END}\nafter\n")
     return readme, performance
@@ -55,14 +55,20 @@ def test_published_tables_replace_those_before(tmp_path: Path) -> None:
     assert once.startswith("before\n")
     assert once.endswith("after\n")
     assert "old" not in once
-    assert "beside etcd 9.8.7; 2 x a processor" in once
-    figures = (
-        "| 64 | 1,000 | 3,500 | **3.50x**, p99 **0.50x** | 2.5x, p99 1x **missed**"
-        " | 1.50 → 3.00 | 90 → 30 | 900 → 300 | 1 |"
-    )
-    assert f"| Puts, half of them of new keys {figures}" in once
-    assert f"| put {figures}" in performance.read_text()
-    assert "<svg" in (tmp_path / PICTURE).read_text()
+    row = "| Puts to random keys, half of them new; 256 in flight | 1,000/s | 3,500/s | 3.5x |"
+    assert once.splitlines()[2:5:2] == ["| workload | etcd | kvstore | ratio |", row]
+    assert "etcd 9.8.7" not in once
+    assert "etcd 9.8.7 on 2 x a processor" in performance.read_text()
+    details = "  | 1.5 ms | 3.0 ms | 90 µs | 30 µs | 900 MiB | 300 MiB | `put` |"
+    assert row + details in performance.read_text()
+
+
+def test_a_restart_is_published_as_a_time(tmp_path: Path) -> None:
+    _, performance = documents(tmp_path)
+    file = results_file(tmp_path, "restart")
+    file.write_text(file.read_text().replace("1000.0", "0.25").replace("3500.0", "2.0"))
+    publish(load_results(file), tmp_path)
+    assert "| 4.0 s | 500 ms | 8.0x |" in performance.read_text()
 
 
 def test_the_readme_has_only_the_selected_rows(tmp_path: Path) -> None:
@@ -70,8 +76,8 @@ def test_the_readme_has_only_the_selected_rows(tmp_path: Path) -> None:
     file = results_file(tmp_path)
     file.write_text(f"{file.read_text()}\n{file.read_text().replace('put', 'delete')}")
     publish(load_results(file), tmp_path)
-    assert "delete" not in readme.read_text()
-    assert "| delete |" in performance.read_text()
+    assert "Delete" not in readme.read_text()
+    assert "| `delete` |" in performance.read_text()
 
 
 def test_a_ratio_limited_by_the_load_generator_is_a_lower_bound(tmp_path: Path) -> None:
@@ -79,7 +85,7 @@ def test_a_ratio_limited_by_the_load_generator_is_a_lower_bound(tmp_path: Path) 
     file = results_file(tmp_path)
     file.write_text(file.read_text().replace('"driver_cpu_us": 10', '"driver_cpu_us": 270'))
     publish(load_results(file), tmp_path)
-    assert "at least **3.50x**" in readme.read_text()
+    assert "at least 3.5x" in readme.read_text()
 
 
 def test_p99_is_computed_over_all_rounds(tmp_path: Path) -> None:
@@ -88,7 +94,7 @@ def test_p99_is_computed_over_all_rounds(tmp_path: Path) -> None:
     lines = [json.loads(line) for line in file.read_text().splitlines()]
     text = [json.dumps(line | {"latencies": one}) for one in rounds for line in lines]
     file.write_text("\n".join(text))
-    cell, results = ("put", 64), load_results(file)
+    cell, results = ("put", 256), load_results(file)
     assert results.of(cell, OURS)["p99_ms"] == pytest.approx(1000, rel=0.02)
     file.write_text("\n".join(text[2:]))
     assert load_results(file).of(cell, OURS)["p99_ms"] == pytest.approx(1, rel=0.02)
@@ -98,7 +104,7 @@ def test_a_ratio_is_the_median_of_the_ratios_of_the_rounds(tmp_path: Path) -> No
     file = results_file(tmp_path)
     slow_minute = file.read_text().replace("1000.0", "100.0").replace("3500.0", "400.0")
     file.write_text("\n".join([file.read_text(), slow_minute, slow_minute]))
-    assert load_results(file).ratio(("put", 64)) == 4.0
+    assert load_results(file).ratio(("put", 256)) == 4.0
 
 
 def test_results_of_two_commits_name_both(tmp_path: Path) -> None:
@@ -124,6 +130,7 @@ def test_a_document_without_markers_is_refused(tmp_path: Path) -> None:
 
 def test_every_workload_loads_and_generates_requests() -> None:
     for workload in load_workloads().values():
+        assert workload.title
         assert workload.request(0).SerializeToString()
         assert set(workload.goals) <= set(workload.levels)
         assert set(workload.default_levels) <= set(workload.levels)
@@ -131,5 +138,5 @@ def test_every_workload_loads_and_generates_requests() -> None:
 
 def test_the_default_run_measures_every_row_of_the_readme() -> None:
     workloads = load_workloads()
-    for name, level in headline():
+    for name, level in README_ROWS:
         assert level in workloads[name].default_levels

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.bench.reference import reference
+from kvstore_bench.reference import reference
 
 
 def test_the_newest_built_etcd_is_used_unless_a_path_is_given(

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from kvstore.bench.drivers import Call, LoadFailed
-from kvstore.bench.updates import Updates
-from kvstore.bench.workload import load_workloads, request_of
 from kvstore.wire.pb import rpc_pb2
+from kvstore_bench.drivers import Call, LoadFailed
+from kvstore_bench.updates import Updates
+from kvstore_bench.workload import load_workloads, request_of
 
 THREE_KEYS = replace(load_workloads()["txn-three-keys"], keys=12)
 
@@ -20,38 +20,38 @@ class Store:
         self.revisions: dict[bytes, int] = {}
         self.failures = 0
 
-    def answer(self, call: Call) -> bytes:
+    def respond(self, call: Call) -> bytes:
         request = request_of(call)
         assert isinstance(request, rpc_pb2.TxnRequest)
         equal = [
             self.revisions.get(one.key, 7) == one.mod_revision and one.HasField("mod_revision")
             for one in request.compare
         ]
-        said = rpc_pb2.TxnResponse(succeeded=all(equal))
-        if said.succeeded:
+        response = rpc_pb2.TxnResponse(succeeded=all(equal))
+        if response.succeeded:
             self.revision += 1
             for operation in request.success:
                 self.revisions[operation.request_put.key] = self.revision
-                said.responses.add().response_put.SetInParent()
+                response.responses.add().response_put.SetInParent()
         else:
             self.failures += 1
             for operation in request.failure:
                 key = operation.request_range.key
-                found = said.responses.add().response_range.kvs.add(key=key)
+                found = response.responses.add().response_range.kvs.add(key=key)
                 found.mod_revision = self.revisions.get(key, 7)
-        said.header.revision = self.revision
-        return said.SerializeToString()
+        response.header.revision = self.revision
+        return response.SerializeToString()
 
 
 def test_only_unknown_revisions_are_read_first() -> None:
     store, updates = Store(), Updates(THREE_KEYS)
     for call in updates.begin(seed=0, once=True):
-        updates.take(call, store.answer(call))
+        updates.handle_response(call, store.respond(call))
     assert store.failures == 4, "each of the groups was read"
     updates.begin(seed=1)
     for _ in range(20):
         call = next(updates)
-        updates.take(call, store.answer(call))
+        updates.handle_response(call, store.respond(call))
     assert store.failures == 4
     assert store.revision == 120
 
@@ -59,7 +59,7 @@ def test_only_unknown_revisions_are_read_first() -> None:
     updates.begin(seed=2)
     for _ in range(8):
         call = next(updates)
-        updates.take(call, store.answer(call))
+        updates.handle_response(call, store.respond(call))
     assert store.failures == 5
 
 
@@ -70,7 +70,7 @@ def test_revisions_of_any_length_are_sent_whether_the_keys_share_one_or_not() ->
     for _ in range(60):
         call = next(updates)
         assert int.from_bytes(call.body[1:5]) == len(call.body) - 5
-        updates.take(call, store.answer(call))
+        updates.handle_response(call, store.respond(call))
     assert store.failures == 4
     assert store.revision > 128, "its varint has become longer"
 
@@ -78,12 +78,12 @@ def test_revisions_of_any_length_are_sent_whether_the_keys_share_one_or_not() ->
 def test_a_lost_write_is_detected() -> None:
     store, updates = Store(), Updates(THREE_KEYS)
     for call in updates.begin(seed=0, once=True):
-        updates.take(call, store.answer(call))
+        updates.handle_response(call, store.respond(call))
     store.revisions = dict.fromkeys(store.revisions, 3)
     call = next(updates.begin(seed=1))
     store.revisions[THREE_KEYS.key(call.number)] = 3
     with pytest.raises(LoadFailed, match="mod revision"):
-        updates.take(call, store.answer(call))
+        updates.handle_response(call, store.respond(call))
 
 
 def test_more_requests_in_flight_than_keys_are_refused() -> None:
@@ -98,20 +98,20 @@ def test_a_wrong_success_is_detected_though_it_matches_the_cached_response() -> 
     store, updates = Store(), Updates(THREE_KEYS).begin(seed=0)
     for _ in range(8):
         call = next(updates)
-        updates.take(call, success := store.answer(call))
+        updates.handle_response(call, success := store.respond(call))
     lost = next(updates)
     guess = next(call for call in updates.begin(seed=1) if call.number == lost.number)
     with pytest.raises(LoadFailed, match="comparison: True"):
-        updates.take(guess, success)
+        updates.handle_response(guess, success)
 
 
 def test_an_incomplete_success_is_detected_after_correct_ones() -> None:
     store, updates = Store(), Updates(THREE_KEYS).begin(seed=0)
     for _ in range(8):
         call = next(updates)
-        updates.take(call, store.answer(call))
+        updates.handle_response(call, store.respond(call))
     call = next(updates)
-    said = rpc_pb2.TxnResponse.FromString(store.answer(call))
-    del said.responses[-1]
+    response = rpc_pb2.TxnResponse.FromString(store.respond(call))
+    del response.responses[-1]
     with pytest.raises(LoadFailed, match="2 responses to 3"):
-        updates.take(call, said.SerializeToString())
+        updates.handle_response(call, response.SerializeToString())

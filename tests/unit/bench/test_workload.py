@@ -3,9 +3,9 @@
 from collections import Counter
 from itertools import islice
 
-from kvstore.bench import records
-from kvstore.bench.workload import load_workloads, request_of
 from kvstore.wire.pb import rpc_pb2
+from kvstore_bench import records
+from kvstore_bench.workload import load_workloads, request_of
 
 
 def test_keys_and_values_have_many_lengths() -> None:
@@ -34,3 +34,11 @@ def test_a_seed_replays_a_workload_and_another_one_does_not() -> None:
     first, again, other = (list(islice(workload.calls(seed), 100)) for seed in (1, 1, 2))
     assert first == again
     assert first != other
+
+
+def test_puts_with_tls_or_authentication_are_the_same_requests_as_without() -> None:
+    put, tls, auth = (
+        list(islice(load_workloads()[name].calls(seed=1), 100))
+        for name in ("put", "put-tls", "put-auth")
+    )
+    assert tls == auth == put

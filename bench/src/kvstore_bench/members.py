@@ -1,0 +1,246 @@
+"""Runs the cluster under test: local processes that are connected directly.
+
+`kvstore.testing.Cluster` is not used, because its fault-injection proxy would add overhead.
+"""
+
+import contextlib
+import datetime
+import os
+import secrets
+import shutil
+import ssl
+import subprocess
+import tempfile
+import urllib.error
+import urllib.request
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Self
+
+import grpc
+
+from kvstore.backend.disk_space import fetch
+from kvstore.base.trust import client_context
+from kvstore.client import Client, Timing
+from kvstore.server.tls.certificates import authority, signed
+from kvstore.testing.errors import MemberDidNotStart
+from kvstore.testing.ports import ReservedPorts
+from kvstore.testing.program import Program
+from kvstore.testing.waiting import wait_until
+from kvstore.wire.pb import auth_pb2, rpc_pb2, rpc_pb2_grpc
+
+START_TIMEOUT_S = 90.0
+HOSTS = ("localhost", "127.0.0.1")
+_LOG_SHOWN = 4000
+_USER = "bench"
+_KEY_RANGES = ((b"/", b"0"), (b"bench/", b"bench0"))
+"""The prefixes of all keys that workloads use."""
+
+
+class Certificates:
+    """A CA, one certificate for all members, and one for clients."""
+
+    def __init__(self, directory: Path) -> None:
+        now = datetime.datetime.now(datetime.UTC)
+        self._directory = directory
+        ca = authority("kvstore bench", now=now, days=2)
+        ca.write(*self._pair("ca"))
+        for name in ("member", "client"):
+            signed(ca, name, HOSTS, now=now, days=2).write(*self._pair(name))
+
+    def flags(self) -> list[str]:
+        """Return the flags that make a member require client and peer certificates."""
+        certificate, key = self._pair("member")
+        ca = self._pair("ca")[0]
+        return [
+            *(f"--cert-file={certificate}", f"--key-file={key}"),
+            *(f"--trusted-ca-file={ca}", "--client-cert-auth"),
+            *(f"--peer-cert-file={certificate}", f"--peer-key-file={key}"),
+            *(f"--peer-trusted-ca-file={ca}", "--peer-client-cert-auth"),
+        ]
+
+    def client_context(self) -> ssl.SSLContext:
+        """Return the TLS context for a client."""
+        context = client_context(file=self._pair("ca")[0])
+        context.load_cert_chain(*self._pair("client"))
+        context.set_alpn_protocols(["h2"])
+        return context
+
+    def _pair(self, name: str) -> tuple[Path, Path]:
+        return self._directory / f"{name}.pem", self._directory / f"{name}-key.pem"
+
+
+class Members:
+    """A context manager that starts a cluster, and removes it on exit."""
+
+    def __init__(  # noqa: PLR0913 - keyword options
+        self,
+        program: Program,
+        size: int = 1,
+        *,
+        flags: Sequence[str] = (),
+        directory: Path | None = None,
+        is_secured: bool = False,
+        has_auth: bool = False,
+    ) -> None:
+        """Prepare `size` members that store their data under `directory`.
+
+        With `is_secured`, peers use mTLS, and clients can use it on `secured_endpoints`. With
+        `has_auth`, authentication is enabled and requests need a `token`.
+        """
+        self._directory = Path(tempfile.mkdtemp(prefix=f"bench-{program.name}-", dir=directory))
+        self._program = program
+        self._ports = ReservedPorts(3 * size)
+        clients, self._peers, secured = (self._ports.ports[start::3] for start in range(3))
+        self.endpoints = [f"127.0.0.1:{port}" for port in clients]
+        self.secured_endpoints = [f"127.0.0.1:{port}" for port in secured]
+        self.tls: ssl.SSLContext | None = None
+        self._flags = list(flags)
+        self._has_auth = has_auth
+        self._password = secrets.token_hex()
+        if is_secured:
+            certificates = Certificates(self._directory)
+            self.tls = certificates.client_context()
+            self._flags += certificates.flags()
+        self._processes: list[subprocess.Popen[bytes]] = []
+
+    @property
+    def pids(self) -> list[int]:
+        """The process ids, in the order of the endpoints."""
+        return [process.pid for process in self._processes]
+
+    def leader(self) -> int:
+        """Wait until all members agree on a leader, and return its index."""
+        found: list[int] = []
+
+        def is_found() -> bool:
+            responses = [client.status() for client in self._clients]
+            ids = [response.header.member_id for response in responses]
+            leaders = {response.leader for response in responses}
+            found[:] = [ids.index(one) for one in leaders if one in ids]
+            return len(leaders) == len(found) == 1
+
+        wait_until(is_found, timeout_s=START_TIMEOUT_S, what="a leader")
+        return found[0]
+
+    def client(self, endpoint: str) -> Client:
+        """Return an administrator's client, with a timeout long enough for a compaction."""
+        user = "root" if self._has_auth else None
+        return Client(endpoint, user=user, password=self._password, timing=Timing(timeout_s=600))
+
+    def token(self, endpoint: str) -> str:
+        """Return a fresh auth token of a non-root user, whose permissions the server must check."""
+        request = rpc_pb2.AuthenticateRequest(name=_USER, password=self._password)
+        with grpc.insecure_channel(endpoint) as channel:
+            auth = rpc_pb2_grpc.AuthStub(channel)
+            return auth.Authenticate(request, timeout=START_TIMEOUT_S).token
+
+    def restart(self, number: int) -> None:
+        """Kill a member and start it again, without waiting until it is ready."""
+        self._processes[number].kill()
+        self._processes[number].wait()
+        self._processes[number] = self._started(number)
+
+    def fetch_data(self) -> None:
+        """Load the data files into the page cache.
+
+        Some kernels reclaim memory that has been idle for a minute, so a cluster would otherwise
+        start with a cold cache after the other one was measured.
+        """
+        for pattern in ("**/data.mdb", "**/snap/db"):
+            for file in self._directory.glob(pattern):
+                with file.open("rb") as data:
+                    fetch(data.fileno(), os.fstat(data.fileno()).st_size)
+
+    def __enter__(self) -> Self:
+        try:
+            for number in range(len(self.endpoints)):
+                self._processes.append(self._started(number))
+            for number in range(len(self.endpoints)):
+                self._wait_until_healthy(number)
+            if self._has_auth:
+                self._enable_auth()
+            self._clients = [self.client(endpoint) for endpoint in self.endpoints]
+        except BaseException:
+            self._end()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for client in self._clients:
+            client.close()
+        self._end()
+
+    def _enable_auth(self) -> None:
+        timeout = START_TIMEOUT_S
+        with grpc.insecure_channel(self.endpoints[0]) as channel:
+            auth = rpc_pb2_grpc.AuthStub(channel)
+            for name in ("root", _USER):
+                user = rpc_pb2.AuthUserAddRequest(name=name, password=self._password)
+                auth.UserAdd(user, timeout)
+                auth.RoleAdd(rpc_pb2.AuthRoleAddRequest(name=name), timeout)
+                auth.UserGrantRole(rpc_pb2.AuthUserGrantRoleRequest(user=name, role=name), timeout)
+            for key, end in _KEY_RANGES:
+                access = auth_pb2.Permission.READWRITE
+                permission = auth_pb2.Permission(permType=access, key=key, range_end=end)
+                grant = rpc_pb2.AuthRoleGrantPermissionRequest(name=_USER, perm=permission)
+                auth.RoleGrantPermission(grant, timeout)
+            auth.AuthEnable(rpc_pb2.AuthEnableRequest(), timeout)
+
+    def _end(self) -> None:
+        for process in self._processes:
+            process.kill()
+            process.wait()
+        self._ports.release()
+        shutil.rmtree(self._directory, ignore_errors=True)
+
+    def _started(self, number: int) -> subprocess.Popen[bytes]:
+        client, peers = f"http://{self.endpoints[number]}", self._peer_urls()
+        if self.tls is not None:
+            client += f",https://{self.secured_endpoints[number]}"
+        command = [
+            *self._program.command,
+            f"--name=m{number}",
+            f"--data-dir={self._directory / f'm{number}'}",
+            *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
+            f"--listen-peer-urls={peers[number]}",
+            f"--initial-advertise-peer-urls={peers[number]}",
+            f"--initial-cluster={','.join(f'm{one}={url}' for one, url in enumerate(peers))}",
+            f"--initial-cluster-token={self._directory.name}",
+            *self._flags,
+        ]
+        # Do not inherit settings meant for another etcd. Cache bytecode as an installed package
+        # does, or each start would compile every module.
+        inherited = {
+            name: value
+            for name, value in os.environ.items()
+            if name[:5] != "ETCD_" and name != "PYTHONDONTWRITEBYTECODE"
+        }
+        with self._log(number).open("wb") as log:
+            return subprocess.Popen(
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=subprocess.STDOUT,
+                env={**inherited, **self._program.environment},
+            )
+
+    def _peer_urls(self) -> list[str]:
+        scheme = "http" if self.tls is None else "https"
+        return [f"{scheme}://127.0.0.1:{port}" for port in self._peers]
+
+    def _log(self, number: int) -> Path:
+        return self._directory / f"m{number}.log"
+
+    def _wait_until_healthy(self, number: int) -> None:
+        def is_healthy() -> bool:
+            if self._processes[number].poll() is not None:
+                log = self._log(number).read_text(errors="replace")
+                raise MemberDidNotStart(f"{self._program.name} exited:\n{log[-_LOG_SHOWN:]}")
+            with contextlib.suppress(urllib.error.URLError, OSError):
+                url = f"http://{self.endpoints[number]}/health"
+                with urllib.request.urlopen(url, timeout=3) as response:
+                    return b'"health":"true"' in response.read()
+            return False
+
+        wait_until(is_healthy, timeout_s=START_TIMEOUT_S, what=f"{self._program.name} to be ready")
