@@ -63,10 +63,10 @@ def enable(rpc: AnyRpc) -> None:
 def token(rpc: AnyRpc, user: str, password: str = PASSWORD) -> Metadata:
     """Log in and return the metadata that carries the token."""
     request = rpc_pb2.AuthenticateRequest(name=user, password=password)
-    answer = auth(rpc, "Authenticate", request)
-    assert isinstance(answer.message, rpc_pb2.AuthenticateResponse), answer
-    return (("token", answer.message.token),)
+    response = auth(rpc, "Authenticate", request)
+    assert isinstance(response.message, rpc_pb2.AuthenticateResponse), response
+    return (("token", response.message.token),)
 
 
-def _ok(answer: Answer) -> None:
-    assert answer.code == "OK", answer
+def _ok(response: Answer) -> None:
+    assert response.code == "OK", response

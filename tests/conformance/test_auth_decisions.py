@@ -254,8 +254,8 @@ def table(endpoint: str) -> Table:
             for identity, metadata in who.items():
                 for name, requests in questions.items():
                     for what, request in requests.items():
-                        answer = rpc.call(_path(name), request, metadata)
-                        found[identity, name, what] = answer.decision
+                        response = rpc.call(_path(name), request, metadata)
+                        found[identity, name, what] = response.decision
         return found
     finally:
         rpc.close()
@@ -307,8 +307,8 @@ def load(file: Path) -> Table:
     return {
         (who, rpc, what): (code, text)
         for rpc, questions in rows.items()
-        for what, answers in questions.items()
-        for who, (code, text) in answers.items()
+        for what, responses in questions.items()
+        for who, (code, text) in responses.items()
     }
 
 
@@ -322,10 +322,10 @@ def record(program: Program, file: Path) -> None:
         + ",\n".join(
             f" {json.dumps(what)}: {{\n"
             + ",\n".join(
-                f"  {json.dumps(who)}: {json.dumps(found)}" for who, found in answers.items()
+                f"  {json.dumps(who)}: {json.dumps(found)}" for who, found in responses.items()
             )
             + "}"
-            for what, answers in questions.items()
+            for what, responses in questions.items()
         )
         + "}"
         for rpc, questions in rows.items()

@@ -52,9 +52,9 @@ def members(program: Program, directory: Path) -> object:
             assert process.poll() is None, (directory / "log").read_text()[-4000:]
             assert time.monotonic() < deadline, (directory / "log").read_text()[-4000:]
             try:
-                asked = urllib.request.Request(f"{client}/v3/cluster/member/list", b"{}")
-                with urllib.request.urlopen(asked, timeout=5) as answer:
-                    (member,) = json.loads(answer.read())["members"]
+                request = urllib.request.Request(f"{client}/v3/cluster/member/list", b"{}")
+                with urllib.request.urlopen(request, timeout=5) as response:
+                    (member,) = json.loads(response.read())["members"]
                 if "name" in member:  # published
                     return {"name": member["name"], "clientURLs": member["clientURLs"]}
             except urllib.error.URLError:

@@ -96,10 +96,10 @@ def test_a_lock_waiter_reports_that_a_signal_interrupted_it(candidate: Program) 
                 assert holder.stdout is not None
                 assert holder.stdout.readline()
                 waiting = subprocess.Popen([*words, *command], stderr=subprocess.PIPE)
-                wait_until(lambda: client.range(prefix(key)).count == 2, 30, "nobody waits")  # noqa: B023
+                wait_until(lambda: client.range(prefix(key)).count == 2, 30, "no lock waiter")  # noqa: B023
                 waiting.send_signal(signal.SIGINT)
-                _, said = waiting.communicate(timeout=10)
-                assert (waiting.returncode, said) == (1, b"Error: context canceled\n")
+                _, output = waiting.communicate(timeout=10)
+                assert (waiting.returncode, output) == (1, b"Error: context canceled\n")
                 holder.send_signal(signal.SIGINT)
                 assert holder.wait(10) == 0
 

@@ -30,14 +30,14 @@ def address() -> str:
 
 @pytest.fixture(params=["relay", "nftables"])
 async def plane(request: pytest.FixtureRequest) -> AsyncIterator[DataPlane]:
-    made: DataPlane = Relay(SystemClock(), SystemEntropy())
+    data_plane: DataPlane = Relay(SystemClock(), SystemEntropy())
     if request.param == "nftables":
         reason = await nftables.why_not()
         if reason:
             pytest.skip(f"nftables cannot be used here: {reason}")
-        made = NfTables(f"kvstore-test-{os.getpid()}")
-    yield made
-    await made.close()
+        data_plane = NfTables(f"kvstore-test-{os.getpid()}")
+    yield data_plane
+    await data_plane.close()
 
 
 class _Datagrams(asyncio.DatagramProtocol):
@@ -50,7 +50,7 @@ class _Datagrams(asyncio.DatagramProtocol):
         self.transport.sendto(self.transport.get_extra_info("sockname")[0].encode(), addr)
 
 
-async def _answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _echo_address(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Reply to each line with the connection's local address."""
     while await reader.readline():
         writer.write(f"{writer.get_extra_info('sockname')[0]}\n".encode())
@@ -69,7 +69,7 @@ async def servers(protocol: str, number: int) -> AsyncIterator[tuple[Backend, ..
                 stack.callback(transport.close)
                 found.append(Backend(*transport.get_extra_info("sockname")))
             else:
-                server = await asyncio.start_server(_answer, address(), 0)
+                server = await asyncio.start_server(_echo_address, address(), 0)
                 stack.callback(server.close)
                 found.append(Backend(*server.sockets[0].getsockname()))
         yield tuple(found)
@@ -91,7 +91,7 @@ class Client:
             await loop.sock_connect(self._socket, self._frontend[:2])
         return self
 
-    async def answer(self) -> str:
+    async def query(self) -> str:
         """Send a request; return the address of the backend that replies."""
         loop = asyncio.get_running_loop()
         async with asyncio.timeout(TIMEOUT_S):
@@ -102,11 +102,11 @@ class Client:
         self._socket.close()
 
 
-async def ask(frontend: Frontend, source: str = "127.0.0.1") -> str:
+async def query_once(frontend: Frontend, source: str = "127.0.0.1") -> str:
     """Return the address of the backend that a new client reaches."""
     client = Client(frontend, source)
     try:
-        return await (await client.connected()).answer()
+        return await (await client.connected()).query()
     finally:
         client.close()
 
@@ -120,9 +120,9 @@ async def test_clients_are_spread_over_the_endpoints(plane: DataPlane, protocol:
     frontend = Frontend(address(), 80, protocol)
     async with servers(protocol, 3) as backends:
         assert await plane.apply({frontend: Rule("web", backends)}) == []
-        assert {await ask(frontend) for _ in range(60)} == addresses(backends)
+        assert {await query_once(frontend) for _ in range(60)} == addresses(backends)
         assert await plane.apply({frontend: Rule("web", backends[:1])}) == []
-        assert {await ask(frontend) for _ in range(20)} == addresses(backends[:1])
+        assert {await query_once(frontend) for _ in range(20)} == addresses(backends[:1])
 
 
 @pytest.mark.parametrize("protocol", ["TCP", "UDP"])
@@ -131,10 +131,10 @@ async def test_without_endpoints_clients_are_refused(plane: DataPlane, protocol:
     async with servers(protocol, 1) as backends:
         for rules in ({frontend: Rule("web", ())}, {}):
             await plane.apply({frontend: Rule("web", backends)})
-            assert await ask(frontend) == backends[0].address
+            assert await query_once(frontend) == backends[0].address
             await plane.apply(rules)
             with pytest.raises(ConnectionRefusedError):
-                await ask(frontend)
+                await query_once(frontend)
 
 
 async def test_session_affinity_lasts_while_the_endpoint_exists(
@@ -143,17 +143,19 @@ async def test_session_affinity_lasts_while_the_endpoint_exists(
     frontend = Frontend(address(), 80, "TCP")
     async with servers("TCP", 4) as backends:
         await plane.apply({frontend: Rule("web", backends, affinity_s=600)})
-        first = await ask(frontend)
-        assert {await ask(frontend) for _ in range(20)} == {first}
-        assert len({await ask(frontend, address()) for _ in range(40)}) > 1, "others go elsewhere"
+        first = await query_once(frontend)
+        assert {await query_once(frontend) for _ in range(20)} == {first}
+        assert len({await query_once(frontend, address()) for _ in range(40)}) > 1, (
+            "others go elsewhere"
+        )
         fewer = tuple(one for one in backends if one.address == first or one != backends[0])
         await plane.apply({frontend: Rule("web", fewer, affinity_s=600)})
-        assert {await ask(frontend) for _ in range(20)} == {first}
+        assert {await query_once(frontend) for _ in range(20)} == {first}
         rest = tuple(one for one in backends if one.address != first)
         await plane.apply({frontend: Rule("web", rest, affinity_s=600)})
-        second = await ask(frontend)
+        second = await query_once(frontend)
         assert second in addresses(rest)
-        assert {await ask(frontend) for _ in range(20)} == {second}
+        assert {await query_once(frontend) for _ in range(20)} == {second}
 
 
 async def test_a_connection_outlives_the_rule_that_created_it(plane: DataPlane) -> None:
@@ -161,10 +163,10 @@ async def test_a_connection_outlives_the_rule_that_created_it(plane: DataPlane) 
     async with servers("TCP", 2) as (old, new):
         await plane.apply({frontend: Rule("web", (old,))})
         client = await Client(frontend).connected()
-        assert await client.answer() == old.address
+        assert await client.query() == old.address
         await plane.apply({frontend: Rule("web", (new,))})
-        assert await client.answer() == old.address
-        assert await ask(frontend) == new.address
+        assert await client.query() == old.address
+        assert await query_once(frontend) == new.address
         client.close()
 
 
@@ -175,9 +177,9 @@ async def test_an_ongoing_udp_flow_is_moved_to_a_live_endpoint(
     async with servers("UDP", 2) as (old, new):
         await plane.apply({frontend: Rule("dns", (old,))})
         client = await Client(frontend).connected()
-        assert await client.answer() == old.address
+        assert await client.query() == old.address
         await plane.apply({frontend: Rule("dns", (new,))})
-        assert await client.answer() == new.address
+        assert await client.query() == new.address
         client.close()
 
 
@@ -185,7 +187,7 @@ async def test_a_service_is_reached_at_each_of_its_addresses(plane: DataPlane) -
     frontends = [Frontend(address(), port, "TCP") for port in (80, 30080)]
     async with servers("TCP", 1) as backends:
         await plane.apply(dict.fromkeys(frontends, Rule("web", backends)))
-        assert {await ask(one) for one in frontends} == addresses(backends)
+        assert {await query_once(one) for one in frontends} == addresses(backends)
 
 
 async def test_the_table_of_a_previous_process_is_adopted_with_its_clients() -> None:
@@ -196,9 +198,9 @@ async def test_the_table_of_a_previous_process_is_adopted_with_its_clients() -> 
     async with servers("TCP", 4) as backends:
         rules = {frontend: Rule("web", backends, affinity_s=600)}
         await NfTables(name).apply(rules)
-        first = await ask(frontend)
+        first = await query_once(frontend)
         successor = NfTables(name)
         assert await successor.apply(rules) == []
-        assert {await ask(frontend) for _ in range(20)} == {first}
+        assert {await query_once(frontend) for _ in range(20)} == {first}
         assert await successor.apply({}) == []
         await successor.close()

@@ -38,7 +38,7 @@ LEFT_OUT = {
 
 
 @dataclass(slots=True)
-class Told:
+class Context:
     """Values from earlier responses that later requests need."""
 
     member: int = 0
@@ -48,7 +48,7 @@ class Told:
     lock: bytes = b""
 
 
-Step = tuple[str, Message | Callable[[Told], Message]]
+Step = tuple[str, Message | Callable[[Context], Message]]
 
 
 def op_put(key: bytes) -> rpc_pb2.RequestOp:
@@ -70,7 +70,7 @@ TXN = rpc_pb2.TxnRequest(
 PERMISSION = auth_pb2.Permission(permType=auth_pb2.Permission.READ, key=b"a", range_end=b"b")
 
 
-def service(name: str, **requests: Message | Callable[[Told], Message]) -> list[Step]:
+def service(name: str, **requests: Message | Callable[[Context], Message]) -> list[Step]:
     return [(f"/{name}/{method}", request) for method, request in requests.items()]
 
 
@@ -106,15 +106,15 @@ STORY: list[Step] = [
     *service(
         "v3lockpb.Lock",
         Lock=v3lock_pb2.LockRequest(name=b"lock", lease=88),
-        Unlock=lambda told: v3lock_pb2.UnlockRequest(key=told.lock),
+        Unlock=lambda context: v3lock_pb2.UnlockRequest(key=context.lock),
     ),
     *service(
         "v3electionpb.Election",
         Campaign=v3election_pb2.CampaignRequest(name=b"e", lease=88, value=b"1"),
-        Proclaim=lambda told: v3election_pb2.ProclaimRequest(leader=told.leader, value=b"2"),
+        Proclaim=lambda context: v3election_pb2.ProclaimRequest(leader=context.leader, value=b"2"),
         Leader=v3election_pb2.LeaderRequest(name=b"e"),
         Observe=v3election_pb2.LeaderRequest(name=b"e"),
-        Resign=lambda told: v3election_pb2.ResignRequest(leader=told.leader),
+        Resign=lambda context: v3election_pb2.ResignRequest(leader=context.leader),
     ),
     *service(
         "etcdserverpb.Cluster",
@@ -124,15 +124,15 @@ STORY: list[Step] = [
     *SETTLED,
     *service(
         "etcdserverpb.Cluster",
-        MemberUpdate=lambda told: rpc_pb2.MemberUpdateRequest(
-            ID=told.own.ID, peerURLs=told.own.peerURLs
+        MemberUpdate=lambda context: rpc_pb2.MemberUpdateRequest(
+            ID=context.own.ID, peerURLs=context.own.peerURLs
         ),
-        MemberPromote=lambda told: rpc_pb2.MemberPromoteRequest(ID=told.member),
+        MemberPromote=lambda context: rpc_pb2.MemberPromoteRequest(ID=context.member),
     ),
     *SETTLED,
     *service(
         "etcdserverpb.Cluster",
-        MemberRemove=lambda told: rpc_pb2.MemberRemoveRequest(ID=told.member),
+        MemberRemove=lambda context: rpc_pb2.MemberRemoveRequest(ID=context.member),
     ),
     *service(
         "etcdserverpb.Maintenance",
@@ -185,44 +185,44 @@ AS_ROOT: list[Step] = [
 ]
 
 
-def told(endpoint: str) -> Iterator[tuple[str, object]]:
+def run_scenario(endpoint: str) -> Iterator[tuple[str, object]]:
     """Run the scenario on one server; yield each RPC with its masked response."""
     rpc = AnyRpc(endpoint)
-    known = Told()
+    known = Context()
     token = ""
     try:
         for steps, is_root in ((STORY, False), (AS_ROOT, True)):
             for path, step in steps:
                 request = step if isinstance(step, Message) else step(known)
                 metadata = (("token", token),) if is_root else ()
-                answer = rpc.call(path, request, metadata)
-                token = _learn(known, answer) or token
-                yield path, shown(path, answer)
+                response = rpc.call(path, request, metadata)
+                token = _learn(known, response) or token
+                yield path, shown(path, response)
     finally:
         rpc.close()
 
 
-def _learn(known: Told, answer: Answer) -> str:
+def _learn(known: Context, response: Answer) -> str:
     """Record the values that later steps need; return the token, if there is one."""
-    match answer.message:
+    match response.message:
         case rpc_pb2.MemberAddResponse():
-            known.member = answer.message.member.ID
-            known.own.CopyFrom(next(one for one in answer.message.members if one.name))
+            known.member = response.message.member.ID
+            known.own.CopyFrom(next(one for one in response.message.members if one.name))
         case v3lock_pb2.LockResponse():
-            known.lock = answer.message.key
+            known.lock = response.message.key
         case v3election_pb2.CampaignResponse():
-            known.leader.CopyFrom(answer.message.leader)
+            known.leader.CopyFrom(response.message.leader)
         case rpc_pb2.AuthenticateResponse():
-            return answer.message.token
+            return response.message.token
         case _:
             pass
     return ""
 
 
-def shown(path: str, answer: Answer) -> object:
-    if answer.message is None:
-        return answer.decision
-    found = MessageToDict(answer.message, preserving_proto_field_name=True)
+def shown(path: str, response: Answer) -> object:
+    if response.message is None:
+        return response.decision
+    found = MessageToDict(response.message, preserving_proto_field_name=True)
     found = _masked(found, SINCE_3_6 | LEFT_OUT.get(path, frozenset()))
     if "members" in found:
         found["members"].sort(key=str)  # they are ordered by id
@@ -247,8 +247,8 @@ def test_the_scenario_calls_every_rpc() -> None:
 
 def test_every_response_matches_etcd(candidate: Program, reference_etcd: Program) -> None:
     with ClusterProcess(candidate, 1) as ours, ClusterProcess(reference_etcd, 1) as theirs:
-        found = list(told(ours.endpoints[0]))
-        expected = list(told(theirs.endpoints[0]))
+        found = list(run_scenario(ours.endpoints[0]))
+        expected = list(run_scenario(theirs.endpoints[0]))
     differing = [
         (path, mine, etcds)
         for (path, mine), (_, etcds) in zip(found, expected, strict=True)

@@ -21,7 +21,7 @@ def b64(text: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class HttpResult:
     """An HTTP response without its cluster-specific parts."""
 
     status: int
@@ -36,13 +36,13 @@ class Http:
         self.endpoint = endpoint
         self.headers: dict[str, str] = {}
 
-    def send(self, method: str, path: str, body: str = "") -> Answer:
+    def send(self, method: str, path: str, body: str = "") -> HttpResult:
         connection = http.client.HTTPConnection(self.endpoint, timeout=20)
         try:
             connection.request(method, path, body or None, self.headers)
-            answer = connection.getresponse()
-            text = answer.read().decode()
-            return Answer(answer.status, answer.getheader("Content-Type", ""), masked(text))
+            response = connection.getresponse()
+            text = response.read().decode()
+            return HttpResult(response.status, response.getheader("Content-Type", ""), masked(text))
         finally:
             connection.close()
 
@@ -51,8 +51,8 @@ class Http:
         connection = http.client.HTTPConnection(self.endpoint, timeout=20)
         try:
             connection.request("POST", path, body)
-            answer = connection.getresponse()
-            return [masked(answer.readline().decode()) for _ in range(count)]
+            response = connection.getresponse()
+            return [masked(response.readline().decode()) for _ in range(count)]
         finally:
             connection.close()
 
@@ -127,7 +127,7 @@ REQUESTS: tuple[tuple[str, str], ...] = (
     ("/v3/election/proclaim", "{}"),
     ("/v3beta/kv/range", f'{{"key":"{K}"}}'),
 )
-PLAIN: tuple[tuple[str, str], ...] = (
+HTTP_CASES: tuple[tuple[str, str], ...] = (
     ("GET", "/health"),
     ("GET", "/health?serializable=true"),
     ("GET", "/health?exclude=NOSPACE"),
@@ -143,11 +143,15 @@ def exchanged(endpoint: str) -> list[object]:
     talk = Http(endpoint)
     seen: list[object] = []
     for path, body in REQUESTS:
-        answer = talk.send("POST", path, body)
-        if answer.status == 400 and '"code":3' in answer.body and "etcdserver" not in answer.body:
+        response = talk.send("POST", path, body)
+        if (
+            response.status == 400
+            and '"code":3' in response.body
+            and "etcdserver" not in response.body
+        ):
             # The messages for some JSON errors are specific to Go's library.
-            answer = Answer(answer.status, answer.content_type, "malformed")
-        seen.append((path, body, answer))
+            response = HttpResult(response.status, response.content_type, "malformed")
+        seen.append((path, body, response))
     watched = talk.lines(
         "/v3/watch",
         f'{{"create_request":{{"key":"{K}","start_revision":"4"}}}}'
@@ -158,7 +162,7 @@ def exchanged(endpoint: str) -> list[object]:
     seen.append(talk.lines("/v3/watch", '{"create_request":{"key":"aw==","start_revision":1}}', 2))
     talk.send("POST", "/v3/lease/grant", '{"TTL":"600","ID":"88"}')
     seen.append(talk.send("POST", "/v3/lease/keepalive", '{"ID":"88"}').body)
-    seen += [(method, path, talk.send(method, path)) for method, path in PLAIN]
+    seen += [(method, path, talk.send(method, path)) for method, path in HTTP_CASES]
     return seen
 
 
@@ -183,9 +187,9 @@ def test_every_gateway_path_responds_in_json(ours: Http) -> None:
             continue
         # A lock and an election of the same name would wait for each other.
         body = f'{{"name":"{b64(path)}"}}' if path.startswith(("/v3/lock", "/v3/elec")) else "{}"
-        answer = ours.send("POST", path, body)
-        assert answer.content_type == "application/json", path
-        assert "Not Found" not in json.loads(answer.body).values(), path
+        response = ours.send("POST", path, body)
+        assert response.content_type == "application/json", path
+        assert "Not Found" not in json.loads(response.body).values(), path
 
 
 def test_a_token_is_accepted_with_and_without_its_scheme(ours: Http) -> None:
@@ -231,12 +235,12 @@ def test_a_non_canonical_path_is_redirected(
 ) -> None:
     connection = http.client.HTTPConnection(ours.endpoint, timeout=20)
     connection.request(method, path)
-    answer = connection.getresponse()
-    answer.read()
+    response = connection.getresponse()
+    response.read()
     connection.close()
 
-    assert (answer.status, answer.reason) == (307, "Temporary Redirect")
-    assert answer.getheader("Location") == location
+    assert (response.status, response.reason) == (307, "Temporary Redirect")
+    assert response.getheader("Location") == location
 
 
 def test_a_wrong_method_or_path_gets_a_json_error(ours: Http) -> None:
@@ -264,10 +268,10 @@ def test_a_wrong_method_or_path_gets_a_json_error(ours: Http) -> None:
     ],
 )
 def test_probes_report_which_checks_pass(ours: Http, path: str, status: int, body: str) -> None:
-    answer = ours.send("GET", path)
+    response = ours.send("GET", path)
 
-    assert (answer.status, answer.body) == (status, body)
-    assert answer.content_type == "text/plain; charset=utf-8"
+    assert (response.status, response.body) == (status, body)
+    assert response.content_type == "text/plain; charset=utf-8"
 
 
 def test_a_corrupt_member_is_not_ready_and_one_without_space_is(ours: Http) -> None:
@@ -290,12 +294,12 @@ def test_a_corrupt_member_is_not_ready_and_one_without_space_is(ours: Http) -> N
 def test_cors_allows_any_origin_by_default(ours: Http) -> None:
     connection = http.client.HTTPConnection(ours.endpoint, timeout=20)
     connection.request("OPTIONS", "/v3/kv/range", headers={"Origin": "http://a.example"})
-    answer = connection.getresponse()
-    answer.read()
+    response = connection.getresponse()
+    response.read()
     connection.close()
 
-    assert answer.status == 200
-    assert answer.getheader("Access-Control-Allow-Origin") == "*"
+    assert response.status == 200
+    assert response.getheader("Access-Control-Allow-Origin") == "*"
 
 
 def test_variables_and_metrics_are_served(ours: Http) -> None:

@@ -28,7 +28,7 @@ LEASES = [7, 2**62]
 CHANGES = 300
 
 
-def questions(revision: int, compacted: int) -> Iterator[tuple[str, Message]]:
+def requests_for(revision: int, compacted: int) -> Iterator[tuple[str, Message]]:
     """Yield requests that cover everything in a backup."""
     everything = {"key": b"\0", "range_end": b"\0"}
     for at in (compacted, compacted + 1, (compacted + revision) // 2, revision - 1, revision):
@@ -45,30 +45,30 @@ def questions(revision: int, compacted: int) -> Iterator[tuple[str, Message]]:
     yield "Auth/RoleGet", rpc_pb2.AuthRoleGetRequest(role="readers")
 
 
-def answers(rpc: AnyRpc, revision: int, compacted: int, who: Metadata) -> dict[str, object]:
+def responses_of(rpc: AnyRpc, revision: int, compacted: int, who: Metadata) -> dict[str, object]:
     """Return this server's responses, without its identity and the remaining lease times."""
     found: dict[str, object] = {}
-    for path, question in questions(revision, compacted):
-        answer = rpc.call(f"/etcdserverpb.{path}", question, who)
-        message = answer.message
+    for path, question in requests_for(revision, compacted):
+        response = rpc.call(f"/etcdserverpb.{path}", question, who)
+        message = response.message
         if message is not None:
             message.ClearField("header")
             if isinstance(message, rpc_pb2.LeaseTimeToLiveResponse):
                 message.TTL = 0
             if isinstance(message, rpc_pb2.HashKVResponse):
                 message.hash_revision = 0  # added in 3.6
-        found[f"{path} {question}"] = (answer.code, answer.text, message)
+        found[f"{path} {question}"] = (response.code, response.text, message)
     return found
 
 
 def call(rpc: AnyRpc, path: str, request: Message, who: Metadata = ()) -> Message:
-    answer = rpc.call(f"/etcdserverpb.{path}", request, who)
-    assert answer.code == "OK", (path, answer)
-    assert answer.message is not None
-    return answer.message
+    response = rpc.call(f"/etcdserverpb.{path}", request, who)
+    assert response.code == "OK", (path, response)
+    assert response.message is not None
+    return response.message
 
 
-def live_through(rpc: AnyRpc) -> tuple[int, int]:
+def write_history(rpc: AnyRpc) -> tuple[int, int]:
     """Put, delete and compact; return the current and the compacted revision."""
     rng = random.Random(5)
     for number in LEASES:
@@ -84,9 +84,9 @@ def live_through(rpc: AnyRpc) -> tuple[int, int]:
                 put = operation.request_put
                 put.key, put.value = key, rng.choice(VALUES)
                 put.lease = rng.choice([0, 0, *LEASES])
-        answer = call(rpc, "KV/Txn", request)
-        assert isinstance(answer, rpc_pb2.TxnResponse)
-        revision = answer.header.revision
+        response = call(rpc, "KV/Txn", request)
+        assert isinstance(response, rpc_pb2.TxnResponse)
+        revision = response.header.revision
         if step in {CHANGES // 3, CHANGES // 2}:
             compacted = revision - 10
             compaction = rpc_pb2.CompactionRequest(revision=compacted, physical=True)
@@ -109,9 +109,9 @@ def protect(rpc: AnyRpc) -> Metadata:
 
 def token(rpc: AnyRpc) -> Metadata:
     request = rpc_pb2.AuthenticateRequest(name="root", password="pw")
-    answer = call(rpc, "Auth/Authenticate", request)
-    assert isinstance(answer, rpc_pb2.AuthenticateResponse)
-    return (("token", answer.token),)
+    response = call(rpc, "Auth/Authenticate", request)
+    assert isinstance(response, rpc_pb2.AuthenticateResponse)
+    return (("token", response.token),)
 
 
 class World(NamedTuple):
@@ -120,7 +120,7 @@ class World(NamedTuple):
     backup: Path
     revision: int
     compacted: int
-    said: dict[str, object]
+    expected: dict[str, object]
     keys: int
 
 
@@ -130,15 +130,15 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> World:
     with real_etcd() as etcd:
         endpoint = etcd.members[0].endpoint
         rpc = AnyRpc(endpoint)
-        revision, compacted = live_through(rpc)
+        revision, compacted = write_history(rpc)
         root = protect(rpc)
-        said = answers(rpc, revision, compacted, root)
+        expected = responses_of(rpc, revision, compacted, root)
         everything = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
         counted = call(rpc, "KV/Range", everything, root)
         assert isinstance(counted, rpc_pb2.RangeResponse)
         rpc.close()
         ctl("--endpoints", endpoint, "--user", "root:pw", "snapshot", "save", str(backup))
-    return World(backup, revision, compacted, said, counted.count)
+    return World(backup, revision, compacted, expected, counted.count)
 
 
 def test_an_etcd_backup_restores_to_a_cluster_with_the_same_history(
@@ -157,11 +157,11 @@ def test_an_etcd_backup_restores_to_a_cluster_with_the_same_history(
         for number, member in enumerate(ours.members, start=1):
             rpc = AnyRpc(member.endpoint)
             root = token(rpc)
-            assert answers(rpc, world.revision, world.compacted, root) == world.said
+            assert responses_of(rpc, world.revision, world.compacted, root) == world.expected
             put = rpc_pb2.PutRequest(key=b"after", value=b"")
-            answer = call(rpc, "KV/Put", put, root)
-            assert isinstance(answer, rpc_pb2.PutResponse)
-            assert answer.header.revision == world.revision + number
+            response = call(rpc, "KV/Put", put, root)
+            assert isinstance(response, rpc_pb2.PutResponse)
+            assert response.header.revision == world.revision + number
             rpc.close()
 
 

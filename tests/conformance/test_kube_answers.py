@@ -23,32 +23,39 @@ pytestmark = pytest.mark.slow
 
 RECORDING = Path(__file__).parent / "recorded" / "kube_answers_1_33.json.gz"
 DIFFERENCES = {
-    "*.image = [*]Not Valid![*]": "an image whose name cannot be read is not pulled `Always` there",
-    "*: without *.0": "a list that was emptied is null there, and printed as empty in messages",
-    "*: without *Labels.a": "so is a map",
-    "*: without *labels.a": "so is a map",
-    "CustomResourceDefinition *: *spec.versions*": "messages show Go's structs, or say it twice",
+    "*.image = [*]Not Valid![*]": "upstream does not default an invalid image to `Always`",
+    "*: without *.0": "upstream has null for an empty list, printed as empty",
+    "*: without *Labels.a": "the same for a map",
+    "*: without *labels.a": "the same for a map",
+    "CustomResourceDefinition *: *spec.versions*": "upstream prints Go structs, or repeats the error",
     "CustomResourceDefinition *: without spec": "as above",
-    "Endpoints *: *subsets.0.addresses.0.ip*": "says it twice",
-    "*trategy.type = [*]Not Valid![*]": "messages show Go's structs, pointers included",
-    "Job job: metadata.name = [*]Not Valid![*]": "the labels that follow from it are told of once",
-    "LimitRange *: *metadata*": "one without a name is given a UID for a name there",
+    "Endpoints *: *subsets.0.addresses.0.ip*": "upstream repeats the error",
+    "*trategy.type = [*]Not Valid![*]": "upstream prints Go structs, with pointers",
+    "Job job: metadata.name = [*]Not Valid![*]": "errors in derived labels are reported once",
+    "LimitRange *: *metadata*": "upstream uses a UID for a missing name",
     "PersistentVolume *: without spec.capacity.storage": "an empty map in a message",
-    "Service *: *nodePort*": "a dry run looks at node ports here, and takes none",
+    "Service *: *nodePort*": "our dry run checks node ports, but allocates none",
     "Service *: without spec.healthCheckNodePort": "as above",
-    "Service headless: spec.clusterIP = [*]Not Valid![*]": "says also that ports are missing",
+    "Service headless: spec.clusterIP = [*]Not Valid![*]": "also reports missing ports",
     "Validating*Policy *: *.expression = [*]Not Valid![*]": "the parser lists what it expected",
-    "ValidatingWebhook*: *clientConfig.service.name*": "name and namespace are mixed up there",
+    "ValidatingWebhook*: *clientConfig.service.name*": "upstream swaps name and namespace",
 }
 
 
-def test_objects_and_errors_match_a_real_server(answered: dict[str, Any]) -> None:
+def test_objects_and_errors_match_a_real_server(actual: dict[str, Any]) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
-    assert answered.keys() == recorded.keys()
+    assert actual.keys() == recorded.keys()
     differing = {
-        name: "\n  ".join([name, *differences(_plain(recorded[name]), _plain(answered[name]))])
+        name: "\n  ".join(
+            [
+                name,
+                *differences(
+                    _without_managed_fields(recorded[name]), _without_managed_fields(actual[name])
+                ),
+            ]
+        )
         for name in recorded
-        if _plain(recorded[name]) != _plain(answered[name])
+        if _without_managed_fields(recorded[name]) != _without_managed_fields(actual[name])
     }
     known = {pattern: set(fnmatch.filter(differing, _glob(pattern))) for pattern in DIFFERENCES}
     unknown = differing.keys() - set().union(*known.values())
@@ -57,21 +64,21 @@ def test_objects_and_errors_match_a_real_server(answered: dict[str, Any]) -> Non
 
 
 def test_managed_fields_of_a_new_object_match_a_real_server(
-    answered: dict[str, Any],
+    actual: dict[str, Any],
 ) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
     whole = [name for name in recorded if ":" not in name]
-    differing = [name for name in whole if _managers(recorded[name]) != _managers(answered[name])]
+    differing = [name for name in whole if _managers(recorded[name]) != _managers(actual[name])]
     assert not differing
 
 
 @pytest.fixture(scope="module")
-def answered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
+def actual(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
     """Our server's responses, by case name."""
     with kube_cluster(tmp_path_factory.mktemp("kube")) as kube:
         connection = http.client.HTTPConnection(urlsplit(kube.url).netloc)
         with closing(connection):
-            yield {case.name: answer for case, answer in answers(connection, {})}
+            yield {case.name: response for case, response in answers(connection, {})}
 
 
 def _glob(pattern: str) -> str:
@@ -79,13 +86,13 @@ def _glob(pattern: str) -> str:
     return pattern.replace("[*]", '"')
 
 
-def _plain(answer: Any) -> Any:
+def _without_managed_fields(response: Any) -> Any:
     """Return a response without managedFields, which are tested separately."""
-    if "metadata" not in answer:
-        return answer
-    metadata = {k: v for k, v in answer["metadata"].items() if k != "managedFields"}
-    return answer | {"metadata": metadata}
+    if "metadata" not in response:
+        return response
+    metadata = {k: v for k, v in response["metadata"].items() if k != "managedFields"}
+    return response | {"metadata": metadata}
 
 
-def _managers(answer: Any) -> Any:
-    return answer["metadata"].get("managedFields")
+def _managers(response: Any) -> Any:
+    return response["metadata"].get("managedFields")

@@ -23,14 +23,14 @@ pytestmark = pytest.mark.slow
 
 RECORDING = Path(__file__).parent / "recorded" / "kube_conversation_1_33.json.gz"
 DIFFERENCES = {
-    "a group of nobody": "told in plain text there",
+    "a group of nobody": "upstream responds in text/plain",
     "a group without being allowed": "as above",
-    "a token for others": "the reasons are a list there",
+    "a token for others": "upstream returns the reasons as a list",
 }
 
 
 @pytest.fixture(scope="module")
-def answered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
+def actual(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
     """Our server's responses, by step description."""
     tokens = write_tokens(tmp_path_factory.mktemp("tokens"))
     flags = [f"--token-auth-file={tokens}", f"--service-account-issuer={ISSUER}"]
@@ -41,15 +41,15 @@ def answered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any
             yield dict(conversation(connection))
 
 
-def test_every_response_matches_a_real_server(answered: dict[str, Any]) -> None:
+def test_every_response_matches_a_real_server(actual: dict[str, Any]) -> None:
     recorded = json.loads(gzip.decompress(RECORDING.read_bytes()))
     differing = {
-        what: "\n  ".join([what, *differences(recorded[what], answered.get(what))])
+        what: "\n  ".join([what, *differences(recorded[what], actual.get(what))])
         for what in recorded
-        if recorded[what] != answered.get(what)
+        if recorded[what] != actual.get(what)
     }
     unknown = differing.keys() - DIFFERENCES.keys()
     assert not unknown, "\n".join(differing[what] for what in differing if what in unknown)
     assert differing.keys() == DIFFERENCES.keys(), "some are gone"
-    codes = {what: answer["code"] for what, answer in answered.items() if what in DIFFERENCES}
+    codes = {what: response["code"] for what, response in actual.items() if what in DIFFERENCES}
     assert codes == {what: recorded[what]["code"] for what in DIFFERENCES}

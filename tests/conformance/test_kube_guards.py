@@ -22,7 +22,7 @@ RECORDING = Path(__file__).parent / "recorded" / "kube_guards_1_33.json.gz"
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(not RECORDING.exists(), reason=f"nobody has recorded {RECORDING.name} yet"),
+    pytest.mark.skipif(not RECORDING.exists(), reason=f"{RECORDING.name} has not been recorded"),
 ]
 
 

@@ -19,15 +19,15 @@ from tests.support.real_kube_apiserver import unverified
 pytestmark = pytest.mark.slow
 
 SPECS = kube_specs.read()
-_SOON = "known at once here, a moment later there"
-_NOTED = "the server's controller is noted there"
+_SOON = "set synchronously here, asynchronously upstream"
+_FIELD_MANAGER = "upstream records its controller as a field manager"
 DIFFERENCES = OF_EACH_SERVER | {
     "DELETE customresourcedefinitions"
     " .answer.metadata.managedFields[2].fieldsV1.f:status.f:conditions": _SOON,
     "DELETE customresourcedefinitions .answer.status.conditions": _SOON,
-    "GET leases .answer.items": "each server has one there",
-    "GET servicecidrs .answer.items[0].metadata.managedFields": _NOTED,
-    "GET servicecidrs .answer.metadata.managedFields": _NOTED,
+    "GET leases .answer.items": "upstream has one lease per API server",
+    "GET servicecidrs .answer.items[0].metadata.managedFields": _FIELD_MANAGER,
+    "GET servicecidrs .answer.metadata.managedFields": _FIELD_MANAGER,
     "PATCH flowschemas .answer.status.conditions": _SOON,
     "POST flowschemas .answer.status.conditions": _SOON,
 }
@@ -47,9 +47,9 @@ def replay(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replay]:
         address = urlsplit(cluster.url).netloc
         connection = http.client.HTTPSConnection(address, context=unverified())
         with closing(connection):
-            asking = Replay(connection, ADMIN)
-            asking.prepare()
-            yield asking
+            player = Replay(connection, ADMIN)
+            player.prepare()
+            yield player
 
 
 @pytest.mark.parametrize("name", SPECS, ids=str)

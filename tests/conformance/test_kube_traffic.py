@@ -45,7 +45,7 @@ class Store:
         self._watches: list[tuple[rpc_pb2.WatchRequest, Iterator[rpc_pb2.WatchResponse]]] = []
         self._ends: list[queue.Queue[rpc_pb2.WatchRequest | None]] = []
 
-    def ask(self, method: str, raw: bytes) -> Message | None:
+    def send(self, method: str, raw: bytes) -> Message | None:
         """Send a request; return its response without server-specific fields."""
         match method.rpartition("/")[2]:
             case "Range":
@@ -66,13 +66,13 @@ class Store:
     def _watch(self, request: rpc_pb2.WatchRequest) -> None:
         if not request.HasField("create_request"):
             return
-        asked: queue.Queue[rpc_pb2.WatchRequest | None] = queue.Queue()
-        asked.put(request)
+        outgoing: queue.Queue[rpc_pb2.WatchRequest | None] = queue.Queue()
+        outgoing.put(request)
         stream = self._watch_stub.Watch(
-            iter(asked.get, None), timeout=2 * TIMEOUT_S, metadata=(("hasleader", "true"),)
+            iter(outgoing.get, None), timeout=2 * TIMEOUT_S, metadata=(("hasleader", "true"),)
         )
         assert next(stream).created
-        self._ends.append(asked)
+        self._ends.append(outgoing)
         self._watches.append((request, stream))
 
     def events(self) -> list[tuple[bytes, list[str]]]:
@@ -80,7 +80,8 @@ class Store:
         for key in sorted({request.create_request.key for request, _ in self._watches}):
             self._kv.Put(rpc_pb2.PutRequest(key=key + LAST), TIMEOUT_S)
         return [
-            (request.create_request.key, list(told(stream))) for request, stream in self._watches
+            (request.create_request.key, list(events_of(stream)))
+            for request, stream in self._watches
         ]
 
     def close(self) -> None:
@@ -89,7 +90,7 @@ class Store:
         self._channel.close()
 
 
-def told(stream: Iterator[rpc_pb2.WatchResponse]) -> Iterator[str]:
+def events_of(stream: Iterator[rpc_pb2.WatchResponse]) -> Iterator[str]:
     for response in stream:
         assert not response.canceled, response
         for event in response.events:
@@ -98,10 +99,10 @@ def told(stream: Iterator[rpc_pb2.WatchResponse]) -> Iterator[str]:
             yield str(event)
 
 
-def masked(answer: "rpc_pb2.RangeResponse | rpc_pb2.TxnResponse") -> Message:
+def masked(response: "rpc_pb2.RangeResponse | rpc_pb2.TxnResponse") -> Message:
     for field in ("cluster_id", "member_id", "raft_term"):
-        answer.header.ClearField(field)
-    return answer
+        response.header.ClearField(field)
+    return response
 
 
 @pytest.fixture
@@ -119,7 +120,7 @@ def test_kube_apiserver_traffic_gets_the_same_responses_as_from_etcd(stores: lis
     ours, theirs = stores
     recorded = requests()
     for number, (method, raw) in enumerate(recorded):
-        assert ours.ask(method, raw) == theirs.ask(method, raw), (number, method)
+        assert ours.send(method, raw) == theirs.send(method, raw), (number, method)
     found: dict[str, list[tuple[bytes, list[str]]]] = {}
     threads = [
         threading.Thread(target=lambda name=name, store=store: found.update({name: store.events()}))

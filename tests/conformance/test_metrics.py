@@ -14,29 +14,29 @@ from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
 
 ABSENT = {
-    "go_": "of Go's runtime",
-    "promhttp_": "of Go's metrics handler",
-    "process_network_": "of the whole machine's network, where there are no containers",
-    "process_virtual_memory_max_bytes": "a limit that nobody sets",
-    "etcd_debugging_server_watch_send_loop_": "of 3.7: a loop that there is none of here",
-    "etcd_server_request_duration_seconds": "of 3.7: requests are answered together",
+    "go_": "Go runtime metrics",
+    "promhttp_": "metrics of Go's Prometheus handler",
+    "process_network_": "machine-wide outside a container",
+    "process_virtual_memory_max_bytes": "the limit is rarely set",
+    "etcd_debugging_server_watch_send_loop_": "new in 3.7; there is no such loop here",
+    "etcd_server_request_duration_seconds": "new in 3.7; requests are served in batches here",
 }
 """Prefixes of the omitted metrics, with the reason for each."""
 
 
 @pytest.fixture(scope="module")
-def pages(reference_etcd: Program) -> Iterator[tuple["Pages", "Pages"]]:
+def pages(reference_etcd: Program) -> Iterator[tuple["Scrapes", "Scrapes"]]:
     with ClusterProcess(KVSTORED, 1) as ours, ClusterProcess(reference_etcd, 1) as theirs:
-        yield Pages.of(ours.endpoints[0]), Pages.of(theirs.endpoints[0])
+        yield Scrapes.of(ours.endpoints[0]), Scrapes.of(theirs.endpoints[0])
 
 
 @pytest.fixture(scope="module")
-def texts(pages: tuple["Pages", "Pages"]) -> tuple[str, str]:
+def texts(pages: tuple["Scrapes", "Scrapes"]) -> tuple[str, str]:
     ours, theirs = pages
     return ours.after_requests, theirs.after_requests
 
 
-class Pages(NamedTuple):
+class Scrapes(NamedTuple):
     """The metrics scraped from one server."""
 
     at_the_start: str
@@ -74,8 +74,8 @@ GATEWAY = (
 
 
 def metrics(endpoint: str) -> str:
-    with urllib.request.urlopen(f"http://{endpoint}/metrics", timeout=20) as answer:
-        return str(answer.read().decode())
+    with urllib.request.urlopen(f"http://{endpoint}/metrics", timeout=20) as response:
+        return str(response.read().decode())
 
 
 def rows(text: str, family: str) -> dict[str, float]:
@@ -126,7 +126,7 @@ CALLS = (
 
 @pytest.mark.parametrize("family", CALLS)
 def test_every_call_series_exists_before_the_first_call(
-    pages: tuple[Pages, Pages], family: str
+    pages: tuple[Scrapes, Scrapes], family: str
 ) -> None:
     """A rate over a series that first appears with a failure would miss that failure."""
     ours, theirs = (rows(page.at_the_start, family) for page in pages)
@@ -138,7 +138,7 @@ def test_every_call_series_exists_before_the_first_call(
     assert set(ours.values()) <= {0, 1}  # 1: there may have been a health check
 
 
-def test_gateway_calls_are_counted_like_grpc_calls(pages: tuple[Pages, Pages]) -> None:
+def test_gateway_calls_are_counted_like_grpc_calls(pages: tuple[Scrapes, Scrapes]) -> None:
     counted = []
     for page in pages:
         before = rows(page.after_requests, "grpc_server_handled_total")

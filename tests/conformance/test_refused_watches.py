@@ -53,8 +53,8 @@ def command(endpoint: str, user: str, line: str) -> list[str]:
 
 def test_a_rejected_watch_prints_the_reason_in_one_line_and_exits_with_5(endpoint: str) -> None:
     with CtlZygote() as shell:
-        said = [shell.run(command(endpoint, user, line), None) for user, line, _ in REFUSED]
-    assert said == [
+        output = [shell.run(command(endpoint, user, line), None) for user, line, _ in REFUSED]
+    assert output == [
         (5, f"watch was canceled ({reason})\nError: watch is canceled by the server\n")
         for _, _, reason in REFUSED
     ]
@@ -65,10 +65,10 @@ def test_json_output_includes_the_compact_revision(
     endpoint: str, line: str, compacted_at: int
 ) -> None:
     with CtlZygote() as shell:
-        code, said = shell.run(command(endpoint, "reader", f"watch {line} -w json"), None)
-    told = json.loads(said.splitlines()[0])
-    del told["Header"]  # for compacted history, etcd's header has its ids
-    assert (code, told) == (
+        code, output = shell.run(command(endpoint, "reader", f"watch {line} -w json"), None)
+    response = json.loads(output.splitlines()[0])
+    del response["Header"]  # for compacted history, etcd's header has its ids
+    assert (code, response) == (
         5,
         {
             "Events": None,

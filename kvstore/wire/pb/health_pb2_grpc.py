@@ -48,7 +48,7 @@ class HealthServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Watch(self, request, context):
-        """Answers at once, then at every change.
+        """Responds immediately, and again on every change.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

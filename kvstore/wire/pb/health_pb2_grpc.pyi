@@ -35,7 +35,7 @@ class HealthStub:
     List: _grpc.UnaryUnaryMultiCallable[_health_pb2.HealthListRequest, _health_pb2.HealthListResponse]
     """The status of every service that has one."""
     Watch: _grpc.UnaryStreamMultiCallable[_health_pb2.HealthCheckRequest, _health_pb2.HealthCheckResponse]
-    """Answers at once, then at every change."""
+    """Responds immediately, and again on every change."""
 
 @_typing.type_check_only
 class HealthAsyncStub(HealthStub):
@@ -44,7 +44,7 @@ class HealthAsyncStub(HealthStub):
     List: _aio.UnaryUnaryMultiCallable[_health_pb2.HealthListRequest, _health_pb2.HealthListResponse]  # type: ignore[assignment]
     """The status of every service that has one."""
     Watch: _aio.UnaryStreamMultiCallable[_health_pb2.HealthCheckRequest, _health_pb2.HealthCheckResponse]  # type: ignore[assignment]
-    """Answers at once, then at every change."""
+    """Responds immediately, and again on every change."""
 
 class HealthServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -68,6 +68,6 @@ class HealthServicer(metaclass=_abc_1.ABCMeta):
         request: _health_pb2.HealthCheckRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_health_pb2.HealthCheckResponse], _abc.AsyncIterator[_health_pb2.HealthCheckResponse]]:
-        """Answers at once, then at every change."""
+        """Responds immediately, and again on every change."""
 
 def add_HealthServicer_to_server(servicer: HealthServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

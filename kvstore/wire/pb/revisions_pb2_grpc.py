@@ -25,7 +25,7 @@ class RevisionsServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Times(self, request, context):
-        """Tells which revision was current when. Every member answers, from what it has applied.
+        """Maps times to revisions and back. Any member responds, from its applied state.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -3,8 +3,8 @@
 isort:skip_file
 etcd's client API, version 3.
 
-Names and numbers are etcd's contract with its clients: never change or reuse one.
-A mark like "3.4" is the etcd release that introduced a message, field or rpc.
+Names and field numbers are etcd's wire contract: never change or reuse one.
+A comment such as "3.4" names the etcd release that introduced a message, field or RPC.
 """
 
 from collections import abc as _abc
@@ -32,7 +32,7 @@ class _AlarmType:
 class _AlarmTypeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_AlarmType.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     NONE: _AlarmType.ValueType  # 0
-    """As a question: any alarm."""
+    """In a query: any alarm."""
     NOSPACE: _AlarmType.ValueType  # 1
     CORRUPT: _AlarmType.ValueType  # 2
     """3.3"""
@@ -41,7 +41,7 @@ class AlarmType(_AlarmType, metaclass=_AlarmTypeEnumTypeWrapper):
     """--- Maintenance ---"""
 
 NONE: AlarmType.ValueType  # 0
-"""As a question: any alarm."""
+"""In a query: any alarm."""
 NOSPACE: AlarmType.ValueType  # 1
 CORRUPT: AlarmType.ValueType  # 2
 """3.3"""
@@ -49,7 +49,7 @@ Global___AlarmType: _TypeAlias = AlarmType  # noqa: Y015
 
 @_typing.final
 class ResponseHeader(_message.Message):
-    """Where and when an answer was made."""
+    """Identifies the responding member, and its revision and term."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -133,7 +133,7 @@ class RangeRequest(_message.Message):
     MAX_CREATE_REVISION_FIELD_NUMBER: _builtins.int
     key: _builtins.bytes
     range_end: _builtins.bytes
-    """Empty: the one key. A zero byte: every key from `key` on. Otherwise exclusive."""
+    """Exclusive. Empty: only `key`. A zero byte: every key from `key` on."""
     limit: _builtins.int
     """0: no limit."""
     revision: _builtins.int
@@ -141,7 +141,7 @@ class RangeRequest(_message.Message):
     sort_order: Global___RangeRequest.SortOrder.ValueType
     sort_target: Global___RangeRequest.SortTarget.ValueType
     serializable: _builtins.bool
-    """Answer from this member's own, perhaps stale, state."""
+    """Read this member's local state, which may be stale."""
     keys_only: _builtins.bool
     count_only: _builtins.bool
     min_mod_revision: _builtins.int
@@ -186,9 +186,9 @@ class RangeResponse(_message.Message):
     MORE_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
-    """The limit cut the list short."""
+    """The result was truncated by the limit."""
     count: _builtins.int
-    """All keys in the range, whatever the limit."""
+    """The number of keys in the range, regardless of the limit."""
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
@@ -247,9 +247,9 @@ class PutRequest(_message.Message):
     prev_kv: _builtins.bool
     """3.1"""
     ignore_value: _builtins.bool
-    """3.2. Keep the value the key has."""
+    """3.2. Keep the key's current value."""
     ignore_lease: _builtins.bool
-    """3.2. Keep the lease the key has."""
+    """3.2. Keep the key's current lease."""
     def __init__(
         self,
         *,
@@ -522,7 +522,7 @@ class TxnRequest(_message.Message):
     def compare(self) -> _containers.RepeatedCompositeFieldContainer[Global___Compare]: ...
     @_builtins.property
     def success(self) -> _containers.RepeatedCompositeFieldContainer[Global___RequestOp]:
-        """Run if every comparison holds; otherwise `failure` is."""
+        """Executed if every comparison holds; otherwise `failure` is executed."""
 
     @_builtins.property
     def failure(self) -> _containers.RepeatedCompositeFieldContainer[Global___RequestOp]: ...
@@ -578,7 +578,7 @@ class CompactionRequest(_message.Message):
     PHYSICAL_FIELD_NUMBER: _builtins.int
     revision: _builtins.int
     physical: _builtins.bool
-    """Answer only once the history is gone from the database."""
+    """Respond only after the history has been removed from the database."""
     def __init__(
         self,
         *,
@@ -680,7 +680,7 @@ class WatchCreateRequest(_message.Message):
     start_revision: _builtins.int
     """Inclusive; 0: from now on."""
     progress_notify: _builtins.bool
-    """Send empty responses from time to time while nothing happens."""
+    """Periodically send empty responses while there are no events."""
     prev_kv: _builtins.bool
     """3.1"""
     watch_id: _builtins.int
@@ -689,7 +689,7 @@ class WatchCreateRequest(_message.Message):
     """3.4. Large responses may be split."""
     @_builtins.property
     def filters(self) -> _containers.RepeatedScalarFieldContainer[Global___WatchCreateRequest.FilterType.ValueType]:
-        """What to leave out.
+        """Event types to omit.
         3.1
         """
 
@@ -735,7 +735,7 @@ Global___WatchCancelRequest: _TypeAlias = WatchCancelRequest  # noqa: Y015
 
 @_typing.final
 class WatchProgressRequest(_message.Message):
-    """3.4. Ask how far the whole stream is."""
+    """3.4. Requests the revision that all watchers of the stream have reached."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -763,11 +763,11 @@ class WatchResponse(_message.Message):
     FRAGMENT_FIELD_NUMBER: _builtins.int
     EVENTS_FIELD_NUMBER: _builtins.int
     watch_id: _builtins.int
-    """-1 in the answer to a progress request."""
+    """-1 in the response to a progress request."""
     created: _builtins.bool
     canceled: _builtins.bool
     compact_revision: _builtins.int
-    """Not 0: the watch began before it, and can never be served."""
+    """If nonzero, the watch was canceled because it needs revisions before this one."""
     cancel_reason: _builtins.str
     """3.4"""
     fragment: _builtins.bool
@@ -832,7 +832,7 @@ class LeaseGrantResponse(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     ID: _builtins.int
     TTL: _builtins.int
-    """What was granted; may be more than what was asked."""
+    """The granted TTL, which may exceed the requested one."""
     error: _builtins.str
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
@@ -1015,7 +1015,7 @@ class LeaseTimeToLiveRequest(_message.Message):
     KEYS_FIELD_NUMBER: _builtins.int
     ID: _builtins.int
     keys: _builtins.bool
-    """Ask for the attached keys too."""
+    """Also return the attached keys."""
     def __init__(
         self,
         *,
@@ -1426,7 +1426,7 @@ class AlarmRequest(_message.Message):
     ALARM_FIELD_NUMBER: _builtins.int
     action: Global___AlarmRequest.AlarmAction.ValueType
     memberID: _builtins.int
-    """0: of any member."""
+    """0: any member."""
     alarm: Global___AlarmType.ValueType
     def __init__(
         self,
@@ -1524,7 +1524,7 @@ class StatusResponse(_message.Message):
     version: _builtins.str
     dbSize: _builtins.int
     leader: _builtins.int
-    """0: none known."""
+    """0: no known leader."""
     raftIndex: _builtins.int
     raftTerm: _builtins.int
     raftAppliedIndex: _builtins.int

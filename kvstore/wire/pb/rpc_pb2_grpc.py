@@ -56,7 +56,7 @@ class KVServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RangeStream(self, request, context):
-        """3.7. Its replies are chunks of one RangeResponse.
+        """3.7. Its responses are chunks of one RangeResponse.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -82,7 +82,7 @@ class KVServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Compact(self, request, context):
-        """Forgets the history before a revision.
+        """Discards the history before a revision.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -414,7 +414,7 @@ class LeaseServicer:
         raise NotImplementedError('Method not implemented!')
 
     def LeaseRevoke(self, request, context):
-        """Ends a lease, and deletes the keys attached to it.
+        """Revokes a lease and deletes the keys attached to it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -677,7 +677,7 @@ class ClusterServicer:
         raise NotImplementedError('Method not implemented!')
 
     def MemberPromote(self, request, context):
-        """Makes a learner that caught up a voter.
+        """Promotes a learner that has caught up to a voter.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -919,7 +919,7 @@ class MaintenanceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Status(self, request, context):
-        """Speaks of the member asked, not of the cluster.
+        """Reports on the responding member, not on the cluster.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

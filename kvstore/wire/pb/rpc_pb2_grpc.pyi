@@ -3,8 +3,8 @@
 isort:skip_file
 etcd's client API, version 3.
 
-Names and numbers are etcd's contract with its clients: never change or reuse one.
-A mark like "3.4" is the etcd release that introduced a message, field or rpc.
+Names and field numbers are etcd's wire contract: never change or reuse one.
+A comment such as "3.4" names the etcd release that introduced a message, field or RPC.
 """
 
 from collections import abc as _abc
@@ -37,26 +37,26 @@ class KVStub:
     def __new__(cls, channel: _aio.Channel) -> KVAsyncStub: ...
     Range: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.RangeRequest, _rpc_pb2.RangeResponse]
     RangeStream: _grpc.UnaryStreamMultiCallable[_rpc_pb2.RangeRequest, _rpc_pb2.RangeStreamResponse]
-    """3.7. Its replies are chunks of one RangeResponse."""
+    """3.7. Its responses are chunks of one RangeResponse."""
     Put: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.PutRequest, _rpc_pb2.PutResponse]
     DeleteRange: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.DeleteRangeRequest, _rpc_pb2.DeleteRangeResponse]
     Txn: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.TxnRequest, _rpc_pb2.TxnResponse]
     """All operations of a transaction share one revision."""
     Compact: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.CompactionRequest, _rpc_pb2.CompactionResponse]
-    """Forgets the history before a revision."""
+    """Discards the history before a revision."""
 
 @_typing.type_check_only
 class KVAsyncStub(KVStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Range: _aio.UnaryUnaryMultiCallable[_rpc_pb2.RangeRequest, _rpc_pb2.RangeResponse]  # type: ignore[assignment]
     RangeStream: _aio.UnaryStreamMultiCallable[_rpc_pb2.RangeRequest, _rpc_pb2.RangeStreamResponse]  # type: ignore[assignment]
-    """3.7. Its replies are chunks of one RangeResponse."""
+    """3.7. Its responses are chunks of one RangeResponse."""
     Put: _aio.UnaryUnaryMultiCallable[_rpc_pb2.PutRequest, _rpc_pb2.PutResponse]  # type: ignore[assignment]
     DeleteRange: _aio.UnaryUnaryMultiCallable[_rpc_pb2.DeleteRangeRequest, _rpc_pb2.DeleteRangeResponse]  # type: ignore[assignment]
     Txn: _aio.UnaryUnaryMultiCallable[_rpc_pb2.TxnRequest, _rpc_pb2.TxnResponse]  # type: ignore[assignment]
     """All operations of a transaction share one revision."""
     Compact: _aio.UnaryUnaryMultiCallable[_rpc_pb2.CompactionRequest, _rpc_pb2.CompactionResponse]  # type: ignore[assignment]
-    """Forgets the history before a revision."""
+    """Discards the history before a revision."""
 
 class KVServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -72,7 +72,7 @@ class KVServicer(metaclass=_abc_1.ABCMeta):
         request: _rpc_pb2.RangeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_rpc_pb2.RangeStreamResponse], _abc.AsyncIterator[_rpc_pb2.RangeStreamResponse]]:
-        """3.7. Its replies are chunks of one RangeResponse."""
+        """3.7. Its responses are chunks of one RangeResponse."""
 
     @_abc_1.abstractmethod
     def Put(
@@ -102,7 +102,7 @@ class KVServicer(metaclass=_abc_1.ABCMeta):
         request: _rpc_pb2.CompactionRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_rpc_pb2.CompactionResponse, _abc.Awaitable[_rpc_pb2.CompactionResponse]]:
-        """Forgets the history before a revision."""
+        """Discards the history before a revision."""
 
 def add_KVServicer_to_server(servicer: KVServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
@@ -138,7 +138,7 @@ class LeaseStub:
     def __new__(cls, channel: _aio.Channel) -> LeaseAsyncStub: ...
     LeaseGrant: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.LeaseGrantRequest, _rpc_pb2.LeaseGrantResponse]
     LeaseRevoke: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.LeaseRevokeRequest, _rpc_pb2.LeaseRevokeResponse]
-    """Ends a lease, and deletes the keys attached to it."""
+    """Revokes a lease and deletes the keys attached to it."""
     LeaseKeepAlive: _grpc.StreamStreamMultiCallable[_rpc_pb2.LeaseKeepAliveRequest, _rpc_pb2.LeaseKeepAliveResponse]
     LeaseTimeToLive: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.LeaseTimeToLiveRequest, _rpc_pb2.LeaseTimeToLiveResponse]
     LeaseLeases: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.LeaseLeasesRequest, _rpc_pb2.LeaseLeasesResponse]
@@ -148,7 +148,7 @@ class LeaseAsyncStub(LeaseStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     LeaseGrant: _aio.UnaryUnaryMultiCallable[_rpc_pb2.LeaseGrantRequest, _rpc_pb2.LeaseGrantResponse]  # type: ignore[assignment]
     LeaseRevoke: _aio.UnaryUnaryMultiCallable[_rpc_pb2.LeaseRevokeRequest, _rpc_pb2.LeaseRevokeResponse]  # type: ignore[assignment]
-    """Ends a lease, and deletes the keys attached to it."""
+    """Revokes a lease and deletes the keys attached to it."""
     LeaseKeepAlive: _aio.StreamStreamMultiCallable[_rpc_pb2.LeaseKeepAliveRequest, _rpc_pb2.LeaseKeepAliveResponse]  # type: ignore[assignment]
     LeaseTimeToLive: _aio.UnaryUnaryMultiCallable[_rpc_pb2.LeaseTimeToLiveRequest, _rpc_pb2.LeaseTimeToLiveResponse]  # type: ignore[assignment]
     LeaseLeases: _aio.UnaryUnaryMultiCallable[_rpc_pb2.LeaseLeasesRequest, _rpc_pb2.LeaseLeasesResponse]  # type: ignore[assignment]
@@ -167,7 +167,7 @@ class LeaseServicer(metaclass=_abc_1.ABCMeta):
         request: _rpc_pb2.LeaseRevokeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_rpc_pb2.LeaseRevokeResponse, _abc.Awaitable[_rpc_pb2.LeaseRevokeResponse]]:
-        """Ends a lease, and deletes the keys attached to it."""
+        """Revokes a lease and deletes the keys attached to it."""
 
     @_abc_1.abstractmethod
     def LeaseKeepAlive(
@@ -202,7 +202,7 @@ class ClusterStub:
     MemberUpdate: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.MemberUpdateRequest, _rpc_pb2.MemberUpdateResponse]
     MemberList: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.MemberListRequest, _rpc_pb2.MemberListResponse]
     MemberPromote: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.MemberPromoteRequest, _rpc_pb2.MemberPromoteResponse]
-    """Makes a learner that caught up a voter."""
+    """Promotes a learner that has caught up to a voter."""
 
 @_typing.type_check_only
 class ClusterAsyncStub(ClusterStub):
@@ -212,7 +212,7 @@ class ClusterAsyncStub(ClusterStub):
     MemberUpdate: _aio.UnaryUnaryMultiCallable[_rpc_pb2.MemberUpdateRequest, _rpc_pb2.MemberUpdateResponse]  # type: ignore[assignment]
     MemberList: _aio.UnaryUnaryMultiCallable[_rpc_pb2.MemberListRequest, _rpc_pb2.MemberListResponse]  # type: ignore[assignment]
     MemberPromote: _aio.UnaryUnaryMultiCallable[_rpc_pb2.MemberPromoteRequest, _rpc_pb2.MemberPromoteResponse]  # type: ignore[assignment]
-    """Makes a learner that caught up a voter."""
+    """Promotes a learner that has caught up to a voter."""
 
 class ClusterServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -249,7 +249,7 @@ class ClusterServicer(metaclass=_abc_1.ABCMeta):
         request: _rpc_pb2.MemberPromoteRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_rpc_pb2.MemberPromoteResponse, _abc.Awaitable[_rpc_pb2.MemberPromoteResponse]]:
-        """Makes a learner that caught up a voter."""
+        """Promotes a learner that has caught up to a voter."""
 
 def add_ClusterServicer_to_server(servicer: ClusterServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
@@ -260,7 +260,7 @@ class MaintenanceStub:
     def __new__(cls, channel: _aio.Channel) -> MaintenanceAsyncStub: ...
     Alarm: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.AlarmRequest, _rpc_pb2.AlarmResponse]
     Status: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.StatusRequest, _rpc_pb2.StatusResponse]
-    """Speaks of the member asked, not of the cluster."""
+    """Reports on the responding member, not on the cluster."""
     Defragment: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.DefragmentRequest, _rpc_pb2.DefragmentResponse]
     Hash: _grpc.UnaryUnaryMultiCallable[_rpc_pb2.HashRequest, _rpc_pb2.HashResponse]
     """Covers the member's whole database file."""
@@ -275,7 +275,7 @@ class MaintenanceAsyncStub(MaintenanceStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Alarm: _aio.UnaryUnaryMultiCallable[_rpc_pb2.AlarmRequest, _rpc_pb2.AlarmResponse]  # type: ignore[assignment]
     Status: _aio.UnaryUnaryMultiCallable[_rpc_pb2.StatusRequest, _rpc_pb2.StatusResponse]  # type: ignore[assignment]
-    """Speaks of the member asked, not of the cluster."""
+    """Reports on the responding member, not on the cluster."""
     Defragment: _aio.UnaryUnaryMultiCallable[_rpc_pb2.DefragmentRequest, _rpc_pb2.DefragmentResponse]  # type: ignore[assignment]
     Hash: _aio.UnaryUnaryMultiCallable[_rpc_pb2.HashRequest, _rpc_pb2.HashResponse]  # type: ignore[assignment]
     """Covers the member's whole database file."""
@@ -299,7 +299,7 @@ class MaintenanceServicer(metaclass=_abc_1.ABCMeta):
         request: _rpc_pb2.StatusRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_rpc_pb2.StatusResponse, _abc.Awaitable[_rpc_pb2.StatusResponse]]:
-        """Speaks of the member asked, not of the cluster."""
+        """Reports on the responding member, not on the cluster."""
 
     @_abc_1.abstractmethod
     def Defragment(

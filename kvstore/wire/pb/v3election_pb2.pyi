@@ -3,7 +3,7 @@
 isort:skip_file
 Elections among clients (not the election of the cluster's own leader).
 
-Names and numbers are etcd's contract with its clients: never change or reuse one.
+Names and field numbers are etcd's wire contract: never change or reuse one.
 """
 
 from google.protobuf import descriptor as _descriptor

@@ -45,7 +45,7 @@ class ElectionServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Campaign(self, request, context):
-        """Waits until the caller leads.
+        """Waits until the caller is the leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -65,7 +65,7 @@ class ElectionServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Observe(self, request, context):
-        """Streams each proclamation, of whichever leader, in order.
+        """Streams the proclamations of each successive leader, in order.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -3,7 +3,7 @@
 isort:skip_file
 Elections among clients (not the election of the cluster's own leader).
 
-Names and numbers are etcd's contract with its clients: never change or reuse one.
+Names and field numbers are etcd's wire contract: never change or reuse one.
 """
 
 from collections import abc as _abc
@@ -35,24 +35,24 @@ class ElectionStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ElectionAsyncStub: ...
     Campaign: _grpc.UnaryUnaryMultiCallable[_v3election_pb2.CampaignRequest, _v3election_pb2.CampaignResponse]
-    """Waits until the caller leads."""
+    """Waits until the caller is the leader."""
     Proclaim: _grpc.UnaryUnaryMultiCallable[_v3election_pb2.ProclaimRequest, _v3election_pb2.ProclaimResponse]
     """Replaces the leader's value without a new election."""
     Leader: _grpc.UnaryUnaryMultiCallable[_v3election_pb2.LeaderRequest, _v3election_pb2.LeaderResponse]
     Observe: _grpc.UnaryStreamMultiCallable[_v3election_pb2.LeaderRequest, _v3election_pb2.LeaderResponse]
-    """Streams each proclamation, of whichever leader, in order."""
+    """Streams the proclamations of each successive leader, in order."""
     Resign: _grpc.UnaryUnaryMultiCallable[_v3election_pb2.ResignRequest, _v3election_pb2.ResignResponse]
 
 @_typing.type_check_only
 class ElectionAsyncStub(ElectionStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Campaign: _aio.UnaryUnaryMultiCallable[_v3election_pb2.CampaignRequest, _v3election_pb2.CampaignResponse]  # type: ignore[assignment]
-    """Waits until the caller leads."""
+    """Waits until the caller is the leader."""
     Proclaim: _aio.UnaryUnaryMultiCallable[_v3election_pb2.ProclaimRequest, _v3election_pb2.ProclaimResponse]  # type: ignore[assignment]
     """Replaces the leader's value without a new election."""
     Leader: _aio.UnaryUnaryMultiCallable[_v3election_pb2.LeaderRequest, _v3election_pb2.LeaderResponse]  # type: ignore[assignment]
     Observe: _aio.UnaryStreamMultiCallable[_v3election_pb2.LeaderRequest, _v3election_pb2.LeaderResponse]  # type: ignore[assignment]
-    """Streams each proclamation, of whichever leader, in order."""
+    """Streams the proclamations of each successive leader, in order."""
     Resign: _aio.UnaryUnaryMultiCallable[_v3election_pb2.ResignRequest, _v3election_pb2.ResignResponse]  # type: ignore[assignment]
 
 class ElectionServicer(metaclass=_abc_1.ABCMeta):
@@ -62,7 +62,7 @@ class ElectionServicer(metaclass=_abc_1.ABCMeta):
         request: _v3election_pb2.CampaignRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_v3election_pb2.CampaignResponse, _abc.Awaitable[_v3election_pb2.CampaignResponse]]:
-        """Waits until the caller leads."""
+        """Waits until the caller is the leader."""
 
     @_abc_1.abstractmethod
     def Proclaim(
@@ -85,7 +85,7 @@ class ElectionServicer(metaclass=_abc_1.ABCMeta):
         request: _v3election_pb2.LeaderRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_v3election_pb2.LeaderResponse], _abc.AsyncIterator[_v3election_pb2.LeaderResponse]]:
-        """Streams each proclamation, of whichever leader, in order."""
+        """Streams the proclamations of each successive leader, in order."""
 
     @_abc_1.abstractmethod
     def Resign(

@@ -10,8 +10,8 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from kvstore.wire.pb import kv_pb2, rpc_pb2
-from tests.conformance.any_request.making import Request
-from tests.conformance.any_request.servers import Answer
+from tests.conformance.any_request.generator import Request
+from tests.conformance.any_request.servers import Result
 from tests.support.any_rpc import METHODS
 
 _OF_ONE_SERVER: Final = frozenset(
@@ -29,16 +29,16 @@ _DRAWN_NAME: Final = re.compile(rb"/[0-9a-f]{11,16}$")
 _LONG_TEXT: Final = re.compile(r'"([^"]{60})[^"]{20,}"')
 
 
-def contents(request: Request, answer: Answer) -> str:
+def contents(request: Request, result: Result) -> str:
     """Return the comparable part of a response; empty for an error or a stream."""
     method = METHODS[request.method]
-    if not answer.is_granted or method.server_streaming or method.name in _OF_ONE_SERVER:
+    if not result.is_granted or method.server_streaming or method.name in _OF_ONE_SERVER:
         return ""
     message = GetMessageClass(method.output_type)()
     if request.is_json:
-        json_format.Parse(answer.message, message)
+        json_format.Parse(result.message, message)
     else:
-        message.ParseFromString(answer.message)
+        message.ParseFromString(result.message)
     for part in _parts(message):
         _forget_own(part)
     text = json.dumps(json_format.MessageToDict(message), sort_keys=True)

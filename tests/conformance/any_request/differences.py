@@ -10,7 +10,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from kvstore.base.errors import Compacted, InvalidMessage, InvalidRequest, PermissionDenied
 from kvstore.base.key_range import KeyRange
-from tests.conformance.any_request.making import Request
+from tests.conformance.any_request.generator import Request
 from tests.support.any_rpc import METHODS
 
 Decision = tuple[str, str]
@@ -27,13 +27,13 @@ def explained(request: Request, theirs: Decision, ours: Decision) -> str:
     """Return the reason for an intended difference, or an empty string for any other."""
     name = request.method.rpartition("/")[2]
     if name == "HashKV" and ours[1] == Compacted.message:
-        return "etcd remembers the hashes from before its last compactions"
+        return "etcd caches the hashes from before its last compactions"
     if theirs[1] in _MALFORMED and ours[1] in _MAY_NOT:
-        return "who may not call is told so before the request is read"
+        return "authorization is checked before the request is parsed"
     if name == "Alarm" and ours[1] == InvalidRequest.message:
-        return "an alarm that nobody knows is refused"
+        return "an unknown alarm type is rejected"
     if PermissionDenied.message in theirs[1] + ours[1] and _has_range_without_keys(request):
-        return "a range that ends before it begins is judged by both ends, or by its start"
+        return "an inverted range is authorized by both ends, or by its start"
     return ""
 
 

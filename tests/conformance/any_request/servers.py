@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError, Message
 
 from kvstore.base.errors import Code
 from kvstore.wire.pb import rpc_pb2
-from tests.conformance.any_request.making import Request
+from tests.conformance.any_request.generator import Request
 from tests.support.any_rpc import METHODS
 
 _OPTIONS: Final = (
@@ -35,7 +35,7 @@ _LAST_WATCH: Final = rpc_pb2.WatchRequest(
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Result:
     """The status of a request, and the encoded response if it succeeded."""
 
     code: str
@@ -53,7 +53,7 @@ class Answer:
         return self.code in {"OK", "200"}
 
 
-Finish = Callable[[], Answer]
+Finish = Callable[[], Result]
 
 
 def _same(message: bytes) -> bytes:
@@ -74,7 +74,7 @@ class Server:
         self._channel.close()
         self._http.close()
 
-    def call(self, method: str, request: Message, caller: str = "") -> Answer:
+    def call(self, method: str, request: Message, caller: str = "") -> Result:
         """Make a call that sets up or inspects the store for a test."""
         return self.begin(Request(method, caller, method, request.SerializeToString()))()
 
@@ -89,9 +89,9 @@ class Server:
             request.method, request_serializer=_same, response_deserializer=_same
         ).future(request.body, metadata=self._metadata(request), timeout=_TIMEOUT_S)
 
-        def finish() -> Answer:
+        def finish() -> Result:
             try:
-                return Answer("OK", message=call.result())
+                return Result("OK", message=call.result())
             except grpc.RpcError as error:
                 return _refused(error)
 
@@ -104,7 +104,7 @@ class Server:
 
     # --- streams
 
-    def _stream(self, request: Request) -> Answer:
+    def _stream(self, request: Request) -> Result:
         method = METHODS[request.method]
         done = threading.Event()
 
@@ -121,10 +121,10 @@ class Server:
             for _ in call:
                 if method.name in {"Snapshot", "Observe"}:
                     break  # no error so far
-            return Answer("OK")
+            return Result("OK")
         except grpc.RpcError as error:
             # A call that we canceled produced neither a response nor an error.
-            return Answer("OK") if call.cancelled() else _refused(error)
+            return Result("OK") if call.cancelled() else _refused(error)
         finally:
             done.set()
             call.cancel()
@@ -147,44 +147,44 @@ class Server:
 
     # --- the gateway
 
-    def _json(self, request: Request) -> Answer:
+    def _json(self, request: Request) -> Result:
         headers = {"Content-Type": "application/json"}
         for _, token in self._metadata(request):
             headers["Authorization"] = token
         for _ in range(2):
             with contextlib.suppress(http.client.HTTPException, OSError):
                 self._http.request("POST", request.path, request.body, headers)
-                answer = self._http.getresponse()
-                return _told(answer.status, answer.read())
+                result = self._http.getresponse()
+                return _from_http(result.status, result.read())
             self._http.close()  # a server may close an idle connection
-        return Answer("no answer")
+        return Result("no response")
 
 
-def _refused(error: grpc.RpcError) -> Answer:
+def _refused(error: grpc.RpcError) -> Result:
     assert isinstance(error, grpc.Call)
-    return Answer(error.code().name, error.details() or "")
+    return Result(error.code().name, error.details() or "")
 
 
-def _watched(request: Request, call: Iterator[bytes]) -> Answer:
+def _watched(request: Request, call: Iterator[bytes]) -> Result:
     """Return the outcome of every watch that the request creates, including the last."""
     expected = 1
     with contextlib.suppress(DecodeError):
         expected += rpc_pb2.WatchRequest.FromString(request.body).HasField("create_request")
-    said = []
+    outcomes = []
     for message in call:
         response = rpc_pb2.WatchResponse.FromString(message)
         if response.created:
-            said.append(response.cancel_reason or "created")
-        if len(said) == expected:
+            outcomes.append(response.cancel_reason or "created")
+        if len(outcomes) == expected:
             break
-    return Answer("OK", "; ".join(said))
+    return Result("OK", "; ".join(outcomes))
 
 
-def _told(status: int, body: bytes) -> Answer:
+def _from_http(status: int, body: bytes) -> Result:
     if status == http.HTTPStatus.OK:
-        return Answer(str(status), message=body)
+        return Result(str(status), message=body)
     try:
         content = json.loads(body)
-        return Answer(f"{status} {Code(content['code']).name}", content["message"])
+        return Result(f"{status} {Code(content['code']).name}", content["message"])
     except (ValueError, KeyError, TypeError):
-        return Answer(str(status), body.decode(errors="replace"))
+        return Result(str(status), body.decode(errors="replace"))

@@ -6,8 +6,8 @@ from google.protobuf import json_format
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import auth_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
-from tests.conformance.any_request.making import Request
-from tests.conformance.any_request.servers import Answer, Server
+from tests.conformance.any_request.generator import Request
+from tests.conformance.any_request.servers import Result, Server
 
 _AUTH: Final = "/etcdserverpb.Auth/"
 _KV: Final = "/etcdserverpb.KV/"
@@ -43,21 +43,21 @@ def prepare(server: Server, *, has_users: bool) -> None:
 
 def _log_in(server: Server, name: str, password: str) -> bool:
     request = rpc_pb2.AuthenticateRequest(name=name, password=password)
-    answer = server.call(_AUTH + "Authenticate", request)
-    if answer.code == "OK":
-        server.tokens[name] = rpc_pb2.AuthenticateResponse.FromString(answer.message).token
-    return answer.code == "OK"
+    result = server.call(_AUTH + "Authenticate", request)
+    if result.code == "OK":
+        server.tokens[name] = rpc_pb2.AuthenticateResponse.FromString(result.message).token
+    return result.code == "OK"
 
 
 def _switch_authentication_off(server: Server) -> None:
     disable = rpc_pb2.AuthDisableRequest()
-    answer = server.call(_AUTH + "AuthDisable", disable, "root")
+    result = server.call(_AUTH + "AuthDisable", disable, "root")
     for password in _PASSWORDS:
-        if answer.code == "OK":
+        if result.code == "OK":
             return
         _log_in(server, "root", password)
-        answer = server.call(_AUTH + "AuthDisable", disable, "root")
-    raise AssertionError(f"authentication stays on: {answer}")
+        result = server.call(_AUTH + "AuthDisable", disable, "root")
+    raise AssertionError(f"authentication stays on: {result}")
 
 
 def empty(server: Server) -> None:
@@ -65,22 +65,22 @@ def empty(server: Server) -> None:
     _switch_authentication_off(server)
     server.tokens.clear()
     _end_alarms(server)
-    answer = server.call(_LEASE + "Leases", rpc_pb2.LeaseLeasesRequest())
-    for lease in rpc_pb2.LeaseLeasesResponse.FromString(answer.message).leases:
+    result = server.call(_LEASE + "Leases", rpc_pb2.LeaseLeasesRequest())
+    for lease in rpc_pb2.LeaseLeasesResponse.FromString(result.message).leases:
         server.call(_LEASE + "Revoke", rpc_pb2.LeaseRevokeRequest(ID=lease.ID))
     server.call(_KV + "DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"\0", range_end=b"\0"))
-    answer = server.call(_AUTH + "UserList", rpc_pb2.AuthUserListRequest())
-    for name in rpc_pb2.AuthUserListResponse.FromString(answer.message).users:
+    result = server.call(_AUTH + "UserList", rpc_pb2.AuthUserListRequest())
+    for name in rpc_pb2.AuthUserListResponse.FromString(result.message).users:
         server.call(_AUTH + "UserDelete", rpc_pb2.AuthUserDeleteRequest(name=name))
-    answer = server.call(_AUTH + "RoleList", rpc_pb2.AuthRoleListRequest())
-    for name in rpc_pb2.AuthRoleListResponse.FromString(answer.message).roles:
+    result = server.call(_AUTH + "RoleList", rpc_pb2.AuthRoleListRequest())
+    for name in rpc_pb2.AuthRoleListResponse.FromString(result.message).roles:
         server.call(_AUTH + "RoleDelete", rpc_pb2.AuthRoleDeleteRequest(role=name))
 
 
 def revision(server: Server) -> int:
     """Return the store's current revision."""
-    answer = server.call(_KV + "Range", rpc_pb2.RangeRequest(key=b"a"), "root")
-    return rpc_pb2.RangeResponse.FromString(answer.message).header.revision
+    result = server.call(_KV + "Range", rpc_pb2.RangeRequest(key=b"a"), "root")
+    return rpc_pb2.RangeResponse.FromString(result.message).header.revision
 
 
 def advance(server: Server, to: int) -> None:
@@ -89,20 +89,20 @@ def advance(server: Server, to: int) -> None:
         server.call(_KV + "Put", rpc_pb2.PutRequest(key=b"c", value=b"v"))
 
 
-def look_after(server: Server, request: Request, answer: Answer) -> None:
+def clean_up(server: Server, request: Request, result: Result) -> None:
     """Undo effects that would block or fail later requests, or that expire with time."""
-    if not answer.is_granted:
+    if not result.is_granted:
         return
     match request.method.rpartition("/")[2]:
         case "LeaseGrant":
-            lease = _read(rpc_pb2.LeaseGrantResponse(), request, answer)
+            lease = _read(rpc_pb2.LeaseGrantResponse(), request, result)
             if lease.TTL < _TTL_S:  # it would expire at different times on the two servers
                 server.call(_LEASE + "Revoke", rpc_pb2.LeaseRevokeRequest(ID=lease.ID), "root")
         case "Lock":
-            lock = _read(v3lock_pb2.LockResponse(), request, answer)
+            lock = _read(v3lock_pb2.LockResponse(), request, result)
             server.call("/v3lockpb.Lock/Unlock", v3lock_pb2.UnlockRequest(key=lock.key), "root")
         case "Campaign":
-            won = _read(v3election_pb2.CampaignResponse(), request, answer)
+            won = _read(v3election_pb2.CampaignResponse(), request, result)
             resign = v3election_pb2.ResignRequest(leader=won.leader)
             server.call("/v3electionpb.Election/Resign", resign, "root")
         case "Alarm":
@@ -111,16 +111,16 @@ def look_after(server: Server, request: Request, answer: Answer) -> None:
             pass
 
 
-def _read(message: _Message, request: Request, answer: Answer) -> _Message:
+def _read(message: _Message, request: Request, result: Result) -> _Message:
     if request.is_json:
-        return json_format.Parse(answer.message, message)
-    message.ParseFromString(answer.message)
+        return json_format.Parse(result.message, message)
+    message.ParseFromString(result.message)
     return message
 
 
 def _end_alarms(server: Server) -> None:
-    answer = server.call(_ALARM, rpc_pb2.AlarmRequest(), "root")
-    for alarm in rpc_pb2.AlarmResponse.FromString(answer.message).alarms:
+    result = server.call(_ALARM, rpc_pb2.AlarmRequest(), "root")
+    for alarm in rpc_pb2.AlarmResponse.FromString(result.message).alarms:
         end = rpc_pb2.AlarmRequest(
             action=rpc_pb2.AlarmRequest.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm
         )

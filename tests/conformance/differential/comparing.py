@@ -13,7 +13,7 @@ from tests.conformance.differential.operations import Unary
 from tests.support.target import Outcome
 
 TTL_TOLERANCE_S = 20
-"""The tolerance in seconds for a lease's remaining TTL, since the two grants are not simultaneous."""
+"""The tolerance in seconds for a remaining TTL, since the two grants are not simultaneous."""
 
 
 class Mismatch(AssertionError):
@@ -221,11 +221,11 @@ def in_txn(
     branch = request.success if response.succeeded else request.failure
     if len(branch) != len(response.responses):
         raise Mismatch(f"{len(branch)} operations, {len(response.responses)} responses")
-    for op, answer in zip(branch, response.responses, strict=True):
+    for op, result in zip(branch, response.responses, strict=True):
         if op.HasField("request_range"):
-            mask(op.request_range, answer.response_range)
+            mask(op.request_range, result.response_range)
         elif op.HasField("request_txn"):
-            in_txn(mask, op.request_txn, answer.response_txn)
+            in_txn(mask, op.request_txn, result.response_txn)
 
 
 def compare_outcomes(reference: Outcome, candidate: Outcome) -> None:

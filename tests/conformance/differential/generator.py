@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from kvstore.base.key_range import prefix_end
 from kvstore.wire.pb import rpc_pb2
 from tests.conformance.differential.operations import (
-    AskProgress,
     CancelWatch,
     KeepAlive,
     OpenWatch,
     Operation,
     ReopenStream,
+    RequestProgress,
     Unary,
 )
 
@@ -29,7 +29,7 @@ REQUEST_BYTES_MAX = 1_572_864
 MESSAGE_BYTES_MAX = REQUEST_BYTES_MAX + 512 * 1024
 LEASE_TTL_MAX_S = 9_000_000_000
 
-PLAIN_KEYS = (b"a", b"aa", b"ab", b"b", b"ba", b"c", b"d")
+SIMPLE_KEYS = (b"a", b"aa", b"ab", b"b", b"ba", b"c", b"d")
 ODD_KEYS = (
     *(b"\0", b"\0\0", b"a\0", b"a\xff", b"a\xff\xff", b"\xff", b"\xff\xff"),
     *(b"k" * 511, b"k" * 512, b"k" * 600, b"k" * 600 + b"x", b"k" * 2000),
@@ -126,7 +126,7 @@ class Generator:
         return self._rng.randrange(self._known.member_count)
 
     def _key(self) -> bytes:
-        return self._rng.choice(PLAIN_KEYS if self._chance(0.8) else ODD_KEYS)
+        return self._rng.choice(SIMPLE_KEYS if self._chance(0.8) else ODD_KEYS)
 
     def _request_key(self) -> bytes:
         return b"" if self._chance(0.02) else self._key()
@@ -271,7 +271,7 @@ class Generator:
         return compare
 
     def _txn_request(self, depth: int, keys: list[bytes] | None) -> rpc_pb2.TxnRequest:
-        """Generate a transaction that writes each of `keys` at most once; None allows any writes."""
+        """Generate a transaction that writes each of `keys` at most once; None allows anything."""
         request = rpc_pb2.TxnRequest(
             compare=[self._compare() for _ in range(self._rng.choice((0, 0, 1, 1, 2, 3)))]
         )
@@ -301,7 +301,7 @@ class Generator:
             return [Unary(rpc="Txn", request=self._long_txn(), member=self._member())]
         keys: list[bytes] | None = None
         if self._chance(0.75):
-            keys = [*PLAIN_KEYS, *ODD_KEYS]
+            keys = [*SIMPLE_KEYS, *ODD_KEYS]
             self._rng.shuffle(keys)
         request = self._txn_request(0, keys)
         if self._known.member_count > 1:
@@ -467,7 +467,7 @@ class Generator:
         return [CancelWatch(stream=stream, watch_id=watch_id)]
 
     def _progress(self) -> list[Operation]:
-        return [AskProgress(stream=self._rng.randrange(STREAMS))]
+        return [RequestProgress(stream=self._rng.randrange(STREAMS))]
 
     def _reopen(self) -> list[Operation]:
         return [ReopenStream(stream=self._rng.randrange(STREAMS))]

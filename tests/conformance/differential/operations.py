@@ -41,7 +41,7 @@ class CancelWatch:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AskProgress:
+class RequestProgress:
     """A progress request."""
 
     stream: int
@@ -54,4 +54,4 @@ class ReopenStream:
     stream: int
 
 
-Operation = Unary | KeepAlive | OpenWatch | CancelWatch | AskProgress | ReopenStream
+Operation = Unary | KeepAlive | OpenWatch | CancelWatch | RequestProgress | ReopenStream

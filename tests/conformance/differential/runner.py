@@ -13,12 +13,12 @@ from tests.conformance.differential.comparing import (
 from tests.conformance.differential.differences import Allowed
 from tests.conformance.differential.generator import STREAMS, Generator, Known
 from tests.conformance.differential.operations import (
-    AskProgress,
     CancelWatch,
     KeepAlive,
     OpenWatch,
     Operation,
     ReopenStream,
+    RequestProgress,
     Unary,
 )
 from tests.conformance.differential.statistics import Statistics
@@ -110,15 +110,15 @@ class Run:
                 request: Message = rpc_pb2.WatchCancelRequest(watch_id=operation.watch_id)
                 self._statistics.count_request("Watch.cancel", request)
                 self._streams[operation.stream].cancel(operation.watch_id)
-                self._note_watch_ids(operation.stream)
-            case AskProgress():
+                self._record_watch_ids(operation.stream)
+            case RequestProgress():
                 self._statistics.count_request("Watch.progress", rpc_pb2.WatchProgressRequest())
-                self._streams[operation.stream].ask_progress(self.known.revision)
+                self._streams[operation.stream].request_progress(self.known.revision)
             case ReopenStream():
                 self._statistics.count_request("Watch.reopen", rpc_pb2.WatchRequest())
                 self._close_stream(operation.stream)
                 self._streams[operation.stream] = self._new_stream(operation.stream)
-                self._note_watch_ids(operation.stream)
+                self._record_watch_ids(operation.stream)
 
     def close(self) -> None:
         """Close every stream; the targets stay open."""
@@ -138,7 +138,7 @@ class Run:
         if operation.rpc not in CONSENSUS or _is_local_txn(operation.request):
             for target in self._targets:
                 target.barrier(operation.member)
-        reference, candidate = self._ask_both(operation)
+        reference, candidate = self._call_both(operation)
         if self._is_hash_of_compaction(operation):
             self._expect_hash(operation.request, candidate)
         else:
@@ -150,7 +150,7 @@ class Run:
             self._statistics.errors[f"{reference.code} {_generic(reference.text)}"] += 1
         self._learn(operation.request, reference, candidate)
 
-    def _ask_both(self, operation: Unary) -> tuple[Outcome, Outcome]:
+    def _call_both(self, operation: Unary) -> tuple[Outcome, Outcome]:
         reference, candidate = self._targets
         pending = reference.start(operation.rpc, operation.request, operation.member)
         translated = self._translate(operation.request)
@@ -245,7 +245,7 @@ class Run:
             stream.send(rpc_pb2.LeaseKeepAliveRequest(ID=own))
         count = len(operation.leases)
         stream.wait(
-            lambda: len(stream.responses) >= count, f"{target.name}: {count} answers in a stream"
+            lambda: len(stream.responses) >= count, f"{target.name}: {count} responses in a stream"
         )
         masked = []
         for lease, message in zip(operation.leases, stream.responses, strict=True):
@@ -264,7 +264,7 @@ class Run:
         )
         if refusal is not None:
             self._statistics.errors[f"watch: {refusal}"] += 1
-        self._note_watch_ids(operation.stream)
+        self._record_watch_ids(operation.stream)
 
     def _new_stream(self, number: int) -> StreamPair:
         return StreamPair(self._sides, number % self.known.member_count, self.differences)
@@ -274,7 +274,7 @@ class Run:
         self._closed_fragments += stream.fragmented_responses
         stream.close()
 
-    def _note_watch_ids(self, stream: int) -> None:
+    def _record_watch_ids(self, stream: int) -> None:
         self.known.watch_ids[stream] = self._streams[stream].watch_ids
 
     def _settle(self) -> None:

@@ -177,7 +177,7 @@ class SideStream:
             return self.progress[before]
         raise Mismatch(f"{self.name}: no progress though every watcher is synced")
 
-    def answers_progress(self) -> bool:
+    def reports_progress(self) -> bool:
         """Request progress once; return whether it is reported before the next response."""
         self.fence()  # flush the responses to repeated progress requests
         before = len(self.progress)
@@ -247,7 +247,7 @@ class SideStream:
         watcher.received.extend(response.events)
         if response.fragment:
             if not watcher.request.fragment:
-                raise Mismatch(f"{self.name}: fragments not asked for\n{shown(response)}")
+                raise Mismatch(f"{self.name}: fragments were not requested\n{shown(response)}")
             self._fragments[response.watch_id] = [*parts, response]
             self.fragmented_responses += not parts
 
@@ -287,16 +287,16 @@ class StreamPair:
         """Create the watcher on both; return the reason if it is refused."""
         for side in self._sides:
             side.target.barrier(self._member)
-        answers: list[list[rpc_pb2.WatchResponse]] = []
+        responses: list[list[rpc_pb2.WatchResponse]] = []
         for side, stream in self._pairs():
             stream.send(rpc_pb2.WatchRequest(create_request=request))
-            answers.append(self._answers(side, stream, request, compact_revision))
-        if any(answer != answers[0] for answer in answers):
-            raise Mismatch(f"reference: {answers[0]}\ncandidate: {answers[-1]}")
-        last = answers[0][-1]
+            responses.append(self._create_responses(side, stream, request, compact_revision))
+        if any(response != responses[0] for response in responses):
+            raise Mismatch(f"reference: {responses[0]}\ncandidate: {responses[-1]}")
+        last = responses[0][-1]
         return (last.cancel_reason or "compacted after created") if last.canceled else None
 
-    def _answers(
+    def _create_responses(
         self,
         side: Side,
         stream: SideStream,
@@ -333,17 +333,17 @@ class StreamPair:
     def cancel(self, watch_id: int) -> None:
         """Cancel on both sides; an unknown id must get no response."""
         request = rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=watch_id))
-        answers = []
+        responses = []
         for side, stream in self._pairs():
             side.target.barrier(self._member)
             stream.send(request)
             if watch_id in stream.watchers:
-                answers.append(stream.take_control("canceled"))
+                responses.append(stream.take_control("canceled"))
                 del stream.watchers[watch_id]
-        if answers and answers[0] != answers[-1]:
-            raise Mismatch(f"reference: {answers[0]}\ncandidate: {answers[-1]}")
+        if responses and responses[0] != responses[-1]:
+            raise Mismatch(f"reference: {responses[0]}\ncandidate: {responses[-1]}")
 
-    def ask_progress(self, revision: int) -> None:
+    def request_progress(self, revision: int) -> None:
         """Request progress on both sides and compare; if none is due, check that none is sent."""
         watchers = self._streams[0].watchers.values()
         is_due = bool(watchers) and all(
@@ -351,18 +351,18 @@ class StreamPair:
         )
         if not is_due:
             for stream in self._streams:
-                if stream.answers_progress():
+                if stream.reports_progress():
                     starts = sorted(watcher.request.start_revision for watcher in watchers)
                     raise Mismatch(
                         f"{stream.name}: progress at revision {revision}, watchers from {starts}"
                     )
             return
-        answers = []
+        responses = []
         for side, stream in self._pairs():
             side.target.barrier(self._member)
-            answers.append(stream.wait_for_progress())
-        if answers[0] != answers[-1]:
-            raise Mismatch(f"reference: {answers[0]}\ncandidate: {answers[-1]}")
+            responses.append(stream.wait_for_progress())
+        if responses[0] != responses[-1]:
+            raise Mismatch(f"reference: {responses[0]}\ncandidate: {responses[-1]}")
 
     def settle(self) -> int:
         """Wait for and check all events that history implies; return how many watchers have any."""

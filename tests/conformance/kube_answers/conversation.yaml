@@ -1,9 +1,9 @@
-# Requests for any kube-apiserver, one after the other: who asks, what they may, and what is not
-# allowed now. `as` names a token of the file that both servers are started with.
+# A sequence of requests for any kube-apiserver: authentication, authorization and forbidden
+# operations. `as` names a token of the file that both servers are started with.
 - {do: POST /api/v1/namespaces, body: {metadata: {name: t}}}
 - do: POST /api/v1/namespaces/t/serviceaccounts
   body: {metadata: {name: default}}
-  or: 409 # there already
+  or: 409 # already exists
 - do: POST /apis/rbac.authorization.k8s.io/v1/namespaces/t/roles
   body: {metadata: {name: r}, rules: [{apiGroups: [""], resources: [pods], verbs: [get]}]}
 - do: POST /apis/rbac.authorization.k8s.io/v1/namespaces/t/rolebindings
@@ -14,7 +14,7 @@
       - {apiGroup: rbac.authorization.k8s.io, kind: User, name: bob}
       - {kind: ServiceAccount, name: default}
 
-# --- who asks ---
+# --- authentication ---
 - {what: a token that nobody has, as: nobody, do: GET /api/v1/namespaces/t/pods}
 - {what: a bad token where everybody may look, as: nobody, do: GET /version}
 - {what: no token, as: "", do: GET /api/v1/namespaces/t/pods}
@@ -47,7 +47,7 @@
 - {<<: *self, what: a group of nobody, headers: {Impersonate-Group: dev}}
 - {what: what somebody else may not, do: GET /api/v1/secrets, headers: {Impersonate-User: ann}}
 
-# --- whose token is it ---
+# --- token reviews ---
 - &token
   what: a token of the file
   do: POST /apis/authentication.k8s.io/v1/tokenreviews
@@ -71,7 +71,7 @@
 - {what: an account asks, as: $token, do: GET /api/v1/namespaces/t/pods/none}
 - {what: an account asks with a token for others, as: $vault_token, do: GET /api/v1/namespaces/t/pods}
 
-# --- may they ---
+# --- access reviews ---
 - &may
   what: by a role
   do: POST /apis/authorization.k8s.io/v1/subjectaccessreviews
@@ -140,7 +140,7 @@
   do: POST /apis/authorization.k8s.io/v1/selfsubjectrulesreviews
   body: {spec: {}}
 
-# --- too much, and pages ---
+# --- size limits and pagination ---
 - {what: a huge body, do: POST /api/v1/namespaces/t/configmaps, bytes: 3200000}
 - {do: POST /api/v1/namespaces/t/configmaps, body: {metadata: {name: a}}}
 - {do: POST /api/v1/namespaces/t/configmaps, body: {metadata: {name: b}}}
@@ -218,7 +218,7 @@
 - {<<: *debug, what: a debugger of nothing, body: {spec: {ephemeralContainers: [{name: e, image: "tools:1", targetContainerName: none}]}}}
 - {<<: *debug, what: a debugger on the pod's own URL, do: PATCH /api/v1/namespaces/t/pods/a}
 
-# --- what a change cannot change ---
+# --- immutable fields ---
 - do: POST /api/v1/namespaces/t/configmaps
   body: {metadata: {name: same, generateName: x}}
 - &change

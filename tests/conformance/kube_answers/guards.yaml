@@ -1,4 +1,4 @@
-# Who asks for what: `tests/support/kube_guards.py` makes a table of it, for any kube-apiserver.
+# Authorization and admission cases: `tests/support/kube_guards.py` expands them into requests.
 
 # Each is a ClusterRole, held by a user of its name.
 holders:
@@ -24,12 +24,12 @@ holders:
   approves for example.com: [{apiGroups: [certificates.k8s.io], resources: [signers], resourceNames: [example.com/*], verbs: [approve]}]
   approves all: [{apiGroups: [certificates.k8s.io], resources: [signers], verbs: [approve]}]
 
-# Every user may write these, by a group: what holds them back is admission.
+# A group lets every user write these, so only admission restricts them.
 writers:
   - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles, clusterrolebindings, roles, rolebindings], verbs: [create]}
   - {apiGroups: [certificates.k8s.io], resources: [certificatesigningrequests, certificatesigningrequests/approval], verbs: [create, update]}
 
-# What each holder may do is asked for every combination.
+# Each holder's access is reviewed for every combination.
 actions:
   verbs: [get, list, create, update, "*"]
   resources:
@@ -43,7 +43,7 @@ actions:
   names: ["", a, b]
   paths: [/metrics, /logs, /logs/, /logs/a, /log, /logsa, "*"]
 
-# What each namespace below says of this pod, with each change of the kind that is its guard's.
+# This pod is submitted to each namespace below, with each change of that namespace's kind.
 pod:
   securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
   containers:
@@ -116,7 +116,7 @@ namespaces:
         - {type: Container, max: {cpu: "2", memory: 2Gi}, min: {cpu: 50m}, default: {cpu: 100m}, maxLimitRequestRatio: {cpu: "2"}}
         - {type: Pod, max: {memory: 2Gi}}
 
-# Requests for certificates: every combination is sent, and each signer's is approved by each holder.
+# CSRs: every combination is submitted, and each holder tries to approve one per signer.
 certificates:
   signers: [kubernetes.io/kube-apiserver-client, kubernetes.io/kube-apiserver-client-kubelet, kubernetes.io/kubelet-serving, kubernetes.io/legacy-unknown, example.com/mine, example.com, kubernetes.io/other]
   usages:

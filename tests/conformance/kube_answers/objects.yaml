@@ -1,4 +1,4 @@
-# Objects that a real kube-apiserver and ours are sent, whole and with each of their fields spoiled.
+# Objects sent to a real kube-apiserver and to ours, both valid and with each field corrupted.
 # They are created as dry runs in the namespace "default".
 apiVersion: v1
 kind: Pod

@@ -34,12 +34,12 @@ WRITE_AND_READ = rpc_pb2.TxnRequest(
 
 
 def broken(*_: object, **__: object) -> None:
-    raise ValueError("nobody foresaw this")
+    raise ValueError("unexpected error")
 
 
 def broken_after_a_slice(*_: object, **__: object) -> Iterator[list[bytes]]:
     yield [b"x"]
-    raise ValueError("nobody foresaw this")
+    raise ValueError("unexpected error")
 
 
 FAULTS = [
@@ -79,8 +79,8 @@ def run(directory: Path, test: Callable[[HotPath], Awaitable[None]]) -> None:
     asyncio.run(main())
 
 
-def status(answer: Answer) -> int:
-    return int(answer.headers["grpc-status"])
+def status(response: Answer) -> int:
+    return int(response.headers["grpc-status"])
 
 
 def test_any_exception_in_a_handler_fails_its_request(
@@ -120,7 +120,7 @@ def test_a_hashing_failure_gets_an_error_response(
 def test_a_failing_http_endpoint_gets_an_error_response(tmp_path: Path) -> None:
     async def test(member: HotPath) -> None:
         def metrics() -> bytes:
-            raise ValueError("nobody foresaw this")
+            raise ValueError("unexpected error")
 
         routes = HttpRoutes(member.member, HealthChecks(member.member), metrics, dict, None)
         member.listener._http = routes.handle
@@ -143,8 +143,8 @@ def test_a_write_error_on_one_connection_does_not_block_responses_on_another(
         socket.cut_off = lambda: ended.append(True)
         monkeypatch.setattr(failing, "flush", broken)
         member.listener.flush_soon(failing)
-        (answer,) = await member.calls(KV + "Put", [PUT])
-        assert status(answer) == Code.OK
+        (response,) = await member.calls(KV + "Put", [PUT])
+        assert status(response) == Code.OK
         assert ended == [True]
         failing.connection_lost(None)
 
@@ -158,8 +158,8 @@ def test_a_write_succeeds_even_if_publishing_to_watchers_fails(
         ended: list[Exception] = []
         member.node.hub.open(FakeStreamCall(), ended.append)
         monkeypatch.setattr(member.node.hub, "publish", broken)
-        (answer,) = await member.calls(KV + "Put", [PUT])
-        assert status(answer) == Code.OK
+        (response,) = await member.calls(KV + "Put", [PUT])
+        assert status(response) == Code.OK
         assert member.member.keyspace.revision == KEYS + 2
         assert [*map(type, ended)] == [RequestFailed]
 
@@ -191,8 +191,8 @@ def test_an_unreadable_key_does_not_fail_reads_of_other_keys(
 
     async def test(member: HotPath) -> None:
         monkeypatch.setattr(ReadView, "key_values", key_values)
-        asked = [rpc_pb2.RangeRequest(key=b"%06d" % n).SerializeToString() for n in range(3)]
-        answers = await member.calls(KV + "Range", asked)
-        assert [*map(status, answers)] == [Code.OK, Code.INTERNAL, Code.OK]
+        requests = [rpc_pb2.RangeRequest(key=b"%06d" % n).SerializeToString() for n in range(3)]
+        responses = await member.calls(KV + "Range", requests)
+        assert [*map(status, responses)] == [Code.OK, Code.INTERNAL, Code.OK]
 
     run(tmp_path, test)

@@ -19,7 +19,7 @@ RANGE = "/etcdserverpb.KV/Range"
 PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 
 
-class Answer:
+class FakeRespond:
     """The response that a client received, and whether the client is still connected."""
 
     def __init__(self) -> None:
@@ -78,11 +78,11 @@ class World:
             message_received=lambda _: None, half_closed=lambda: None, closed=lambda: None
         )
 
-    def post(self, path: str, body: str) -> Answer:
-        answer = Answer()
+    def post(self, path: str, body: str) -> FakeRespond:
+        result = FakeRespond()
         request = HttpRequest(method="POST", path=path, query="", headers={}, body=body.encode())
-        self.gateway(request, answer)
-        return answer
+        self.gateway(request, result)
+        return result
 
     def tally(self, path: str) -> Tally:
         (found,) = (tally for one, _, tally in self.tallies.items() if one == path)
@@ -95,12 +95,12 @@ def world() -> World:
 
 
 def test_a_put_is_counted_with_its_latency_and_reported_if_slow(world: World) -> None:
-    answer = world.post("/v3/kv/put", json.dumps({"key": base64.b64encode(b"a").decode()}))
+    result = world.post("/v3/kv/put", json.dumps({"key": base64.b64encode(b"a").decode()}))
     world.now = 0.5
     world.calls[0].reply(rpc_pb2.PutResponse().SerializeToString())
 
     tally = world.tally(PUT)
-    assert (answer.status, answer.lines) == (200, [b"{}"])
+    assert (result.status, result.lines) == (200, [b"{}"])
     assert (tally.started, tally.sent, sum(tally.seconds.counts)) == (1, 1, 1)
     assert world.slow == [(PUT, 0.5, "gateway")]
 
@@ -123,11 +123,11 @@ def test_an_unparsable_request_is_not_counted(world: World) -> None:
 
 
 def test_a_stream_is_counted_with_its_messages(world: World) -> None:
-    answer = world.post("/v3/watch", '{"create_request":{}} {"progress_request":{}}')
+    result = world.post("/v3/watch", '{"create_request":{}} {"progress_request":{}}')
     world.streams[0].send(rpc_pb2.WatchResponse(watch_id=1).SerializeToString())
-    assert answer.events is not None
-    answer.events.closed()
-    answer.events.closed()
+    assert result.events is not None
+    result.events.closed()
+    result.events.closed()
 
     tally = world.tally(WATCH)
     assert (tally.started, tally.received, tally.sent) == (1, 2, 1)
@@ -135,7 +135,7 @@ def test_a_stream_is_counted_with_its_messages(world: World) -> None:
 
 
 def test_the_size_limit_applies_to_the_protobuf_encoding(world: World) -> None:
-    def put(value_bytes: int) -> Answer:
+    def put(value_bytes: int) -> FakeRespond:
         value = base64.b64encode(b"v" * value_bytes).decode()
         return world.post("/v3/kv/put", json.dumps({"value": value}))
 
@@ -153,7 +153,7 @@ KVS = [kv_pb2.KeyValue(key=b"%d" % number, version=1) for number in range(5000)]
 
 @pytest.mark.parametrize("is_streamed", [False, True])
 def test_a_long_list_is_encoded_in_slices(world: World, is_streamed: bool) -> None:
-    answer, response = world.post("/v3/kv/range", "{}"), rpc_pb2.RangeResponse(kvs=KVS)
+    result, response = world.post("/v3/kv/range", "{}"), rpc_pb2.RangeResponse(kvs=KVS)
     raw = response.SerializeToString()
     if is_streamed:
         body = world.calls[0].begin(len(raw), Source())
@@ -162,11 +162,11 @@ def test_a_long_list_is_encoded_in_slices(world: World, is_streamed: bool) -> No
     else:
         world.calls[0].reply(raw)
     while world.scheduler.iterate():
-        assert answer.lines[-1].count(b'"key"') < 1500
+        assert result.lines[-1].count(b'"key"') < 1500
 
-    assert (answer.status, answer.is_open) == (200, False)
-    assert b"".join(answer.lines).decode() == json_of(response)
-    assert len(answer.lines) >= 4
+    assert (result.status, result.is_open) == (200, False)
+    assert b"".join(result.lines).decode() == json_of(response)
+    assert len(result.lines) >= 4
 
 
 class Source:
@@ -185,24 +185,24 @@ class Source:
 def test_the_producer_is_notified_when_the_client_disconnects(
     world: World, leaves_early: bool
 ) -> None:
-    answer, source = world.post("/v3/kv/range", "{}"), Source()
-    answer.is_open = not leaves_early
+    result, source = world.post("/v3/kv/range", "{}"), Source()
+    result.is_open = not leaves_early
     world.calls[0].begin(1_000_000, source)
-    if answer.events is not None:
-        answer.events.closed()
+    if result.events is not None:
+        result.events.closed()
     world.scheduler.settle()
     assert source.is_closed
 
 
 def test_a_list_that_fails_halfway_is_invalid_json(world: World) -> None:
-    answer, raw = world.post("/v3/kv/range", "{}"), rpc_pb2.RangeResponse(kvs=KVS)
+    result, raw = world.post("/v3/kv/range", "{}"), rpc_pb2.RangeResponse(kvs=KVS)
     world.calls[0].begin(2 * raw.ByteSize(), Source()).write(raw.SerializeToString())
     world.scheduler.settle()
     world.calls[0].fail(Code.INTERNAL, "broken")
 
-    assert (answer.is_open, answer.lines[-1]) == (False, b'\n{"code":13,"message":"broken"}\n')
+    assert (result.is_open, result.lines[-1]) == (False, b'\n{"code":13,"message":"broken"}\n')
     with pytest.raises(json.JSONDecodeError):
-        json.loads(b"".join(answer.lines))
+        json.loads(b"".join(result.lines))
 
 
 def test_many_requests_in_a_body_are_delivered_in_slices_and_can_be_paused(world: World) -> None:

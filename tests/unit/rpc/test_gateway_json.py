@@ -162,7 +162,7 @@ def test_both_field_names_are_accepted_and_unknown_fields_are_ignored() -> None:
         ("null", "an object is expected"),
         ('{"success":[],}', "syntax error"),
         ("{", "syntax error"),
-        ('{"a":NaN}', "NaN is no number"),
+        ('{"a":NaN}', "NaN is not a valid JSON number"),
         ('{"a":' * 100_000, "max recursion depth"),
         ('{"success":[{"request_txn":' * 60 + "{}" + "}]}" * 60, "max recursion depth"),
     ],
@@ -200,5 +200,5 @@ def test_base64_is_strict(text: str) -> None:
         key = range_request(json.dumps({"key": text})).key
     except ValueError:
         return
-    plain = text.replace("\n", "").rstrip("=").replace("-", "+").replace("_", "/")
-    assert len(plain) == len(base64.b64encode(key).rstrip(b"="))
+    stripped = text.replace("\n", "").rstrip("=").replace("-", "+").replace("_", "/")
+    assert len(stripped) == len(base64.b64encode(key).rstrip(b"="))

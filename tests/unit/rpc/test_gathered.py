@@ -16,8 +16,8 @@ async def in_pieces(member: HotPath, calls: list[tuple[str, bytes]]) -> list[Ans
     *others, last = [member.requests(path, [message]) for path, message in calls]
     for piece in others:
         member.connection.data_received(piece)
-    answers = member._answers(await member.round(last))
-    return [answers[first + 2 * number] for number in range(len(calls))]
+    responses = member._answers(await member.round(last))
+    return [responses[first + 2 * number] for number in range(len(calls))]
 
 
 def put(key: bytes, value: bytes = b"v") -> tuple[str, bytes]:
@@ -39,11 +39,11 @@ def test_writes_of_one_iteration_share_an_entry_and_get_a_revision_each(run: Run
     async def test(member: HotPath) -> None:
         machine = member.member.machine
         index, revision = machine.applied.index, machine.store.revision
-        answers = await in_pieces(member, [put(b"a"), create(b"b"), put(b"a"), create(b"b")])
+        responses = await in_pieces(member, [put(b"a"), create(b"b"), put(b"a"), create(b"b")])
         assert machine.applied.index == index + 1
 
-        puts = [rpc_pb2.PutResponse.FromString(answers[place].message) for place in (0, 2)]
-        txns = [rpc_pb2.TxnResponse.FromString(answers[place].message) for place in (1, 3)]
+        puts = [rpc_pb2.PutResponse.FromString(responses[place].message) for place in (0, 2)]
+        txns = [rpc_pb2.TxnResponse.FromString(responses[place].message) for place in (1, 3)]
         assert [txn.succeeded for txn in txns] == [True, False]
         revisions = {reply.header.revision for reply in (*puts, txns[0])}
         assert revisions == {revision + 1, revision + 2, revision + 3}
@@ -54,8 +54,8 @@ def test_writes_of_one_iteration_share_an_entry_and_get_a_revision_each(run: Run
 def test_each_reader_gets_its_own_key(run: Run) -> None:
     async def test(member: HotPath) -> None:
         await in_pieces(member, [put(b"a", b"1"), put(b"b", b"2")])
-        answers = await in_pieces(member, [get(b"a"), get(b"none"), get(b"b"), get(b"a")])
-        found = [rpc_pb2.RangeResponse.FromString(answer.message) for answer in answers]
+        responses = await in_pieces(member, [get(b"a"), get(b"none"), get(b"b"), get(b"a")])
+        found = [rpc_pb2.RangeResponse.FromString(response.message) for response in responses]
         assert [[kv.value for kv in reply.kvs] for reply in found] == [[b"1"], [], [b"2"], [b"1"]]
 
     run(test)
@@ -63,9 +63,9 @@ def test_each_reader_gets_its_own_key(run: Run) -> None:
 
 def test_a_rejected_call_does_not_affect_its_batch(run: Run) -> None:
     async def test(member: HotPath) -> None:
-        answers = await in_pieces(member, [put(b"a"), put(b""), put(b"c")])
-        assert answers[1].refusal == "etcdserver: key is not provided"
-        assert all(answers[place].message for place in (0, 2))
+        responses = await in_pieces(member, [put(b"a"), put(b""), put(b"c")])
+        assert responses[1].refusal == "etcdserver: key is not provided"
+        assert all(responses[place].message for place in (0, 2))
 
     run(test)
 
@@ -78,8 +78,8 @@ def test_batched_calls_fail_when_the_member_stops(run: Run) -> None:
         )
         member.connection.data_received(before)
         member.member.stop(MemberFailed("for this test"))
-        answers = member._answers(await member.round(after))
-        refusals = [answers[first + 2 * number].refusal for number in range(2)]
+        responses = member._answers(await member.round(after))
+        refusals = [responses[first + 2 * number].refusal for number in range(2)]
         assert refusals == ["etcdserver: server stopped"] * 2
 
     run(test)

@@ -12,27 +12,27 @@ class Handler:
     def __init__(self, fault: str, error: Exception) -> None:
         self._fault = fault
         self._error = error
-        self.heard: list[str] = []
+        self.events: list[str] = []
 
     def message_received(self, message: bytes) -> None:
-        self._hear("message_received")
+        self._record("message_received")
 
     def half_closed(self) -> None:
-        self._hear("half_closed")
+        self._record("half_closed")
 
     def drained(self) -> None:
-        self._hear("drained")
+        self._record("drained")
 
     def closed(self) -> None:
-        self._hear("closed")
+        self._record("closed")
 
-    def _hear(self, what: str) -> None:
-        self.heard.append(what)
+    def _record(self, what: str) -> None:
+        self.events.append(what)
         if what == self._fault:
             raise self._error
 
 
-def hear(stream: StreamHandler, what: str) -> None:
+def deliver(stream: StreamHandler, what: str) -> None:
     if what == "message_received":
         stream.message_received(b"")
     else:
@@ -41,11 +41,11 @@ def hear(stream: StreamHandler, what: str) -> None:
 
 @pytest.mark.parametrize("fault", ["message_received", "half_closed", "drained"])
 def test_an_exception_closes_the_handler_and_then_fails_the_stream(fault: str) -> None:
-    call, handler = FakeStreamCall(), Handler(fault, ValueError("nobody foresaw this"))
+    call, handler = FakeStreamCall(), Handler(fault, ValueError("unexpected error"))
     stream = GuardedStream(call, lambda _: handler)
-    hear(stream, fault)
-    hear(stream, "drained")
-    assert handler.heard == [fault, "closed"]
+    deliver(stream, fault)
+    deliver(stream, "drained")
+    assert handler.events == [fault, "closed"]
     assert call.status is not None
     assert call.status[0] == Code.INTERNAL
 
@@ -58,7 +58,7 @@ def test_an_rpc_error_becomes_the_stream_status() -> None:
 
 def test_a_failure_to_open_becomes_the_stream_status() -> None:
     def open_(_: StreamCall) -> StreamHandler:
-        raise ValueError("nobody foresaw this")
+        raise ValueError("unexpected error")
 
     call = FakeStreamCall()
     stream = GuardedStream(call, open_)
@@ -69,7 +69,7 @@ def test_a_failure_to_open_becomes_the_stream_status() -> None:
 
 def test_an_exception_during_close_does_not_propagate() -> None:
     call = FakeStreamCall()
-    stream = GuardedStream(call, lambda _: Handler("closed", ValueError("nobody foresaw this")))
+    stream = GuardedStream(call, lambda _: Handler("closed", ValueError("unexpected error")))
     stream.closed()
     stream.closed()
     assert call.status is None

@@ -10,11 +10,11 @@ ids = st.integers(0, 2**64 - 1)
 
 @given(ids, ids, st.lists(st.tuples(st.integers(0, 2**63 - 1), ids), min_size=1))
 def test_the_hand_encoded_header_matches_the_protobuf_library(
-    cluster: int, member: int, asked: list[tuple[int, int]]
+    cluster: int, member: int, lookups: list[tuple[int, int]]
 ) -> None:
     headers = ResponseHeaders(ClusterId(cluster), MemberId(member))
 
-    for revision, term in [*asked, *asked]:
+    for revision, term in [*lookups, *lookups]:
         found = rpc_pb2.PutResponse.FromString(headers.field(revision, term))
 
         assert found == rpc_pb2.PutResponse(

@@ -4,7 +4,7 @@ from kvstore.rpc.http.host_whitelist import HostWhitelist
 from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse, Respond
 
 
-class Answer:
+class FakeRespond:
     is_open = True
 
     def __init__(self) -> None:
@@ -21,7 +21,7 @@ def status(hosts: tuple[str, ...], host: str, *, is_secure: bool = False) -> int
     def handle(_: HttpRequest, respond: Respond) -> None:
         respond(HttpResponse(status=200))
 
-    answer = Answer()
+    response = FakeRespond()
     request = HttpRequest(
         method="GET",
         path="/health",
@@ -30,8 +30,8 @@ def status(hosts: tuple[str, ...], host: str, *, is_secure: bool = False) -> int
         body=b"",
         is_secure=is_secure,
     )
-    HostWhitelist(handle, hosts)(request, answer)
-    return answer.status
+    HostWhitelist(handle, hosts)(request, response)
+    return response.status
 
 
 @pytest.mark.parametrize(

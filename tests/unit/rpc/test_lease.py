@@ -91,7 +91,7 @@ class World:
 
         return release
 
-    def ask(self, rpc: str, message: bytes) -> FakeUnaryCall:
+    def send(self, rpc: str, message: bytes) -> FakeUnaryCall:
         method = self.service.methods()[f"/etcdserverpb.Lease/{rpc}"]
         assert isinstance(method, UnaryMethod)
         call = FakeUnaryCall()
@@ -100,7 +100,7 @@ class World:
 
     def grant(self, ttl_s: int, lease_id: int = 0) -> FakeUnaryCall:
         request = rpc_pb2.LeaseGrantRequest(TTL=ttl_s, ID=lease_id)
-        return self.ask("LeaseGrant", request.SerializeToString())
+        return self.send("LeaseGrant", request.SerializeToString())
 
     def keep_alive(self) -> tuple[FakeStreamCall, StreamHandler]:
         method = self.service.methods()["/etcdserverpb.Lease/LeaseKeepAlive"]
@@ -167,13 +167,13 @@ def test_an_apply_error_reaches_the_client(world: World) -> None:
     world.member.grants[0][2](LeaseExists())
     assert grant.status == (9, "etcdserver: lease already exists")
     request = rpc_pb2.LeaseRevokeRequest(ID=1).SerializeToString()
-    revoke = world.ask("LeaseRevoke", request)
+    revoke = world.send("LeaseRevoke", request)
     world.member.revokes[0][1](LeaseNotFound())
     assert revoke.status == (5, "etcdserver: requested lease not found")
 
 
 def test_a_revoke_returns_the_revision_of_its_deletes(world: World) -> None:
-    call = world.ask("LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=-4).SerializeToString())
+    call = world.send("LeaseRevoke", rpc_pb2.LeaseRevokeRequest(ID=-4).SerializeToString())
     [(lease_id, done)] = world.member.revokes
     assert lease_id == -4
     done(12)
@@ -183,7 +183,7 @@ def test_a_revoke_returns_the_revision_of_its_deletes(world: World) -> None:
 
 @pytest.mark.parametrize("rpc", ["LeaseGrant", "LeaseRevoke", "LeaseTimeToLive", "LeaseLeases"])
 def test_a_malformed_request_is_refused(world: World, rpc: str) -> None:
-    status = world.ask(rpc, MALFORMED).status
+    status = world.send(rpc, MALFORMED).status
     assert status is not None
     assert status[0] == 13
 
@@ -193,7 +193,7 @@ def test_a_malformed_request_is_refused(world: World, rpc: str) -> None:
 
 def test_time_to_live_returns_the_remaining_ttl_and_optionally_the_keys(world: World) -> None:
     request = rpc_pb2.LeaseTimeToLiveRequest(ID=3, keys=True).SerializeToString()
-    call = world.ask("LeaseTimeToLive", request)
+    call = world.send("LeaseTimeToLive", request)
     [(lease_id, keys, done)] = world.member.questions
     assert (lease_id, keys) == (3, True)
     done(LeaseStatus(TimeToLive(0, 10), [b"a", b""]))
@@ -206,7 +206,7 @@ def test_time_to_live_returns_the_remaining_ttl_and_optionally_the_keys(world: W
 
 def test_time_to_live_of_an_unknown_lease_is_minus_one_and_no_error(world: World) -> None:
     request = rpc_pb2.LeaseTimeToLiveRequest(ID=3).SerializeToString()
-    call = world.ask("LeaseTimeToLive", request)
+    call = world.send("LeaseTimeToLive", request)
     world.member.questions[0][2](None)
     assert call.message is not None
     response = rpc_pb2.LeaseTimeToLiveResponse.FromString(call.message)
@@ -214,14 +214,14 @@ def test_time_to_live_of_an_unknown_lease_is_minus_one_and_no_error(world: World
 
 
 def test_time_to_live_without_a_leader_fails(world: World) -> None:
-    call = world.ask("LeaseTimeToLive", b"")
+    call = world.send("LeaseTimeToLive", b"")
     world.member.questions[0][2](NoLeader())
     assert call.status == (14, "etcdserver: no leader")
 
 
 def test_leases_lists_the_leases_of_this_member(world: World) -> None:
     world.member.known = [LeaseId(5), LeaseId(-1)]
-    call = world.ask("LeaseLeases", b"")
+    call = world.send("LeaseLeases", b"")
     assert call.message is not None
     response = rpc_pb2.LeaseLeasesResponse.FromString(call.message)
     assert [status.ID for status in response.leases] == [5, -1]

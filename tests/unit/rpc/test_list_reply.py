@@ -97,8 +97,8 @@ def test_a_client_that_does_not_read_blocks_only_its_list(run: Run, keeps_little
         assert limit < sender.queued_bytes < limit + 300_000
         assert member.member.keyspace.readers == 1
 
-        answer = await member.round(window_update_frame(0, 2**30))
-        assert len(answer) > KEYS * len(VALUE)
+        response = await member.round(window_update_frame(0, 2**30))
+        assert len(response) > KEYS * len(VALUE)
         assert member.member.keyspace.readers == 0
 
     run(test)
@@ -157,9 +157,9 @@ def test_while_no_reader_is_free_long_lists_wait_and_short_ones_are_served(
 
     async def test(member: HotPath) -> None:
         held = member.member.keyspace.open_view()
-        asked = [one.SerializeToString() for one in (EVERYTHING, EVERYTHING, few)]
+        requests = [one.SerializeToString() for one in (EVERYTHING, EVERYTHING, few)]
         member.socket.received.clear()
-        member.connection.data_received(member.requests(RANGE, asked))
+        member.connection.data_received(member.requests(RANGE, requests))
         await until(lambda: len(member._open_streams) == 2)
         for _ in range(100):
             await asyncio.sleep(0)
@@ -178,8 +178,8 @@ def test_more_short_lists_than_there_are_readers_are_all_served(run: Run) -> Non
     few = rpc_pb2.RangeRequest(key=b"000001", range_end=b"000003", keys_only=True)
 
     async def test(member: HotPath) -> None:
-        answers = await member.calls(RANGE, [few.SerializeToString()] * 3200)
-        assert {rpc_pb2.RangeResponse.FromString(one.message).count for one in answers} == {2}
+        responses = await member.calls(RANGE, [few.SerializeToString()] * 3200)
+        assert {rpc_pb2.RangeResponse.FromString(one.message).count for one in responses} == {2}
 
     run(test)
 
@@ -220,8 +220,8 @@ def test_a_stalled_client_times_out_and_releases_the_view(run: Run, keeps_little
             assert member.member.keyspace.readers == readers
 
         sender.window = window
-        answer = await member.round(window_update_frame(0, 1))
-        assert b"stopped reading the response" in answer
+        response = await member.round(window_update_frame(0, 1))
+        assert b"stopped reading the response" in response
 
     run(test)
 
@@ -236,11 +236,11 @@ def test_counting_many_keys_does_not_block_other_requests(
     key = rpc_pb2.RangeRequest(key=b"000001", serializable=True)
 
     async def test(member: HotPath) -> None:
-        asked = [member.requests(RANGE, [one.SerializeToString()]) for one in (page, key)]
-        answers = [*member._answers(await member.round(b"".join(asked))).values()]
-        found = [rpc_pb2.RangeResponse.FromString(answer.message) for answer in answers]
+        requests = [member.requests(RANGE, [one.SerializeToString()]) for one in (page, key)]
+        responses = [*member._answers(await member.round(b"".join(requests))).values()]
+        found = [rpc_pb2.RangeResponse.FromString(response.message) for response in responses]
         # The response to the later request arrives first.
-        assert [answer.count for answer in found] == [1, KEYS]
+        assert [response.count for response in found] == [1, KEYS]
         assert len(found[1].kvs) == fields.get("limit", 0)
 
     run(test)

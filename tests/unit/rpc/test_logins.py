@@ -31,11 +31,11 @@ def compared(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Records every password that is verified against a hash."""
     seen: list[str] = []
 
-    def noted(password: str, stored: bytes) -> bool:
+    def recording(password: str, stored: bytes) -> bool:
         seen.append(password)
         return matches(password, stored)
 
-    monkeypatch.setattr("kvstore.rpc.services.auth.matches", noted)
+    monkeypatch.setattr("kvstore.rpc.services.auth.matches", recording)
     return seen
 
 
@@ -50,8 +50,8 @@ def test_a_verified_password_is_cached_until_it_changes(
     def log_in(password: str) -> str:
         """Return a token, or the error message."""
         login = rpc_pb2.AuthenticateRequest(name="root", password=password)
-        answer = lab.call(leader, "Auth/Authenticate", login, rpc_pb2.AuthenticateResponse)
-        return answer.text if isinstance(answer, Status) else answer.token
+        result = lab.call(leader, "Auth/Authenticate", login, rpc_pb2.AuthenticateResponse)
+        return result.text if isinstance(result, Status) else result.token
 
     tokens = {log_in("first") for _ in range(3)}
     assert len(tokens) == 3
@@ -60,8 +60,8 @@ def test_a_verified_password_is_cached_until_it_changes(
 
     change = rpc_pb2.AuthUserChangePasswordRequest(name="root", password="second")
     changed = rpc_pb2.AuthUserChangePasswordResponse
-    answer = lab.call(leader, "Auth/UserChangePassword", change, changed, token=tokens.pop())
-    assert isinstance(answer, changed)
+    result = lab.call(leader, "Auth/UserChangePassword", change, changed, token=tokens.pop())
+    assert isinstance(result, changed)
     assert log_in("first") == AuthenticationFailed.message
     assert log_in("second") != AuthenticationFailed.message
 

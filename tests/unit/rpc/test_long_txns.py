@@ -70,8 +70,8 @@ def test_no_step_of_a_transaction_visits_all_keys(tmp_path: Path) -> None:
 
     async def test(member: MeteredMember) -> None:
         for name, request in requests.items():
-            (answer,), cost = await member.measure(KV + "Txn", [request.SerializeToString()])
-            assert answer.headers["grpc-status"] == "0", name
+            (response,), cost = await member.measure(KV + "Txn", [request.SerializeToString()])
+            assert response.headers["grpc-status"] == "0", name
             assert cost.work >= KEYS, name
             assert cost.longest_step < 4 * RECORDS_PER_SLICE, name
 
@@ -101,12 +101,12 @@ def test_ranges_see_earlier_writes_even_if_the_same_batch_compacts(tmp_path: Pat
         (listed,) = await member.calls(KV + "Range", [ALL.SerializeToString()])
         before = RangeResponse.FromString(listed.message)
         compaction = CompactionRequest(revision=before.header.revision + 1, physical=True)
-        asked = member.requests(KV + "Txn", [request.SerializeToString()])
-        asked += member.requests(KV + "Compact", [compaction.SerializeToString()])
+        requests = member.requests(KV + "Txn", [request.SerializeToString()])
+        requests += member.requests(KV + "Compact", [compaction.SerializeToString()])
 
-        answers = member._answers(await member.round(asked))
+        results = member._answers(await member.round(requests))
 
-        txn, compacted = (answers[stream] for stream in sorted(answers))
+        txn, compacted = (results[stream] for stream in sorted(results))
         assert compacted.message
         first, _, second, nested, _ = TxnResponse.FromString(txn.message).responses
         deleted, third = nested.response_txn.responses
@@ -128,8 +128,8 @@ def test_the_responses_of_one_batch_share_a_reader(
     request = TxnRequest(success=[put(b"a"), get(few)])
 
     async def test(member: MeteredMember) -> None:
-        answers = await member.calls(KV + "Txn", [request.SerializeToString()] * 200)
-        responses = [TxnResponse.FromString(one.message).responses[1] for one in answers]
+        results = await member.calls(KV + "Txn", [request.SerializeToString()] * 200)
+        responses = [TxnResponse.FromString(one.message).responses[1] for one in results]
         assert {one.response_range.count for one in responses} == {2}
 
     run(tmp_path, test, keys=5)
@@ -159,10 +159,10 @@ def test_the_error_for_an_oversized_response_says_whether_keys_were_written(
     requests = [TxnRequest(success=[get(ALL)] * 100 + more) for more in ([], [put(b"a")])]
 
     async def test(member: MeteredMember) -> None:
-        answers, cost = await member.measure(
+        results, cost = await member.measure(
             KV + "Txn", [one.SerializeToString() for one in requests]
         )
-        codes = [int(answer.headers["grpc-status"]) for answer in answers]
+        codes = [int(response.headers["grpc-status"]) for response in results]
         assert codes == [Code.RESOURCE_EXHAUSTED, Code.UNAVAILABLE]
         assert cost.work < 10 * MIB // KIB
 
@@ -174,8 +174,8 @@ def test_many_reads_of_a_large_value_in_one_batch_all_succeed(tmp_path: Path) ->
     request = TxnRequest(success=[put(b"a"), get(RangeRequest(key=b"k00000"))])
 
     async def test(member: MeteredMember) -> None:
-        answers = await member.calls(KV + "Txn", [request.SerializeToString()] * 20)
-        responses = [TxnResponse.FromString(one.message) for one in answers]
+        results = await member.calls(KV + "Txn", [request.SerializeToString()] * 20)
+        responses = [TxnResponse.FromString(one.message) for one in results]
         assert [one.header.revision for one in responses] == list(range(3, 23))
         assert {one.responses[1].response_range.kvs[0].value for one in responses} == {value}
 

@@ -57,12 +57,12 @@ def test_a_learner_rejects_methods_for_voters(member: FakeMember) -> None:
 
 def test_a_call_that_requires_a_leader_fails_without_one(member: FakeMember) -> None:
     member.without_leader_s = 0.1
-    asking, content = FakeUnaryCall({"hasleader": "true"}), FakeUnaryCall({"hasleader": "no"})
+    demanding, content = FakeUnaryCall({"hasleader": "true"}), FakeUnaryCall({"hasleader": "no"})
 
-    Pipeline(member).unary(echo).handle(asking, b"")
+    Pipeline(member).unary(echo).handle(demanding, b"")
     Pipeline(member).unary(echo).handle(content, b"x")
 
-    assert asking.status == (Code.UNAVAILABLE, "etcdserver: no leader")
+    assert demanding.status == (Code.UNAVAILABLE, "etcdserver: no leader")
     assert content.message == b"x"
 
 
@@ -92,7 +92,7 @@ class Streams:
 
 def test_only_streams_that_require_a_leader_fail_without_one(member: FakeMember) -> None:
     streams = Streams(member)
-    streams.open("asked", {"hasleader": "true"})
+    streams.open("needs leader", {"hasleader": "true"})
     streams.open("content", {})
 
     member.without_leader_s = 2.9
@@ -101,12 +101,12 @@ def test_only_streams_that_require_a_leader_fail_without_one(member: FakeMember)
     member.without_leader_s = 3.0
     streams.gate.tick()
 
-    assert streams.ended == [("asked", "etcdserver: no leader")]
+    assert streams.ended == [("needs leader", "etcdserver: no leader")]
 
 
 def test_an_unregistered_stream_is_left_alone(member: FakeMember) -> None:
     streams = Streams(member)
-    streams.open("asked", {"hasleader": "true"})
+    streams.open("needs leader", {"hasleader": "true"})
 
     streams.release()
     member.without_leader_s = 60.0
@@ -121,9 +121,9 @@ def test_stop_fails_every_stream_and_a_rejected_one_fails_immediately(member: Fa
     streams.open("content", {})
     streams.gate.stop()
     member.without_leader_s = 1.0
-    streams.open("asked", {"hasleader": "true"})
+    streams.open("needs leader", {"hasleader": "true"})
 
     assert streams.ended == [
         ("content", "etcdserver: server stopped"),
-        ("asked", "etcdserver: no leader"),
+        ("needs leader", "etcdserver: no leader"),
     ]

@@ -38,8 +38,8 @@ class World:
         self.hub.publish([(revision, events)])
         return revision
 
-    def watch(self, keys: KeyRange = K, watch_id: int = 0, **wishes: object) -> None:
-        self.stream.create(WatchSpec(keys=keys, **wishes), WatchId(watch_id))  # type: ignore[arg-type]
+    def watch(self, keys: KeyRange = K, watch_id: int = 0, **options: object) -> None:
+        self.stream.create(WatchSpec(keys=keys, **options), WatchId(watch_id))  # type: ignore[arg-type]
 
     def other_stream(self) -> tuple[WatchStream, SlowSink]:
         sink = SlowSink()
@@ -629,7 +629,7 @@ def test_a_hub_failure_closes_every_stream_and_new_ones_work(
     for start in (0, 1, 99):
         stream.create(WatchSpec(keys=K, start_revision=start))
     world.put(b"k")
-    cause = ValueError("nobody foresaw this")
+    cause = ValueError("unexpected error")
     world.hub.fail(cause)
     assert ended == [cause]
     assert (world.hub.stream_count, world.hub.watcher_count, world.hub.behind_count) == (0, 0, 0)

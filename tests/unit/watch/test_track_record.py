@@ -86,10 +86,10 @@ def test_a_starving_stream_among_many_skips_nothing_17529() -> None:
     for stream in streams:
         for _ in range(3):
             stream.create(WatchSpec(keys=ALL))
-    for turn in range(60):
+    for batch in range(60):
         hub.publish([history.put(b"k", b"x" * 40)])
         for number, (stream, sink) in enumerate(zip(streams, sinks, strict=True)):
-            if number and turn % number == 0:
+            if number and batch % number == 0:
                 sink.take()
                 stream.drained()
         hub.catch_up()
@@ -133,10 +133,10 @@ def test_nothing_below_a_future_start_revision_is_delivered_20221() -> None:
     stream = hub.open(sink)
     stream.create(WatchSpec(keys=K, start_revision=5, progress_notify=True), WatchId(1))
     sink.take()
-    for turn in range(3):
+    for batch in range(3):
         hub.publish([history.put(b"k")])
         stream.progress()
-        hub.tick(turn * 1000.0)
+        hub.tick(batch * 1000.0)
     assert history.revision == 4
     assert sink.take_new() == []
     hub.rebase(history)

@@ -70,7 +70,7 @@ def test_a_failure_after_a_message_comes_in_trailers() -> None:
     pair.exchange()
     assert response.body == message(b"a")
     assert response.trailers == {"grpc-status": "14", "grpc-message": "gone"}
-    assert response.reset_code in {None, 0}, "told to stop sending, not that it failed"
+    assert response.reset_code in {None, 0}, "a reset may stop the upload, but with NO_ERROR"
 
 
 def test_a_stream_that_ends_without_a_message_is_ok_with_headers() -> None:
@@ -129,7 +129,7 @@ def test_batched_responses_look_the_same_to_a_client_as_individual_ones(sizes: l
     for pair in (together, apart):
         pair.unary()  # primes the peer's HPACK table
         pair.service.responds_immediately = False
-    asked = {pair: [pair.unary() for _ in sizes] for pair in (together, apart)}
+    responses = {pair: [pair.unary() for _ in sizes] for pair in (together, apart)}
     bodies = [b"r" * size for size in sizes]
     sender = together.server.sender
     send_replies(sender, list(sender.streams.values()), bodies)
@@ -138,10 +138,10 @@ def test_batched_responses_look_the_same_to_a_client_as_individual_ones(sizes: l
     together.exchange()
     apart.exchange()
 
-    assert [vars(response) for response in asked[together]] == [
-        vars(response) for response in asked[apart]
+    assert [vars(response) for response in responses[together]] == [
+        vars(response) for response in responses[apart]
     ]
-    assert [response.body for response in asked[together]] == [message(body) for body in bodies]
+    assert [response.body for response in responses[together]] == [message(body) for body in bodies]
     assert together.server.sender.window == apart.server.sender.window
     assert together.server.sender.streams == {}
 

@@ -32,10 +32,10 @@ GET = b"GET /health?x=1 HTTP/1.1\r\nHost: a\r\nX: 1\r\nx: 2\r\n\r\n"
 
 def test_a_request_gets_a_response() -> None:
     server = Server()
-    answer = server.send(GET)
-    assert answer.startswith(b"HTTP/1.1 200 ")
-    assert answer.endswith(b"\r\n\r\n/health")
-    assert b"content-length: 7\r\n" in answer.lower()
+    response = server.send(GET)
+    assert response.startswith(b"HTTP/1.1 200 ")
+    assert response.endswith(b"\r\n\r\n/health")
+    assert b"content-length: 7\r\n" in response.lower()
     assert server.requests == [
         HttpRequest(
             method="GET", path="/health", query="x=1", headers={"host": "a", "x": "1,2"}, body=b""
@@ -63,8 +63,8 @@ def test_pipelined_requests_are_served_one_after_the_other() -> None:
     server.responds[0](HttpResponse(status=200, body=b"1"))
     assert len(server.requests) == 2
     server.responds[1](HttpResponse(status=204, body=b""))
-    answer = server.connection.take()
-    assert answer.index(b" 200 ") < answer.index(b" 204 ")
+    response = server.connection.take()
+    assert response.index(b" 200 ") < response.index(b" 204 ")
     assert server.connection.is_idle
 
 
@@ -74,9 +74,9 @@ def test_many_pipelined_requests_with_synchronous_responses_do_not_recurse() -> 
 
 
 def test_head_has_no_body() -> None:
-    answer = Server().send(GET.replace(b"GET", b"HEAD"))
-    assert answer.endswith(b"\r\n\r\n")
-    assert b"content-length: 7" in answer.lower()
+    response = Server().send(GET.replace(b"GET", b"HEAD"))
+    assert response.endswith(b"\r\n\r\n")
+    assert b"content-length: 7" in response.lower()
 
 
 def test_a_second_response_is_dropped() -> None:
@@ -172,28 +172,28 @@ def test_http1_is_detected_from_the_first_bytes(data: bytes, verdict: bool | Non
     assert starts_http1(data) is verdict
 
 
-class Teller:
+class Producer:
     """The producer of a streamed body; records the events that it receives."""
 
     def __init__(self) -> None:
-        self.heard: list[str] = []
+        self.events: list[str] = []
 
     def drained(self) -> None:
-        self.heard.append("drained")
+        self.events.append("drained")
 
     def closed(self) -> None:
-        self.heard.append("closed")
+        self.events.append("closed")
 
 
-def streaming() -> tuple[Server, Teller]:
-    server, teller = Server(responds_immediately=False), Teller()
+def streaming() -> tuple[Server, Producer]:
+    server, producer = Server(responds_immediately=False), Producer()
     server.send(GET)
-    return server, teller
+    return server, producer
 
 
 def test_a_streamed_body_is_chunked_and_the_connection_is_kept_alive() -> None:
-    server, teller = streaming()
-    body = server.responds[0].begin(HttpResponse(status=200, content_type="text/plain"), teller)
+    server, producer = streaming()
+    body = server.responds[0].begin(HttpResponse(status=200, content_type="text/plain"), producer)
     head = server.connection.take()
     body.write(b"one\n")
     first = server.connection.take()
@@ -208,8 +208,8 @@ def test_a_streamed_body_is_chunked_and_the_connection_is_kept_alive() -> None:
 
 
 def test_output_is_buffered_behind_a_full_socket_and_the_producer_resumes_on_drain() -> None:
-    server, teller = streaming()
-    body = server.responds[0].begin(HttpResponse(status=200), teller)
+    server, producer = streaming()
+    body = server.responds[0].begin(HttpResponse(status=200), producer)
     server.connection.take()
     server.connection.set_writable(is_writable=False)
     body.write(b"x" * 100)
@@ -221,30 +221,30 @@ def test_output_is_buffered_behind_a_full_socket_and_the_producer_resumes_on_dra
 
     assert b"x" * 100 in server.connection.take()
     server.connection.flushed()
-    assert teller.heard == ["drained"]
+    assert producer.events == ["drained"]
     assert body.unsent_bytes == 0
 
 
 def test_a_disconnect_notifies_the_producer_and_stops_the_output() -> None:
-    server, teller = streaming()
-    body = server.responds[0].begin(HttpResponse(status=200), teller)
+    server, producer = streaming()
+    body = server.responds[0].begin(HttpResponse(status=200), producer)
     server.connection.take()
 
     server.connection.lost()
     body.write(b"too late")
     body.end()
 
-    assert teller.heard == ["closed"]
+    assert producer.events == ["closed"]
     assert server.connection.take() == b""
 
 
 def test_eof_aborts_a_streamed_response() -> None:
-    server, teller = streaming()
-    server.responds[0].begin(HttpResponse(status=200), teller)
+    server, producer = streaming()
+    server.responds[0].begin(HttpResponse(status=200), producer)
 
     server.send(b"")
 
-    assert teller.heard == ["closed"]
+    assert producer.events == ["closed"]
     assert server.connection.is_closing
     assert server.connection.is_idle
 
@@ -275,7 +275,7 @@ def test_the_status_line_has_its_reason_phrase() -> None:
 def test_a_connection_that_closes_behind_a_full_socket_loses_no_bytes() -> None:
     server = Server(responds_immediately=False)
     server.send(GET.replace(b"X: 1", b"Connection: close"))
-    body = server.responds[0].begin(HttpResponse(status=200), Teller())
+    body = server.responds[0].begin(HttpResponse(status=200), Producer())
     server.connection.set_writable(is_writable=False)
     body.write(b"last")
     body.end()

@@ -310,8 +310,8 @@ def test_too_many_continuations_end_the_connection() -> None:
 def test_a_header_list_over_the_limit_resets_its_stream_only() -> None:
     pair = Http2Pair(limits=Limits(header_list_bytes_max=1000))
     data = block(pair, grpc_headers("/test.Echo/Unary", ("big", "x" * 1200)))
-    answer = pair.raw(frame(HEADERS, END_HEADERS, 1, data))
-    assert answer == rst_stream_frame(1, ErrorCode.FRAME_SIZE_ERROR)
+    output = pair.raw(frame(HEADERS, END_HEADERS, 1, data))
+    assert output == rst_stream_frame(1, ErrorCode.FRAME_SIZE_ERROR)
     # The oversized field was still inserted, or this block would mean something else.
     again = block(pair, grpc_headers("/test.Echo/Unary"))
     pair.raw(frame(HEADERS, END_HEADERS, 3, again) + frame(DATA, END_STREAM, 3, message(b"x")))
@@ -443,8 +443,8 @@ def test_a_body_that_contradicts_content_length_resets_the_stream(
 ) -> None:
     headers = [*http_headers("/", "POST"), ("content-length", "4")]
     data = block(pair, headers)
-    answer = pair.raw(frame(HEADERS, END_HEADERS, 1, data) + frame(DATA, END_STREAM, 1, body))
-    assert answer == rst_stream_frame(1, ErrorCode.PROTOCOL_ERROR)
+    output = pair.raw(frame(HEADERS, END_HEADERS, 1, data) + frame(DATA, END_STREAM, 1, body))
+    assert output == rst_stream_frame(1, ErrorCode.PROTOCOL_ERROR)
     assert pair.service.http_requests == []
 
 
@@ -454,8 +454,8 @@ def test_a_known_call_with_a_wrong_content_length_resets_the_stream(pair: Http2P
         pair.request(headers, message(b"ok"))
     data = block(pair, headers)
     body = message(b"no!")
-    answer = pair.raw(frame(HEADERS, END_HEADERS, 5, data) + frame(DATA, END_STREAM, 5, body))
-    assert answer == rst_stream_frame(5, ErrorCode.PROTOCOL_ERROR)
+    output = pair.raw(frame(HEADERS, END_HEADERS, 5, data) + frame(DATA, END_STREAM, 5, body))
+    assert output == rst_stream_frame(5, ErrorCode.PROTOCOL_ERROR)
     assert len(pair.service.calls) == 2
 
 
@@ -650,7 +650,7 @@ def test_unread_streams_share_the_connection_buffer_limit() -> None:
     assert slow.unsent_bytes == other.unsent_bytes == 600_005
     fast.send(b"x" * 100_000)
     pair.exchange()
-    assert fast.unsent_bytes == 0, "it goes on"
+    assert fast.unsent_bytes == 0, "it continues"
 
     pair.client.increment_flow_control_window(2**30, 3)
     pair.exchange()
@@ -691,8 +691,8 @@ def test_a_shutdown_serves_open_streams_and_refuses_no_request_already_sent() ->
     ping = farewell[-8:]
     pair.raw(in_flight)  # sent before the client saw GOAWAY
     assert [request for _, request in pair.service.calls] == [b"hello", b"late"]
-    answer = pair.raw(ping_frame(ping, is_ack=True))
-    assert answer == goaway_frame(3, ErrorCode.NO_ERROR)
+    output = pair.raw(ping_frame(ping, is_ack=True))
+    assert output == goaway_frame(3, ErrorCode.NO_ERROR)
     assert not pair.server.accepts_streams
     assert not pair.server.is_finished
     for call, request in pair.service.calls:
@@ -741,9 +741,9 @@ def test_a_known_block_on_an_even_stream_ends_the_connection(pair: Http2Pair) ->
 def test_the_reserved_bit_of_a_stream_id_is_ignored(pair: Http2Pair) -> None:
     known = b"\x83\x86\x04\x10/test.Echo/Unary\x0f\x10\x10application/grpc"
     for stream_id in (1, 3, 5 | 1 << 31):
-        answer = pair.raw(call_frames(stream_id, known))
+        output = pair.raw(call_frames(stream_id, known))
     assert len(pair.service.calls) == 3
-    assert b"\0\0\0\x05" in answer
+    assert b"\0\0\0\x05" in output
 
 
 def test_a_known_block_on_a_closed_stream_ends_the_connection(pair: Http2Pair) -> None:

@@ -29,8 +29,8 @@ def test_responses_of_many_lengths_are_intact(are_headers_first: bool) -> None:
     pair.unary()
     bodies = [message(b"x" * size) for size in (0, 0, 250, 251, 251, 255, 256, 1, 16_379, 0)]
     streams = send_together(pair, bodies, are_headers_first=are_headers_first)
-    answers = [(pair.responses[stream].body, pair.responses[stream].status) for stream in streams]
-    assert answers == [(body, (0, "")) for body in bodies]
+    responses = [(pair.responses[stream].body, pair.responses[stream].status) for stream in streams]
+    assert responses == [(body, (0, "")) for body in bodies]
 
 
 @pytest.mark.parametrize("are_headers_first", [False, True])

@@ -21,7 +21,7 @@ def test_responses_of_any_length_arrive_intact(tmp_path: Path) -> None:
         member = HotPath(tmp_path)
         await member.start()
 
-        async def answer(path: str, raw: bytes) -> bytes:
+        async def call(path: str, raw: bytes) -> bytes:
             (found,) = await member.calls(path, [raw])
             assert len(found.message) > FRAME_BYTES_MAX, path
             return found.message
@@ -32,21 +32,21 @@ def test_responses_of_any_length_arrive_intact(tmp_path: Path) -> None:
                 put.value *= VALUE_BYTES // 2
                 await member.calls(KV + "Put", [put.SerializeToString()])
             whole = rpc_pb2.RangeResponse.FromString(
-                await answer(KV + "Range", ALL.SerializeToString())
+                await call(KV + "Range", ALL.SerializeToString())
             )
             assert [kv.value[:2] for kv in whole.kvs] == [b"%02d" % n for n in range(VALUES)]
             page = rpc_pb2.RangeRequest(key=b"k", range_end=b"l", limit=VALUES)
-            found = await answer(KV + "Range", page.SerializeToString())
+            found = await call(KV + "Range", page.SerializeToString())
             assert rpc_pb2.RangeResponse.FromString(found) == whole
             past = rpc_pb2.RangeRequest(key=b"k", range_end=b"l", revision=VALUES + 1)
-            found = await answer(KV + "Range", past.SerializeToString())
+            found = await call(KV + "Range", past.SerializeToString())
             assert rpc_pb2.RangeResponse.FromString(found) == whole
             read = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_range=ALL)])
-            txn = rpc_pb2.TxnResponse.FromString(await answer(KV + "Txn", read.SerializeToString()))
+            txn = rpc_pb2.TxnResponse.FromString(await call(KV + "Txn", read.SerializeToString()))
             assert txn.responses[0].response_range.kvs == whole.kvs
             delete = rpc_pb2.DeleteRangeRequest(key=b"k", range_end=b"l", prev_kv=True)
             deleted = rpc_pb2.DeleteRangeResponse.FromString(
-                await answer(KV + "DeleteRange", delete.SerializeToString())
+                await call(KV + "DeleteRange", delete.SerializeToString())
             )
             assert deleted.prev_kvs == whole.kvs
 
@@ -56,8 +56,8 @@ def test_responses_of_any_length_arrive_intact(tmp_path: Path) -> None:
                 key = b"%02d" % number * (VALUE_BYTES // 2)
                 put = rpc_pb2.PutRequest(key=key, lease=7)
                 await member.calls(KV + "Put", [put.SerializeToString()])
-            life = rpc_pb2.LeaseTimeToLiveRequest(ID=7, keys=True).SerializeToString()
-            held = await answer("/etcdserverpb.Lease/LeaseTimeToLive", life)
+            time_to_live = rpc_pb2.LeaseTimeToLiveRequest(ID=7, keys=True).SerializeToString()
+            held = await call("/etcdserverpb.Lease/LeaseTimeToLive", time_to_live)
             assert len(rpc_pb2.LeaseTimeToLiveResponse.FromString(held).keys) == VALUES
         finally:
             await member.close()

@@ -20,17 +20,17 @@ def get(key: bytes, **fields: bool) -> bytes:
 def test_batched_puts_get_revisions_in_arrival_order(run: Run) -> None:
     async def test(member: HotPath) -> None:
         before = member.member.machine.store.revision
-        answers = await member.calls(PUT, [put(b"k%d" % (n % 7)) for n in range(100)])
-        replies = [rpc_pb2.PutResponse.FromString(answer.message) for answer in answers]
+        responses = await member.calls(PUT, [put(b"k%d" % (n % 7)) for n in range(100)])
+        replies = [rpc_pb2.PutResponse.FromString(response.message) for response in responses]
 
         revisions = [reply.header.revision for reply in replies]
         assert revisions == list(range(before + 1, before + 101))
         expected = rpc_pb2.PutResponse(header=replies[0].header)
-        for reply, answer in zip(replies, answers, strict=True):
+        for reply, response in zip(replies, responses, strict=True):
             expected.header.revision = reply.header.revision
-            assert answer.message == expected.SerializeToString()
-        (answer,) = await member.calls(RANGE, [get(b"k1")])
-        (found,) = rpc_pb2.RangeResponse.FromString(answer.message).kvs
+            assert response.message == expected.SerializeToString()
+        (response,) = await member.calls(RANGE, [get(b"k1")])
+        (found,) = rpc_pb2.RangeResponse.FromString(response.message).kvs
         assert (found.create_revision, found.version) == (before + 2, 15)
 
     run(test)
@@ -48,7 +48,9 @@ def test_batched_ranges_handle_present_deleted_and_missing_keys(run: Run) -> Non
                 for key in keys
             ]
 
-            assert [answer.message for answer in together] == [answer.message for answer in apart]
+            assert [response.message for response in together] == [
+                response.message for response in apart
+            ]
             first = rpc_pb2.RangeResponse.FromString(together[0].message)
             assert (first.count, first.kvs[0].value) == (1, b"2")
 
@@ -58,11 +60,11 @@ def test_batched_ranges_handle_present_deleted_and_missing_keys(run: Run) -> Non
 def test_a_rejected_put_does_not_affect_its_batch(run: Run) -> None:
     async def test(member: HotPath) -> None:
         good, unknown, empty = put(b"a"), put(b"b", lease=77), put(b"")
-        answers = await member.calls(PUT, [good, unknown, empty, good])
+        responses = await member.calls(PUT, [good, unknown, empty, good])
 
-        assert answers[0].message != answers[3].message
-        assert answers[1].refusal == "etcdserver: requested lease not found"
-        assert answers[2].refusal == "etcdserver: key is not provided"
+        assert responses[0].message != responses[3].message
+        assert responses[1].refusal == "etcdserver: requested lease not found"
+        assert responses[2].refusal == "etcdserver: key is not provided"
 
     run(test)
 
@@ -80,8 +82,10 @@ def test_batched_calls_are_authenticated_when_auth_is_enabled(
         ):  # fmt: skip
             _ = (await member.calls(auth + name, [message]))[0].message
         for path, message in ((PUT, put(b"a")), (RANGE, get(b"a"))):
-            answers = await member.calls(path, [message, message])
-            assert {answer.refusal for answer in answers} == {"etcdserver: user name is empty"}
+            responses = await member.calls(path, [message, message])
+            assert {response.refusal for response in responses} == {
+                "etcdserver: user name is empty"
+            }
 
     run(test)
 
@@ -101,7 +105,7 @@ def test_batched_transactions_match_the_slow_path(run: Run) -> None:
         before = member.member.machine.store.revision
         requests = [swap(0, reads=True), swap(5, reads=True), swap(1, reads=False)]
         together = await member.calls(path, [one.SerializeToString() for one in requests])
-        replies = [rpc_pb2.TxnResponse.FromString(answer.message) for answer in together]
+        replies = [rpc_pb2.TxnResponse.FromString(response.message) for response in together]
         assert [reply.succeeded for reply in replies] == [True, False, True]
         assert [reply.header.revision - before for reply in replies] == [1, 1, 2]
         (read,) = replies[1].responses
@@ -112,6 +116,8 @@ def test_batched_transactions_match_the_slow_path(run: Run) -> None:
         late[0].success.add().request_range.key = b"x"  # a different shape with the same outcome
         late[1].success.add().request_range.key = b"x"
         apart = await member.calls(path, [one.SerializeToString() for one in late])
-        assert [answer.message for answer in together] == [answer.message for answer in apart]
+        assert [response.message for response in together] == [
+            response.message for response in apart
+        ]
 
     run(test)

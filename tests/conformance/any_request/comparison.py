@@ -8,15 +8,15 @@ from pathlib import Path
 from kvstore.base.errors import InvalidMessage, InvalidRequest
 from tests.conformance.any_request.contents import contents
 from tests.conformance.any_request.differences import Decision, explained
-from tests.conformance.any_request.making import Request, draw
-from tests.conformance.any_request.servers import Answer, Server
+from tests.conformance.any_request.generator import Request, draw
+from tests.conformance.any_request.servers import Result, Server
 from tests.conformance.any_request.values import FieldSampler
-from tests.conformance.any_request.world import advance, empty, look_after, prepare, revision
+from tests.conformance.any_request.world import advance, clean_up, empty, prepare, revision
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 
 SERIES = 200
 """How many requests are sent before the store is reset."""
-_LOOK = 20
+_REVISION_INTERVAL = 20
 """How many requests are sent between refreshes of the current revision."""
 
 
@@ -60,7 +60,7 @@ def series(seed: str, count: int) -> Iterator[str]:
         yield f"{seed}/{number}"
 
 
-def asked(servers: Sequence[Server], seed: str) -> Iterator[tuple[Request, list[Answer]]]:
+def run_series(servers: Sequence[Server], seed: str) -> Iterator[tuple[Request, list[Result]]]:
     """Send each request of a series to all servers, and reset them afterwards."""
     level = max(map(revision, servers))
     rng = FieldSampler(seed)
@@ -70,32 +70,32 @@ def asked(servers: Sequence[Server], seed: str) -> Iterator[tuple[Request, list[
         prepare(server, has_users=has_users)
     try:
         for number in range(SERIES):
-            if number % _LOOK == 0:
+            if number % _REVISION_INTERVAL == 0:
                 level = revision(servers[0]) or level
             request = draw(rng, level)
             waiting = [server.begin(request) for server in servers]
-            answers = [finish() for finish in waiting]
-            for server, answer in zip(servers, answers, strict=True):
-                look_after(server, request, answer)
-            yield request, answers
+            results = [finish() for finish in waiting]
+            for server, result in zip(servers, results, strict=True):
+                clean_up(server, request, result)
+            yield request, results
     finally:
         for server in servers:
             empty(server)
 
 
 def compare(theirs: Server, ours: Server, seed: str, findings: Findings) -> None:
-    """Compare one series; it stops early if only one server accepts a request, as state diverges."""
-    for number, (request, answers) in enumerate(asked((theirs, ours), seed)):
+    """Compare one series; stop if only one server accepts a request, as their states diverge."""
+    for number, (request, results) in enumerate(run_series((theirs, ours), seed)):
         findings.requests += 1
-        findings.granted += answers[0].is_granted
-        told = [shown(request, answer) for answer in answers]
-        if told[0] == told[1]:
+        findings.granted += results[0].is_granted
+        outcomes = [shown(request, result) for result in results]
+        if outcomes[0] == outcomes[1]:
             continue
-        if why := explained(request, *told):
+        if why := explained(request, *outcomes):
             findings.explained[why] += 1
             continue
-        findings.differences.append(Difference(f"{seed}#{number}", request, *told))
-        if len({answer.is_granted for answer in answers}) > 1:
+        findings.differences.append(Difference(f"{seed}#{number}", request, *outcomes))
+        if len({result.is_granted for result in results}) > 1:
             break
 
 
@@ -118,11 +118,11 @@ def run(etcd: str, seed: str, count: int) -> Findings:
     return findings
 
 
-def shown(request: Request, answer: Answer) -> Decision:
+def shown(request: Request, result: Result) -> Decision:
     """Return the comparable part of a response; parse errors differ between libraries."""
-    code, text = answer.decision
-    if answer.is_granted:
-        return code, text or contents(request, answer)
+    code, text = result.decision
+    if result.is_granted:
+        return code, text or contents(request, result)
     for malformed in (InvalidRequest.message, InvalidMessage.message):
         if text.startswith(malformed):
             return code, malformed
