@@ -1,16 +1,16 @@
-# Every target sets up what it needs; only Python 3.11+ with venv, make and a package index are
-# asked of the machine. uv makes the set-up faster where it is installed. The environment gets the
-# quickest Python that is found, or PYTHON=...
+# Every target sets up what it needs. The prerequisites are Python 3.11+ with venv, make and a
+# package index; uv speeds up the setup if it is installed. The virtual environment uses the fastest
+# Python that is found, or PYTHON=...
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
-# Tests and benchmarks start hundreds of servers: each would compile every module again.
+# Tests and benchmarks start hundreds of servers, which need cached bytecode to start quickly.
 export PYTHONDONTWRITEBYTECODE :=
 
 VENV := .venv
 BIN := $(VENV)/bin
-# An environment has what running a cluster takes, and is ready with what tests and checks take.
+# Stamp files: the environment can run a cluster (RUNS), or the tests and checks too (READY).
 RUNS := $(VENV)/.runs
 READY := $(VENV)/.ready
 SEEDS ?= 100
@@ -18,26 +18,31 @@ CUTS ?= 1000
 MINUTES ?= 1
 JOBS ?= 2
 N ?= 3
-# What shows best that the plain way serves everything.
-PLAIN_WAY := tests/unit/rpc tests/unit/wire tests/simulation/test_members.py \
+# The tests that run a second time with the fast paths disabled.
+SLOW_PATH_TESTS := tests/unit/rpc tests/unit/wire tests/simulation/test_members.py \
   tests/conformance/test_any_request.py tests/conformance/test_every_rpc.py
 
-# Programs run with the hot modules translated to C, as an installed package does, wherever there is a
-# C compiler. PLAIN=1 takes the sources as they are: the same program, a tenth to a third slower.
+# If there is a C compiler, the hot modules are compiled with mypyc, as in an installed package.
+# PLAIN=1 runs them uncompiled, which is 10 to 30% slower.
 COMPILED_TREE := build/compiled
 COMPILE := $(BIN)/python tools/compile_modules.py $(COMPILED_TREE)
-CHOSEN := PYTHONSAFEPATH=1 PYTHONPATH=$(CURDIR)/$(COMPILED_TREE):$(CURDIR)
+WITH_COMPILED := PYTHONSAFEPATH=1 PYTHONPATH=$(CURDIR)/$(COMPILED_TREE):$(CURDIR)
 ifdef PLAIN
 COMPILE := true
-CHOSEN :=
+WITH_COMPILED :=
 endif
 
-.PHONY: help cluster compiled wheel test check fix generate proto interop conformance bench bench-full sim sim-soak chaos mutants power-cuts small-disks upgrade clean
+# A command prefix that finds or builds etcd 3.7, with its `benchmark` tool if possible.
+ifndef KVSTORE_REFERENCE_ETCD
+WITH_ETCD := etcd=$$(tools/build_etcd.sh etcd benchmark || tools/build_etcd.sh etcd); KVSTORE_ETCD=$$etcd
+endif
+
+.PHONY: help cluster compiled etcd wheel test check fix generate proto interop conformance bench bench-full sim sim-soak chaos mutants power-cuts small-disks upgrade clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-# The environment follows pyproject.toml: when that is newer than the stamp, it is made anew.
+# The environment is refreshed whenever pyproject.toml is newer than the stamp.
 $(RUNS) $(READY): pyproject.toml tools/make_environment.py
 	@python=; for candidate in python3 python3.14 python3.13 python3.12 python3.11; do \
 	  if $$candidate -c 'import sys, venv; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then \
@@ -47,24 +52,27 @@ $(RUNS) $(READY): pyproject.toml tools/make_environment.py
 	$$python tools/make_environment.py $(VENV) $(if $(filter $@,$(RUNS)),compiler,dev) $(PYTHON)
 	@touch $(RUNS) $@
 
-cluster: $(RUNS) ## Start three members on this machine, in the foreground (N=members)
+cluster: $(RUNS) ## Run a local cluster in the foreground (N=3 members)
 	@$(COMPILE)
-	@$(CHOSEN) $(BIN)/kvstore local up -n $(N)
+	@$(WITH_COMPILED) $(BIN)/kvstore local up -n $(N)
 
-compiled: $(RUNS) ## Translate the hot modules to C; the targets that need it do it themselves
+compiled: $(RUNS) ## Compile the hot modules with mypyc (other targets do this as needed)
 	@$(COMPILE)
 
-wheel: $(READY) ## Build dist/*.whl for this Python, and try it in an empty environment
+etcd: ## Find etcd 3.7 or build it with Go, for the tests that compare with it
+	@tools/build_etcd.sh
+
+wheel: $(READY) ## Build dist/*.whl for this Python, and test it in a fresh environment
 	@$(BIN)/python tools/try_wheel.py
 
-# Three processes keep two processors busy: half of the time, tests wait for servers. The slowest tests
-# stand side by side, so a process that has nothing left takes over some of another's.
-test: $(READY) ## Run the tests, on three processes; then some again without fast paths
+# Three workers keep two cores busy, because tests wait for servers half of the time. The slowest
+# tests are adjacent, so idle workers steal work.
+test: $(READY) ## Run the tests, then a subset again with the fast paths disabled
 	@$(COMPILE)
-	@$(CHOSEN) $(BIN)/python -m pytest -n 3 --dist worksteal --durations 15
-	@KVSTORE_FAST_PATHS=off $(CHOSEN) $(BIN)/python -m pytest -n 3 --dist worksteal $(PLAIN_WAY)
+	@$(WITH_COMPILED) $(BIN)/python -m pytest -n 3 --dist worksteal --durations 15
+	@KVSTORE_FAST_PATHS=off $(WITH_COMPILED) $(BIN)/python -m pytest -n 3 --dist worksteal $(SLOW_PATH_TESTS)
 
-check: $(READY) ## Format, lint, types, layers, generated code, compilable
+check: $(READY) ## Check formatting, lint, types, layers, generated code and mypyc
 	@$(BIN)/ruff format --check
 	@$(BIN)/ruff check
 	@$(BIN)/mypy
@@ -73,7 +81,7 @@ check: $(READY) ## Format, lint, types, layers, generated code, compilable
 	@$(BIN)/python tools/generate_sync_client.py --check
 	@$(BIN)/python tools/compile_modules.py --check
 
-fix: $(READY) ## Format, and mend what the linter can mend
+fix: $(READY) ## Format the code and apply the linter's fixes
 	@$(BIN)/ruff check --fix --exit-zero
 	@$(BIN)/ruff format
 
@@ -83,49 +91,49 @@ generate: proto ## Regenerate all generated code: protobuf and the blocking clie
 proto: $(READY) ## Generate kvstore/wire/pb from proto/
 	@$(BIN)/python tools/generate_proto.py
 
-interop: $(READY) ## Run against peers that need Go, kubectl or h2spec; says what is missing
-	@$(BIN)/python tools/run_interop.py
+interop: $(READY) ## Test against third-party clients and suites (needs Go, kubectl, h2spec)
+	@$(BIN)/python -m tests.interop
 
-conformance: $(READY) ## Run Kubernetes' own conformance specs on our cluster; says what is missing
+conformance: $(READY) ## Run the Kubernetes conformance tests against our cluster (needs Go)
 	@$(COMPILE)
-	@$(CHOSEN) bash tools/interop/conformance.sh
+	@$(WITH_COMPILED) bash tests/interop/scripts/conformance.sh
 
-bench: $(READY) ## Compare with a real etcd, the short way
+bench: $(READY) ## Benchmark against etcd 3.7 with the standard workloads
 	@$(COMPILE)
-	@$(CHOSEN) $(BIN)/python -m bench
+	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench
 
-bench-full: $(READY) ## Compare with a real etcd, every workload (CURVES=1: only how the cost grows)
+bench-full: $(READY) ## Benchmark against etcd 3.7 with every workload (CURVES=1: scaling only)
 	@$(COMPILE)
-	@$(CHOSEN) $(BIN)/python -m bench $(if $(CURVES),--curves,--full)
-	@$(if $(CURVES),,$(CHOSEN) $(BIN)/python -m bench.kubernetes)
+	@$(WITH_ETCD) $(WITH_COMPILED) $(BIN)/python -m bench $(if $(CURVES),--curves,--full)
+	@$(if $(CURVES),,$(WITH_COMPILED) $(BIN)/python -m bench.kubernetes)
 
-sim: $(READY) ## Simulate clusters under faults: whole members, then engines alone (SEEDS=how many of each)
+sim: $(READY) ## Run deterministic fault simulations of members and of Raft (SEEDS=100 each)
 	@$(COMPILE)
-	@$(CHOSEN) $(BIN)/python -m tests.simulation.members --seeds 0:$(SEEDS) --jobs $(JOBS)
+	@$(WITH_COMPILED) $(BIN)/python -m tests.simulation.members --seeds 0:$(SEEDS) --jobs $(JOBS)
 	@$(BIN)/python -m tests.simulation --seeds 0:$(SEEDS) --jobs $(JOBS)
 
-sim-soak: $(READY) ## Simulate for MINUTES, from a seed that nobody has tried yet
+sim-soak: $(READY) ## Run the simulations with fresh seeds (MINUTES=1)
 	@first=$$(date +%s)0000; half=$$(echo "$(MINUTES) 2" | awk '{print $$1 / $$2}'); \
 	$(BIN)/python -m tests.simulation.members --seeds $$first: --minutes $$half --jobs $(JOBS) && \
 	$(BIN)/python -m tests.simulation --seeds $$first: --minutes $$half --jobs $(JOBS)
 
-chaos: $(READY) ## Break real members for MINUTES=1 and judge them (SEED=n repeats, ETCD=1: a real etcd)
+chaos: $(READY) ## Inject faults into a real cluster and check its history (MINUTES=1, SEED=n, ETCD=1)
 	@$(COMPILE)
-	@$(CHOSEN) $(BIN)/kvstore chaos run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ETCD),--etcd --no-progress)
+	@$(WITH_COMPILED) $(BIN)/kvstore chaos run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ETCD),--etcd "$$(tools/build_etcd.sh etcd)/etcd")
 
-mutants: $(READY) ## Plant each bug of tests/mutants in a copy, and print what notices it
+mutants: $(READY) ## Apply each patch of tests/mutants to a copy, and report which tests catch it
 	@$(BIN)/python -m tests.mutants.run --table
 
-power-cuts: $(READY) ## Cut the power of members over real data files (CUTS=how often, of each kind)
+power-cuts: $(READY) ## Simulate power failures on real data files (CUTS=1000 of each kind)
 	@KVSTORE_POWER_CUTS=$(CUTS) $(BIN)/python -m pytest -q -n 2 tests/property/test_power_cut.py
 	@$(BIN)/python -m tests.property.test_power_cut_cluster $(CUTS)
 	@KVSTORE_POWER_CUTS=$(CUTS) $(BIN)/python -m pytest -q -rs tests/e2e/test_disks.py
 
-small-disks: $(READY) ## Send 100,000 generated requests to three members on disks of 500 MiB, with kills
+small-disks: $(READY) ## Send 100,000 generated requests to three members on 500 MiB disks, with crashes
 	@$(COMPILE)
-	@$(CHOSEN) $(BIN)/python -m tests.e2e.small_disks $(if $(SEED),--seed $(SEED))
+	@$(WITH_COMPILED) $(BIN)/python -m tests.e2e.small_disks $(if $(SEED),--seed $(SEED))
 
-upgrade: $(READY) ## Replace the members of a running cluster of the last release, one by one, and back
+upgrade: $(READY) ## Test a rolling upgrade from the last release, and the rollback
 	@$(BIN)/python -m tests.compatibility.upgrade $(if $(SEED),--seed $(SEED))
 	@$(BIN)/python -m tests.compatibility.wedged
 

@@ -9,7 +9,7 @@
 # Exit status: 0, or 77 if a binary cannot be built (the reason goes to standard error).
 set -euo pipefail
 
-module=$(dirname "${BASH_SOURCE[0]}")/../tools/interop/etcd
+module=$(dirname "${BASH_SOURCE[0]}")/../tests/interop/peers/etcd
 version=$(sed -n 's|.*go.etcd.io/etcd/server/v3 v\([0-9.]*\).*|\1|p' "$module/go.mod")
 cache=${KVSTORE_INTEROP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kvstore-interop}/etcd-$version
 declare -A packages=(

@@ -6,7 +6,7 @@
 # one `replace` a library makes it build. KUBERNETES_VERSION chooses the release (1.33 by default);
 # the programs stay in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory).
 # Arguments: the programs wanted, by default the four that run a cluster. `e2e.test` holds Kubernetes'
-# own specs (tools/interop/conformance), `ginkgo` runs them, and `agnhost`, `nnp` and `sample-apiserver`
+# own specs (tests/interop/peers/conformance), `ginkgo` runs them, and `agnhost`, `nnp` and `sample-apiserver`
 # are what their pods run.
 # Exit status: 0 built, 77 it cannot be built (the reason is printed).
 set -euo pipefail

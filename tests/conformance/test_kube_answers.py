@@ -1,7 +1,7 @@
 """Defaulting and validation of every kind, compared with a real kube-apiserver.
 
-Its responses were recorded; `tools/interop/kube_answers.sh` checks them against a live one. Each
-remaining difference is listed here with its reason.
+Its responses were recorded; `tests/interop/scripts/kube_answers.sh` verifies the recording.
+Each remaining difference is listed here with its reason.
 """
 
 import fnmatch

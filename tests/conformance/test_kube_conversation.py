@@ -1,6 +1,6 @@
 """Authentication, authorization, eviction, pagination and pod updates match kube-apiserver.
 
-Its responses were recorded; `tools/interop/kube_answers.sh` checks them against a live one.
+Its responses were recorded; `tests/interop/scripts/kube_answers.sh` checks them against a live one.
 """
 
 import gzip

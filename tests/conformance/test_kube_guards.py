@@ -1,6 +1,6 @@
 """Authorization matches a real kube-apiserver for every combination in `guards.yaml`.
 
-`KVSTORE_RECORD=1 tools/interop/kube_answers.sh` records the responses of a live one.
+`KVSTORE_RECORD=1 tests/interop/scripts/kube_answers.sh` records the responses of a live one.
 """
 
 import gzip

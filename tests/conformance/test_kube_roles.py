@@ -1,6 +1,6 @@
 """The bootstrap RBAC roles and bindings match those of a real kube-apiserver.
 
-`tools/interop/kube_answers.sh` checks the recording against a live one.
+`tests/interop/scripts/kube_answers.sh` checks the recording against a live one.
 """
 
 import gzip

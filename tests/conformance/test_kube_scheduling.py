@@ -1,6 +1,6 @@
 """Compares our scheduler with a real kube-scheduler on hundreds of cluster states.
 
-Its decisions were recorded; `tools/interop/kube_scheduling.sh` checks them against a live one.
+Its decisions were recorded; `tests/interop/scripts/kube_scheduling.sh` verifies the recording.
 """
 
 import gzip

@@ -1,6 +1,6 @@
 """Replays Kubernetes' conformance specs: our API server must respond as a real one did.
 
-Their requests were recorded; `tools/interop/kube_specs.sh` runs them against a live server.
+Their requests were recorded; `tests/interop/scripts/kube_specs.sh` runs them against a live server.
 """
 
 import http.client

@@ -2,7 +2,7 @@
 
 The recording covers a whole run of kube-apiserver 1.33 on an empty cluster: startup, then three
 ConfigMaps that are created, listed in pages, updated and deleted. It was made by
-`tools/interop/kube_apiserver/record.py`.
+`tests/interop/peers/kube_apiserver/record.py`.
 """
 
 import base64

@@ -1,4 +1,4 @@
-"""Fixtures for the long comparisons with etcd 3.7, which `tools/interop/etcd.sh` runs."""
+"""Fixtures for the long comparisons with etcd 3.7, which `tests/interop/scripts/etcd.sh` runs."""
 
 from dataclasses import dataclass
 
@@ -22,7 +22,7 @@ class RealEtcd:
 def real_etcd(reference_etcd: Program, full: bool) -> RealEtcd:
     """Return the reference server and client; skip unless the full suite is requested."""
     if not full:
-        pytest.skip("run by tools/interop/etcd.sh, or with KVSTORE_FULL=1")
+        pytest.skip("run by tests/interop/scripts/etcd.sh, or with KVSTORE_FULL=1")
     return RealEtcd(reference_etcd, etcd_tool("etcdctl"))
 
 

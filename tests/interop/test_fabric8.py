@@ -11,7 +11,7 @@ from tests.support.readme import ROOT
 JARS = os.environ.get("KVSTORE_FABRIC8", "")
 
 pytestmark = [
-    pytest.mark.skipif(not JARS, reason="run by tools/interop/fabric8.sh"),
+    pytest.mark.skipif(not JARS, reason="run by tests/interop/scripts/fabric8.sh"),
     pytest.mark.timeout(600),
 ]
 
@@ -20,7 +20,7 @@ def test_an_operator_in_java_watches_and_reconciles() -> None:
     with KubeCluster() as cluster:
         kubeconfig = cluster.kubeconfig(namespace=cluster.create_namespace())
         done = subprocess.run(
-            ["java", "-cp", f"{JARS}/*", ROOT / "tools/interop/fabric8/Operator.java"],
+            ["java", "-cp", f"{JARS}/*", ROOT / "tests/interop/peers/fabric8/Operator.java"],
             check=False,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

@@ -23,7 +23,7 @@ from tests.support.real_kube_apiserver import TOKEN, real_api_server, unverified
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 
 pytestmark = [
-    pytest.mark.skipif(not BINARIES, reason="run by tools/interop/kube_answers.sh"),
+    pytest.mark.skipif(not BINARIES, reason="run by tests/interop/scripts/kube_answers.sh"),
     pytest.mark.etcd,
     pytest.mark.timeout(600),
 ]

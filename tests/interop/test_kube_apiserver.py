@@ -17,7 +17,7 @@ BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 COUNT = 1000
 
 pytestmark = [
-    pytest.mark.skipif(not BINARIES, reason="run by tools/interop/kube_apiserver.sh"),
+    pytest.mark.skipif(not BINARIES, reason="run by tests/interop/scripts/kube_apiserver.sh"),
     pytest.mark.timeout(1800),
 ]
 

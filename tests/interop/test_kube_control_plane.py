@@ -19,7 +19,7 @@ BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 WAIT_S = 120.0
 
 pytestmark = [
-    pytest.mark.skipif(not BINARIES, reason="run by tools/interop/kube_control_plane.sh"),
+    pytest.mark.skipif(not BINARIES, reason="run by tests/interop/scripts/kube_control_plane.sh"),
     pytest.mark.timeout(900),
 ]
 

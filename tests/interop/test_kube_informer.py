@@ -13,7 +13,7 @@ from tests.support.kube_process import api_server
 PROGRAM = os.environ.get("KVSTORE_KUBE_INFORMER", "")
 
 pytestmark = [
-    pytest.mark.skipif(not PROGRAM, reason="run by tools/interop/kube_informer.sh"),
+    pytest.mark.skipif(not PROGRAM, reason="run by tests/interop/scripts/kube_informer.sh"),
     pytest.mark.timeout(1800),
 ]
 

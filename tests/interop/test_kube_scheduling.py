@@ -14,7 +14,7 @@ from tests.support.scheduling_states import drawn_state
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 
 pytestmark = [
-    pytest.mark.skipif(not BINARIES, reason="run by tools/interop/kube_scheduling.sh"),
+    pytest.mark.skipif(not BINARIES, reason="run by tests/interop/scripts/kube_scheduling.sh"),
     pytest.mark.timeout(3600),
 ]
 

@@ -17,7 +17,7 @@ from tests.support.real_kube_apiserver import TOKEN, real_api_server, unverified
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 
 pytestmark = [
-    pytest.mark.skipif(not BINARIES, reason="run by tools/interop/kube_specs.sh"),
+    pytest.mark.skipif(not BINARIES, reason="run by tests/interop/scripts/kube_specs.sh"),
     pytest.mark.etcd,
     pytest.mark.timeout(1800),
 ]

@@ -17,7 +17,7 @@ TESTDATA = os.environ.get("KVSTORE_KUBERNETES_TESTDATA", "")
 WITHOUT = {"APIService"}
 """Its module keeps no such files."""
 
-pytestmark = pytest.mark.skipif(not TESTDATA, reason="run by tools/interop/kube_wire.sh")
+pytestmark = pytest.mark.skipif(not TESTDATA, reason="run by tests/interop/scripts/kube_wire.sh")
 
 
 @pytest.mark.parametrize(

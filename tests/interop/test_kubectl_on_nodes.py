@@ -25,7 +25,7 @@ pytestmark = [
     pytest.mark.timeout(900),
     pytest.mark.skipif(
         PROGRAM is None or not os.environ.get("KVSTORE_INTEROP"),
-        reason="run by tools/interop/kubectl_on_nodes.sh, which needs kubectl",
+        reason="run by tests/interop/scripts/kubectl_on_nodes.sh, which needs kubectl",
     ),
 ]
 OVER_SPDY = {

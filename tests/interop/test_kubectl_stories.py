@@ -14,7 +14,7 @@ from tests.support.real_kube_apiserver import real_api_server
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
 
 pytestmark = [
-    pytest.mark.skipif(not BINARIES, reason="run by tools/interop/kubectl_stories.sh"),
+    pytest.mark.skipif(not BINARIES, reason="run by tests/interop/scripts/kubectl_stories.sh"),
     pytest.mark.etcd,
     pytest.mark.timeout(1800),
 ]

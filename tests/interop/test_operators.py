@@ -27,9 +27,9 @@ from tests.support.readme import ROOT
 
 PROGRAMS = Path(os.environ.get("KVSTORE_OPERATORS", ""))
 JARS = os.environ.get("KVSTORE_FABRIC8", "")
-SOURCE = ROOT / "tools/interop/operators"
+SOURCE = ROOT / "tests/interop/peers/operators"
 pytestmark = [
-    pytest.mark.skipif(not PROGRAMS.name, reason="run by tools/interop/operators.sh"),
+    pytest.mark.skipif(not PROGRAMS.name, reason="run by tests/interop/scripts/operators.sh"),
     pytest.mark.timeout(1200),
 ]
 

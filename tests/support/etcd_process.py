@@ -21,7 +21,7 @@ from tests.support.cluster_process import ClusterProcess, Program
 RELEASE = "3.7"
 NO_ETCD = (
     f"etcd {RELEASE} not found: put it on PATH, set KVSTORE_ETCD to its directory, "
-    "or build it with Go by running tools/build_etcd.sh"
+    "or build it with Go by running `make etcd`"
 )
 
 
@@ -58,7 +58,7 @@ def etcd_tool(name: str) -> str:
         pytest.skip(NO_ETCD)
     path = Path(program.command[0]).with_name(name)
     if not path.exists():
-        pytest.skip(f"{path} not found: tools/build_etcd.sh builds it")
+        pytest.skip(f"{path} not found: `make etcd` builds it")
     return str(path)
 
 

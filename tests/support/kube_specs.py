@@ -1,7 +1,7 @@
 """Kubernetes' own conformance specs, as requests, and what a real kube-apiserver answered.
 
-`tools/interop/kube_specs.sh` records them. A spec is a list of steps. What that server chose
-(names, uids, versions, addresses, ports, tokens) stands for what another one chooses.
+`tests/interop/scripts/kube_specs.sh` records them. A spec is a list of steps. What that server
+chose (names, uids, versions, addresses, ports, tokens) stands for what another one chooses.
 """
 
 import gzip

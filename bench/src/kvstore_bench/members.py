@@ -19,7 +19,7 @@ from typing import Self
 
 import grpc
 
-from kvstore.backend.disk_space import fetch
+from kvstore.backend.prefetch import prefetch
 from kvstore.base.trust import client_context
 from kvstore.client import Client, Timing
 from kvstore.server.tls.certificates import authority, signed
@@ -150,7 +150,7 @@ class Members:
         for pattern in ("**/data.mdb", "**/snap/db"):
             for file in self._directory.glob(pattern):
                 with file.open("rb") as data:
-                    fetch(data.fileno(), os.fstat(data.fileno()).st_size)
+                    prefetch(data.fileno(), os.fstat(data.fileno()).st_size)
 
     def __enter__(self) -> Self:
         try:

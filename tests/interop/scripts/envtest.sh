@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# controller-runtime's envtest starts our programs as its etcd and kube-apiserver: a custom kind, a
+# webhook, a manager with a reconciler, users and kubectl, as in the tests of a controller.
+#
+# It is built with Go from the module beside this script, once, and kept in KVSTORE_INTEROP_CACHE
+# (default: kvstore-interop in the user's cache directory).
+# Exit status: 0 it was content, 1 it was not, 77 something is missing (which is printed).
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
+
+module=tests/interop/peers/envtest
+version=$(sed -n 's|.*sigs.k8s.io/controller-runtime v\([0-9.]*\).*|\1|p' "$module/go.mod")
+program=${KVSTORE_INTEROP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kvstore-interop}/envtest-$version
+
+command -v kubectl >/dev/null || { echo "missing: kubectl"; exit 77; }
+if [[ ! -x $program ]]; then
+  command -v go >/dev/null || { echo "missing: go, to build envtest $version"; exit 77; }
+  echo "envtest: building $version, once" >&2
+  mkdir -p "$(dirname "$program")"
+  # Into a name of its own first: an interrupted build leaves nothing that looks finished.
+  nice -n 19 go build -C "$module" -o "$program.new" . ||
+    { echo "missing: the Go module proxy, or a Go new enough for $module/go.mod"; exit 77; }
+  mv "$program.new" "$program"
+fi
+KUBEBUILDER_ASSETS=$(.venv/bin/kvstore kube assets) "$program" "$module/crds"

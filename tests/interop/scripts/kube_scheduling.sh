@@ -1,0 +1,8 @@
+#!/usr/bin/env bash
+# A real kube-scheduler, built with Go, decides again what ours is compared with in `make test`.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
+
+programs=$(tools/build_kubernetes.sh kube-scheduler) || exit $?
+KVSTORE_KUBERNETES=$programs PATH="$PWD/.venv/bin:$PATH" \
+  python -m pytest -q -p no:cacheprovider tests/interop/test_kube_scheduling.py "$@"

@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Our JSON and protobuf forms of every kind beside those of Kubernetes' own round-trip tests, which
+# the Go modules k8s.io/api and k8s.io/apiextensions-apiserver keep.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
+
+version=$(sed -n 's/^RELEASE = "\(v0.*\)"/\1/p' tools/generate_go_fields.py)
+missing() {
+  echo "missing: $1"
+  exit 77
+}
+command -v go >/dev/null || missing go
+directory() {
+  go mod download -json "$1@$version" | sed -n 's|.*"Dir": "\(.*\)",|\1|p'
+}
+api=$(directory k8s.io/api) || missing "k8s.io/api $version at the Go module proxy"
+extensions=$(directory k8s.io/apiextensions-apiserver) ||
+  missing "k8s.io/apiextensions-apiserver $version at the Go module proxy"
+KVSTORE_KUBERNETES_TESTDATA="$api/testdata/HEAD:$extensions/pkg/apis/testdata/HEAD" \
+  .venv/bin/python -m pytest -q -p no:cacheprovider tests/interop/test_kube_wire.py

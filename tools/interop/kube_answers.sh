@@ -1,8 +1,0 @@
-#!/usr/bin/env bash
-# A real kube-apiserver, built with Go, asked again what our own is compared with in `make test`.
-set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-
-programs=$(tools/build_kubernetes.sh kube-apiserver) || exit $?
-KVSTORE_KUBERNETES=$programs PATH="$PWD/.venv/bin:$PATH" \
-  python -m pytest -q -p no:cacheprovider tests/interop/test_kube_answers.py "$@"
