@@ -151,7 +151,7 @@ def open_member(  # noqa: PLR0913 - all but the first have names
     generation = recovered.base.generation
     _remove_other_generations(keyspaces, generation)
     if is_alone:
-        _go_on_alone(wal, journal, identity.member_id, founders)
+        _force_new_cluster(wal, journal, identity.member_id, founders)
     if recovered.failure:
         logger.warning("an earlier run ended with a failed sync", extra={"why": recovered.failure})
     backend = keyspaces.open(generation)
@@ -173,7 +173,7 @@ def open_member(  # noqa: PLR0913 - all but the first have names
     )
 
 
-def _go_on_alone(
+def _force_new_cluster(
     wal: WriteAheadLog, journal: Journal, member: MemberId, founders: Membership
 ) -> None:
     """End the log with a membership of this member alone; the others may never come back."""

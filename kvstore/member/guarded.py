@@ -30,19 +30,19 @@ def request_failed(cause: Exception) -> RpcError:
     return RequestFailed()
 
 
-def tell_request(told: Callable[[_Result | RpcError], None], result: _Result | RpcError) -> None:
+def tell_request(done: Callable[[_Result | RpcError], None], result: _Result | RpcError) -> None:
     """Give a request its result; if it raises, tell it about that failure by a second call."""
     try:
-        told(result)
+        done(result)
     except Exception as cause:  # any error ends this request only
-        fail_request(told, cause)
+        fail_request(done, cause)
 
 
-def fail_request(told: Callable[[RpcError], None], cause: Exception) -> None:
+def fail_request(done: Callable[[RpcError], None], cause: Exception) -> None:
     """Tell a request that `cause` made it fail."""
     failure = request_failed(cause)
     try:
-        told(failure)
+        done(failure)
     except Exception:
         logger.exception("a request that failed could not be answered")
 

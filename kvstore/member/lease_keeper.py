@@ -41,7 +41,7 @@ _EXPIRY_INTERVAL_S = 0.5
 _LOG_INTERVAL_S = 10.0
 _GONE = TimeToLive(0, 0)
 
-Answered = Callable[[TimeToLive | RpcError], None]
+LeaseCallback = Callable[[TimeToLive | RpcError], None]
 """Called once: `TimeToLive(0, 0)` for a lease that is not there."""
 
 _ERRORS: tuple[type[RpcError], ...] = (
@@ -53,14 +53,16 @@ _ERRORS: tuple[type[RpcError], ...] = (
 )
 
 
-class _Asked:
+class _LeaseRequest:
     """A question about a lease, sent to a leader or waiting for one."""
 
-    __slots__ = ("answered", "deadline", "lease", "renew", "sent_to")
+    __slots__ = ("deadline", "done", "lease", "renew", "sent_to")
 
-    def __init__(self, lease: LeaseId, answered: Answered, *, renew: bool, deadline: float) -> None:
+    def __init__(
+        self, lease: LeaseId, done: LeaseCallback, *, renew: bool, deadline: float
+    ) -> None:
         self.lease = lease
-        self.answered = answered
+        self.done = done
         self.renew = renew
         self.deadline = deadline
         self.sent_to: MemberId | None = None
@@ -71,7 +73,7 @@ class LeaseKeeper:
 
     def __init__(self, member: Member) -> None:
         self._member = member
-        self._asked: dict[int, _Asked] = {}
+        self._requests: dict[int, _LeaseRequest] = {}
         self._next_id = first_number(member.incarnation)
         self._expiry_due = self._log_not_before = 0.0
         self._expiry_under_way = False
@@ -81,54 +83,56 @@ class LeaseKeeper:
             on_applied=self._settle,
         )
 
-    def renew(self, lease: LeaseId, answered: Answered) -> None:
+    def renew(self, lease: LeaseId, done: LeaseCallback) -> None:
         """Start the TTL of `lease` again."""
-        self._ask(lease, answered, renew=True)
+        self._submit(lease, done, renew=True)
 
-    def time_to_live(self, lease: LeaseId, answered: Answered) -> None:
+    def time_to_live(self, lease: LeaseId, done: LeaseCallback) -> None:
         """Ask how much time `lease` has left."""
-        self._ask(lease, answered, renew=False)
+        self._submit(lease, done, renew=False)
 
     def tick(self) -> None:
         """Repeat lost questions, fail old ones, and revoke expired leases."""
         now = self._member.clock.monotonic()
-        for number, asked in list(self._asked.items()):
-            if asked.deadline <= now:
-                del self._asked[number]
-                asked.answered(NoLeader() if asked.sent_to is None else ReadTimedOut())
+        for number, request in list(self._requests.items()):
+            if request.deadline <= now:
+                del self._requests[number]
+                request.done(NoLeader() if request.sent_to is None else ReadTimedOut())
                 continue
-            if asked.sent_to is not None and not self._member.links.is_linked(asked.sent_to):
-                asked.sent_to = None  # the question or its answer is lost; asking twice is harmless
-            if asked.sent_to is None:
-                self._dispatch(number, asked)
+            if request.sent_to is not None and not self._member.links.is_linked(request.sent_to):
+                request.sent_to = (
+                    None  # the question or its answer is lost; asking twice is harmless
+                )
+            if request.sent_to is None:
+                self._dispatch(number, request)
         if now >= self._expiry_due:
             self._expiry_due = now + _EXPIRY_INTERVAL_S
             self._expire(now)
 
     # --- on any member
 
-    def _ask(self, lease: LeaseId, answered: Answered, *, renew: bool) -> None:
+    def _submit(self, lease: LeaseId, done: LeaseCallback, *, renew: bool) -> None:
         deadline = self._member.clock.monotonic() + self._member.config.request_timeout_s
-        asked = _Asked(lease, answered, renew=renew, deadline=deadline)
+        request = _LeaseRequest(lease, done, renew=renew, deadline=deadline)
         if self._member.is_leader:
-            self._look(asked)
+            self._confirm_and_respond(request)
             return
         number = self._next_id
         self._next_id += 1
-        self._asked[number] = asked
-        self._dispatch(number, asked)
+        self._requests[number] = request
+        self._dispatch(number, request)
 
-    def _dispatch(self, number: int, asked: _Asked) -> None:
+    def _dispatch(self, number: int, request: _LeaseRequest) -> None:
         member = self._member
         if member.is_leader:
-            del self._asked[number]
-            self._look(asked)
+            del self._requests[number]
+            self._confirm_and_respond(request)
             return
         leader = member.consensus.leader
         if leader is None or not member.links.is_linked(leader):
             return
-        asked.sent_to = leader
-        message = _REQUEST.pack(_REQUEST_KIND, number, asked.renew, asked.lease)
+        request.sent_to = leader
+        message = _REQUEST.pack(_REQUEST_KIND, number, request.renew, request.lease)
         member.links.send(leader, Channel.LEASE, message)
 
     def _leadership_changed(self, is_leader: bool) -> None:  # noqa: FBT001 - a listener's shape
@@ -137,41 +141,41 @@ class LeaseKeeper:
             lessor.promote(self._member.clock.monotonic(), config.election_timeout_s)
         else:
             lessor.demote()
-        for asked in self._asked.values():
-            asked.sent_to = None  # looking and renewing twice does no harm
+        for request in self._requests.values():
+            request.sent_to = None  # looking and renewing twice does no harm
 
     def _settle(self) -> None:
         self._member.machine.lessor.settle(self._member.clock.monotonic())
 
     # --- on the leader
 
-    def _look(self, asked: _Asked) -> None:
+    def _confirm_and_respond(self, request: _LeaseRequest) -> None:
         """Answer from this member's deadlines, once a round has confirmed that it leads."""
 
         def confirmed(error: RpcError | None) -> None:
             if error is not None:
-                asked.answered(error)
+                request.done(error)
                 return
-            self._answer(asked)
+            self._respond(request)
 
         self._member.read(confirmed)
 
-    def _answer(self, asked: _Asked) -> None:
+    def _respond(self, request: _LeaseRequest) -> None:
         lessor, now = self._member.keyspace.tables.lessor, self._member.clock.monotonic()
         if not lessor.is_primary:
-            asked.answered(NotPrimaryLessor())
-        elif asked.renew:
+            request.done(NotPrimaryLessor())
+        elif request.renew:
 
             def renewed(ttl_s: int | NotPrimaryLessor) -> None:
                 if isinstance(ttl_s, NotPrimaryLessor):
-                    asked.answered(ttl_s)
+                    request.done(ttl_s)
                 else:
                     self._member.meters.leases_renewed += ttl_s > 0
-                    asked.answered(TimeToLive(ttl_s, ttl_s))
+                    request.done(TimeToLive(ttl_s, ttl_s))
 
-            lessor.renew(asked.lease, now, renewed)
+            lessor.renew(request.lease, now, renewed)
         else:
-            asked.answered(lessor.time_to_live(asked.lease, now) or _GONE)
+            request.done(lessor.time_to_live(request.lease, now) or _GONE)
 
     def _expire(self, now: float) -> None:
         lessor = self._member.machine.lessor
@@ -192,7 +196,7 @@ class LeaseKeeper:
                     OperationKind.LEASE_EXPIRE,
                     payload,
                     partial(self._log_refusal, lease),
-                    is_leaders=True,
+                    leader_only=True,
                 )
 
         self._member.read(confirmed)
@@ -219,33 +223,33 @@ class LeaseKeeper:
             _, number, error, remaining, granted = _RESPONSE.unpack(message)
             if error > len(_ERRORS):
                 raise ProtocolError(f"unknown error {error} on the lease channel")
-            self._answered(sender, number, error, TimeToLive(remaining, granted))
+            self._on_response(sender, number, error, TimeToLive(remaining, granted))
         else:
             raise ProtocolError("unknown message on the lease channel")
 
     def _serve(self, sender: MemberId, number: int, lease: LeaseId, *, renew: bool) -> None:
-        def answered(answer: TimeToLive | RpcError) -> None:
+        def done(result: TimeToLive | RpcError) -> None:
             error, found = 0, _GONE
-            if isinstance(answer, RpcError):
+            if isinstance(result, RpcError):
                 error = next(
-                    (i for i, kind in enumerate(_ERRORS, 1) if isinstance(answer, kind)), 1
+                    (i for i, kind in enumerate(_ERRORS, 1) if isinstance(result, kind)), 1
                 )
             else:
-                found = answer
+                found = result
             message = _RESPONSE.pack(_RESPONSE_KIND, number, error, *found)
             self._member.links.send(sender, Channel.LEASE, message)
 
         if not self._member.is_leader:
-            answered(NotPrimaryLessor())
+            done(NotPrimaryLessor())
             return
-        self._look(_Asked(lease, answered, renew=renew, deadline=0.0))
+        self._confirm_and_respond(_LeaseRequest(lease, done, renew=renew, deadline=0.0))
 
-    def _answered(self, sender: MemberId, number: int, error: int, found: TimeToLive) -> None:
-        asked = self._asked.get(number)
-        if asked is None or asked.sent_to != sender:
+    def _on_response(self, sender: MemberId, number: int, error: int, found: TimeToLive) -> None:
+        request = self._requests.get(number)
+        if request is None or request.sent_to != sender:
             return
         if error and _ERRORS[error - 1] in (NotPrimaryLessor, ReadLeaderChanged):
-            asked.sent_to = None  # the leader is another one by now; ask it in the next tick
+            request.sent_to = None  # the leader is another one by now; ask it in the next tick
             return
-        del self._asked[number]
-        asked.answered(_ERRORS[error - 1]() if error else found)
+        del self._requests[number]
+        request.done(_ERRORS[error - 1]() if error else found)

@@ -33,7 +33,7 @@ class LmdbKeyspaces:
     def open(self, generation: int) -> LmdbBackend:
         """Open, or make, the directory of a generation."""
         path = self._path(generation)
-        self._make(path)
+        self._create(path)
         backend = LmdbBackend(
             path, quota_bytes=self._limits.quota_bytes, reserve_bytes=self._limits.reserve_bytes
         )
@@ -52,7 +52,7 @@ class LmdbKeyspaces:
         """Copy an open keyspace into the directory of a generation, and open that."""
         assert isinstance(source, LmdbBackend), "a keyspace of this place"
         path = self._path(generation)
-        self._make(path)
+        self._create(path)
         try:
             source.copy_to(path)
         except BaseException:
@@ -68,7 +68,7 @@ class LmdbKeyspaces:
                 remove_in_steps(path / DATA_FILE)
             shutil.rmtree(path)
 
-    def _make(self, path: Path) -> None:
+    def _create(self, path: Path) -> None:
         """Make a generation's directory, if it is missing."""
         if path.exists():
             return

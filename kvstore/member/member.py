@@ -48,7 +48,7 @@ from kvstore.wal import WriteAheadLog
 
 logger = logging.getLogger(__name__)
 
-_MAJORITY_PATIENCE_ELECTIONS: Final = 3
+_QUORUM_WAIT_ELECTIONS: Final = 3
 """How many election timeouts `read_anyway` waits for a majority."""
 
 Receive = Callable[[MemberId, bytes], bool | None]
@@ -150,7 +150,7 @@ class Member(ConsensusHost):
             scheduler=self.scheduler,
             meters=self.meters,
             synced=self._log_synced,
-            lacks_room=self._on_disk_full,
+            disk_full=self._on_disk_full,
             failed=self.stop,
         )
         self.stalls = StallDetector(self.consensus)
@@ -266,14 +266,14 @@ class Member(ConsensusHost):
         """Whether this member leads, as far as it knows; a read needs more proof."""
         return self.consensus.is_leader
 
-    def propose(self, kind: int, payload: bytes, done: Done, *, is_leaders: bool = False) -> None:
+    def propose(self, kind: int, payload: bytes, done: Done, *, leader_only: bool = False) -> None:
         """Put a request through the log; `done` is called once, in a later turn or at once.
 
-        `is_leaders`: the request rests on knowledge of this leader alone, and must not reach the
+        `leader_only`: the request rests on knowledge of this leader alone, and must not reach the
         next one.
         """
         self.propose_each(
-            kind, [payload], lambda _, outcomes: done(outcomes[0]), is_leaders=is_leaders
+            kind, [payload], lambda _, outcomes: done(outcomes[0]), leader_only=leader_only
         )
 
     def propose_each(
@@ -282,7 +282,7 @@ class Member(ConsensusHost):
         payloads: list[bytes],
         done: DoneEach,
         *,
-        is_leaders: bool = False,
+        leader_only: bool = False,
         changes: int | None = None,
     ) -> None:
         """Put requests that arrived together through the log; see `propose`.
@@ -301,7 +301,7 @@ class Member(ConsensusHost):
                 raise SpaceExceeded  # noqa: TRY301
             done = self._admission.admit(machine.backend, kind, payloads, changes, done)
             deadline = self._monotonic() + self._request_timeout_s
-            self._proposals.add(kind, payloads, done, deadline=deadline, is_leaders=is_leaders)
+            self._proposals.add(kind, payloads, done, deadline=deadline, leader_only=leader_only)
         except (TooManyRequests, SpaceExceeded) as refusal:
             done(0, [refusal] * len(payloads))
             return
@@ -315,29 +315,29 @@ class Member(ConsensusHost):
             return
         self._reads.join(read, deadline=self._monotonic() + self._request_timeout_s)
 
-    def read_anyway(self, look: Callable[[], None]) -> None:
-        """Call `look` once this member has applied all writes that were answered before now.
+    def read_anyway(self, read: Callable[[], None]) -> None:
+        """Call `read` once this member has applied all writes that were answered before now.
 
-        Without a majority, `look` is called after a while and finds the state of this member:
+        Without a majority, `read` is called after a while and finds the state of this member:
         backups are needed most when a cluster is broken.
         """
 
-        def told(is_sure: bool) -> None:  # noqa: FBT001 - called by position
-            if not is_sure:
+        def told(is_confirmed: bool) -> None:  # noqa: FBT001 - called by position
+            if not is_confirmed:
                 logger.warning("without a majority: a backup or hash may lack the last writes")
-                self.meters.lonely_reads += 1
-            look()
+                self.meters.unconfirmed_reads += 1
+            read()
 
         election_s = self.config.election_timeout_s
         if self.seconds_without_leader() > election_s:
-            told(False)  # noqa: FBT003
+            done(False)  # noqa: FBT003
         else:
-            self.apply_answered(told, patience_s=_MAJORITY_PATIENCE_ELECTIONS * election_s)
+            self.apply_answered(done, patience_s=_QUORUM_WAIT_ELECTIONS * election_s)
 
-    def apply_answered(self, told: Callable[[bool], None], *, patience_s: float) -> None:
-        """Apply all writes that were answered before now, then call `told` with True.
+    def apply_answered(self, done: Callable[[bool], None], *, patience_s: float) -> None:
+        """Apply all writes that were answered before now, then call `done` with True.
 
-        Only a majority knows which writes these are. Without one, `told` gets False when
+        Only a majority knows which writes these are. Without one, `done` gets False when
         `patience_s` is over.
         """
         is_waiting = True
@@ -348,7 +348,7 @@ class Member(ConsensusHost):
                 return
             if error is None or self._failure is not None:
                 is_waiting = False
-                told(True)  # noqa: FBT003
+                done(True)  # noqa: FBT003
             else:  # the next leader may know
                 self.scheduler.soon(lambda: self.read(confirmed))
 
@@ -356,20 +356,20 @@ class Member(ConsensusHost):
             nonlocal is_waiting
             if is_waiting:
                 is_waiting = False
-                told(False)  # noqa: FBT003
+                done(False)  # noqa: FBT003
 
         self.read(confirmed)
         self.scheduler.later(patience_s, give_up)
 
-    def before_turn(self, hand_over: Callable[[], None]) -> None:
-        """Call `hand_over` once at the beginning of the next turn.
+    def before_turn(self, flush: Callable[[], None]) -> None:
+        """Call `flush` once at the beginning of the next turn.
 
         There a service that has gathered requests of several clients can propose them as one.
         """
         if self._failure is not None:
-            hand_over()
+            flush()
             return
-        self._gathered.append(hand_over)
+        self._gathered.append(flush)
         self.schedule_turn()
 
     def seconds_without_leader(self) -> float:
@@ -450,7 +450,7 @@ class Member(ConsensusHost):
         self.keyspace.replace(machine)
         self._proposals.lose(ProposalConnectionLost)
         self.schedule_turn()
-        self.roster.note_applied(membership)
+        self.roster.set_applied(membership)
 
     def move_machine(self, copy: StateMachine) -> None:
         """Go on with a copy of the keyspace that has applied the same entries."""
@@ -464,8 +464,8 @@ class Member(ConsensusHost):
     def _flush_gathered(self) -> None:
         gathered, self._gathered = self._gathered, []
         was_due, self._is_scheduled = self._is_scheduled, True  # by the turn under way
-        for hand_over in gathered:
-            hand_over()
+        for flush in gathered:
+            flush()
         self._is_scheduled = was_due
 
     def _apply_deferred(self) -> None:
@@ -505,13 +505,13 @@ class Member(ConsensusHost):
         if receiver is None:
             raise ProtocolError(f"message on unknown channel {channel}")
         try:
-            is_turn_due = receiver(sender, message) is not False
+            has_work = receiver(sender, message) is not False
         except ProtocolError:
             raise
         except Exception as failure:  # any error stops the member
             self.stop(failure)
             return
-        if is_turn_due:
+        if has_work:
             self.schedule_turn()
 
     def peer_connected(self, member: MemberId) -> None:
@@ -544,7 +544,7 @@ class Member(ConsensusHost):
     def _applied(self, applied: AppliedTurn, membership: Membership | None) -> None:
         self.keyspace.changed()
         if membership is not None:
-            self.roster.note_applied(membership)
+            self.roster.set_applied(membership)
         self.publisher.publish(applied.changes)
         for batch_id, outcomes in applied.batches:
             self._admission.release(batch_id)

@@ -69,7 +69,7 @@ class Meters:
     backup: Histogram = field(default_factory=lambda: Histogram(LONG_BOUNDS_S))
     lease_ttl: Histogram = field(default_factory=lambda: Histogram(TTL_BOUNDS_S))
     leases_renewed: int = 0
-    lonely_reads: int = 0
+    unconfirmed_reads: int = 0
     """Backups and hashes made without a majority: they may lack writes that others answered."""
     dropped_messages: Counter[MemberId] = field(default_factory=Counter)
     """Messages of consensus for which there was no room; it sends them again."""

@@ -81,7 +81,7 @@ _ERRORS: tuple[type[RpcError], ...] = (
 
 
 @dataclass(slots=True)
-class _Asked:
+class _ChangeRequest:
     """A change that a client of this member asked for."""
 
     change: Change
@@ -93,23 +93,23 @@ class _Asked:
 
 
 @dataclass(slots=True)
-class _Queued:
-    """A change on the leader; `answer` is called once, with its index or an error."""
+class _QueuedChange:
+    """A change on the leader; `respond` is called once, with its index or an error."""
 
     change: Change
-    answer: Callable[[LogIndex | RpcError], None]
+    respond: Callable[[LogIndex | RpcError], None]
     deadline: float
 
 
 @dataclass(slots=True)
-class _UnderWay:
-    queued: _Queued
+class _ProposedChange:
+    queued: _QueuedChange
     index: LogIndex
     term: Term
 
 
 @dataclass(slots=True)
-class _Round:
+class _CatchUpRound:
     """A round of catching up: a member that takes less than an election timeout is up to date."""
 
     target: LogIndex
@@ -121,11 +121,11 @@ class Reconfiguration:
 
     def __init__(self, member: Member) -> None:
         self._member = member
-        self._asked: dict[int, _Asked] = {}
+        self._requests: dict[int, _ChangeRequest] = {}
         self._next_number = first_number(member.incarnation)
-        self._queue: deque[_Queued] = deque()
-        self._under_way: _UnderWay | None = None
-        self._rounds: dict[MemberId, _Round] = {}
+        self._queue: deque[_QueuedChange] = deque()
+        self._proposed: _ProposedChange | None = None
+        self._rounds: dict[MemberId, _CatchUpRound] = {}
         member.register(
             receivers={Channel.CLUSTER: self._receive},
             on_leader_change=self._leadership_changed,
@@ -145,25 +145,25 @@ class Reconfiguration:
             raise Stopped
         if config.strict_reconfiguration and change.kind is not ChangeKind.PROMOTE:
             check_quorum(change, self._health())
-        if len(self._asked) >= _QUEUED_MAX:
+        if len(self._requests) >= _QUEUED_MAX:
             raise TooManyRequests
         number, self._next_number = self._next_number, self._next_number + 1
         deadline = member.clock.monotonic() + config.request_timeout_s
-        self._asked[number] = _Asked(change, done, deadline)
+        self._requests[number] = _ChangeRequest(change, done, deadline)
         self._dispatch(number)
 
     def tick(self) -> None:
         """Send changes again that no log has, give up old ones, and propose the next."""
         now = self._member.clock.monotonic()
-        for number, asked in list(self._asked.items()):
-            if asked.deadline <= now:
-                self._finish(number, NoLeader() if asked.sent_to is None else ProposalTimedOut())
-            elif asked.sent_to is None:
+        for number, request in list(self._requests.items()):
+            if request.deadline <= now:
+                self._finish(number, NoLeader() if request.sent_to is None else ProposalTimedOut())
+            elif request.sent_to is None:
                 self._dispatch(number)
-            elif asked.index is None and not self._reaches(asked.sent_to):
+            elif request.index is None and not self._reaches(request.sent_to):
                 self._finish(number, ProposalConnectionLost())
         while self._queue and self._queue[0].deadline <= now:
-            self._queue.popleft().answer(NotLeader())
+            self._queue.popleft().respond(NotLeader())
         self._advance()
         self._promote_joined(now)
 
@@ -188,47 +188,50 @@ class Reconfiguration:
         return other == self._member.id or self._member.links.is_linked(other)
 
     def _dispatch(self, number: int) -> None:
-        member, asked = self._member, self._asked[number]
+        member, request = self._member, self._requests[number]
         leader = member.consensus.leader
         if leader is None or not self._reaches(leader):
             return
-        asked.sent_to = leader
+        request.sent_to = leader
         if leader == member.id:
-            self._enqueue(asked.change, lambda answer: self._answered(number, answer))
+            self._enqueue(request.change, lambda result: self._on_response(number, result))
         else:
-            member.links.send(leader, Channel.CLUSTER, _encode(number, asked.change))
+            member.links.send(leader, Channel.CLUSTER, _encode(number, request.change))
 
-    def _answered(self, number: int, answer: LogIndex | RpcError) -> None:
-        asked = self._asked.get(number)
-        if asked is None:
+    def _on_response(self, number: int, result: LogIndex | RpcError) -> None:
+        request = self._requests.get(number)
+        if request is None:
             return
-        if isinstance(answer, NotLeader):
-            asked.sent_to = None  # no log has it; the next tick asks again
-        elif isinstance(answer, RpcError):
-            self._finish(number, answer)
+        if isinstance(result, NotLeader):
+            request.sent_to = None  # no log has it; the next tick asks again
+        elif isinstance(result, RpcError):
+            self._finish(number, result)
         else:
-            asked.index = answer
+            request.index = result
             self._applied()
 
     def _applied(self) -> None:
         applied = self._member.machine.applied.index
-        for number, asked in list(self._asked.items()):
-            if asked.index is not None and asked.index <= applied:
+        for number, request in list(self._requests.items()):
+            if request.index is not None and request.index <= applied:
                 self._finish(number, None)
-        under_way = self._under_way
-        if under_way is not None and under_way.index <= applied:
-            self._under_way = None
-            under_way.queued.answer(under_way.index)
+        proposed = self._proposed
+        if proposed is not None and proposed.index <= applied:
+            self._proposed = None
+            proposed.queued.respond(proposed.index)
             self._member.schedule_turn()
 
     def _removed(self) -> None:
         """Answer requests to remove this member: it has applied that."""
-        for number, asked in list(self._asked.items()):
-            if asked.change.kind is ChangeKind.REMOVE and asked.change.member == self._member.id:
+        for number, request in list(self._requests.items()):
+            if (
+                request.change.kind is ChangeKind.REMOVE
+                and request.change.member == self._member.id
+            ):
                 self._finish(number, None)
 
     def _finish(self, number: int, error: RpcError | None) -> None:
-        self._asked.pop(number).done(error)
+        self._requests.pop(number).done(error)
 
     # --- the leader
 
@@ -236,21 +239,21 @@ class Reconfiguration:
         del is_leader
         self._rounds.clear()
         queue, self._queue = self._queue, deque()
-        under_way = self._under_way
-        if under_way is not None and under_way.term != self._member.consensus.term:
-            self._under_way = None
-            under_way.queued.answer(ProposalLeaderLost())
+        proposed = self._proposed
+        if proposed is not None and proposed.term != self._member.consensus.term:
+            self._proposed = None
+            proposed.queued.respond(ProposalLeaderLost())
         for queued in queue:
-            queued.answer(NotLeader())
+            queued.respond(NotLeader())
 
-    def _enqueue(self, change: Change, answer: Callable[[LogIndex | RpcError], None]) -> None:
+    def _enqueue(self, change: Change, respond: Callable[[LogIndex | RpcError], None]) -> None:
         if not self._member.is_leader:
-            answer(NotLeader())
+            respond(NotLeader())
         elif len(self._queue) >= _QUEUED_MAX:
-            answer(TooManyRequests())
+            respond(TooManyRequests())
         else:
             deadline = self._member.clock.monotonic() + self._member.config.request_timeout_s
-            self._queue.append(_Queued(change, answer, deadline))
+            self._queue.append(_QueuedChange(change, respond, deadline))
             self._advance()
 
     def _advance(self) -> None:
@@ -258,29 +261,29 @@ class Reconfiguration:
         consensus = self._member.consensus
         while (
             self._queue
-            and self._under_way is None
+            and self._proposed is None
             and self._member.is_leader
             and not consensus.is_transferring
         ):
             queued = self._queue[0]
             try:
-                index = consensus.propose_membership(self._wanted(queued.change))
+                index = consensus.propose_membership(self._target_membership(queued.change))
             except TooManyRequests:
                 return  # the change before, or this leadership's first entry, is not committed yet
             except (NotLeader, BadLeaderTransferee):
                 # A leader hands over before it is removed: the next one will do it.
-                self._queue.popleft().answer(NotLeader())
+                self._queue.popleft().respond(NotLeader())
             except RequestRefused as refusal:
-                self._queue.popleft().answer(refusal)
+                self._queue.popleft().respond(refusal)
             except ValueError as problem:
                 logger.warning("unsafe change of the members", extra={"why": str(problem)})
-                self._queue.popleft().answer(NotEnoughStartedMembers())
+                self._queue.popleft().respond(NotEnoughStartedMembers())
             else:
                 self._queue.popleft()
-                self._under_way = _UnderWay(queued, index, consensus.term)
+                self._proposed = _ProposedChange(queued, index, consensus.term)
                 self._member.schedule_turn()
 
-    def _wanted(self, change: Change) -> Membership:
+    def _target_membership(self, change: Change) -> Membership:
         member = self._member
         membership = member.consensus.membership
         wanted = changed(membership, change, learners_max=member.config.learners_max)
@@ -296,16 +299,16 @@ class Reconfiguration:
         """Make a joining member a voter once a round of catching up was short."""
         member, consensus = self._member, self._member.consensus
         membership = consensus.membership
-        if not (membership.joining and member.is_leader) or self._under_way is not None:
+        if not (membership.joining and member.is_leader) or self._proposed is not None:
             return
         for joining in sorted(membership.joining):
             if not member.links.is_linked(joining):
                 self._rounds.pop(joining, None)
                 continue
-            caught_up = self._rounds.setdefault(joining, _Round(consensus.commit_index, now))
+            caught_up = self._rounds.setdefault(joining, _CatchUpRound(consensus.commit_index, now))
             if consensus.match_index(joining) < caught_up.target:
                 continue
-            self._rounds[joining] = _Round(consensus.commit_index, now)
+            self._rounds[joining] = _CatchUpRound(consensus.commit_index, now)
             if now - caught_up.began_at < member.config.election_timeout_s:
                 self._promote(joining, membership)
                 return
@@ -324,23 +327,23 @@ class Reconfiguration:
     def _receive(self, sender: MemberId, message: bytes) -> None:
         if message[:1] == _REQUEST_KIND:
             number, change = _decode(message)
-            self._enqueue(change, lambda answer: self._reply(sender, number, answer))
+            self._enqueue(change, lambda result: self._reply(sender, number, result))
         elif message[:1] == _RESPONSE_KIND and len(message) == _RESPONSE.size:
             _, number, code, index = _RESPONSE.unpack(message)
-            asked = self._asked.get(number)
+            request = self._requests.get(number)
             if code > len(_ERRORS):
                 raise ProtocolError(f"unknown error {code} on the cluster channel")
-            if asked is not None and asked.sent_to == sender:
-                self._answered(number, _ERRORS[code - 1]() if code else LogIndex(index))
+            if request is not None and request.sent_to == sender:
+                self._on_response(number, _ERRORS[code - 1]() if code else LogIndex(index))
         else:
             raise ProtocolError("unknown message on the cluster channel")
 
-    def _reply(self, to: MemberId, number: int, answer: LogIndex | RpcError) -> None:
+    def _reply(self, to: MemberId, number: int, result: LogIndex | RpcError) -> None:
         code, index = 0, 0
-        if isinstance(answer, RpcError):
-            code = next(n for n, kind in enumerate(_ERRORS, 1) if isinstance(answer, kind))
+        if isinstance(result, RpcError):
+            code = next(n for n, kind in enumerate(_ERRORS, 1) if isinstance(result, kind))
         else:
-            index = answer
+            index = result
         message = _RESPONSE.pack(_RESPONSE_KIND, number, code, index)
         self._member.links.send(to, Channel.CLUSTER, message)
 

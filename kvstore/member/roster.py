@@ -61,10 +61,10 @@ class Roster:
         self.peers = peers
         if leaving:
             self._leaving = {**self._leaving, **leaving}
-            self._scheduler.later(2 * self._config.election_timeout_s, self._let_go)
+            self._scheduler.later(2 * self._config.election_timeout_s, self._disconnect_removed)
         self._links.set_peers({**self._leaving, **peers})
 
-    def note_applied(self, membership: Membership) -> None:
+    def set_applied(self, membership: Membership) -> None:
         """Refuse removed members from now on; stop this member if it is one of them."""
         for what, member in applied_changes(self.applied, membership):
             logger.info(what, extra={"member": f"{member:x}"})
@@ -76,7 +76,7 @@ class Roster:
             # Not at once: the client that asked for it is still to be answered.
             self._scheduler.later(self._config.heartbeat_s, self._stop_removed)
 
-    def _let_go(self) -> None:
+    def _disconnect_removed(self) -> None:
         self._leaving = {}
         self._links.set_peers(self.peers)
 

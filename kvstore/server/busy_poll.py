@@ -15,12 +15,12 @@ from kvstore.member.ports import Scheduler
 
 ROUNDS_IN_A_ROW: Final = 8
 """Fewer rounds may follow each other closely by chance."""
-_AWAY_S_MAX: Final = 0.0005
+_YIELD_S_MAX: Final = 0.0005
 """If others keep the processor for longer, the machine is busy."""
-_REST_FACTOR: Final = 20
+_BACKOFF_FACTOR: Final = 20
 """The rest is so many times as long as they kept it."""
-_REST_S_MAX: Final = 1.0
-_FORGIVEN_S: Final = 0.2
+_BACKOFF_S_MAX: Final = 1.0
+_BACKOFF_CREDIT_S: Final = 0.2
 """So much rest is left out after a quiet while: even idle machines stall now and then."""
 _PROCESSORS_MIN: Final = 2
 _CONTAINER_LIMIT: Final = Path("/sys/fs/cgroup/cpu.max")
@@ -36,46 +36,50 @@ class BusyPoller:
 
     def __init__(
         self,
-        awake_s: float,
+        duration_s: float,
         *,
         clock: Clock,
         scheduler: Scheduler,
-        offer_processor: Callable[[], None] = system_calls.yield_processor,
+        yield_cpu: Callable[[], None] = system_calls.yield_processor,
     ) -> None:
-        """Stay awake for `awake_s` after each round, while rounds are at most that far apart."""
-        self._awake_s = awake_s
+        """Stay awake for `duration_s` after each round, while rounds are at most that far apart."""
+        self._duration_s = duration_s
         self._monotonic = clock.monotonic
         self._soon = scheduler.soon
-        self._offer_processor = offer_processor
+        self._yield_cpu = yield_cpu
         self._in_a_row = 0
-        self._awake_until = self._rests_until = -float("inf")
-        self._is_awake = False
+        self._poll_until = self._backoff_until = -float("inf")
+        self._is_polling = False
 
     def round_confirmed(self) -> None:
         """Note that a round of reads was confirmed."""
         now = self._monotonic()
-        self._in_a_row = self._in_a_row + 1 if now < self._awake_until else 1
-        self._awake_until = now + self._awake_s
-        if self._in_a_row >= ROUNDS_IN_A_ROW and not self._is_awake and now >= self._rests_until:
-            self._is_awake = True
-            self._soon(self._go_on)
+        self._in_a_row = self._in_a_row + 1 if now < self._poll_until else 1
+        self._poll_until = now + self._duration_s
+        if (
+            self._in_a_row >= ROUNDS_IN_A_ROW
+            and not self._is_polling
+            and now >= self._backoff_until
+        ):
+            self._is_polling = True
+            self._soon(self._poll)
 
-    def _go_on(self) -> None:
+    def _poll(self) -> None:
         """Give the loop something to do: then it looks at its sockets, and does not wait."""
         before = self._monotonic()
-        self._is_awake = before < self._awake_until
-        if not self._is_awake:
+        self._is_polling = before < self._poll_until
+        if not self._is_polling:
             return
-        self._offer_processor()
+        self._yield_cpu()
         now = self._monotonic()
-        away_s = now - before
-        if away_s <= _AWAY_S_MAX:
-            self._soon(self._go_on)
+        yielded_s = now - before
+        if yielded_s <= _YIELD_S_MAX:
+            self._soon(self._poll)
             return
         # A process that sleeps gets a busy processor as soon as it has news. This one had to wait.
-        self._is_awake = False
-        since = max(self._rests_until, now - _FORGIVEN_S)
-        self._rests_until = since + min(_REST_FACTOR * away_s, _REST_S_MAX)
+        self._is_polling = False
+        since = max(self._backoff_until, now - _BACKOFF_CREDIT_S)
+        self._backoff_until = since + min(_BACKOFF_FACTOR * yielded_s, _BACKOFF_S_MAX)
 
 
 def has_processor_to_spare() -> bool:

@@ -10,12 +10,12 @@ from kvstore.member.maintenance.revision_times import (
     HOURS,
     MINUTES,
     SECONDS,
-    Measures,
-    Note,
+    Sample,
     Series,
+    SeriesLayout,
 )
 
-MEASURES = Measures(spacing_ms=100, first_id=7, parts_max=3, notes_max=4)
+MEASURES = SeriesLayout(spacing_ms=100, first_id=7, parts_max=3, samples_max=4)
 
 STEPS = st.lists(st.tuples(st.integers(0, 300), st.integers(1, 50)), max_size=60)
 """How many milliseconds and revisions come before each note."""
@@ -26,21 +26,21 @@ UNSTEADY_STEPS = st.lists(
 Steps = list[tuple[int, int]]
 
 
-def written(steps: Steps) -> tuple[dict[int, bytes], list[Note]]:
+def written(steps: Steps) -> tuple[dict[int, bytes], list[Sample]]:
     """Let each note be made by another leader; return what is stored, and the notes."""
     store: dict[int, bytes] = {}
-    notes: list[Note] = []
+    samples: list[Sample] = []
     now, revision = 10_000, 1
     for pause, changes in steps:
         now += pause
         revision += changes
         writer = Series(MEASURES, store.get)
         writer.catch_up()
-        note = Note(now, revision)
-        if (part := writer.with_note(note)) is not None:
+        sample = Sample(now, revision)
+        if (part := writer.with_sample(sample)) is not None:
             store[part[0]] = part[1]
-            notes.append(note)
-    return store, notes
+            samples.append(sample)
+    return store, samples
 
 
 def opened(store: dict[int, bytes]) -> Series:
@@ -49,25 +49,25 @@ def opened(store: dict[int, bytes]) -> Series:
     return series
 
 
-def left_in(series: Series, notes: list[Note]) -> list[Note]:
-    return [] if series.oldest is None else notes[notes.index(series.oldest) :]
+def left_in(series: Series, samples: list[Sample]) -> list[Sample]:
+    return [] if series.oldest is None else samples[samples.index(series.oldest) :]
 
 
 @given(UNSTEADY_STEPS, st.lists(st.integers(0, 30_000), min_size=1))
 def test_the_last_note_up_to_a_moment_is_found(steps: Steps, moments: list[int]) -> None:
-    store, notes = written(steps)
+    store, samples = written(steps)
     series = opened(store)
     for moment in moments:
-        before = [note for note in left_in(series, notes) if note.unix_ms <= moment]
+        before = [sample for sample in left_in(series, samples) if sample.unix_ms <= moment]
         assert series.at(moment) == (before[-1] if before else None)
 
 
 @given(UNSTEADY_STEPS)
 def test_the_first_note_of_each_revision_is_found(steps: Steps) -> None:
-    store, notes = written(steps)
+    store, samples = written(steps)
     series = opened(store)
-    left = left_in(series, notes)
-    revisions = [note.revision for note in left]
+    left = left_in(series, samples)
+    revisions = [sample.revision for sample in left]
     if left:
         for revision in range(revisions[0] + 1, revisions[-1] + 1):
             assert series.since(revision) == left[bisect_left(revisions, revision)]
@@ -77,11 +77,13 @@ def test_the_first_note_of_each_revision_is_found(steps: Steps) -> None:
 
 @given(STEPS)
 def test_only_the_oldest_notes_make_room(steps: Steps) -> None:
-    store, notes = written(steps)
-    least = (MEASURES.parts_max - 1) * MEASURES.notes_max
-    assert len(left_in(opened(store), notes)) >= min(len(notes), least)
+    store, samples = written(steps)
+    least = (MEASURES.parts_max - 1) * MEASURES.samples_max
+    assert len(left_in(opened(store), samples)) >= min(len(samples), least)
     assert len(store) <= MEASURES.parts_max
-    assert all(later.unix_ms - earlier.unix_ms >= 100 for earlier, later in zip(notes, notes[1:]))  # noqa: B905, RUF007
+    assert all(
+        later.unix_ms - earlier.unix_ms >= 100 for earlier, later in zip(samples, samples[1:])
+    )  # noqa: B905, RUF007
 
 
 @given(UNSTEADY_STEPS, st.integers(1, 20))
@@ -101,11 +103,11 @@ def test_ten_years_of_notes_take_less_than_two_mebibytes() -> None:
     total = 0
     for measures in (SECONDS, MINUTES, HOURS):
         store: dict[int, bytes] = {}
-        for number in range(measures.notes_max):
+        for number in range(measures.samples_max):
             unix_ms = 1_766_390_400_000 + number * (measures.spacing_ms + 150)
             series = Series(measures, store.get)
             series.catch_up()
-            part = series.with_note(Note(unix_ms, 20 * unix_ms))  # 20,000 writes a second
+            part = series.with_sample(Sample(unix_ms, 20 * unix_ms))  # 20,000 writes a second
             assert part is not None
             store[part[0]] = part[1]
         (full,) = store.values()

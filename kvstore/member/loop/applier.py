@@ -76,22 +76,22 @@ class Applier:
         read = _read_short(entries) if is_fast else None
         try:
             # No reader comes between the changes of one step, so it can share a transaction.
-            turn = None if read is None else self._begin_short(machine, size, read)
-            is_one_step = turn is not None
-            if turn is None:
-                turn = machine.begin_turn(size, operations, is_awaited=self._is_awaited)
+            txn = None if read is None else self._begin_short(machine, size, read)
+            is_one_step = txn is not None
+            if txn is None:
+                txn = machine.begin_turn(size, operations, is_awaited=self._is_awaited)
         except StorageFull as problem:
-            self._note_full_disk(problem)
+            self._report_full_disk(problem)
             return False
         self.is_disk_full = self._is_logged = False
         self.is_under_way = True
-        steps = self._steps(turn, entries, read or {})
+        steps = self._steps(txn, entries, read or {})
         if is_one_step:
             for _ in steps:
                 pass
             self.is_under_way = False
         else:
-            self._go_on(steps, machine.backend)
+            self._run_slice(steps, machine.backend)
         return True
 
     def _begin_short(
@@ -106,7 +106,7 @@ class Applier:
         except StorageFull:
             return None
 
-    def _go_on(self, steps: Iterator[bool], backend: Backend) -> None:
+    def _run_slice(self, steps: Iterator[bool], backend: Backend) -> None:
         """Apply for one slice; the rest follows in the next iteration of the loop."""
         deadline = self._clock.monotonic() + self._slice_s
         for is_last in steps:
@@ -121,7 +121,7 @@ class Applier:
         self.is_under_way = False
 
     def _next_slice(self, steps: Iterator[bool], backend: Backend) -> None:
-        self._go_on(steps, backend)
+        self._run_slice(steps, backend)
         if not self.is_under_way:
             self._ended()
 
@@ -130,17 +130,17 @@ class Applier:
         try:
             backend.reserve_written()
         except StorageFull as problem:
-            self._note_full_disk(problem)
-            self._scheduler.later(_FULL_DISK_RETRY_S, lambda: self._try_again(steps, backend))
+            self._report_full_disk(problem)
+            self._scheduler.later(_FULL_DISK_RETRY_S, lambda: self._retry(steps, backend))
             return False
         self.is_disk_full = self._is_logged = False
         return True
 
-    def _try_again(self, steps: Iterator[bool], backend: Backend) -> None:
+    def _retry(self, steps: Iterator[bool], backend: Backend) -> None:
         if self._reserve_written(steps, backend):
             self._next_slice(steps, backend)
 
-    def _note_full_disk(self, problem: StorageFull) -> None:
+    def _report_full_disk(self, problem: StorageFull) -> None:
         self.is_disk_full = True
         if not self._is_logged and not isinstance(problem, CheckpointPending):
             self._is_logged = True
@@ -149,7 +149,7 @@ class Applier:
             )
 
     def _steps(
-        self, turn: Turn, entries: Sequence[Entry], read: Mapping[LogIndex, ShortEntry]
+        self, txn: Turn, entries: Sequence[Entry], read: Mapping[LogIndex, ShortEntry]
     ) -> Iterator[bool]:
         """Yield False between the steps, and True once when only the commit is left."""
         membership = None
@@ -157,17 +157,17 @@ class Applier:
         started = clock()
         for entry in entries:
             if entry.kind is EntryKind.COMMAND:
-                for _ in turn.apply(entry.index, entry.term, entry.data, read.get(entry.index)):
+                for _ in txn.apply(entry.index, entry.term, entry.data, read.get(entry.index)):
                     yield False
                 continue
             if entry.kind is EntryKind.MEMBERSHIP:
                 membership = decode_membership(entry.data)
-                meta.set_membership(turn.txn, entry.data)
-                turn.forget(membership.removed)
-            turn.skip(entry.index, entry.term)
+                meta.set_membership(txn.txn, entry.data)
+                txn.forget(membership.removed)
+            txn.skip(entry.index, entry.term)
         yield True
         committing = clock()
-        applied = turn.commit()
+        applied = txn.commit()
         now = clock()
         meters.backend_commit.observe(now - committing)
         meters.apply.observe(now - started)

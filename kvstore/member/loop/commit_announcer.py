@@ -10,7 +10,7 @@ from kvstore.member.ports import PeerLinks, Scheduler
 from kvstore.member.roster import Roster
 from kvstore.raft.raft import Raft
 
-_AFTER_S: Final = 0.002
+_DELAY_S: Final = 0.002
 
 
 class CommitAnnouncer:
@@ -25,31 +25,31 @@ class CommitAnnouncer:
         self._scheduler = scheduler
         self.awaited_index = LogIndex(0)
         """The last entry that holds another member's batch: that member waits for its commit."""
-        self._owed = LogIndex(0)
+        self._pending_commit = LogIndex(0)
         """The commit index that followers are told when the timer ends, at the latest."""
         self._is_timer_running = False
 
     def poll(self) -> None:
         """Announce a new commit index, or start the timer for it."""
-        commit, owed = self._consensus.commit_index, self._owed
-        if commit == owed or not self._roster.peers or not self._consensus.is_leader:
+        commit, pending = self._consensus.commit_index, self._pending_commit
+        if commit == pending or not self._roster.peers or not self._consensus.is_leader:
             return
-        if self.awaited_index > owed:
-            self._owed = commit
+        if self.awaited_index > pending:
+            self._pending_commit = commit
             self._consensus.announce_commit()
         elif not self._is_timer_running:
-            self._owed = commit
+            self._pending_commit = commit
             self._is_timer_running = True
-            self._scheduler.later(_AFTER_S, self._tell)
+            self._scheduler.later(_DELAY_S, self._announce)
 
-    def _tell(self) -> None:
+    def _announce(self) -> None:
         self._is_timer_running = False
         if not self._consensus.is_leader:
             return
         announced = self._consensus.announced_commit
-        if announced < self._owed:
+        if announced < self._pending_commit:
             self._consensus.announce_commit()
             self._links.flush()
         else:
-            self._owed = announced
+            self._pending_commit = announced
             self.poll()

@@ -98,13 +98,13 @@ class Relay:
         self.waiting_bytes += len(batch)
         return True
 
-    def take(self, room: int) -> list[bytes]:
-        """Return the batches that go into an entry with `room` bytes left; at least one."""
+    def take(self, capacity: int) -> list[bytes]:
+        """Return the batches that go into an entry with `capacity` bytes left; at least one."""
         taken: list[bytes] = []
-        while self._waiting and (not taken or len(self._waiting[0]) <= room):
+        while self._waiting and (not taken or len(self._waiting[0]) <= capacity):
             batch = self._waiting.popleft()
             self.waiting_bytes -= len(batch)
-            room -= len(batch)
+            capacity -= len(batch)
             taken.append(batch)
         return taken
 

@@ -43,7 +43,7 @@ If it raises an unforeseen exception, it is called once more, with the error for
 class _Requests:
     """Requests of one kind that arrived together; they may be answered in parts."""
 
-    __slots__ = ("bytes", "deadline", "done", "first", "is_leaders", "kind", "payloads")
+    __slots__ = ("bytes", "deadline", "done", "first", "kind", "leader_only", "payloads")
 
     def __init__(  # noqa: PLR0913, PLR0917 - the caller's arguments, and where its payloads begin
         self,
@@ -52,7 +52,7 @@ class _Requests:
         done: DoneEach,
         first: int,
         deadline: float,
-        is_leaders: bool,  # noqa: FBT001 - positional like the others
+        leader_only: bool,  # noqa: FBT001 - positional like the others
     ) -> None:
         """`first` is the number of the first payload, as `done` counts."""
         self.kind = kind
@@ -60,10 +60,10 @@ class _Requests:
         self.done = done
         self.first = first
         self.deadline = deadline
-        self.is_leaders = is_leaders
+        self.leader_only = leader_only
         self.bytes = sum(map(len, payloads))
 
-    def answer(self, outcomes: Sequence[Outcome]) -> None:
+    def respond(self, outcomes: Sequence[Outcome]) -> None:
         """Answer each with its outcome."""
         try:
             self.done(self.first, outcomes)
@@ -72,7 +72,7 @@ class _Requests:
 
     def fail(self, error: RpcError) -> None:
         """Answer each with `error`."""
-        self.answer([error] * len(self.payloads))
+        self.respond([error] * len(self.payloads))
 
     def _fail(self, error: RpcError) -> None:
         self.done(self.first, [error] * len(self.payloads))
@@ -83,7 +83,7 @@ class _Requests:
         return self._part(payloads[:count], first), self._part(payloads[count:], first + count)
 
     def _part(self, payloads: list[bytes], first: int) -> "_Requests":
-        return _Requests(self.kind, payloads, self.done, first, self.deadline, self.is_leaders)
+        return _Requests(self.kind, payloads, self.done, first, self.deadline, self.leader_only)
 
 
 def first_number(incarnation: int) -> int:
@@ -139,7 +139,7 @@ class Proposals:
         done: DoneEach,
         *,
         deadline: float,
-        is_leaders: bool = False,
+        leader_only: bool = False,
     ) -> None:
         """Take requests; `done` is called once for each, at `deadline` at the latest.
 
@@ -148,34 +148,34 @@ class Proposals:
         """
         if self.waiting_bytes > self._limits.forwarded_bytes_max:
             raise TooManyRequests
-        requests = _Requests(kind, payloads, done, 0, deadline, is_leaders)
+        requests = _Requests(kind, payloads, done, 0, deadline, leader_only)
         self._waiting.append(requests)
         self.waiting_bytes += requests.bytes
 
-    def take_batch(self, sent_to: MemberId, *, room: int) -> bytes | None:
+    def take_batch(self, sent_to: MemberId, *, capacity: int) -> bytes | None:
         """Pack waiting requests into a batch for `sent_to`, at least one, as far as they fit."""
         waiting = self._waiting
         if not waiting:
             return None
-        room -= BATCH_OVERHEAD_BYTES
+        capacity -= BATCH_OVERHEAD_BYTES
         operations_left = self._limits.entry_operations_max
         taken: list[_Requests] = []
         while waiting and operations_left > 0:
             requests = waiting[0]
-            fitting = _fitting(requests, operations_left, room)
+            fitting = _fitting(requests, operations_left, capacity)
             if fitting == 0 and not taken:
                 fitting = 1
             if fitting < len(requests.payloads):
                 if fitting == 0:
                     break
                 requests, waiting[0] = requests.split(fitting)
-                room = 0
+                capacity = 0
             else:
                 waiting.popleft()
             taken.append(requests)
             operations_left -= fitting
             self.waiting_bytes -= requests.bytes
-            room -= requests.bytes + fitting * OPERATION_OVERHEAD_BYTES
+            capacity -= requests.bytes + fitting * OPERATION_OVERHEAD_BYTES
         self.sequence += 1
         self._sent[self.sequence] = _new(_Batch, (taken, sent_to))
         batch_id = _new(BatchId, (self._member, self._incarnation, self.sequence))
@@ -188,20 +188,20 @@ class Proposals:
     def applied(self, batch_id: BatchId, outcomes: Sequence[Sequence[Outcome]]) -> None:
         """Answer the callers of a batch, if it is ours and they still wait."""
         if self.is_own(batch_id) and batch_id.sequence in self._sent:
-            self.answer(batch_id.sequence, joined(outcomes))
+            self.respond(batch_id.sequence, joined(outcomes))
 
-    def answer(self, sequence: int, outcomes: Sequence[Outcome]) -> None:
+    def respond(self, sequence: int, outcomes: Sequence[Outcome]) -> None:
         """Answer the callers of this member's own batch, if they still wait."""
         batch = self._sent.pop(sequence, None)
         if batch is None:
             return
         if len(batch.requests) == 1 and len(batch.requests[0].payloads) == len(outcomes):
-            batch.requests[0].answer(outcomes)
+            batch.requests[0].respond(outcomes)
             return
         end = 0
         for requests in batch.requests:
             start, end = end, end + len(requests.payloads)
-            requests.answer(outcomes[start:end])
+            requests.respond(outcomes[start:end])
         assert end == len(outcomes), "a batch was answered with another number of outcomes"
 
     def refused(self, sequence: int) -> None:
@@ -233,11 +233,11 @@ class Proposals:
 
     def withdraw(self) -> None:
         """Refuse waiting requests that only a leader may make: this member no longer leads."""
-        if not any(requests.is_leaders for requests in self._waiting):
+        if not any(requests.leader_only for requests in self._waiting):
             return
         waiting, self._waiting = self._waiting, deque()
         for requests in waiting:
-            if requests.is_leaders:
+            if requests.leader_only:
                 self.waiting_bytes -= requests.bytes
                 requests.fail(NotLeader())
             else:
@@ -283,16 +283,16 @@ class Proposals:
             requests.fail(error)
 
 
-def _fitting(requests: _Requests, most: int, room: int) -> int:
-    """Return how many of `requests`, up to `most`, fit into `room` bytes of a batch."""
+def _fitting(requests: _Requests, most: int, capacity: int) -> int:
+    """Return how many of `requests`, up to `most`, fit into `capacity` bytes of a batch."""
     payloads = requests.payloads
     count = len(payloads)
-    if count <= most and requests.bytes + count * OPERATION_OVERHEAD_BYTES <= room:
+    if count <= most and requests.bytes + count * OPERATION_OVERHEAD_BYTES <= capacity:
         return count
     payloads = payloads[:most]
     for count, payload in enumerate(payloads):
-        room -= len(payload) + OPERATION_OVERHEAD_BYTES
-        if room < 0:
+        capacity -= len(payload) + OPERATION_OVERHEAD_BYTES
+        if capacity < 0:
             return count
     return len(payloads)
 

@@ -64,8 +64,8 @@ class Proposer:
             return
         leader = self._consensus.leader
         assert leader is not None
-        room = self._limits.entry_bytes_max
-        while (batch := self._proposals.take_batch(leader, room=room)) is not None:
+        capacity = self._limits.entry_bytes_max
+        while (batch := self._proposals.take_batch(leader, capacity=capacity)) is not None:
             self._links.send(leader, Channel.FORWARD, forwarding.batch_message(batch))
 
     def receive(self, sender: MemberId, message: bytes) -> None:
@@ -117,12 +117,12 @@ class Proposer:
         self._admission.quorum_bytes = None if writable is None else writable - queued
 
     def _append_entry(self) -> None:
-        room = self._limits.entry_bytes_max
-        relayed = self._relay.take(room)
-        room -= sum(map(len, relayed))
+        capacity = self._limits.entry_bytes_max
+        relayed = self._relay.take(capacity)
+        capacity -= sum(map(len, relayed))
         own = None
-        if not relayed or room > BATCH_OVERHEAD_BYTES:
-            own = self._proposals.take_batch(self._id, room=room)
+        if not relayed or capacity > BATCH_OVERHEAD_BYTES:
+            own = self._proposals.take_batch(self._id, capacity=capacity)
         entry = encode_entry(relayed if own is None else [*relayed, own])
         try:
             operations = self._reservations.reserve(self._keyspace.machine, entry)

@@ -7,8 +7,8 @@ from kvstore.base.clock import Clock
 from kvstore.member.ports import Scheduler
 from kvstore.mvcc import Changes
 
-_LONG_TELLING_S: Final = 0.0005
-_PAUSE: Final = 5
+_SLOW_FAN_OUT_S: Final = 0.0005
+_PAUSE_FACTOR: Final = 5
 """The pause after telling watchers is this many times as long as the telling."""
 _PAUSE_MAX_S: Final = 0.02
 
@@ -61,9 +61,9 @@ class Publisher:
         started = self._clock.monotonic()
         self._publish(changes)
         took_s = self._clock.monotonic() - started
-        if took_s > _LONG_TELLING_S and not self._is_pausing:
+        if took_s > _SLOW_FAN_OUT_S and not self._is_pausing:
             self._is_pausing = True
-            self._scheduler.later(min(_PAUSE * took_s, _PAUSE_MAX_S), self._end_pause)
+            self._scheduler.later(min(_PAUSE_FACTOR * took_s, _PAUSE_MAX_S), self._end_pause)
 
     def _end_pause(self) -> None:
         self._apply()  # into the buffer, so that the order of revisions holds

@@ -20,7 +20,7 @@ from kvstore.member.ports import PeerLinks
 from kvstore.raft.raft import Raft
 from kvstore.transport.session import Channel
 
-_PLENTY: Final = sys.maxsize
+_UNLIMITED: Final = sys.maxsize
 _WRITE_SIZES: Final = [4 * KIB << step for step in range(17)]
 """The amounts that are reported, up to 256 MiB: more than arrives between two ticks."""
 _REPEAT_S: Final = 1.0
@@ -37,7 +37,7 @@ class QuorumSpace:
         self._clock = clock
         self._reports: dict[MemberId, tuple[SpaceReport, float]] = {}
         """The last report of each member that is short of space, and when it expires."""
-        self._own = SpaceReport(LogIndex(0), _PLENTY)
+        self._own = SpaceReport(LogIndex(0), _UNLIMITED)
         self._is_log_full = False
         self._repeat_at = 0.0
         self._new_peers: set[MemberId] = set()
@@ -61,7 +61,7 @@ class QuorumSpace:
         self._repeat_at, self._is_log_full = now + _REPEAT_S, is_log_full
         writable = 0 if is_log_full else _writable_bytes(machine.backend, before.writable_bytes)
         self._own = SpaceReport(applied, writable)
-        is_for_all = min(writable, before.writable_bytes) < _PLENTY
+        is_for_all = min(writable, before.writable_bytes) < _UNLIMITED
         for member in others:
             if (is_for_all or member in self._new_peers) and self._links.knows_disk_space(member):
                 self._links.send(member, Channel.FORWARD, space_message(self._own))
@@ -69,7 +69,7 @@ class QuorumSpace:
 
     def receive(self, sender: MemberId, report: SpaceReport) -> None:
         """Record the report of a peer."""
-        if report.writable_bytes >= _PLENTY:
+        if report.writable_bytes >= _UNLIMITED:
             self._reports.pop(sender, None)
         elif sender in self._consensus.membership.members:
             self._reports[sender] = (report, self._clock.monotonic() + _EXPIRY_S)
@@ -88,17 +88,17 @@ class QuorumSpace:
             return None
         # The space of a voter that is down commits nothing.
         linked = filter(self._links.is_linked, consensus.other_voters)
-        own = [_PLENTY] if consensus.me in consensus.membership.voters else []
-        amounts = sorted([*own, *map(self._left_to, linked)], reverse=True)
+        own = [_UNLIMITED] if consensus.me in consensus.membership.voters else []
+        amounts = sorted([*own, *map(self._remaining_bytes, linked)], reverse=True)
         last_of_quorum = len(consensus.membership.voters) // 2
-        if last_of_quorum >= len(amounts) or amounts[last_of_quorum] == _PLENTY:
+        if last_of_quorum >= len(amounts) or amounts[last_of_quorum] == _UNLIMITED:
             return None
         return amounts[last_of_quorum]
 
-    def _left_to(self, member: MemberId) -> int:
+    def _remaining_bytes(self, member: MemberId) -> int:
         """Return the space that `member` will have once it has applied the whole log."""
         if member not in self._reports:
-            return _PLENTY
+            return _UNLIMITED
         report, _ = self._reports[member]
         journal = self._consensus.journal
         since = min(report.applied, journal.last_index)
@@ -111,7 +111,7 @@ def _writable_bytes(backend: Backend, previous: int) -> int:
     `has_space` is expensive on a nearly full disk, so the `previous` result is tried first.
     """
     if backend.spare_bytes >= AMPLE_BYTES:
-        return _PLENTY
+        return _UNLIMITED
 
     def is_too_large(size: int) -> bool:
         return not backend.has_space(size, 1, 0)
@@ -123,5 +123,5 @@ def _writable_bytes(backend: Backend, previous: int) -> int:
     elif fitting < count and not is_too_large(_WRITE_SIZES[fitting]):
         fitting = bisect_left(_WRITE_SIZES, 1, lo=fitting + 1, key=is_too_large)
     if fitting == count:
-        return _PLENTY
+        return _UNLIMITED
     return _WRITE_SIZES[fitting - 1] if fitting else 0

@@ -21,11 +21,11 @@ If it raises an unforeseen exception, it is called once more, with the error for
 """
 
 
-_SENT_TOGETHER: Final = 64
+_RESPONSES_PER_FLUSH: Final = 64
 """After so many answers their clients go on, while this member answers the others."""
 
 
-class _Waiting:
+class _PendingRead:
     __slots__ = ("deadline", "read")
 
     def __init__(self, read: Read, deadline: float) -> None:
@@ -33,10 +33,10 @@ class _Waiting:
         self.deadline = deadline
 
 
-class _Confirmed:
+class _ConfirmedRound:
     __slots__ = ("at", "reads")
 
-    def __init__(self, at: LogIndex, reads: list[_Waiting]) -> None:
+    def __init__(self, at: LogIndex, reads: list[_PendingRead]) -> None:
         self.at = at
         self.reads = reads
 
@@ -63,12 +63,12 @@ class Reads:
         self._flush_responses = flush_responses
         self._round_confirmed = round_confirmed
         self._is_due = False
-        self._joining: list[_Waiting] = []
+        self._joining: list[_PendingRead] = []
         self.newest: Read | None = None
         """The read that joined last, as long as others may still share it."""
-        self.round: list[_Waiting] | None = None
+        self.round: list[_PendingRead] | None = None
         """The reads of the round that is under way."""
-        self._confirmed: list[_Confirmed] = []
+        self._confirmed: list[_ConfirmedRound] = []
         self.failed = 0
         """Reads that no round confirmed in time."""
 
@@ -84,7 +84,7 @@ class Reads:
 
     def join(self, read: Read, *, deadline: float) -> None:
         """Let `read` take part in the next round, with all that come in this loop iteration."""
-        self._joining.append(_Waiting(read, deadline))
+        self._joining.append(_PendingRead(read, deadline))
         self.newest = read
         if self.round is None and not self._is_due:
             self._is_due = True
@@ -118,7 +118,7 @@ class Reads:
                     waiting.read(None)
                 except Exception as cause:  # any error ends this read only
                     fail_request(waiting.read, cause)
-                if (before + 1) % _SENT_TOGETHER == 0:
+                if (before + 1) % _RESPONSES_PER_FLUSH == 0:
                     self._flush_responses()
 
     def expire(self, now: float) -> None:
@@ -133,7 +133,7 @@ class Reads:
             _expire(expired, now, ReadTimedOut)
             self.failed += len(expired)
         self._confirmed = [
-            _Confirmed(confirmed.at, alive)
+            _ConfirmedRound(confirmed.at, alive)
             for confirmed in self._confirmed
             if (alive := _expire(confirmed.reads, now, ApplyTooSlow))
         ]
@@ -146,36 +146,36 @@ class Reads:
         self._joining, self.round, self._confirmed = [], None, []
         self.newest = None
         for read in waiting:
-            _tell(read.read, error)
+            _fail(read.read, error)
 
     def _advance_due(self) -> None:
         self._is_due = False
         self.advance()
 
-    def _finish_round(self, joined: list[_Waiting], answer: LogIndex | RpcError) -> None:
+    def _finish_round(self, joined: list[_PendingRead], result: LogIndex | RpcError) -> None:
         if self.round is not joined:
             return
         self.round = None
-        if isinstance(answer, int):
-            self._confirmed.append(_Confirmed(answer, joined))
+        if isinstance(result, int):
+            self._confirmed.append(_ConfirmedRound(result, joined))
             if self._round_confirmed is not None:
                 self._round_confirmed()
         else:
             for waiting in joined:
-                _tell(waiting.read, answer)
+                _fail(waiting.read, result)
 
 
-def _tell(read: Read, error: RpcError) -> None:
+def _fail(read: Read, error: RpcError) -> None:
     try:
         read(error)
     except Exception as cause:  # as above
         fail_request(read, cause)
 
 
-def _expire(reads: list[_Waiting], now: float, error: type[RpcError]) -> list[_Waiting]:
+def _expire(reads: list[_PendingRead], now: float, error: type[RpcError]) -> list[_PendingRead]:
     if all(waiting.deadline > now for waiting in reads):
         return reads
     for waiting in reads:
         if waiting.deadline <= now:
-            _tell(waiting.read, error())
+            _fail(waiting.read, error())
     return [waiting for waiting in reads if waiting.deadline > now]

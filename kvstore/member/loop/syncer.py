@@ -31,10 +31,10 @@ class Syncer:
         scheduler: Scheduler,
         meters: Meters,
         synced: Callable[[], None],
-        lacks_room: Callable[[], None],
+        disk_full: Callable[[], None],
         failed: Callable[[BaseException], None],
     ) -> None:
-        """Report the end of each sync to one of `synced`, `lacks_room` and `failed`."""
+        """Report the end of each sync to one of `synced`, `disk_full` and `failed`."""
         self.is_under_way = False
         self.is_disk_full = False
         """Whether the sync under way waits for room on the disk."""
@@ -48,7 +48,7 @@ class Syncer:
         self._scheduler = scheduler
         self._meters = meters
         self._synced = synced
-        self._lacks_room = lacks_room
+        self._disk_full = disk_full
         self._failed = failed
 
     def begin(self) -> None:
@@ -69,7 +69,7 @@ class Syncer:
         if self.is_stopped:
             return
         if isinstance(result, StorageFull):
-            self._wait_for_room(job, result)
+            self._retry_when_space_is_free(job, result)
             return
         self.is_under_way = self.is_disk_full = False
         if isinstance(result, BaseException):
@@ -79,12 +79,12 @@ class Syncer:
         self._wal.finish_sync(job)
         self._synced()
 
-    def _wait_for_room(self, job: SyncJob, problem: StorageFull) -> None:
+    def _retry_when_space_is_free(self, job: SyncJob, problem: StorageFull) -> None:
         """Promise nothing until the log can be written again; try that at intervals."""
         if not self.is_disk_full:
             logger.error("disk full: the log waits for space", extra={"why": str(problem)})
         self.is_disk_full = True
-        self._lacks_room()
+        self._disk_full()
         self._scheduler.later(_FULL_DISK_RETRY_S, partial(self._submit, job))
 
 

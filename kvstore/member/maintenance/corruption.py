@@ -38,11 +38,11 @@ _REQUEST = Struct("<cQq")
 _RESPONSE = Struct("<cQBIqqq")
 _REQUEST_KIND = b"q"
 _RESPONSE_KIND = b"h"
-NOBODY = MemberId(0)
+NO_MEMBER = MemberId(0)
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class HashResponse:
     """One member's answer about its keyspace."""
 
     hash: HashResult | None
@@ -52,27 +52,29 @@ class Answer:
     compacted: int
 
 
-Compared = Callable[[Mapping[MemberId, Answer]], None]
+Compared = Callable[[Mapping[MemberId, HashResponse]], None]
 
 
-def contradicted(own: MemberId, voters: int, answers: Mapping[MemberId, Answer]) -> set[MemberId]:
-    """Return the members whose hash is not the majority's; `NOBODY` if no hash has one.
+def contradicted(
+    own: MemberId, voters: int, responses: Mapping[MemberId, HashResponse]
+) -> set[MemberId]:
+    """Return the members whose hash is not the majority's; `NO_MEMBER` if no hash has one.
 
     Only hashes that are comparable with this member's own count.
     """
-    mine = answers[own].hash
+    mine = responses[own].hash
     if mine is None:
         return set()
     hashes = {
-        member: answer.hash.crc
-        for member, answer in answers.items()
-        if answer.hash is not None and answer.hash[1:] == mine[1:]
+        member: response.hash.crc
+        for member, response in responses.items()
+        if response.hash is not None and response.hash[1:] == mine[1:]
     }
     if len(set(hashes.values())) <= 1:
         return set()
     crc, count = Counter(hashes.values()).most_common(1)[0]
     if count <= voters // 2:
-        return {NOBODY}
+        return {NO_MEMBER}
     return {member for member, found in hashes.items() if found != crc}
 
 
@@ -84,7 +86,7 @@ class _Round:
         self.deadline = float("inf")
         """Set once this member has hashed its own keyspace."""
         self.compared = compared
-        self.answers: dict[MemberId, Answer] = {}
+        self.responses: dict[MemberId, HashResponse] = {}
 
 
 class CorruptionCheck:
@@ -113,13 +115,13 @@ class CorruptionCheck:
         if config.interval_s > 0 and now >= self._due:
             self._due = now + config.interval_s
             if self._member.is_leader and not self._rounds:
-                self._compare(keyspace.revision, self._judge)
+                self._compare(keyspace.revision, self._verify)
         if config.compares_compactions and now >= self._compaction_due:
             self._compaction_due = now + config.compaction_interval_s
             compacted = keyspace.compact_revision
             if self._member.is_leader and compacted > self._compared_compaction:
                 self._compared_compaction = compacted
-                self._compare(compacted, self._judge)
+                self._compare(compacted, self._verify)
 
     def check_itself(self, done: Callable[[bool], None]) -> None:
         """Compare this member with the others; call `done` with whether no hash differs.
@@ -128,9 +130,9 @@ class CorruptionCheck:
         """
         own = self._member.id
 
-        def compared(answers: Mapping[MemberId, Answer]) -> None:
-            mine = answers[own].hash
-            others = [answer.hash for other, answer in answers.items() if other != own]
+        def compared(responses: Mapping[MemberId, HashResponse]) -> None:
+            mine = responses[own].hash
+            others = [response.hash for other, response in responses.items() if other != own]
             done(
                 all(
                     other is None or mine is None or other[1:] != mine[1:] or other == mine
@@ -151,7 +153,7 @@ class CorruptionCheck:
         started = member.clock.monotonic()
         one = self._rounds[number] = _Round({member.id, *linked}, compared)
 
-        def hashed(answer: Answer) -> None:
+        def hashed(response: HashResponse) -> None:
             # The others are asked only now: they have applied as much by now. Hashing may take them
             # as long as it took here.
             now = member.clock.monotonic()
@@ -159,24 +161,24 @@ class CorruptionCheck:
             for other in linked:
                 request = _REQUEST.pack(_REQUEST_KIND, number, revision)
                 member.links.send(other, Channel.HASH, request)
-            self._answered(number, member.id, answer)
+            self._on_response(number, member.id, response)
 
         self._hash(revision, hashed, is_wanted=lambda: number in self._rounds)
 
-    def _answered(self, number: int, sender: MemberId, answer: Answer) -> None:
+    def _on_response(self, number: int, sender: MemberId, response: HashResponse) -> None:
         one = self._rounds.get(number)
         if one is None or sender not in one.waiting:
             return
         one.waiting.discard(sender)
-        one.answers[sender] = answer
+        one.responses[sender] = response
         if not one.waiting:
             self._finish(number, one)
 
     def _finish(self, number: int, one: _Round) -> None:
         del self._rounds[number]
-        one.compared(one.answers)
+        one.compared(one.responses)
 
-    def _judge(self, answers: Mapping[MemberId, Answer]) -> None:
+    def _verify(self, responses: Mapping[MemberId, HashResponse]) -> None:
         """Raise the alarm for members that differ, once a majority has confirmed this leader."""
 
         def confirmed(error: RpcError | None) -> None:
@@ -185,16 +187,16 @@ class CorruptionCheck:
                 return
             keyspace = member.keyspace
             voters = len(member.consensus.membership.voters)
-            found = contradicted(member.id, voters, answers)
+            found = contradicted(member.id, voters, responses)
             found |= {
                 other
-                for other, answer in answers.items()
+                for other, response in responses.items()
                 # This leader was confirmed after the answers, so nobody can be ahead of it.
-                if answer.current > keyspace.revision
-                or answer.compacted > keyspace.compact_revision
+                if response.current > keyspace.revision
+                or response.compacted > keyspace.compact_revision
             }
             if not found:
-                logger.info("finished corruption check", extra={"members": len(answers)})
+                logger.info("finished corruption check", extra={"members": len(responses)})
             for other in sorted(found):
                 self._raise_alarm(other)
 
@@ -217,7 +219,11 @@ class CorruptionCheck:
     # --- hashing
 
     def _hash(
-        self, revision: int, hashed: Callable[[Answer], None], *, is_wanted: Callable[[], bool]
+        self,
+        revision: int,
+        hashed: Callable[[HashResponse], None],
+        *,
+        is_wanted: Callable[[], bool],
     ) -> None:
         """Hash this member's keyspace at `revision`, in slices, as long as somebody wants it."""
         keyspace = self._member.keyspace
@@ -225,7 +231,7 @@ class CorruptionCheck:
         try:
             slices = view.hash_kv(revision)
         except RpcError:
-            hashed(self._answer(None, view))
+            hashed(self._response(None, view))
             keyspace.close(view)
             return
         self._slice(view, slices, hashed, is_wanted)
@@ -234,7 +240,7 @@ class CorruptionCheck:
         self,
         view: ReadView,
         slices: HashSlices,
-        hashed: Callable[[Answer], None],
+        hashed: Callable[[HashResponse], None],
         is_wanted: Callable[[], bool],
     ) -> None:
         keyspace = self._member.keyspace
@@ -244,15 +250,15 @@ class CorruptionCheck:
         try:
             next(slices)
         except StopIteration as end:
-            hashed(self._answer(end.value, view))
+            hashed(self._response(end.value, view))
             keyspace.close(view)
         else:
             step = partial(self._slice, view, slices, hashed, is_wanted)
             self._member.scheduler.soon(step)
 
     @staticmethod
-    def _answer(found: HashResult | None, view: ReadView) -> Answer:
-        return Answer(found, view.revision, view.compact_revision)
+    def _response(found: HashResult | None, view: ReadView) -> HashResponse:
+        return HashResponse(found, view.revision, view.compact_revision)
 
     # --- between members
 
@@ -263,24 +269,24 @@ class CorruptionCheck:
         elif message[:1] == _RESPONSE_KIND and len(message) == _RESPONSE.size:
             _, number, is_found, crc, hashed, compacted, current = _RESPONSE.unpack(message)
             found = HashResult(crc, compacted, hashed) if is_found else None
-            self._answered(number, sender, Answer(found, current, compacted))
+            self._on_response(number, sender, HashResponse(found, current, compacted))
         else:
             raise ProtocolError("unknown message on the hash channel")
 
     def _serve(self, sender: MemberId, number: int, revision: int) -> None:
         self._hashing_for[sender] = number
 
-        def hashed(answer: Answer) -> None:
+        def hashed(response: HashResponse) -> None:
             del self._hashing_for[sender]
-            found = answer.hash
+            found = response.hash
             message = _RESPONSE.pack(
                 _RESPONSE_KIND,
                 number,
                 found is not None,
                 0 if found is None else found.crc,
                 revision if found is None else found.hash_revision,
-                answer.compacted,
-                answer.current,
+                response.compacted,
+                response.current,
             )
             self._member.links.send(sender, Channel.HASH, message)
 

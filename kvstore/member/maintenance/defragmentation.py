@@ -28,7 +28,7 @@ from kvstore.raft.membership import decode_membership
 
 logger = logging.getLogger(__name__)
 
-_AGAIN_S = 0.005
+_PAUSE_S = 0.005
 """Pause between two slices: requests come first."""
 _SLICE_S = 0.003
 _ENTRIES_BYTES = 1 * MIB
@@ -67,7 +67,7 @@ class Defragmentation:
         self._copy: StateMachine | None = None
         self._applying: Iterator[None] | None = None
         self._durable_index = LogIndex(0)
-        self._is_given_up = False
+        self._is_canceled = False
 
     @property
     def is_running(self) -> bool:
@@ -102,7 +102,7 @@ class Defragmentation:
         self._generation = self._snapshots.next_generation()
         self._former_bytes = backend.size_bytes
         self._durable_index = LogIndex(0)
-        self._is_given_up = False
+        self._is_canceled = False
         self._housekeeping.holds_log = True
         logger.info(
             "starting to defragment",
@@ -117,8 +117,8 @@ class Defragmentation:
             self._end(SpaceExceeded(str(result)), None)
         elif isinstance(result, BaseException):
             self._member.stop(result)
-        elif self._member.failure is not None or self._is_given_up:
-            self._end(Superseded() if self._is_given_up else Stopped(), result)
+        elif self._member.failure is not None or self._is_canceled:
+            self._end(Superseded() if self._is_canceled else Stopped(), result)
         else:
             logger.info("the copy is written, and catches up", extra={"bytes": result.size_bytes})
             self._copy = StateMachine(result)
@@ -130,20 +130,20 @@ class Defragmentation:
         """Apply one slice of the entries that the copy lacks, or take the next step."""
         member, copy = self._member, self._copy
         assert copy is not None
-        if member.failure is not None or self._is_given_up:
-            self._end(Superseded() if self._is_given_up else Stopped(), copy.backend)
+        if member.failure is not None or self._is_canceled:
+            self._end(Superseded() if self._is_canceled else Stopped(), copy.backend)
             return
         if member.is_waiting_for_space:
             # The switch would wait for that transaction, and it for the space that the copy takes.
             self._end(SpaceExceeded("the disk has no space for writes beside a copy"), copy.backend)
             return
         try:
-            is_level = self._apply_slice(copy)
+            is_caught_up = self._apply_slice(copy)
         except StorageFull as problem:
             self._end(SpaceExceeded(str(problem)), copy.backend)
             return
-        if not is_level or member.is_applying:
-            member.scheduler.later(_AGAIN_S, self._catch_up_guarded)
+        if not is_caught_up or member.is_applying:
+            member.scheduler.later(_PAUSE_S, self._catch_up_guarded)
         elif self._durable_index:
             self._switch(copy)
         else:
@@ -172,24 +172,24 @@ class Defragmentation:
         entries = self._journal.batch(since, _ENTRIES_BYTES, upto=upto)
         size = sum(len(entry.data) for entry in entries)
         commands = [entry.data for entry in entries if entry.kind is EntryKind.COMMAND]
-        turn = copy.begin_turn(
+        apply_txn = copy.begin_turn(
             size, sum(map(count_operations, commands)), is_awaited=lambda _: False
         )
         for entry in entries:
             if entry.kind is EntryKind.COMMAND:
-                yield from turn.apply(entry.index, entry.term, entry.data)
+                yield from apply_txn.apply(entry.index, entry.term, entry.data)
             else:
                 if entry.kind is EntryKind.MEMBERSHIP:
-                    meta.set_membership(turn.txn, entry.data)
-                    turn.forget(decode_membership(entry.data).removed)
-                turn.skip(entry.index, entry.term)
+                    meta.set_membership(apply_txn.txn, entry.data)
+                    apply_txn.forget(decode_membership(entry.data).removed)
+                apply_txn.skip(entry.index, entry.term)
             yield
         try:
             copy.backend.reserve_written()
         except StorageFull:
-            turn.txn.abort()
+            apply_txn.txn.abort()
             raise
-        turn.commit()
+        apply_txn.commit()
 
     # --- the switch
 
@@ -233,7 +233,7 @@ class Defragmentation:
     def cancel(self) -> None:
         """Drop the copy: another member's snapshot will be the next generation."""
         if self.is_running:
-            self._is_given_up = True  # the next step removes the copy
+            self._is_canceled = True  # the next step removes the copy
 
     def _end(self, error: RpcError | None, unused: Backend | None) -> None:
         if unused is not None:

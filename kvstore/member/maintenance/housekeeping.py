@@ -18,11 +18,11 @@ from kvstore.wal import UpkeepJob, WriteAheadLog
 
 logger = logging.getLogger(__name__)
 
-_AGAIN_S = 0.05
+_RETRY_S = 0.05
 _REMOVED_PER_STEP = 100
 """Records removed between two looks at the clock."""
 _FULL_DISK_RETRY_S = 1.0
-_PAUSE_S = 1.0
+_IDLE_S = 1.0
 """After this time without a write a burst counts as ended."""
 _WORTH_SAVING_BYTES = 256 * KIB
 """A start applies less than this much of the log in some hundredths of a second."""
@@ -54,11 +54,11 @@ class Housekeeping:
         self._checkpointed_at = member.clock.monotonic()
         self._is_checkpointing = False
         self._last_seen_index = self._checkpointed_index
-        self._pause_ends_at = float("inf")
+        self._idle_at = float("inf")
         """When the writes up to `_last_seen_index` are to be saved, unless others follow."""
         self._is_disk_full = False
         """Whether there was no room for a checkpoint, or for a segment of the log."""
-        self._upkeep_not_before = 0.0
+        self._wal_job_not_before = 0.0
         self._release_not_before = self._checkpointed_at + _RELEASE_INTERVAL_S
         self._is_trim_due = False
         self._removal: Removal | None = None
@@ -68,8 +68,8 @@ class Housekeeping:
         self.holds_log = False
         """Whether the log must be kept for a copy of the keyspace that is not in force yet."""
         self._sent_index = sent_index
-        member.register(on_applied=self._look_for_removal)
-        self._look_for_removal()
+        member.register(on_applied=self._schedule_removal)
+        self._schedule_removal()
 
     @property
     def log_bytes(self) -> int:
@@ -79,13 +79,13 @@ class Housekeeping:
     def when_removed(self, action: Callable[[], None]) -> None:
         """Call `action` once all versions that are compacted now are removed."""
         self._waiting_for_removal.append(action)
-        self._look_for_removal()
+        self._schedule_removal()
 
     def tick(self) -> None:
         """Start the work that is due."""
         if self._checkpoint_is_due():
             self._begin_checkpoint()
-        elif self._member.clock.monotonic() >= self._pause_ends_at:
+        elif self._member.clock.monotonic() >= self._idle_at:
             self._member.machine.backend.commit_shared()
         if self._is_trim_due:
             self._trim()
@@ -93,17 +93,17 @@ class Housekeeping:
         if now >= self._release_not_before:
             self._release_not_before = now + _RELEASE_INTERVAL_S
             self._member.machine.backend.release_unused()
-        if now < self._upkeep_not_before:
+        if now < self._wal_job_not_before:
             return
         job = self._wal.begin_upkeep()
         if job is not None:
-            self._disk.submit(job.run, lambda result: self._finish_upkeep(job, result))
+            self._disk.submit(job.run, lambda result: self._finish_wal_job(job, result))
 
     def keyspace_replaced(self, index: LogIndex) -> None:
         """The keyspace is another one, durable up to `index`."""
         self._checkpointed_index = index
         self._removal = None
-        self._look_for_removal()
+        self._schedule_removal()
 
     # --- checkpoints and the log
 
@@ -111,7 +111,7 @@ class Housekeeping:
         applied, now = self._member.machine.applied.index, self._member.clock.monotonic()
         if applied != self._last_seen_index:
             self._last_seen_index = applied
-            self._pause_ends_at = now + _PAUSE_S
+            self._idle_at = now + _IDLE_S
         if self._is_checkpointing:
             return False
         backend = self._member.machine.backend
@@ -123,7 +123,7 @@ class Housekeeping:
         return (
             now - self._checkpointed_at >= self._limits.checkpoint_interval_s
             or written >= self._limits.checkpoint_wal_bytes
-            or (now >= self._pause_ends_at and self._is_worth_saving(applied))
+            or (now >= self._idle_at and self._is_worth_saving(applied))
         )
 
     def _is_worth_saving(self, applied: LogIndex) -> bool:
@@ -137,7 +137,7 @@ class Housekeeping:
     def _begin_checkpoint(self) -> None:
         machine = self._member.machine
         self._is_checkpointing = True
-        self._pause_ends_at = float("inf")  # once a pause, even if there is no room for it
+        self._idle_at = float("inf")  # once a pause, even if there is no room for it
         self._checkpointed_at = self._member.clock.monotonic()
         self._checkpointed_position = self._wal.position
         index = machine.applied.index
@@ -150,7 +150,7 @@ class Housekeeping:
             self._is_checkpointing = False
             if isinstance(result, StorageFull):
                 checkpoint.abandon()
-                self._note_full_disk("no room for a checkpoint", result)
+                self._report_full_disk("no room for a checkpoint", result)
                 return
             if isinstance(result, BaseException):
                 self._member.stop(result)
@@ -195,16 +195,16 @@ class Housekeeping:
         if point > first:
             self._member.consensus.compact(point)
 
-    def _finish_upkeep(self, job: UpkeepJob, result: object) -> None:
+    def _finish_wal_job(self, job: UpkeepJob, result: object) -> None:
         if isinstance(result, StorageFull):
-            self._upkeep_not_before = self._member.clock.monotonic() + _FULL_DISK_RETRY_S
-            self._note_full_disk("no room for the next log segment", result)
+            self._wal_job_not_before = self._member.clock.monotonic() + _FULL_DISK_RETRY_S
+            self._report_full_disk("no room for the next log segment", result)
         elif isinstance(result, BaseException):
             self._member.stop(result)
             return
         self._wal.finish_upkeep(job)
 
-    def _note_full_disk(self, what: str, problem: StorageFull) -> None:
+    def _report_full_disk(self, what: str, problem: StorageFull) -> None:
         """Log the first failure only; the work is tried again until there is room."""
         if not self._is_disk_full:
             logger.warning(what, extra={"why": str(problem)})
@@ -212,7 +212,7 @@ class Housekeeping:
 
     # --- removal of compacted versions
 
-    def _look_for_removal(self) -> None:
+    def _schedule_removal(self) -> None:
         if self._removal is None:
             self._removal = self._member.machine.store.removal()
         if self._removal is None:
@@ -228,7 +228,7 @@ class Housekeeping:
         if self._removal is None:
             return
         if self._member.is_applying or self._member.machine.backend.needs_checkpoint:
-            self._member.scheduler.later(_AGAIN_S, self._look_for_removal)
+            self._member.scheduler.later(_RETRY_S, self._schedule_removal)
             return
         clock, meters = self._member.clock, self._member.meters
         started = clock.monotonic()
@@ -238,8 +238,8 @@ class Housekeeping:
             is_done = self._remove_for_a_slice(self._removal)
         except StorageFull as problem:
             self._member.keyspace.changed()
-            delay_s = _AGAIN_S if isinstance(problem, CheckpointPending) else _FULL_DISK_RETRY_S
-            self._member.scheduler.later(delay_s, self._look_for_removal)
+            delay_s = _RETRY_S if isinstance(problem, CheckpointPending) else _FULL_DISK_RETRY_S
+            self._member.scheduler.later(delay_s, self._schedule_removal)
             return
         self._member.keyspace.changed()
         now = clock.monotonic()
@@ -250,7 +250,7 @@ class Housekeeping:
             meters.removed_unix_s = clock.unix()
             self._removing_since = None
             logger.info("finished scheduled compaction")
-            self._look_for_removal()
+            self._schedule_removal()
         else:
             self._removal_due = True
             self._member.scheduler.soon(self._remove_slice)

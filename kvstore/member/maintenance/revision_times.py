@@ -24,14 +24,14 @@ Load = Callable[[int], bytes | None]
 """Returns what is stored under an id, or None."""
 
 
-class Note(NamedTuple):
+class Sample(NamedTuple):
     """A revision that was current at a moment, in milliseconds since 1970."""
 
     unix_ms: int
     revision: int
 
 
-class Measures(NamedTuple):
+class SeriesLayout(NamedTuple):
     """The measures of a series."""
 
     spacing_ms: int
@@ -39,18 +39,18 @@ class Measures(NamedTuple):
     first_id: int
     """Its parts are stored under this id and those that follow."""
     parts_max: int
-    notes_max: int
+    samples_max: int
     """Notes in a part."""
 
 
 FIRST_ID: Final = 0x74696D65 << 32
 """The ids of members are hashes of 64 bits: that one is among these is as likely as that two of
 them are the same."""
-SECONDS: Final = Measures(900, FIRST_ID, 1440, 60)
+SECONDS: Final = SeriesLayout(900, FIRST_ID, 1440, 60)
 """Last for a day, if something is written in every second. The leader's timer may be early."""
-MINUTES: Final = Measures(60_000, FIRST_ID + 1440, 186, 240)
+MINUTES: Final = SeriesLayout(60_000, FIRST_ID + 1440, 186, 240)
 """Last for a month."""
-HOURS: Final = Measures(3_600_000, FIRST_ID + 1626, 366, 240)
+HOURS: Final = SeriesLayout(3_600_000, FIRST_ID + 1626, 366, 240)
 """Last for ten years."""
 _LAST_ID: Final = HOURS.first_id + HOURS.parts_max - 1
 _KEY: Final = Struct("<Q")
@@ -83,8 +83,8 @@ class _Part(NamedTuple):
 class Series:
     """One series as it is stored. Remembers where parts begin: those never change."""
 
-    def __init__(self, measures: Measures, load: Load) -> None:
-        self._measures = measures
+    def __init__(self, layout: SeriesLayout, load: Load) -> None:
+        self._layout = layout
         self._load = load
         self._next_number = 0
         self._moments: list[int] = []
@@ -108,46 +108,46 @@ class Series:
             self._moments.append(part.moments[0])
             self._revisions.append(part.revisions[0])
             self._next_number += 1
-        gone = len(self._moments) - self._measures.parts_max
+        gone = len(self._moments) - self._layout.parts_max
         if gone > 0:
             del self._moments[:gone], self._revisions[:gone]
         if self._next_number != known:
             self._lowest = list(accumulate(reversed(self._moments), min))[::-1]
 
     @property
-    def newest(self) -> Note | None:
+    def newest(self) -> Sample | None:
         """The last note."""
         if not self._moments:
             return None
         part = self._known_part(len(self._moments) - 1)
-        return Note(part.moments[-1], part.revisions[-1])
+        return Sample(part.moments[-1], part.revisions[-1])
 
-    def with_note(self, note: Note) -> tuple[int, bytes] | None:
-        """Return the id and the content of the part that takes `note`; None: it is too early."""
+    def with_sample(self, sample: Sample) -> tuple[int, bytes] | None:
+        """Return the id and the content of the part that takes `sample`; None: it is too early."""
         newest = self.newest
         number = self._next_number
-        if newest is None or note.unix_ms < newest.unix_ms:
-            part = _Part(number, [note.unix_ms], [note.revision])
-        elif note.unix_ms < newest.unix_ms + self._measures.spacing_ms:
+        if newest is None or sample.unix_ms < newest.unix_ms:
+            part = _Part(number, [sample.unix_ms], [sample.revision])
+        elif sample.unix_ms < newest.unix_ms + self._layout.spacing_ms:
             return None
         else:
             part = self._known_part(len(self._moments) - 1)
-            if len(part.moments) >= self._measures.notes_max:
+            if len(part.moments) >= self._layout.samples_max:
                 part = _Part(number, [], [])
-            part.moments.append(note.unix_ms)
-            part.revisions.append(note.revision)
+            part.moments.append(sample.unix_ms)
+            part.revisions.append(sample.revision)
         return self._id(part.number), part.encode()
 
-    def at(self, moment: int) -> Note | None:
+    def at(self, moment: int) -> Sample | None:
         """Return the last note of `moment` or before; None if there is none any more."""
         index = bisect_right(self._lowest, moment) - 1
         if index < 0:
             return None
         part = self._known_part(index)
         position = bisect_right(part.moments, moment) - 1
-        return Note(part.moments[position], part.revisions[position])
+        return Sample(part.moments[position], part.revisions[position])
 
-    def since(self, revision: int) -> Note | None:
+    def since(self, revision: int) -> Sample | None:
         """Return the first note of `revision` or a later one.
 
         None: there is none yet, or an earlier one may be gone.
@@ -158,21 +158,21 @@ class Series:
         part = self._known_part(index)
         position = bisect_left(part.revisions, revision)
         if position < len(part.revisions):
-            return Note(part.moments[position], part.revisions[position])
+            return Sample(part.moments[position], part.revisions[position])
         if index + 1 < len(self._revisions):
-            return Note(self._moments[index + 1], self._revisions[index + 1])
+            return Sample(self._moments[index + 1], self._revisions[index + 1])
         return None
 
     @property
-    def oldest(self) -> Note | None:
+    def oldest(self) -> Sample | None:
         """The first note that is left."""
-        return Note(self._moments[0], self._revisions[0]) if self._moments else None
+        return Sample(self._moments[0], self._revisions[0]) if self._moments else None
 
     def _oldest_number(self) -> int:
         numbers = [
             raft_pb2.NotedTimes.FromString(stored).part
-            for place in range(self._measures.parts_max)
-            if (stored := self._load(self._measures.first_id + place))
+            for place in range(self._layout.parts_max)
+            if (stored := self._load(self._layout.first_id + place))
         ]
         return min(numbers, default=0)
 
@@ -194,7 +194,7 @@ class Series:
         return _Part(number, list(accumulate(found.unix_ms)), list(accumulate(found.revisions)))
 
     def _id(self, number: int) -> int:
-        return self._measures.first_id + number % self._measures.parts_max
+        return self._layout.first_id + number % self._layout.parts_max
 
 
 def _distances(numbers: list[int]) -> list[int]:

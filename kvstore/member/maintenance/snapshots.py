@@ -31,16 +31,16 @@ from kvstore.transport.session import Channel
 
 logger = logging.getLogger(__name__)
 
-_CHUNK, _TAKEN, _FAILED, _NO_SPACE = b"c", b"a", b"f", b"n"
+_CHUNK, _ACK, _FAILED, _NO_SPACE = b"c", b"a", b"f", b"n"
 _NUMBERED = Struct("<cQI")
 _FAILURE = Struct("<cQ")
-_CHUNKS_UNDER_WAY_MAX = 8
+_CHUNKS_IN_FLIGHT_MAX = 8
 _BACKOFF_MIN_S, _BACKOFF_MAX_S = 0.5, 30.0
 _FRAME_OVERHEAD_BYTES = 64
 _SILENCE_MAX_S = 30.0
 _SETTLING_S = 3.0
 """A member that took all of it and still asks after this long has lost it, and is sent another."""
-_AGAIN_S = 0.05
+_RETRY_S = 0.05
 _FORMER_KEYSPACE_S = 60.0
 """How long a former keyspace stays open after a switch, at least: reads may still use it."""
 
@@ -56,9 +56,9 @@ class _Outgoing:
     linked_since: float | None
     """When the link that carries it came up; chunks under way on an earlier link may be lost."""
     sent: int = 0
-    taken: int = 0
+    acked: int = 0
     is_all_sent: bool = False
-    heard_at: float = 0.0
+    last_message_at: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ class _Incoming:
     backend: Backend
     builder: SnapshotBuilder
     next_number: int = 0
-    heard_at: float = 0.0
+    last_message_at: float = 0.0
     is_finishing: bool = False
 
 
@@ -137,7 +137,7 @@ class Snapshots:
         """Send the next chunks, and give up silent transfers."""
         now = self._member.clock.monotonic()
         for to, outgoing in list(self._outgoing.items()):
-            is_silent = now - outgoing.heard_at > _SILENCE_MAX_S
+            is_silent = now - outgoing.last_message_at > _SILENCE_MAX_S
             has_link = self._member.roster.linked_since.get(to) == outgoing.linked_since
             if not self._member.is_leader or is_silent or not has_link:
                 self._end_outgoing(to)
@@ -152,7 +152,7 @@ class Snapshots:
         if (
             incoming is not None
             and not incoming.is_finishing
-            and now - incoming.heard_at > _SILENCE_MAX_S
+            and now - incoming.last_message_at > _SILENCE_MAX_S
         ):
             self._drop_incoming("the sender fell silent")
 
@@ -170,7 +170,7 @@ class Snapshots:
         self._member.scheduler.soon(partial(self._begin_sending, to))
 
     def _begin_sending(self, to: MemberId) -> None:
-        if not self._member.links.is_linked(to) or self._is_on_its_way(to):
+        if not self._member.links.is_linked(to) or self._is_in_flight(to):
             return
         if to in self._backoffs and self._member.clock.monotonic() < self._backoffs[to].until:
             return
@@ -187,9 +187,9 @@ class Snapshots:
             txn,
             snapshot_chunks(txn, head, chunk_bytes_max=chunk_bytes),
             self._member.roster.linked_since.get(to),
-            heard_at=self._member.clock.monotonic(),
+            last_message_at=self._member.clock.monotonic(),
         )
-        self._member.meters.snapshots_sent.begin(to, outgoing.heard_at)
+        self._member.meters.snapshots_sent.begin(to, outgoing.last_message_at)
         logger.info("sending a snapshot", extra={"to": f"{to:x}", "index": head.index})
         self._send_chunks(to, outgoing)
 
@@ -201,20 +201,20 @@ class Snapshots:
             default=None,
         )
 
-    def _is_on_its_way(self, to: MemberId) -> bool:
+    def _is_in_flight(self, to: MemberId) -> bool:
         """Whether a snapshot for `to` travels, or has just arrived and is being made durable."""
         outgoing = self._outgoing.get(to)
         if outgoing is None:
             return False
-        if not outgoing.is_all_sent or outgoing.taken < outgoing.sent:
+        if not outgoing.is_all_sent or outgoing.acked < outgoing.sent:
             return True
-        return self._member.clock.monotonic() - outgoing.heard_at < _SETTLING_S
+        return self._member.clock.monotonic() - outgoing.last_message_at < _SETTLING_S
 
     def _send_chunks(self, to: MemberId, outgoing: _Outgoing) -> None:
         links = self._member.links
         while (
             not outgoing.is_all_sent
-            and outgoing.sent - outgoing.taken < _CHUNKS_UNDER_WAY_MAX
+            and outgoing.sent - outgoing.acked < _CHUNKS_IN_FLIGHT_MAX
             and links.has_room(to, Channel.SNAPSHOT)
         ):
             chunk = next(outgoing.chunks, None)
@@ -228,21 +228,21 @@ class Snapshots:
                 self._end_outgoing(to)
                 return
 
-    def _taken(self, sender: MemberId, stream: int, number: int) -> None:
+    def _on_ack(self, sender: MemberId, stream: int, number: int) -> None:
         outgoing = self._outgoing.get(sender)
         if outgoing is None or outgoing.stream != stream:
             return
-        outgoing.taken = max(outgoing.taken, number + 1)
-        outgoing.heard_at = self._member.clock.monotonic()
+        outgoing.acked = max(outgoing.acked, number + 1)
+        outgoing.last_message_at = self._member.clock.monotonic()
         # One step for each acknowledgement, so that reading chunks does not hold the loop.
-        self._member.scheduler.soon(partial(self._go_on, sender, outgoing))
+        self._member.scheduler.soon(partial(self._send_more, sender, outgoing))
 
-    def _go_on(self, to: MemberId, outgoing: _Outgoing) -> None:
+    def _send_more(self, to: MemberId, outgoing: _Outgoing) -> None:
         if self._outgoing.get(to) is not outgoing:
             return
         self._send_chunks(to, outgoing)
-        if outgoing.is_all_sent and outgoing.taken >= outgoing.sent:
-            self._member.meters.snapshots_sent.end(to, outgoing.heard_at, has_arrived=True)
+        if outgoing.is_all_sent and outgoing.acked >= outgoing.sent:
+            self._member.meters.snapshots_sent.end(to, outgoing.last_message_at, has_arrived=True)
 
     def _back_off(self, to: MemberId, failed: _Outgoing) -> None:
         last = self._backoffs.get(to)
@@ -271,10 +271,10 @@ class Snapshots:
         kind = message[:1]
         if kind == _CHUNK and len(message) > _NUMBERED.size:
             _, stream, number = _NUMBERED.unpack_from(message)
-            self._take(sender, stream, number, message[_NUMBERED.size :])
-        elif kind == _TAKEN and len(message) == _NUMBERED.size:
+            self._on_chunk(sender, stream, number, message[_NUMBERED.size :])
+        elif kind == _ACK and len(message) == _NUMBERED.size:
             _, stream, number = _NUMBERED.unpack(message)
-            self._taken(sender, stream, number)
+            self._on_ack(sender, stream, number)
         elif kind in {_FAILED, _NO_SPACE} and len(message) == _FAILURE.size:
             _, stream = _FAILURE.unpack(message)
             outgoing = self._outgoing.get(sender)
@@ -285,7 +285,7 @@ class Snapshots:
         else:
             raise ProtocolError("unknown message on the snapshot channel")
 
-    def _take(self, sender: MemberId, stream: int, number: int, chunk: bytes) -> None:
+    def _on_chunk(self, sender: MemberId, stream: int, number: int, chunk: bytes) -> None:
         incoming = self._incoming
         if number == 0:
             if incoming is not None and incoming.is_finishing:
@@ -298,7 +298,7 @@ class Snapshots:
                 self._refuse_for_space(sender, stream, problem)
                 return
         if incoming is None or (incoming.sender, incoming.stream) != (sender, stream):
-            self._tell_failed(sender, stream)
+            self._report_failure(sender, stream)
             return
         try:
             if number != incoming.next_number:
@@ -309,12 +309,12 @@ class Snapshots:
             return
         except CorruptSnapshot as problem:
             self._drop_incoming(str(problem))
-            self._tell_failed(sender, stream)
+            self._report_failure(sender, stream)
             return
         incoming.next_number += 1
-        incoming.heard_at = self._member.clock.monotonic()
-        taken = _NUMBERED.pack(_TAKEN, stream, number)
-        self._member.links.send(sender, Channel.SNAPSHOT, taken)
+        incoming.last_message_at = self._member.clock.monotonic()
+        ack = _NUMBERED.pack(_ACK, stream, number)
+        self._member.links.send(sender, Channel.SNAPSHOT, ack)
         if incoming.builder.is_complete:
             self._make_durable(incoming)
 
@@ -332,7 +332,7 @@ class Snapshots:
         logger.info("receiving a snapshot", extra={"from": f"{sender:x}"})
         now = self._member.clock.monotonic()
         self._member.meters.snapshots_received.begin(sender, now)
-        return _Incoming(stream, sender, generation, backend, builder, heard_at=now)
+        return _Incoming(stream, sender, generation, backend, builder, last_message_at=now)
 
     def _make_durable(self, incoming: _Incoming) -> None:
         incoming.is_finishing = True
@@ -357,7 +357,7 @@ class Snapshots:
         assert head is not None
         member = self._member
         if member.is_applying:
-            member.scheduler.later(_AGAIN_S, partial(self._switch, incoming))
+            member.scheduler.later(_RETRY_S, partial(self._switch, incoming))
             return
         failpoint.hit("snapshot_before_switch")
         membership = decode_membership(head.membership)
@@ -426,7 +426,7 @@ class Snapshots:
         incoming.backend.close()
         self._keyspaces.remove(incoming.generation)
 
-    def _tell_failed(self, sender: MemberId, stream: int) -> None:
+    def _report_failure(self, sender: MemberId, stream: int) -> None:
         message = _FAILURE.pack(_FAILED, stream)
         self._member.links.send(sender, Channel.SNAPSHOT, message)
 

@@ -15,7 +15,7 @@ from kvstore.member.maintenance.revision_times import (
     HOURS,
     MINUTES,
     SECONDS,
-    Note,
+    Sample,
     Series,
     stored_key,
 )
@@ -29,75 +29,77 @@ class Timekeeper:
 
     def __init__(self, member: Member) -> None:
         self._member = member
-        self._series = [Series(measures, self._load) for measures in (SECONDS, MINUTES, HOURS)]
+        self._series = [Series(layout, self._load) for layout in (SECONDS, MINUTES, HOURS)]
         """From the finest to the one that goes back furthest."""
-        self._noted_revision = 0
-        self._next_note_at = 0.0
-        self._is_noting = False
+        self._recorded_revision = 0
+        self._next_sample_at = 0.0
+        self._is_recording = False
 
     def tick(self) -> None:
         """Note the present revision, if this is a leader's turn to do so."""
         member = self._member
         now = member.clock.monotonic()
         if (
-            now < self._next_note_at
-            or self._is_noting
+            now < self._next_sample_at
+            or self._is_recording
             or not member.is_leader
             # Of the leader before, something may still have to be applied.
             or member.machine.applied.term != member.consensus.term
-            or member.machine.store.revision == self._noted_revision
+            or member.machine.store.revision == self._recorded_revision
         ):
             return
-        self._next_note_at = now + _INTERVAL_S
-        self._note(Note(int(1000 * member.clock.unix()), member.keyspace.revision))
+        self._next_sample_at = now + _INTERVAL_S
+        self._record(Sample(int(1000 * member.clock.unix()), member.keyspace.revision))
 
-    def at(self, moments: Sequence[int]) -> list[Note | None]:
+    def at(self, moments: Sequence[int]) -> list[Sample | None]:
         """Return the last note of each moment or before; None before the first note."""
         self._catch_up()
         return [self._at(moment) for moment in moments]
 
-    def made(self, revisions: Sequence[int]) -> list[Note | None]:
+    def created_at(self, revisions: Sequence[int]) -> list[Sample | None]:
         """Return the first note at which each revision was there; None if that is not known."""
         self._catch_up()
         first = self._series[-1].oldest
         found = map(self._since, revisions)
         # Whatever was there at the very first note may be much older.
-        return [None if note == first else note for note in found]
+        return [None if sample == first else sample for sample in found]
 
-    def oldest(self, revision: int) -> Note | None:
+    def oldest(self, revision: int) -> Sample | None:
         """Return the first note of `revision` or a later one."""
         self._catch_up()
         first = self._series[-1].oldest
         return first if first is not None and first.revision >= revision else self._since(revision)
 
-    def _at(self, moment: int) -> Note | None:
+    def _at(self, moment: int) -> Sample | None:
         found = (series.at(moment) for series in self._series)
-        return next((note for note in found if note is not None), None)
+        return next((sample for sample in found if sample is not None), None)
 
-    def _since(self, revision: int) -> Note | None:
+    def _since(self, revision: int) -> Sample | None:
         found = (series.since(revision) for series in self._series)
-        return next((note for note in found if note is not None), None)
+        return next((sample for sample in found if sample is not None), None)
 
-    def _note(self, note: Note) -> None:
+    def _record(self, sample: Sample) -> None:
         self._catch_up()
         newest = self._series[0].newest
-        if newest is not None and newest.revision == note.revision:
-            self._noted_revision = note.revision
+        if newest is not None and newest.revision == sample.revision:
+            self._recorded_revision = sample.revision
             return
-        parts = [part for series in self._series if (part := series.with_note(note)) is not None]
+        parts = [
+            part for series in self._series if (part := series.with_sample(sample)) is not None
+        ]
         if not parts:
             return
-        self._is_noting = True
+        self._is_recording = True
 
         def done(_: int, outcomes: Sequence[Outcome]) -> None:
             del outcomes  # the next note is due in a second, whatever became of this one
-            self._is_noting = False
+            self._is_recording = False
 
         self._member.propose_each(
             OperationKind.MEMBER_ATTRIBUTES,
             [stored_key(id_) + content for id_, content in parts],
             done,
-            is_leaders=True,
+            leader_only=True,
         )
 
     def _catch_up(self) -> None:

@@ -2,7 +2,7 @@
 
 from kvstore.base.errors import TooManyTimes
 from kvstore.member import Member
-from kvstore.member.maintenance.revision_times import Note
+from kvstore.member.maintenance.revision_times import Sample
 from kvstore.member.maintenance.timekeeper import Timekeeper
 from kvstore.rpc.access import Need
 from kvstore.rpc.call import Method, UnaryCall
@@ -50,7 +50,7 @@ class RevisionsService:
                     revision=revision, unix_ms=timestamp.unix_ms if timestamp else 0
                 )
                 for revision, timestamp in zip(
-                    request.revisions, timekeeper.made(request.revisions), strict=True
+                    request.revisions, timekeeper.created_at(request.revisions), strict=True
                 )
             ],
         )
@@ -58,7 +58,7 @@ class RevisionsService:
         call.reply(header + body.SerializeToString())
 
 
-def _revision_time(timestamp: Note | None) -> revisions_pb2.RevisionTime:
+def _revision_time(timestamp: Sample | None) -> revisions_pb2.RevisionTime:
     if timestamp is None:
         return revisions_pb2.RevisionTime()
     return revisions_pb2.RevisionTime(revision=timestamp.revision, unix_ms=timestamp.unix_ms)

@@ -6,7 +6,12 @@ from kvstore.apply.alarms import CORRUPT
 from kvstore.backend.schema import REVISIONS
 from kvstore.base.ids import MemberId
 from kvstore.member.config import CorruptionConfig
-from kvstore.member.maintenance.corruption import NOBODY, Answer, CorruptionCheck, contradicted
+from kvstore.member.maintenance.corruption import (
+    NO_MEMBER,
+    CorruptionCheck,
+    HashResponse,
+    contradicted,
+)
 from kvstore.mvcc import HashResult
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.machine import Machine
@@ -59,7 +64,7 @@ def test_of_two_members_that_differ_neither_is_named() -> None:
     lab = lab_with(PERIODIC, members=2)
     flip_a_stored_byte(lab.follower())
     lab.elapse(10.0)
-    assert raised(lab) == [(NOBODY, CORRUPT)]
+    assert raised(lab) == [(NO_MEMBER, CORRUPT)]
 
 
 def test_a_cluster_with_corrupt_data_takes_no_writes_until_the_alarm_is_disarmed() -> None:
@@ -105,9 +110,9 @@ def test_a_member_that_nobody_answers_believes_itself() -> None:
     assert told == [True]
 
 
-def answer(crc: int | None, compacted: int = -1, revision: int = 9) -> Answer:
+def answer(crc: int | None, compacted: int = -1, revision: int = 9) -> HashResponse:
     found = None if crc is None else HashResult(crc, compacted, revision)
-    return Answer(found, revision, compacted)
+    return HashResponse(found, revision, compacted)
 
 
 @pytest.mark.parametrize(
@@ -115,14 +120,14 @@ def answer(crc: int | None, compacted: int = -1, revision: int = 9) -> Answer:
     [
         ({ONE: answer(1), TWO: answer(1), THREE: answer(1)}, set()),
         ({ONE: answer(1), TWO: answer(2), THREE: answer(1)}, {TWO}),
-        ({ONE: answer(1), TWO: answer(2), THREE: answer(3)}, {NOBODY}),
-        ({ONE: answer(1), TWO: answer(2)}, {NOBODY}),
+        ({ONE: answer(1), TWO: answer(2), THREE: answer(3)}, {NO_MEMBER}),
+        ({ONE: answer(1), TWO: answer(2)}, {NO_MEMBER}),
         ({ONE: answer(1), TWO: answer(2, compacted=5), THREE: answer(1)}, set()),
         ({ONE: answer(1), TWO: answer(None), THREE: answer(1)}, set()),
         ({ONE: answer(None), TWO: answer(2), THREE: answer(3)}, set()),
     ],
 )
 def test_only_comparable_hashes_convict(
-    answers: dict[MemberId, Answer], expected: set[MemberId]
+    answers: dict[MemberId, HashResponse], expected: set[MemberId]
 ) -> None:
     assert contradicted(ONE, 3, answers) == expected

@@ -54,7 +54,7 @@ def test_requests_of_a_turn_are_one_batch_and_are_answered_in_order() -> None:
     callers.ask("a")
     callers.ask("b")
 
-    encoded = proposals.take_batch(LEADER, room=ROOM)
+    encoded = proposals.take_batch(LEADER, capacity=ROOM)
 
     assert encoded is not None
     (batch,) = decode_entry(encode_entry([encoded]))
@@ -69,7 +69,7 @@ def test_a_batch_takes_what_fits_but_always_one_request() -> None:
         callers.ask(name, size=1000)
 
     sizes = []
-    while (encoded := proposals.take_batch(LEADER, room=100)) is not None:
+    while (encoded := proposals.take_batch(LEADER, capacity=100)) is not None:
         sizes.append(count_operations(encode_entry([encoded])))
 
     assert sizes == [1, 1, 1]
@@ -78,7 +78,7 @@ def test_a_batch_takes_what_fits_but_always_one_request() -> None:
 def test_another_members_or_another_lifes_batch_answers_nobody() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
-    encoded = proposals.take_batch(LEADER, room=ROOM)
+    encoded = proposals.take_batch(LEADER, capacity=ROOM)
     assert encoded is not None
 
     proposals.applied(BatchId(LEADER, 5, 1), [[Reply(2, b"")]])
@@ -90,12 +90,12 @@ def test_another_members_or_another_lifes_batch_answers_nobody() -> None:
 def test_a_refused_batch_goes_out_again_in_front_under_a_new_sequence() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
-    first = proposals.take_batch(LEADER, room=ROOM)
+    first = proposals.take_batch(LEADER, capacity=ROOM)
     callers.ask("b")
     assert first is not None
 
     proposals.refused(batch_id_of(first).sequence)
-    second = proposals.take_batch(LEADER, room=ROOM)
+    second = proposals.take_batch(LEADER, capacity=ROOM)
 
     assert second is not None
     (batch,) = decode_entry(encode_entry([second]))
@@ -107,7 +107,7 @@ def test_a_refusal_for_the_former_life_has_nothing_sent_again() -> None:
     Callers(former).ask("a")
     callers = Callers(next_)
     callers.ask("b")
-    lost, sent = former.take_batch(LEADER, room=ROOM), next_.take_batch(LEADER, room=ROOM)
+    lost, sent = former.take_batch(LEADER, capacity=ROOM), next_.take_batch(LEADER, capacity=ROOM)
     assert lost is not None
     assert sent is not None
 
@@ -121,22 +121,22 @@ def test_a_refusal_for_the_former_life_has_nothing_sent_again() -> None:
 def test_a_lost_batch_ends_with_its_outcome_unknown_and_is_never_sent_again() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
-    encoded = proposals.take_batch(LEADER, room=ROOM)
+    encoded = proposals.take_batch(LEADER, capacity=ROOM)
     assert encoded is not None
 
     proposals.lose(ProposalLeaderLost)
     proposals.applied(batch_id_of(encoded), [[Reply(2, b"")]])
 
     assert isinstance(callers.told["a"], OutcomeUnknown)
-    assert proposals.take_batch(LEADER, room=ROOM) is None
+    assert proposals.take_batch(LEADER, capacity=ROOM) is None
 
 
 def test_losing_one_peer_leaves_what_was_sent_to_others() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
-    proposals.take_batch(LEADER, room=ROOM)
+    proposals.take_batch(LEADER, capacity=ROOM)
     callers.ask("b")
-    proposals.take_batch(ME, room=ROOM)
+    proposals.take_batch(ME, capacity=ROOM)
 
     proposals.lose(ProposalLeaderLost, sent_to=LEADER)
 
@@ -146,7 +146,7 @@ def test_losing_one_peer_leaves_what_was_sent_to_others() -> None:
 def test_deadlines_hold_before_and_after_a_request_was_sent() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("sent", deadline=5.0)
-    proposals.take_batch(LEADER, room=ROOM)
+    proposals.take_batch(LEADER, capacity=ROOM)
     callers.ask("waiting", deadline=6.0)
 
     proposals.expire(4.9)
@@ -166,7 +166,7 @@ def test_too_many_waiting_bytes_are_refused() -> None:
     with pytest.raises(TooManyRequests):
         callers.ask("b")
 
-    proposals.take_batch(LEADER, room=ROOM)
+    proposals.take_batch(LEADER, capacity=ROOM)
     callers.ask("c")
     assert proposals.has_waiting
 
@@ -174,7 +174,7 @@ def test_too_many_waiting_bytes_are_refused() -> None:
 def test_a_stop_answers_everybody() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("sent")
-    proposals.take_batch(LEADER, room=ROOM)
+    proposals.take_batch(LEADER, capacity=ROOM)
     callers.ask("waiting")
 
     proposals.fail_all(Stopped())
@@ -188,7 +188,7 @@ def test_what_only_a_leader_may_ask_for_is_not_passed_on_to_the_next_one() -> No
     callers.ask("a")
     told: list[Outcome] = []
     proposals.add(
-        1, [b"revoke"], lambda _, outcomes: told.extend(outcomes), deadline=10.0, is_leaders=True
+        1, [b"revoke"], lambda _, outcomes: told.extend(outcomes), deadline=10.0, leader_only=True
     )
     callers.ask("b")
 
@@ -196,7 +196,7 @@ def test_what_only_a_leader_may_ask_for_is_not_passed_on_to_the_next_one() -> No
 
     (refusal,) = told
     assert isinstance(refusal, NotLeader)
-    encoded = proposals.take_batch(LEADER, room=ROOM)
+    encoded = proposals.take_batch(LEADER, capacity=ROOM)
     assert encoded is not None
     (batch,) = decode_entry(encode_entry([encoded]))
     assert batch.operations == [(1, [b"a", b"b"])]
@@ -207,7 +207,7 @@ def test_what_only_a_leader_may_ask_for_is_not_passed_on_to_the_next_one() -> No
     [(ROOM, 4096, [5]), (ROOM, 2, [2, 2, 1]), (BATCH_OVERHEAD_BYTES + 3 * 15, 4096, [3, 2])],
 )
 def test_requests_that_came_together_are_split_where_a_batch_ends_and_each_answered_once(
-    room: int, operations_max: int, sizes: list[int]
+    capacity: int, operations_max: int, sizes: list[int]
 ) -> None:
     proposals = Proposals(ME, 5, Limits(entry_operations_max=operations_max))
     told: dict[int, Outcome] = {}
@@ -220,7 +220,7 @@ def test_requests_that_came_together_are_split_where_a_batch_ends_and_each_answe
     proposals.add(1, [b"%d" % number * 10 for number in range(5)], done, deadline=10.0)
 
     batches = []
-    while (encoded := proposals.take_batch(LEADER, room=room)) is not None:
+    while (encoded := proposals.take_batch(LEADER, capacity=capacity)) is not None:
         batches += decode_entry(encode_entry([encoded]))
     revision = 2
     for batch in batches:
@@ -246,7 +246,7 @@ def test_what_waits_of_split_requests_still_has_its_deadline() -> None:
         ),
         deadline=5.0,
     )
-    encoded = proposals.take_batch(LEADER, room=ROOM)
+    encoded = proposals.take_batch(LEADER, capacity=ROOM)
     assert encoded is not None
 
     proposals.applied(batch_id_of(encoded), [[Reply(2, b""), Reply(3, b"")]])

@@ -68,12 +68,12 @@ def test_what_a_leader_wrote_just_before_its_end_is_noted_by_the_next_one() -> N
     leader = lab.leader()
     lab.put(leader, b"k", b"last")
     written_ms, revision = now_ms(leader), revision_of(leader)
-    assert leader.node.timekeeper.made([revision]) == [None]
+    assert leader.node.timekeeper.created_at([revision]) == [None]
     leader.cut_power()
     successor = lab.leader()
     elected_ms = now_ms(successor)
     lab.elapse(NOTE_S)
-    (note,) = successor.node.timekeeper.made([revision])
+    (note,) = successor.node.timekeeper.created_at([revision])
     assert note is not None
     assert written_ms <= note.unix_ms <= elected_ms + 100
 
@@ -129,7 +129,7 @@ def test_the_time_of_a_revision_is_known_to_the_second() -> None:
     lab, made = MemberLab(), list[tuple[int, int]]()
     write_for(lab, 10, made)
     lab.elapse(NOTE_S)
-    notes = lab.follower().node.timekeeper.made([revision for _, revision in made])
+    notes = lab.follower().node.timekeeper.created_at([revision for _, revision in made])
     for (moment, _), note in zip(made, notes, strict=True):
         assert note is not None
         assert moment - 100 <= note.unix_ms <= moment + 1100

@@ -21,7 +21,7 @@ class Machine(ManualClock):
         self.others_take_s = 0.0
         """For how long others keep a processor that they are offered."""
         self.due: list[Callable[[], None]] = []
-        self.awake = BusyPoller(AWAKE_S, clock=self, scheduler=self, offer_processor=self._offer)
+        self.awake = BusyPoller(AWAKE_S, clock=self, scheduler=self, yield_cpu=self._offer)
 
     def soon(self, action: Callable[[], None]) -> None:
         self.due.append(action)
@@ -87,9 +87,9 @@ def test_a_short_stall_now_and_then_is_no_reason_to_rest() -> None:
 
 
 @pytest.mark.parametrize("away_s", [0.02, 3600.0])
-def test_it_stays_awake_again_when_the_machine_is_no_longer_busy(away_s: float) -> None:
+def test_it_stays_awake_again_when_the_machine_is_no_longer_busy(yielded_s: float) -> None:
     machine = Machine()
-    machine.others_take_s = away_s
+    machine.others_take_s = yielded_s
     machine.rounds(ROUNDS_IN_A_ROW, apart_s=0.0002)
     machine.others_take_s = 0.0
     assert machine.rounds(100, apart_s=0.0002) == 0
