@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import Message
 
 from kvstore.apply import Outcome, Reply
 from kvstore.apply.command import OperationKind
@@ -34,7 +34,7 @@ from kvstore.member.ports import Worker
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method, UnaryCall
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.pipeline import Pipeline, malformed
+from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.rpc.steps import run_step
 from kvstore.rpc.tokens import TokenProvider
 from kvstore.wire.pb import raft_pb2, rpc_pb2
@@ -116,11 +116,11 @@ class AuthService:
     def _change(
         self, kind: OperationKind, request: type[Message], call: UnaryCall, raw: bytes
     ) -> None:
-        _parse(request, raw)
+        decoded(request, raw)
         self._propose(call, kind, raw)
 
     def _user_add(self, call: UnaryCall, raw: bytes) -> None:
-        request = _parse(rpc_pb2.AuthUserAddRequest, raw)
+        request = decoded(rpc_pb2.AuthUserAddRequest, raw)
         if request.options.no_password:
             request.ClearField("password")
             request.ClearField("hashedPassword")
@@ -129,7 +129,7 @@ class AuthService:
             self._propose_hashed(call, OperationKind.AUTH_USER_ADD, request)
 
     def _change_password(self, call: UnaryCall, raw: bytes) -> None:
-        request = _parse(rpc_pb2.AuthUserChangePasswordRequest, raw)
+        request = decoded(rpc_pb2.AuthUserChangePasswordRequest, raw)
         if request.password:
             self._propose_hashed(call, OperationKind.AUTH_USER_CHANGE_PASSWORD, request)
         else:
@@ -173,7 +173,7 @@ class AuthService:
     # --- tokens
 
     def _authenticate(self, call: UnaryCall, raw: bytes) -> None:
-        request = _parse(rpc_pb2.AuthenticateRequest, raw)
+        request = decoded(rpc_pb2.AuthenticateRequest, raw)
 
         def confirmed(error: RpcError | None) -> None:
             if error is not None:
@@ -280,7 +280,7 @@ class AuthService:
         """Return the handler of a read, which calls `build` after a ReadIndex round."""
 
         def handle(call: UnaryCall, raw: bytes) -> None:
-            self._member.read(partial(confirmed, call, _parse(request, raw)))
+            self._member.read(partial(confirmed, call, decoded(request, raw)))
 
         def confirmed(call: UnaryCall, parsed: _Request, error: RpcError | None) -> None:
             try:
@@ -332,13 +332,6 @@ class AuthService:
 
 _NO_IDENTITY = Identity("", 0)
 """The identity used for reads while authentication is disabled."""
-
-
-def _parse(request: type[_Request], raw: bytes) -> _Request:
-    try:
-        return request.FromString(raw)
-    except DecodeError as error:
-        raise malformed(error) from error
 
 
 def _fail(call: UnaryCall, error: RpcError) -> None:

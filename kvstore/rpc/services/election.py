@@ -2,15 +2,14 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import DecodeError
 
 from kvstore.base.errors import InvalidMessage, RpcError
 from kvstore.base.key_range import prefix_end
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, UnaryCall
 from kvstore.rpc.local_calls import UNSENT_BYTES_MAX, Client
-from kvstore.rpc.pipeline import Pipeline, malformed
+from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.rpc.services.recipes import (
     RecipeFailed,
     Recipes,
@@ -25,7 +24,6 @@ from kvstore.rpc.services.recipes import (
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.wire.pb import kv_pb2, rpc_pb2, v3election_pb2
 
-_Request = TypeVar("_Request", bound=Message)
 _NO_LEADER_GIVEN = '"leader" field must be provided'
 _NOT_LEADER = "election: not leader"
 _NO_LEADER = "election: no leader"
@@ -52,7 +50,7 @@ class ElectionService:
         }
 
     def _campaign(self, call: UnaryCall, raw: bytes) -> None:
-        request = _parse(v3election_pb2.CampaignRequest, raw)
+        request = decoded(v3election_pb2.CampaignRequest, raw)
 
         def with_lease(lease: int | RpcError) -> None:
             if isinstance(lease, RpcError):
@@ -63,7 +61,7 @@ class ElectionService:
         self._recipes.session(call, request.lease, with_lease)
 
     def _proclaim(self, call: UnaryCall, raw: bytes) -> None:
-        request = _parse(v3election_pb2.ProclaimRequest, raw)
+        request = decoded(v3election_pb2.ProclaimRequest, raw)
         leader = request.leader
 
         def with_lease(lease: int | RpcError) -> None:
@@ -88,7 +86,7 @@ class ElectionService:
             self._recipes.session(call, leader.lease, with_lease)
 
     def _leader(self, call: UnaryCall, raw: bytes) -> None:
-        request = _parse(v3election_pb2.LeaderRequest, raw)
+        request = decoded(v3election_pb2.LeaderRequest, raw)
 
         def found(reply: rpc_pb2.RangeResponse | RpcError) -> None:
             if isinstance(reply, RpcError):
@@ -102,7 +100,7 @@ class ElectionService:
         self._recipes.oldest(call, request.name + b"/", found)
 
     def _resign(self, call: UnaryCall, raw: bytes) -> None:
-        request = _parse(v3election_pb2.ResignRequest, raw)
+        request = decoded(v3election_pb2.ResignRequest, raw)
         leader = request.leader
 
         def with_lease(lease: int | RpcError) -> None:
@@ -320,10 +318,3 @@ def _if_leader(  # noqa: PLR0913, PLR0917  # the parts of a transaction
 ) -> None:
     request = rpc_pb2.TxnRequest(compare=[is_unchanged(key, revision)], success=[operation])
     recipes.txn(client, request, then)
-
-
-def _parse(request: type[_Request], raw: bytes) -> _Request:
-    try:
-        return request.FromString(raw)
-    except DecodeError as error:
-        raise malformed(error) from error

@@ -18,7 +18,7 @@ from kvstore.base.limits import MIB
 from kvstore.lease import TTL_MAX_S, TimeToLive
 from kvstore.rpc.access import Caller
 from kvstore.rpc.call import Method, StreamCall, StreamHandler, UnaryCall
-from kvstore.rpc.pipeline import Pipeline, malformed
+from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.rpc.streams import RegisterStream, StreamLifecycle
 from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import message_field, varint_field
@@ -125,10 +125,7 @@ class LeaseService:
 
     def _grant(self, call: UnaryCall, raw: bytes) -> None:
         """Grant a lease, with a random id if none is given and at least the minimum TTL."""
-        try:
-            request = rpc_pb2.LeaseGrantRequest.FromString(raw)
-        except DecodeError as error:
-            raise malformed(error) from error
+        request = decoded(rpc_pb2.LeaseGrantRequest, raw)
         operations = self._operations_for(call)
         operations.check_grant()
         if request.TTL > TTL_MAX_S:
@@ -145,10 +142,7 @@ class LeaseService:
         operations.propose_grant(lease_id, ttl_s, done)
 
     def _revoke(self, call: UnaryCall, raw: bytes) -> None:
-        try:
-            request = rpc_pb2.LeaseRevokeRequest.FromString(raw)
-        except DecodeError as error:
-            raise malformed(error) from error
+        request = decoded(rpc_pb2.LeaseRevokeRequest, raw)
 
         def done(outcome: int | RpcError) -> None:
             if isinstance(outcome, RpcError):
@@ -163,10 +157,7 @@ class LeaseService:
 
     def _time_to_live(self, call: UnaryCall, raw: bytes) -> None:
         """Respond with a lease's TTL; for an unknown or expired lease it is -1, not an error."""
-        try:
-            request = rpc_pb2.LeaseTimeToLiveRequest.FromString(raw)
-        except DecodeError as error:
-            raise malformed(error) from error
+        request = decoded(rpc_pb2.LeaseTimeToLiveRequest, raw)
         operations = self._operations_for(call)
 
         def done(outcome: LeaseStatus | RpcError | None) -> None:
@@ -189,10 +180,7 @@ class LeaseService:
 
     def _leases(self, call: UnaryCall, raw: bytes) -> None:
         """Respond with the leases that this member has applied."""
-        try:
-            rpc_pb2.LeaseLeasesRequest.FromString(raw)
-        except DecodeError as error:
-            raise malformed(error) from error
+        decoded(rpc_pb2.LeaseLeasesRequest, raw)
         operations = self._operations_for(call)
         statuses = [message_field(2, varint_field(1, lease_id)) for lease_id in operations.leases()]
         call.reply(self._header(operations.revision) + b"".join(statuses))

@@ -1,10 +1,8 @@
 """The Lock service (v3lock.proto): etcd's mutex recipe, run on the server."""
 
-from google.protobuf.message import DecodeError
-
 from kvstore.base.errors import KeyNotProvided, RpcError
 from kvstore.rpc.call import Method, UnaryCall
-from kvstore.rpc.pipeline import Pipeline, malformed
+from kvstore.rpc.pipeline import Pipeline, decoded
 from kvstore.rpc.services.recipes import (
     RecipeFailed,
     Recipes,
@@ -34,10 +32,7 @@ class LockService:
         }
 
     def _lock(self, call: UnaryCall, raw: bytes) -> None:
-        try:
-            request = v3lock_pb2.LockRequest.FromString(raw)
-        except DecodeError as error:
-            raise malformed(error) from error
+        request = decoded(v3lock_pb2.LockRequest, raw)
 
         def with_lease(lease: int | RpcError) -> None:
             if isinstance(lease, RpcError):
@@ -48,10 +43,7 @@ class LockService:
         self._recipes.session(call, request.lease, with_lease)
 
     def _unlock(self, call: UnaryCall, raw: bytes) -> None:
-        try:
-            request = v3lock_pb2.UnlockRequest.FromString(raw)
-        except DecodeError as error:
-            raise malformed(error) from error
+        request = decoded(v3lock_pb2.UnlockRequest, raw)
         if not request.key:
             fail(call, KeyNotProvided())
             return

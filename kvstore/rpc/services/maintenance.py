@@ -5,8 +5,6 @@ from collections.abc import Callable, Generator
 from functools import partial
 from typing import Generic, TypeVar
 
-from google.protobuf.message import DecodeError
-
 from kvstore.apply import Outcome, Reply
 from kvstore.apply.alarms import CORRUPT, NOSPACE
 from kvstore.apply.command import OperationKind
@@ -83,10 +81,7 @@ class MaintenanceService:
         call.reply(self._header() + status(self._member).SerializeToString())
 
     def _hash_kv(self, call: UnaryCall, raw: bytes) -> None:
-        try:
-            request = rpc_pb2.HashKVRequest.FromString(raw)
-        except DecodeError as error:
-            raise malformed(error) from error
+        request = decoded(rpc_pb2.HashKVRequest, raw)
 
         def done(found: HashResult, seconds: float) -> None:
             self._member.meters.hash_at_revision.observe(seconds)
@@ -164,10 +159,7 @@ class MaintenanceService:
         self._member.read(ready)
 
     def _alarm(self, call: UnaryCall, raw: bytes) -> None:
-        try:
-            request = rpc_pb2.AlarmRequest.FromString(raw)
-        except DecodeError as error:
-            raise malformed(error) from error
+        request = decoded(rpc_pb2.AlarmRequest, raw)
         is_read = request.action == rpc_pb2.AlarmRequest.GET
         self._access.require(call, Need.IDENTITY if is_read else Need.ROOT)
         _check_alarm(request)
