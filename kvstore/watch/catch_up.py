@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from kvstore.base.key_range import KeyRange
 from kvstore.watch.encoding import EncodedEvent, event_fields, response_end, wanted
-from kvstore.watch.interfaces import Turn
+from kvstore.watch.interfaces import ChangeBatch
 from kvstore.watch.range_index import RangeIndex
 from kvstore.watch.stream import Watcher
 
@@ -44,10 +44,10 @@ class Backlog:
 
     def batch(self) -> list[Watcher]:
         """Return the watchers that share the next slice, without removing them."""
-        neighbours = list(islice(self._queue, _BATCH_MAX))
-        since = neighbours[0].next_revision
+        front = list(islice(self._queue, _BATCH_MAX))
+        since = front[0].next_revision
         before = since + self._slice_revisions
-        return [watcher for watcher in neighbours if since <= watcher.next_revision < before]
+        return [watcher for watcher in front if since <= watcher.next_revision < before]
 
 
 class Response(NamedTuple):
@@ -66,7 +66,7 @@ class Replay:
     """
 
     def __init__(
-        self, watchers: Iterable[Watcher], turn: Turn, reached: int, response_bytes: int
+        self, watchers: Iterable[Watcher], revisions: ChangeBatch, reached: int, response_bytes: int
     ) -> None:
         self._reached = reached
         self._response_bytes = response_bytes
@@ -75,7 +75,7 @@ class Replay:
         for watcher in watchers:
             if self._events.get(watcher.keys) is None:
                 self._events.add(watcher.keys, [])
-        for revision, changes in turn:
+        for revision, changes in revisions:
             for change in changes:
                 encoded = EncodedEvent(revision, change)
                 for events in self._events.matching(change.key):

@@ -29,20 +29,20 @@ NO_DELETE: Final = 4
 class EncodedEvent:
     """An event as an `events` field, encoded lazily and at most once with and without `prev_kv`."""
 
-    __slots__ = ("_change", "_plain", "_with_previous", "is_delete", "revision")
+    __slots__ = ("_change", "_with_previous", "_without_previous", "is_delete", "revision")
 
     def __init__(self, revision: int, change: Change) -> None:
         self.revision = revision
         self.is_delete = change.is_delete
         self._change = change
-        self._plain: bytes | None = None
+        self._without_previous: bytes | None = None
         self._with_previous: bytes | None = None
 
-    def plain(self) -> bytes:
+    def without_previous(self) -> bytes:
         """Return the field without `prev_kv`."""
-        encoded = self._plain
+        encoded = self._without_previous
         if encoded is None:
-            encoded = self._plain = event_field(self._change, b"")
+            encoded = self._without_previous = event_field(self._change, b"")
         return encoded
 
     def with_previous(self) -> bytes:
@@ -51,7 +51,7 @@ class EncodedEvent:
         if encoded is None:
             previous = self._change.previous
             encoded = self._with_previous = (
-                self.plain() if previous is None else event_field(self._change, previous)
+                self.without_previous() if previous is None else event_field(self._change, previous)
             )
         return encoded
 
@@ -80,7 +80,7 @@ def event_fields(events: Sequence[EncodedEvent], style: int) -> list[bytes]:
     """Return the encoded events, with `prev_kv` if `style` includes it."""
     if style & WITH_PREVIOUS:
         return [event.with_previous() for event in events]
-    return [event.plain() for event in events]
+    return [event.without_previous() for event in events]
 
 
 def response_end(

@@ -9,16 +9,16 @@ from kvstore.base.limits import Limits
 from kvstore.watch.catch_up import Backlog, Replay, covering
 from kvstore.watch.encoding import EncodedEvent, event_fields, fragments, response_end, wanted
 from kvstore.watch.interfaces import Changes, HeaderField, History, Sink
-from kvstore.watch.progress import Reminders
+from kvstore.watch.progress import ProgressTimers
 from kvstore.watch.range_index import RangeIndex
-from kvstore.watch.stream import Place, Watcher, WatchStream
+from kvstore.watch.stream import Watcher, WatcherState, WatchStream
 
 PROGRESS_INTERVAL_S: Final = 600.0
 _PROGRESS_JITTER: Final = 0.1
 _WATCH_ID_FIELD_BYTES_MAX: Final = 11
 
 
-class Audience:
+class WatcherGroup:
     """The synced watchers of one key range, grouped by style, and their pending events."""
 
     __slots__ = ("by_style", "pending")
@@ -71,12 +71,12 @@ class WatchHub:
         self._progress_interval_s = progress_interval_s
         self._fragment_bytes = limits.request_bytes_max + limits.request_overhead_bytes
         self._revision = history.revision
-        self._synced: RangeIndex[Audience] = RangeIndex()
+        self._synced: RangeIndex[WatcherGroup] = RangeIndex()
         self._backlog = Backlog(limits.catch_up_revisions_max)
         self._future: dict[int, dict[Watcher, None]] = {}
         self._future_starts: list[int] = []
         self._streams: dict[WatchStream, None] = {}
-        self._reminders = Reminders()
+        self._progress_timers = ProgressTimers()
         self.events_sent = 0
         """Total events sent; an event counts once per watcher."""
 
@@ -130,12 +130,12 @@ class WatchHub:
         self._backlog = Backlog(self._limits.catch_up_revisions_max)
         self._future.clear()
         self._future_starts.clear()
-        self._reminders = Reminders()
+        self._progress_timers = ProgressTimers()
         self._revision = self._history.revision
         for stream in streams:
             stream.abandon(cause)
 
-    def publish(self, turn: Iterable[Changes]) -> None:
+    def publish(self, revisions: Iterable[Changes]) -> None:
         """Offer a batch of whole revisions to the synced watchers, and advance `revision`.
 
         Never blocks: a watcher whose stream is full falls behind at its first unsent revision.
@@ -143,36 +143,38 @@ class WatchHub:
         first, last = self._revision + 1, self._history.revision
         if last < first:
             return
-        touched: list[Audience] = []
+        touched: list[WatcherGroup] = []
         matching = self._synced.matching
-        for expected, (revision, changes) in enumerate(turn if len(self._synced) else (), first):
+        for expected, (revision, changes) in enumerate(
+            revisions if len(self._synced) else (), first
+        ):
             assert revision == expected, "a revision was skipped or published twice"
             for change in changes:
-                audiences = matching(change.key)
-                if audiences:
+                groups = matching(change.key)
+                if groups:
                     encoded = EncodedEvent(revision, change)
-                    for audience in audiences:
-                        if not audience.pending:
-                            touched.append(audience)
-                        audience.pending.append(encoded)
+                    for group in groups:
+                        if not group.pending:
+                            touched.append(group)
+                        group.pending.append(encoded)
         self._revision = last
         headers: dict[int, bytes] = {}
-        for audience in touched:
-            events, audience.pending = audience.pending, []
-            self._offer(audience, events, first, headers)
+        for group in touched:
+            events, group.pending = group.pending, []
+            self._offer(group, events, first, headers)
         if self._future:
             self._start_due()
 
     def _offer(
         self,
-        audience: Audience,
+        group: WatcherGroup,
         events: Sequence[EncodedEvent],
         first: int,
         headers: dict[int, bytes],
     ) -> None:
         """Send a group's events in as few responses as the size limit allows."""
         fallen: dict[Watcher, int] = {}
-        for style, synced in audience.by_style.items():
+        for style, synced in group.by_style.items():
             selected = wanted(events, style)
             fields = event_fields(selected, style)
             watchers: Collection[Watcher] = synced
@@ -204,18 +206,18 @@ class WatchHub:
         gathered: dict[WatchStream, list[bytes]] = {}
         for watcher in watchers:
             stream = watcher.stream
-            if stream.room < 0:
+            if stream.send_budget < 0:
                 if heads := gathered.pop(stream, None):
                     stream.sink.send(*heads, body=body)  # so that `can_send` counts it
-                if not stream.has_room():
+                if not stream.can_send():
                     fallen.append(watcher)
                     continue
-            watcher.is_quiet = False
+            watcher.is_idle = False
             if is_large and watcher.fragment:
                 for message in fragments(head + watcher.id_field, fields, self._fragment_bytes):
                     stream.send(message)
                 continue
-            stream.room -= size
+            stream.send_budget -= size
             heads = gathered.get(stream)
             if heads is None:
                 gathered[stream] = [head + watcher.id_field]
@@ -244,11 +246,11 @@ class WatchHub:
         if not batch:
             return
         since = min(watcher.next_revision for watcher in batch)
-        turn, reached = self._history.changes(
+        revisions, reached = self._history.changes(
             covering(batch), since, self._revision, self._limits.catch_up_revisions_max
         )
         assert since < reached <= self._revision + 1
-        replay = Replay(batch, turn, reached, self._limits.watch_response_bytes_max)
+        replay = Replay(batch, revisions, reached, self._limits.watch_response_bytes_max)
         head = self._header(self._revision)
         sent_bytes = 0
         for watcher in batch:
@@ -271,7 +273,7 @@ class WatchHub:
         first = self._revision + 1
         self._history = history
         self._revision = history.revision
-        for watcher in [watcher for audience in self._synced.items() for watcher in audience]:
+        for watcher in [watcher for group in self._synced.items() for watcher in group]:
             self._unsync(watcher)
             self._fall_behind(watcher, max(first, watcher.start_revision))
         self._start_due()
@@ -281,7 +283,7 @@ class WatchHub:
         compact_revision = self._history.compact_revision
         servable = []
         for watcher in batch:
-            if not watcher.stream.has_room():
+            if not watcher.stream.can_send():
                 self._backlog.discard(watcher)
                 watcher.stream.stalled[watcher] = None
             elif watcher.next_revision > self._revision:
@@ -301,7 +303,7 @@ class WatchHub:
 
     def _fall_behind(self, watcher: Watcher, next_revision: int) -> None:
         """Mark a watcher as behind and queue it; it must not be in any other index."""
-        watcher.place = Place.BEHIND
+        watcher.state = WatcherState.BEHIND
         watcher.next_revision = next_revision
         if watcher.stream.is_full:
             watcher.stream.stalled[watcher] = None
@@ -316,17 +318,17 @@ class WatchHub:
 
     def _sync(self, watcher: Watcher) -> None:
         """Mark a watcher as synced; it must not be in any other index."""
-        watcher.place = Place.SYNCED
-        audience = self._synced.get(watcher.keys)
-        if audience is None:
-            audience = Audience()
-            self._synced.add(watcher.keys, audience)
-        audience.add(watcher)
+        watcher.state = WatcherState.SYNCED
+        group = self._synced.get(watcher.keys)
+        if group is None:
+            group = WatcherGroup()
+            self._synced.add(watcher.keys, group)
+        group.add(watcher)
 
     def _unsync(self, watcher: Watcher) -> None:
-        audience = self._synced.get(watcher.keys)
-        assert audience is not None
-        if audience.remove(watcher):
+        group = self._synced.get(watcher.keys)
+        assert group is not None
+        if group.remove(watcher):
             self._synced.remove(watcher.keys)
 
     def _start_due(self) -> None:
@@ -335,7 +337,7 @@ class WatchHub:
             for watcher in self._future.pop(self._future_starts.pop(0)):
                 self.start(watcher)
 
-    def _unfuture(self, watcher: Watcher) -> None:
+    def _remove_future(self, watcher: Watcher) -> None:
         start = watcher.start_revision
         del self._future[start][watcher]
         if not self._future[start]:
@@ -350,7 +352,7 @@ class WatchHub:
         if start == 0 or start == self._revision + 1:
             self._sync(watcher)
         elif start > self._revision:
-            watcher.place = Place.FUTURE
+            watcher.state = WatcherState.FUTURE
             if start not in self._future:
                 self._future[start] = {}
                 insort(self._future_starts, start)
@@ -360,39 +362,39 @@ class WatchHub:
 
     def forget(self, watcher: Watcher) -> None:
         """Unregister a watcher; it receives nothing more."""
-        match watcher.place:
-            case Place.SYNCED:
+        match watcher.state:
+            case WatcherState.SYNCED:
                 self._unsync(watcher)
-            case Place.BEHIND:
+            case WatcherState.BEHIND:
                 self._backlog.discard(watcher)
-            case Place.FUTURE:
-                self._unfuture(watcher)
-            case Place.GONE:
+            case WatcherState.FUTURE:
+                self._remove_future(watcher)
+            case WatcherState.GONE:
                 pass
             case never:
                 assert_never(never)
-        watcher.place = Place.GONE
+        watcher.state = WatcherState.GONE
 
     def resume(self, watchers: Iterable[Watcher]) -> None:
         """Requeue watchers whose stream has drained."""
         for watcher in watchers:
             self._enqueue(watcher)
 
-    def remind(self, stream: WatchStream) -> None:
+    def schedule_progress(self, stream: WatchStream) -> None:
         """Call the stream's `notify_progress` periodically, starting from the next tick."""
-        self._reminders.add(stream)
+        self._progress_timers.add(stream)
 
     def closed(self, stream: WatchStream) -> None:
         """Unregister a stream that has no watchers left."""
         del self._streams[stream]
-        self._reminders.discard(stream)
+        self._progress_timers.discard(stream)
 
     def tick(self, now: float) -> None:
         """Send the periodic progress responses that are due; cheap when there are none."""
-        for stream in self._reminders.due(now):
+        for stream in self._progress_timers.due(now):
             if stream.notify_progress():
-                self._reminders.add(stream)
-        self._reminders.schedule(now, self._next_interval_s)
+                self._progress_timers.add(stream)
+        self._progress_timers.schedule(now, self._next_interval_s)
 
     def _next_interval_s(self) -> float:
         # Jitter spreads out the notifications of watchers that reconnect together after a restart.

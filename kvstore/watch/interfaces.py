@@ -29,7 +29,7 @@ class Change(Protocol):
 Changes = tuple[int, Sequence[Change]]
 """A revision, and its events in order."""
 
-Turn = Sequence[Changes]
+ChangeBatch = Sequence[Changes]
 """The changes of one apply transaction or one slice of history, in revision order."""
 
 
@@ -46,7 +46,7 @@ class History(Protocol):
 
     def changes(
         self, keys: KeyRange, since: int, until: int, revisions_max: int
-    ) -> tuple[Turn, int]:
+    ) -> tuple[ChangeBatch, int]:
         """Return the events for `keys` in [since, until], and the revision to resume from.
 
         Scans at most about `revisions_max` revisions. The second value is the first revision not

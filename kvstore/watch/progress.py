@@ -8,7 +8,7 @@ from kvstore.watch.stream import WatchStream
 _STALE_MIN = 64
 
 
-class Reminders:
+class ProgressTimers:
     """At most one timer per stream. A timer starts at the first tick after it is added."""
 
     def __init__(self) -> None:

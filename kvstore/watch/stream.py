@@ -24,7 +24,7 @@ from kvstore.watch.interfaces import Sink
 
 RANGE_EMPTY: Final = "mvcc: watcher range is empty"
 DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
-_ROOM_BYTES: Final = 64 * KIB
+_SEND_BUDGET_BYTES: Final = 64 * KIB
 """How much may be sent before rechecking the sink, which other streams may have filled."""
 _NO_WATCHER_FIELD: Final = watch_id_field(NO_WATCHER)
 
@@ -52,7 +52,7 @@ class WatchSpec:
         )
 
 
-class Place(Enum):
+class WatcherState(Enum):
     """Determines where a watcher's next event comes from."""
 
     SYNCED = "synced"
@@ -70,12 +70,12 @@ class Watcher:
     __slots__ = (
         "fragment",
         "id_field",
-        "is_quiet",
+        "is_idle",
         "keys",
         "next_revision",
-        "place",
         "progress_notify",
         "start_revision",
+        "state",
         "stream",
         "style",
         "watch_id",
@@ -90,14 +90,14 @@ class Watcher:
         self.start_revision = spec.start_revision
         self.progress_notify = spec.progress_notify
         self.fragment = spec.fragment
-        self.place = Place.GONE
+        self.state = WatcherState.GONE
         self.next_revision = 0
         """Only valid while BEHIND; a synced watcher is at the hub's revision plus one."""
-        self.is_quiet = True
+        self.is_idle = True
         """Whether no event was sent since the last periodic progress response."""
 
 
-class Watchers(Protocol):
+class Hub(Protocol):
     """The part of the hub that streams use."""
 
     @property
@@ -119,7 +119,7 @@ class Watchers(Protocol):
         """Requeue watchers whose stream was full."""
         ...
 
-    def remind(self, stream: "WatchStream") -> None:
+    def schedule_progress(self, stream: "WatchStream") -> None:
         """Call the stream's `notify_progress` periodically."""
         ...
 
@@ -141,7 +141,7 @@ class WatchStream:
 
     def __init__(
         self,
-        hub: Watchers,
+        hub: Hub,
         sink: Sink,
         limits: Limits,
         failed: Callable[[Exception], None] = _nothing,
@@ -155,7 +155,7 @@ class WatchStream:
         self._watchers: dict[WatchId, Watcher] = {}
         self._next_id = 0
         self._is_open = True
-        self.room = -1
+        self.send_budget = -1
         self.is_full = False
         self.stalled: dict[Watcher, None] = {}
         """Watchers that are behind and wait for the stream to drain."""
@@ -184,7 +184,7 @@ class WatchStream:
             self.send(self._hub.header(self._hub.flush()) + watcher.id_field + CREATED)
             self._hub.start(watcher)
             if watcher.progress_notify:
-                self._hub.remind(self)
+                self._hub.schedule_progress(self)
 
     def refuse(self, reason: str) -> None:
         """Reject a create request; the stream stays open."""
@@ -209,7 +209,7 @@ class WatchStream:
 
         Sends nothing if the stream has no watcher, or if one starts at a future revision.
         """
-        if not self._watchers or not self.has_room():
+        if not self._watchers or not self.can_send():
             return
         revision = self._hub.flush()
         if all(_is_synced_at(watcher, revision) for watcher in self._watchers.values()):
@@ -226,9 +226,9 @@ class WatchStream:
             if not watcher.progress_notify:
                 continue
             is_wanted = True
-            if watcher.is_quiet and _is_synced_at(watcher, revision) and self.has_room():
+            if watcher.is_idle and _is_synced_at(watcher, revision) and self.can_send():
                 self.send(self._hub.header(revision) + watcher.id_field)
-            watcher.is_quiet = True
+            watcher.is_idle = True
         return is_wanted
 
     def drained(self) -> None:
@@ -264,18 +264,18 @@ class WatchStream:
 
     def send(self, message: bytes) -> None:
         """Queue one message."""
-        self.room -= len(message)
+        self.send_budget -= len(message)
         self.sink.send(message)
 
-    def has_room(self) -> bool:
+    def can_send(self) -> bool:
         """Whether events may be sent; once false, it stays false until the sink has drained."""
-        if self.room >= 0:
+        if self.send_budget >= 0:
             return True
         if self.is_full:
             return False
-        room = self._unsent_bytes_max - self.sink.unsent_bytes
-        self.is_full = room < 0
-        self.room = min(room, _ROOM_BYTES)
+        budget = self._unsent_bytes_max - self.sink.unsent_bytes
+        self.is_full = budget < 0
+        self.send_budget = min(budget, _SEND_BUDGET_BYTES)
         return not self.is_full
 
     def _remove(self, watcher: Watcher) -> None:
@@ -291,4 +291,4 @@ class WatchStream:
 
 
 def _is_synced_at(watcher: Watcher, revision: int) -> bool:
-    return watcher.place is Place.SYNCED and watcher.start_revision <= revision
+    return watcher.state is WatcherState.SYNCED and watcher.start_revision <= revision

@@ -78,12 +78,12 @@ class World:
             lambda _: self.member,
             header,
             Pipeline(self.member),
-            self.guard,
+            self.register,
             ManualEntropy(bits=(1 << 63) - 1),
             ttl_min_s=2,
         )
 
-    def guard(self, call: StreamCall, end: FailStream) -> Callable[[], None]:
+    def register(self, call: StreamCall, end: FailStream) -> Callable[[], None]:
         self.ends.append(end)
 
         def release() -> None:

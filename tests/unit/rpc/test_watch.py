@@ -16,8 +16,8 @@ from tests.support.fake_calls import FakeStreamCall
 from tests.support.watch_world import ListHistory, ManualEntropy, catch_up_fully, header
 
 
-class Guard:
-    """The member's hand on the streams; `refusal` ends those that open."""
+class FakeRegistry:
+    """A fake stream registry; if `refusal` is set, it rejects new streams."""
 
     def __init__(self) -> None:
         self.refusal: RpcError | None = None
@@ -38,7 +38,7 @@ class Voter:
 
 
 class Access:
-    """Who may read: everybody, unless `refusal` is set."""
+    """A fake access check that allows every read unless `refusal` is set."""
 
     def __init__(self) -> None:
         self.refusal: RpcError | None = None
@@ -53,10 +53,10 @@ class World:
         self.history = ListHistory()
         self.deferred: list[bytes] = []
         self.hub = WatchHub(self.history, header, Limits(), ManualEntropy(), flush=self._flush)
-        self.guard = Guard()
+        self.register = FakeRegistry()
         self.access = Access()
         self.member = Voter()
-        self.service = WatchService(self.hub, self.guard, Pipeline(self.member), self.access)
+        self.service = WatchService(self.hub, self.register, Pipeline(self.member), self.access)
 
     def _flush(self) -> None:
         while self.deferred:
@@ -88,7 +88,7 @@ def test_the_service_has_etcds_path(world: World) -> None:
     assert list(world.service.methods()) == ["/etcdserverpb.Watch/Watch"]
 
 
-def test_a_watch_of_an_open_stream_begins_behind_what_was_put_off(world: World) -> None:
+def test_a_new_watch_starts_after_deferred_changes(world: World) -> None:
     call, handler = world.open()
     world.deferred.append(b"k")
 
@@ -99,7 +99,7 @@ def test_a_watch_of_an_open_stream_begins_behind_what_was_put_off(world: World) 
     assert events == [world.history.revision]
 
 
-def test_every_field_of_a_create_counts(world: World) -> None:
+def test_every_field_of_a_create_takes_effect(world: World) -> None:
     call, handler = world.open()
     world.put(b"b1")
     handler.message_received(
@@ -182,7 +182,7 @@ def test_half_closing_keeps_the_watchers_and_closing_frees_them(world: World) ->
     assert len(call.messages) == 2
     assert call.status is None
     assert world.hub.watcher_count == world.hub.stream_count == 0
-    assert world.guard.open == []
+    assert world.register.open == []
 
 
 def test_draining_resumes_a_stalled_stream(world: World) -> None:
@@ -199,26 +199,26 @@ def test_draining_resumes_a_stalled_stream(world: World) -> None:
     assert received(call)[-1].events[-1].kv.mod_revision == 3
 
 
-def test_a_stream_opened_without_a_leader_ends_at_once(world: World) -> None:
-    world.guard.refusal = NoLeader()
+def test_a_stream_opened_without_a_leader_fails_immediately(world: World) -> None:
+    world.register.refusal = NoLeader()
     call, handler = world.open()
     assert call.status == (14, "etcdserver: no leader")
-    assert world.guard.open == []
+    assert world.register.open == []
     handler.message_received(create(key=b"k"))
     handler.closed()
     assert call.messages == []
     assert world.hub.stream_count == 0
 
 
-def test_a_stream_ends_when_its_guard_says_so(world: World) -> None:
+def test_the_registry_can_fail_a_stream(world: World) -> None:
     call, handler = world.open()
     handler.message_received(create(key=b"k"))
-    [end] = world.guard.open
+    [end] = world.register.open
     end(NoLeader())
     end(NoLeader())
     assert call.status == (14, "etcdserver: no leader")
     assert world.hub.watcher_count == 0
-    assert world.guard.open == []
+    assert world.register.open == []
 
 
 def test_requests_are_not_read_while_their_responses_pile_up(world: World) -> None:
