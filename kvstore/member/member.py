@@ -322,7 +322,7 @@ class Member(ConsensusHost):
         backups are needed most when a cluster is broken.
         """
 
-        def told(is_confirmed: bool) -> None:  # noqa: FBT001 - called by position
+        def done(is_confirmed: bool) -> None:  # noqa: FBT001 - called by position
             if not is_confirmed:
                 logger.warning("without a majority: a backup or hash may lack the last writes")
                 self.meters.unconfirmed_reads += 1

@@ -203,7 +203,7 @@ def test_what_only_a_leader_may_ask_for_is_not_passed_on_to_the_next_one() -> No
 
 
 @pytest.mark.parametrize(
-    ("room", "operations_max", "sizes"),
+    ("capacity", "operations_max", "sizes"),
     [(ROOM, 4096, [5]), (ROOM, 2, [2, 2, 1]), (BATCH_OVERHEAD_BYTES + 3 * 15, 4096, [3, 2])],
 )
 def test_requests_that_came_together_are_split_where_a_batch_ends_and_each_answered_once(

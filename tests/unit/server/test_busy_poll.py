@@ -86,7 +86,7 @@ def test_a_short_stall_now_and_then_is_no_reason_to_rest() -> None:
         assert machine.rounds(100, apart_s=0.0002) == pytest.approx(0.02, rel=0.1)
 
 
-@pytest.mark.parametrize("away_s", [0.02, 3600.0])
+@pytest.mark.parametrize("yielded_s", [0.02, 3600.0])
 def test_it_stays_awake_again_when_the_machine_is_no_longer_busy(yielded_s: float) -> None:
     machine = Machine()
     machine.others_take_s = yielded_s
