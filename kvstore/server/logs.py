@@ -83,7 +83,7 @@ def _json(content: dict[str, object]) -> str:
 
 
 class _BoundedQueueHandler(QueueHandler):
-    """Queues records for the writer thread. If the queue is full, drops them and logs a count."""
+    """Queues records for the writer thread; on overflow, drops them and logs a count."""
 
     def __init__(self, waiting: queue.Queue[object]) -> None:
         super().__init__(waiting)
@@ -91,7 +91,7 @@ class _BoundedQueueHandler(QueueHandler):
         self._dropped = 0
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
-        """Return the record unchanged: the formatter needs its exception, and nothing is pickled."""
+        """Return the record unchanged: the formatter needs its exception info."""
         return record
 
     def enqueue(self, record: logging.LogRecord) -> None:

@@ -1,4 +1,4 @@
-"""Every rpc that a member answers: its services, behind one pipeline, over one node."""
+"""Assembles all RPC services of a member."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -35,7 +35,7 @@ from kvstore.server.config.auth import AuthSettings, token_provider
 
 
 class Services:
-    """The routes, and the gate that their streams pass; knows no socket."""
+    """The RPC methods by path, and the registry of their open streams. Does no I/O."""
 
     def __init__(
         self,
@@ -105,7 +105,7 @@ class Services:
         }
 
     def tick(self) -> None:
-        """End streams without a leader, forget tokens that have expired; a few times a second."""
+        """Run periodic work, such as ending leaderless streams and expiring tokens."""
         self._readiness.tick()
         self.gate.tick()
         self._recipes.tick()

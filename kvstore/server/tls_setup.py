@@ -15,11 +15,11 @@ from typing import Protocol
 
 from kvstore.base.clock import Clock
 from kvstore.base.urls import Url
-from kvstore.server.net.acceptor import Port
+from kvstore.server.net.acceptor import Acceptor
 from kvstore.server.net.open_files import RESERVED_FROM_PEERS
-from kvstore.server.net.resolver import addresses_of, answer_of, names_in_dns, names_in_hosts
+from kvstore.server.net.resolver import addresses_of, names_in_dns, names_in_hosts, run_in_thread
 from kvstore.server.tls.contexts import (
-    Reloading,
+    ContextReloader,
     TlsFiles,
     TlsRules,
     hosts_of,
@@ -62,8 +62,8 @@ class MemberTls:
 
     _clock: Clock
     _client_files: TlsFiles
-    _clients: Reloading | None
-    _peers: Reloading | None
+    _clients: ContextReloader | None
+    _peers: ContextReloader | None
     peers: PeerTls | None
     _reload_due: float = 0.0
 
@@ -84,7 +84,7 @@ class MemberTls:
         self._reload_due = now + _RELOAD_INTERVAL_S
         for reloader in (self._clients, self._peers):
             if reloader is not None:
-                reloader.look()
+                reloader.reload()
 
 
 async def make_tls(listening: ListenSettings, data_dir: Path, clock: Clock) -> MemberTls:
@@ -99,15 +99,17 @@ async def make_tls(listening: ListenSettings, data_dir: Path, clock: Clock) -> M
         listening.client_tls, listening.served_urls, fixtures / "client", clock, years
     )
     peer_files = _files(listening.peer_tls, listening.peer_urls, fixtures / "peer", clock, years)
-    clients = Reloading(client_files, rules) if client_files.is_given else None
-    accepting = Reloading(peer_files, rules) if peer_files.is_given else None
+    clients = ContextReloader(client_files, rules) if client_files.is_given else None
+    accepting = ContextReloader(peer_files, rules) if peer_files.is_given else None
     peers = None
     if accepting is not None:
         _check_own_certificate(peer_files, rules)
         peers = PeerTls(
             listen=partial(_listen_to_peers, accepting.context),
-            client=accepting.dialling_context,
-            rejection_reason=lambda certificate, ip: objection_to_peer(peer_files, certificate, ip),
+            client=accepting.dialing_context,
+            rejection_reason=lambda certificate, ip: peer_rejection_reason(
+                peer_files, certificate, ip
+            ),
         )
     return MemberTls(clock, client_files, clients, accepting, peers)
 
@@ -132,8 +134,8 @@ def _listen_to_peers(
     tls: Callable[[], ssl.SSLContext],
     sockets: list[socket.socket],
     protocol: Callable[[], asyncio.Protocol],
-) -> Port:
-    return Port(
+) -> Acceptor:
+    return Acceptor(
         sockets,
         protocol,
         endpoint="peer",
@@ -143,7 +145,7 @@ def _listen_to_peers(
     )
 
 
-async def objection_to_peer(
+async def peer_rejection_reason(
     files: TlsFiles, certificate: Mapping[str, object] | None, address: str
 ) -> str:
     """Return why a peer may not connect, with etcd's messages, or "" if it may.
@@ -164,7 +166,7 @@ async def objection_to_peer(
     why = ""
     try:
         async with asyncio.timeout(_RESOLVE_TIMEOUT_S):
-            if await answer_of(lambda: _resolves_to([name.lower() for name in names], address)):
+            if await run_in_thread(lambda: _resolves_to([name.lower() for name in names], address)):
                 return ""
     except TimeoutError:
         why = " (the DNS lookup timed out)"

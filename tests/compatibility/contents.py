@@ -1,4 +1,4 @@
-"""All that a store answers about what it holds, as values that JSON can keep."""
+"""Dumps the contents of a store through its API, as JSON-serializable values."""
 
 import contextlib
 import hashlib
@@ -17,20 +17,20 @@ _EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 
 @contextlib.contextmanager
 def opened(endpoint: str) -> Iterator[grpc.Channel]:
-    """Connect, for answers of any size."""
+    """Open a channel without a limit on the response size."""
     options = [("grpc.max_receive_message_length", -1)]
     with grpc.insecure_channel(endpoint, options=options) as channel:
         yield channel
 
 
 def login(channel: grpc.Channel, name: str, password: str) -> Metadata:
-    """Return what calls of that user carry."""
+    """Authenticate, and return the metadata for that user's calls."""
     request = rpc_pb2.AuthenticateRequest(name=name, password=password)
     return (("token", rpc_pb2_grpc.AuthStub(channel).Authenticate(request).token),)
 
 
 def contents(channel: grpc.Channel, *, past: int, metadata: Metadata = ()) -> Contents:
-    """Return what the member holds, and what it held at the revision `past`."""
+    """Return the member's contents, both now and at the revision `past`."""
     kv, auth = rpc_pb2_grpc.KVStub(channel), rpc_pb2_grpc.AuthStub(channel)
     leases, maintenance = rpc_pb2_grpc.LeaseStub(channel), rpc_pb2_grpc.MaintenanceStub(channel)
     now = kv.Range(rpc_pb2.RangeRequest(**_EVERYTHING), metadata=metadata)
@@ -59,7 +59,7 @@ def contents(channel: grpc.Channel, *, past: int, metadata: Metadata = ()) -> Co
 
 
 def _lines(kvs: Sequence[kv_pb2.KeyValue]) -> list[str]:
-    """Describe keys, a line each: key, create and mod revision, version, lease, value."""
+    """Format each key as a line: key, create and mod revision, version, lease, value."""
     return [
         f"{kv.key.hex()} {kv.create_revision} {kv.mod_revision} {kv.version} {kv.lease} "
         f"{len(kv.value)} {hashlib.sha256(kv.value).hexdigest()[:16]}"

@@ -1,6 +1,6 @@
-"""What a program or script could do with one version and cannot with another: a line each.
+"""Finds breaking changes between two public surfaces, as `surface` describes them.
 
-Both are described by `surface`. What is new is no loss, unless it is asked of everybody.
+An addition is not a breaking change, unless it is required, such as a new mandatory parameter.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -11,7 +11,7 @@ Surface = Mapping[str, Mapping[str, Described]]
 
 _POSITIONAL = frozenset(("positional-only", "positional or keyword"))
 _BETTER = {"not supported yet": {"has no meaning here", "used"}, "has no meaning here": {"used"}}
-"""What a flag may become."""
+"""The compatible changes to a flag's support level."""
 _SAME = {
     "number": "its number was {}, and is {} now",
     "type": "its type was {}, and is {} now",
@@ -22,7 +22,7 @@ _SAME = {
 
 
 def losses(before: Surface, now: Surface) -> Iterator[str]:
-    """Yield what has gone or become narrower since `before`."""
+    """Yield one line for everything that was removed or narrowed since `before`."""
     for area, things in before.items():
         found = now.get(area, {})
         gone = {name for name in things if name not in found}

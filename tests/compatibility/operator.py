@@ -1,4 +1,4 @@
-"""What an operator asks of a cluster, in the protocol that all versions speak."""
+"""Administrative operations on a cluster, through the gRPC API that all versions share."""
 
 import contextlib
 from collections.abc import Iterator
@@ -20,13 +20,13 @@ _NOT_YET = ("unhealthy cluster", "in sync with leader", "leader changed", "timed
 
 
 class Operator:
-    """The user root of a cluster, who changes its members, users and leader."""
+    """A client that changes a cluster's members, users and leader as the root user."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
 
     def let_users_in(self) -> None:
-        """Turn authentication on."""
+        """Enable authentication."""
         with opened(self._cluster.endpoints[0]) as channel:
             auth = rpc_pb2_grpc.AuthStub(channel)
             auth.UserAdd(rpc_pb2.AuthUserAddRequest(name=ROOT[0], password=ROOT[1]))
@@ -34,7 +34,7 @@ class Operator:
             auth.AuthEnable(rpc_pb2.AuthEnableRequest())
 
     def ask(self, member: Member, stub: Any, method: str, request: Any) -> Any:
-        """Call a method of a service through `member`, again while the cluster is not ready."""
+        """Call an RPC on `member`, retrying while the cluster is not ready."""
         answers: list[Any] = []
 
         def is_answered() -> bool:
@@ -52,29 +52,29 @@ class Operator:
         return answers[0]
 
     def move_leader(self, to: Member) -> None:
-        """Let `to` lead."""
+        """Transfer leadership to `to`."""
 
         def leads() -> bool:
             leader = self._cluster.leader()
             if leader is to:
                 return True
             request = rpc_pb2.MoveLeaderRequest(targetID=self.member_id(to))
-            with contextlib.suppress(grpc.RpcError):  # another election came between
+            with contextlib.suppress(grpc.RpcError):  # an election interfered
                 self.ask(leader, rpc_pb2_grpc.MaintenanceStub, "MoveLeader", request)
             return False
 
         wait_until(leads, timeout_s=_TIMEOUT_S, what=f"{to.name} to lead")
 
     def member_id(self, member: Member) -> int:
-        """Return its id, as it says itself."""
+        """Return the ID that `member` reports for itself."""
         answer = self.ask(member, rpc_pb2_grpc.MaintenanceStub, "Status", rpc_pb2.StatusRequest())
         return int(answer.header.member_id)
 
-    # --- a member more
+    # --- membership
 
     @contextlib.contextmanager
     def joined(self, program: Program, directory: Path, through: Member) -> Iterator[Member]:
-        """Add a learner, make it a voter, change its address, and remove it at the end."""
+        """Add a learner, promote it, change its peer URL, and remove it on exit."""
         ports = ReservedPorts(3)
         client_port, *peer_ports = ports.ports
         urls = [f"http://127.0.0.1:{port}" for port in peer_ports]
@@ -103,7 +103,7 @@ class Operator:
             member.wait_until_ready()
             self.ask(through, members, "MemberPromote", rpc_pb2.MemberPromoteRequest(ID=own))
             member.wait_until_healthy()
-            for there in (urls[1:], urls[:1]):  # to an address where nobody is, and back
+            for there in (urls[1:], urls[:1]):  # to an unused address, and back
                 update = rpc_pb2.MemberUpdateRequest(ID=own, peerURLs=there)
                 self.ask(through, members, "MemberUpdate", update)
             member.wait_until_healthy()
@@ -117,7 +117,7 @@ class Operator:
     # --- users
 
     def check_users(self, through: Member, others: list[Member]) -> None:
-        """Add a user through one member, who can log in at the others; then take it back."""
+        """Add a user on one member, check that it can log in on the others, and delete it."""
         auth = rpc_pb2_grpc.AuthStub
         for method, request in (
             ("RoleAdd", rpc_pb2.AuthRoleAddRequest(name="reader")),

@@ -1,7 +1,7 @@
-"""Let the released version write down what later ones must understand.
+"""Records the data and the public surface of a release, for later versions to be tested against.
 
-`python -m tests.compatibility.record` fills the folder of the released version in `releases/`. Run
-it once a release: what it writes is kept for good, and differs from run to run in ids and times.
+`python -m tests.compatibility.record` fills the release's directory in `releases/`. Run it once per
+release: its output is committed permanently, and IDs and timestamps differ between runs.
 """
 
 import contextlib
@@ -30,19 +30,18 @@ from tests.compatibility.released import RELEASED, Release, released
 from tests.support.readme import RELEASES, blocks
 
 PASSWORDS = {"root": "of root", "ada": "pässword", "bob": ""}
-"""Of the users in the stored data; bob can only show a certificate."""
+"""The passwords of the users in the stored data; bob has none, and needs a certificate."""
 _LONG = "long/" + "x" * 600
 _FOR_YEARS_S = 1_000_000_000
 _LATE_WRITES = 100
 _BATCHED_WRITES = 20
 _SENT_BYTES = 100_000
-"""Release a2ce839 sends no snapshot of a mebibyte and more."""
+"""Version 0.1.0 cannot send a snapshot of 1 MiB or more."""
 _CHAOS_MINUTES = 0.3
 _QUICK_TRIMS = ("--snapshot-count=100", "--snapshot-catchup-entries=10")
 
 
 def main() -> None:
-    """Write the folder."""
     release = released()
     folder = RELEASES / RELEASED
     if folder.exists():
@@ -71,7 +70,7 @@ def main() -> None:
 
 
 def _stopped(scratch: Path, release: Release, folder: Path) -> dict[str, Any]:
-    """A member that was stopped, and its backup: every kind of data, and an alarm."""
+    """Record a stopped member and its backup, with every kind of data and an alarm."""
     with stored.alone(scratch / "stopped", release.program) as member:
         with member.client() as client, opened(member.endpoint) as channel:
             past = _fill(client)
@@ -87,7 +86,7 @@ def _stopped(scratch: Path, release: Release, folder: Path) -> dict[str, Any]:
 
 
 def _killed(scratch: Path, program: Program, folder: Path) -> dict[str, Any]:
-    """A member that was killed while it took writes, with users who have to log in."""
+    """Record a member that was killed during writes, with authentication enabled."""
     with stored.alone(scratch / "killed", program) as member:
         with member.client() as client, opened(member.endpoint) as channel:
             past = _fill(client)
@@ -103,7 +102,7 @@ def _killed(scratch: Path, program: Program, folder: Path) -> dict[str, Any]:
 
 
 def _cluster(scratch: Path, program: Program, folder: Path) -> dict[str, Any]:
-    """Three members, and a learner that was sent a snapshot: two stopped, two killed."""
+    """Record three members and a learner that received a snapshot: two stopped, two killed."""
     with stored.together(scratch / "cluster", program, *_QUICK_TRIMS) as members:
         *voters, learner = members.values()
         for member in voters:
@@ -130,7 +129,7 @@ def _cluster(scratch: Path, program: Program, folder: Path) -> dict[str, Any]:
 
 
 def _write_concurrently(member: Member) -> dict[str, str]:
-    """Leave batched puts and transactions in the log: they have encodings of their own."""
+    """Leave batched puts and transactions in the log, since they have their own encodings."""
     puts = [
         rpc_pb2.PutRequest(key=f"last/{number}".encode(), value=f"{number} in a batch".encode())
         for number in range(2 * _BATCHED_WRITES)
@@ -148,7 +147,7 @@ def _write_concurrently(member: Member) -> dict[str, str]:
 
 
 def _killed_while_it_writes(member: Member, user: tuple[str, str]) -> dict[str, str]:
-    """Put until the member dies; return what it acknowledged."""
+    """Put until the member is killed; return the acknowledged writes."""
     acknowledged: dict[str, str] = {}
 
     def write() -> None:
@@ -169,7 +168,7 @@ def _killed_while_it_writes(member: Member, user: tuple[str, str]) -> dict[str, 
 
 
 def _is_added(channel: grpc.Channel, learner: Member) -> bool:
-    """Add the learner, unless the cluster is too young for it."""
+    """Try to add the learner; return False if the cluster is not healthy yet."""
     urls = [f"http://{stored.PEERS[learner.name]}"]
     try:
         rpc_pb2_grpc.ClusterStub(channel).MemberAdd(
@@ -190,11 +189,11 @@ def _wait_for_revision(member: Member, revision: int) -> None:
     wait_until(has_it, what=f"{member.name} to have revision {revision}")
 
 
-# --- what is in them
+# --- their contents
 
 
 def _fill(client: Client, *, large_bytes: int = 1_200_000) -> int:
-    """Write whatever a keyspace can hold; return a past revision that can still be read."""
+    """Write every kind of data; return a past revision that is not compacted."""
     for round_ in range(4):
         for number in range(30):
             client.put(f"app/{number}", f"{number} in round {round_}")
@@ -207,7 +206,7 @@ def _fill(client: Client, *, large_bytes: int = 1_200_000) -> int:
     client.put(b"\x00\xff\xfe", b"\x00bytes\xff")
     client.put("empty", "")
     client.put("größe/ü", "größer")
-    for number in range(5):  # keys that no tree key can hold, alike up to their ends
+    for number in range(5):  # too long for LMDB keys, with a long common prefix
         client.put(f"{_LONG}{number}", f"long {number}")
     client.put(f"{_LONG}1", "long 1 again")
     client.delete(f"{_LONG}2")
@@ -227,7 +226,7 @@ def _fill(client: Client, *, large_bytes: int = 1_200_000) -> int:
     client.put(f"{_LONG}leased", "2", lease=lease)
     client.put("leased/b", "1", lease=lease)
     client.put("leased/b", "no lease any more")
-    client.grant(_FOR_YEARS_S)  # an id that the member chooses
+    client.grant(_FOR_YEARS_S)  # with a server-assigned ID
     client.revoke(client.grant(_FOR_YEARS_S, lease_id=4713).lease_id)
     client.delete("empty")
     return past
@@ -261,11 +260,11 @@ def _raise_alarm(channel: grpc.Channel) -> None:
     )
 
 
-# --- beside the stores
+# --- other recordings
 
 
 def _history(scratch: Path, release: Release, folder: Path) -> None:
-    """Let the released chaos run record one, and its own checker accept it."""
+    """Record a history with the release's chaos run, which its own checker must accept."""
     out = scratch / "chaos"
     options = ["--seed=1", f"--minutes={_CHAOS_MINUTES}", "--fault=kill", "--fault=pause"]
     subprocess.run(
@@ -279,7 +278,7 @@ def _history(scratch: Path, release: Release, folder: Path) -> None:
 
 
 def _examples(release: Release, folder: Path) -> None:
-    """Keep the code of its documents: users have written theirs after it."""
+    """Save the code examples of the release's documentation, which users may have copied."""
     pages = [release.tree / "README.md", *sorted((release.tree / "docs").glob("*.md"))]
     found = {str(page.relative_to(release.tree)): blocks(page) for page in pages}
     written = json.dumps({name: examples for name, examples in found.items() if examples})

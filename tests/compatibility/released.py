@@ -1,4 +1,4 @@
-"""The last released version: its commit, and its program with the libraries that it asks for."""
+"""Installs the last release from the git history, in a virtual environment of its own."""
 
 import subprocess
 from dataclasses import dataclass
@@ -12,12 +12,12 @@ RELEASED = "785a8b63"
 
 
 class ReleaseMissing(Exception):
-    """The released version cannot be had here; the text says why, and what helps."""
+    """The release cannot be installed; the message says why and how to fix that."""
 
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """A released version that can be run."""
+    """An installed release."""
 
     tree: Path
 
@@ -28,7 +28,7 @@ class Release:
 
     @property
     def program(self) -> Program:
-        """Its `kvstored`."""
+        """The release's `kvstored`."""
         return Program(
             name="kvstored-released",
             command=(str(self.python), "-m", "kvstore.cli.server"),
@@ -39,16 +39,16 @@ class Release:
 
     @property
     def environment(self) -> dict[str, str]:
-        """What keeps today's modules in the working directory out of its way."""
+        """Environment variables that keep the working tree's modules off the release's path."""
         return {"PYTHONSAFEPATH": "1", "PYTHONPATH": ""}
 
     def command(self, name: str) -> str:
-        """Return the path of one of its commands."""
+        """Return the path of one of the release's commands."""
         return str(self.tree / ".venv/bin" / name)
 
 
 def released() -> Release:
-    """Return the released version; the first call takes it from the history and installs it.
+    """Return the last release; the first call extracts it from git and installs it.
 
     Raises:
         ReleaseMissing: the clone does not have its commit, or the installation failed.

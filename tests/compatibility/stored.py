@@ -1,4 +1,4 @@
-"""Data directories that are kept in archives, and members that run on them."""
+"""Archives data directories, and runs members on them."""
 
 import contextlib
 import fcntl
@@ -14,22 +14,22 @@ from kvstore.testing.member import MemberPlan
 from kvstore.testing.ports import ReservedPorts
 
 PEERS = {name: f"127.83.0.{number}:2380" for number, name in enumerate(("m1", "m2", "m3", "m4"), 1)}
-"""Where the members of the stored cluster hear each other: their data name these addresses."""
+"""The peer addresses of the stored cluster, which are fixed because its data contains them."""
 JOINS = "m4"
-"""The one that joined as a learner."""
+"""The member that joined as a learner."""
 RESTORED = (
     "--name=m1",
     "--initial-cluster=m1=http://127.0.0.1:2380",
     "--initial-advertise-peer-urls=http://127.0.0.1:2380",
 )
-"""Flags of `snapshot restore` for who runs `alone`: nobody needs the address."""
+"""The `snapshot restore` flags for a single member, whose peer URL is never used."""
 
 
 def pack(members: Iterable[Member], archive: Path) -> None:
-    """Put the data directories of members into an archive, by name, without their holes."""
+    """Archive the members' data directories by name, as sparse files."""
     with tempfile.TemporaryDirectory(dir=archive.parent) as scratch:
         for member in members:
-            # Logs are allocated in full: their zeros become holes here.
+            # WAL segments are preallocated; turn their zeros into holes.
             copy = ["cp", "-r", "--sparse=always", member.data_dir, Path(scratch) / member.name]
             subprocess.run(copy, check=True)
         names = ["--owner=0", "--group=0", "--numeric-owner", "--sort=name"]
@@ -42,13 +42,13 @@ def pack(members: Iterable[Member], archive: Path) -> None:
 
 
 def unpack(archive: Path, directory: Path) -> None:
-    """Unpack an archive; holes stay holes."""
+    """Unpack an archive, keeping sparse files sparse."""
     packed = lzma.decompress(archive.read_bytes())
     subprocess.run(["tar", "--extract", "--directory", directory], input=packed, check=True)
 
 
 def give(member: Member, data: Path) -> None:
-    """Let `data` be the data directory of a member that never ran."""
+    """Install `data` as the data directory of a member that has not started yet."""
     member.data_dir.parent.mkdir(parents=True, exist_ok=True)
     shutil.move(data, member.data_dir)
 
@@ -57,7 +57,7 @@ def give(member: Member, data: Path) -> None:
 def alone(
     directory: Path, program: Program = KVSTORED, *, data: Path | None = None
 ) -> Iterator[Member]:
-    """Run a cluster of one on `data`, which it takes over; without, it begins empty."""
+    """Run a single-member cluster that takes over `data`, or starts empty without it."""
     name = "m1"
     ports = ReservedPorts(2)
     url = f"http://127.0.0.1:{ports.ports[1]}"
@@ -75,7 +75,7 @@ def alone(
         give(member, data)
     try:
         member.start()
-        member.wait_until_ready()  # not healthy: it may have alarms
+        member.wait_until_ready()  # ready, not healthy: it may have alarms
         yield member
     finally:
         member.close()
@@ -86,7 +86,7 @@ def alone(
 def together(
     directory: Path, program: Program = KVSTORED, *flags: str
 ) -> Iterator[dict[str, Member]]:
-    """Prepare three members and one that joins; one test at a time has their addresses."""
+    """Prepare three members and a joining one; their fixed addresses are locked for this test."""
     ports = ReservedPorts(len(PEERS))
     urls = [f"{name}=http://{address}" for name, address in PEERS.items()]
     found = {

@@ -1,7 +1,7 @@
-"""What programs, scripts and operators can use of the installed version, as data.
+"""Describes the public surface of the installed version: Python API, protobuf, CLI and HTTP.
 
-`python tests/compatibility/surface.py` prints it as JSON. The file stands alone, so that the
-interpreter of any version can run it: it describes what that one has installed.
+`python tests/compatibility/surface.py` prints it as JSON. The file is standalone, so that the
+interpreter of any release can run it on the version that it has installed.
 """
 
 import ast
@@ -68,10 +68,10 @@ MODULES: dict[str, tuple[str, ...]] = {
         for module, names in _KUBE_MODULES.items()
     },
 }
-"""The modules that documents name, and which of their names; none: all that they export."""
+"""The documented modules and their public names; no names means all that a module exports."""
 
 PACKAGES = frozenset(("kvstore", "kvstore_kube", "cluster"))
-"""Whose classes are described; `cluster` is what kvstore_kube was called."""
+"""The packages whose classes are described; `cluster` is the former name of kvstore_kube."""
 MESSAGES = ("auth_pb2", "health_pb2", "kv_pb2", "rpc_pb2", "v3election_pb2", "v3lock_pb2")
 GROUPS = ("console_scripts", "kvstore.commands", "kvstore.companions", "pytest11")
 
@@ -80,18 +80,18 @@ _PROTOCOLS = frozenset(
     for names in ("enter exit aenter aexit", "iter next aiter anext", "eq ne lt gt", "len call")
     for name in names.split()
 )
-"""What makes `with`, `for` and operators work."""
+"""The special methods behind `with`, `for` and operators."""
 
 
 def surface() -> dict[str, Described]:
-    """Describe the installed version; every value can be kept as JSON."""
+    """Describe the installed version, as JSON-serializable values."""
     return {
         "python": dict(python_names()),
         "messages": dict(messages()),
         "entry points": dict(sorted(_entry_points())),
         "flags of kvstored": flags(),
         "commands": dict(commands()),
-        "http": http_answers(),
+        "http": http_responses(),
     }
 
 
@@ -99,7 +99,7 @@ def surface() -> dict[str, Described]:
 
 
 def python_names() -> Iterator[tuple[str, Described]]:
-    """Yield each documented name with what can be done with it, and those of its members."""
+    """Yield the description of each documented name, and those of its members."""
     for path, chosen in MODULES.items():
         module = importlib.import_module(path)
         for name in chosen or _exported(module):
@@ -111,13 +111,13 @@ def python_names() -> Iterator[tuple[str, Described]]:
 
 
 def _exported(module: ModuleType) -> list[str]:
-    """Return what `__all__` says, or else the constants."""
+    """Return the module's `__all__`, or else its constants."""
     return sorted(getattr(module, "__all__", None) or filter(str.isupper, vars(module)))
 
 
 def _described(found: object) -> Described:
     if inspect.isclass(found):
-        # What `except` and `isinstance` of programs may name.
+        # The base classes that user code may name in `except` and `isinstance`.
         bases = [
             base.__name__
             for base in found.__mro__[1:-1]
@@ -134,7 +134,7 @@ def _described(found: object) -> Described:
 
 
 def _members(owner: type) -> Iterator[tuple[str, Described]]:
-    """Yield what instances have, but for what they have from other packages."""
+    """Yield the members of a class, except those inherited from other packages."""
     for kind in reversed(owner.__mro__):
         if not _is_ours(kind):
             continue
@@ -172,11 +172,11 @@ def _attributes_set_by(kind: type) -> list[str]:
 
 
 def _parameters(found: Any) -> Described:
-    """Describe how a thing is called: [name, kind, default] each; no default: None."""
+    """Describe a signature as [name, kind, default] per parameter; None means no default."""
     try:
         parameters = inspect.signature(found).parameters.values()
     except ValueError:
-        return {}  # Python brings it, and does not say
+        return {}  # a builtin without a signature
     return {
         "parameters": [
             [each.name, each.kind.description, _default(each)]
@@ -190,13 +190,13 @@ def _default(parameter: inspect.Parameter) -> str | None:
     value = parameter.default
     if value is inspect.Parameter.empty:
         return None
-    return repr(value) if _is_plain(value) else "something"
+    return repr(value) if _has_stable_repr(value) else "something"
 
 
-def _is_plain(value: object) -> bool:
-    """Whether two versions show an equal value alike."""
+def _has_stable_repr(value: object) -> bool:
+    """Whether the value's repr is stable across versions."""
     if type(value) is tuple:
-        return all(map(_is_plain, value))
+        return all(map(_has_stable_repr, value))
     return type(value) in {type(None), bool, int, float, str, bytes}
 
 
@@ -243,7 +243,7 @@ def _entry_points() -> Iterator[tuple[str, Described]]:
 
 
 def flags() -> dict[str, Described]:
-    """Describe the flags of a member; each is an `ETCD_*` variable, too."""
+    """Describe the server's flags, each of which is also an `ETCD_*` variable."""
     return {
         f"--{name}": {"is": flag.use.value, "default": flag.default}
         for name, flag in sorted(FLAGS.items())
@@ -274,7 +274,7 @@ def _commands(command: click.Command, context: click.Context) -> Iterator[tuple[
 
 
 def _taken(parameter: click.Parameter) -> Described:
-    """Say what a parameter takes."""
+    """Describe the values that a parameter accepts."""
     choices = parameter.type.choices if isinstance(parameter.type, click.Choice) else ()
     return {
         "is": "flag" if getattr(parameter, "is_flag", False) else "parameter",
@@ -294,17 +294,17 @@ def _default_of(option: click.Option, context: click.Context) -> Described:
 # --- HTTP
 
 
-def http_answers() -> dict[str, Described]:
-    """Start a member, and describe what the paths of its port answer."""
+def http_responses() -> dict[str, Described]:
+    """Start a member, and describe the responses of its HTTP routes."""
     checks = [f"/{kind}/{name}" for kind, names in HealthChecks.names.items() for name in names]
     paths = ["/health", "/livez", "/readyz", *checks, "/version", "/metrics", "/debug/vars"]
     with Cluster() as cluster:
         address = f"http://{cluster.endpoints[0]}"
-        answers = {f"GET {path}": _answer(address + path) for path in paths}
+        answers = {f"GET {path}": _response(address + path) for path in paths}
     return answers | {f"POST {path}": {"is": route.method} for path, route in ROUTES.items()}
 
 
-def _answer(url: str) -> Described:
+def _response(url: str) -> Described:
     try:
         with urllib.request.urlopen(url) as response:
             text = response.read().decode()

@@ -1,4 +1,4 @@
-"""Whatever a released version offered to programs, scripts and operators is still there."""
+"""The current version keeps the public surface of every release."""
 
 import json
 import lzma
@@ -21,7 +21,7 @@ CORRECTED: Mapping[str, str] = {
         "it still is, but for a certificate that is there and has another"
     )
 }
-"""What looks like a loss, as `losses` words it, and why it is none."""
+"""False positives of `losses`, each with the reason why it is not a breaking change."""
 
 
 @pytest.fixture(scope="module")
@@ -30,7 +30,7 @@ def today() -> Mapping[str, Any]:
 
 
 @pytest.mark.parametrize("release", sorted(RELEASES.iterdir()), ids=lambda release: release.name)
-def test_what_a_release_offered_is_there(release: Path, today: Mapping[str, Any]) -> None:
+def test_the_surface_of_a_release_is_still_there(release: Path, today: Mapping[str, Any]) -> None:
     before = json.loads(lzma.decompress((release / "surface.json.xz").read_bytes()))
 
     lost = [loss for loss in losses(before, today) if loss not in CORRECTED]
@@ -108,7 +108,7 @@ OPTION = {
         ),
     ],
 )
-def test_a_loss_is_told_in_one_line(
+def test_a_breaking_change_is_reported_in_one_line(
     before: Mapping[str, Any], now: Mapping[str, Any] | None, loss: str
 ) -> None:
     (found,) = losses({"python": {"f": before}}, {"python": {} if now is None else {"f": now}})
@@ -126,5 +126,7 @@ def test_a_loss_is_told_in_one_line(
         ({"is": "class", "bases": []}, {"is": "class", "bases": ["ValueError"]}),
     ],
 )
-def test_what_is_wider_is_no_loss(before: Mapping[str, Any], now: Mapping[str, Any]) -> None:
+def test_a_widened_surface_is_not_a_breaking_change(
+    before: Mapping[str, Any], now: Mapping[str, Any]
+) -> None:
     assert not [*losses({"python": {"f": before}}, {"python": {"f": now, "g": now}})]

@@ -1,4 +1,4 @@
-"""What released versions stored opens whole, and goes on."""
+"""Data stored by released versions opens completely, and accepts new writes."""
 
 import json
 import lzma
@@ -27,13 +27,13 @@ ROOT = ("root", PASSWORDS["root"])
 
 @pytest.fixture(params=sorted(RELEASES.iterdir()), ids=lambda release: release.name)
 def release(request: pytest.FixtureRequest) -> Path:
-    """The folder of a released version."""
+    """The directory of one release's recordings."""
     return request.param
 
 
 @pytest.fixture
 def expected(release: Path) -> Mapping[str, Stored]:
-    """What that version answered, by store."""
+    """The contents that the release reported, by store."""
     found: Mapping[str, Stored] = json.loads(
         lzma.decompress((release / "contents.json.xz").read_bytes())
     )
@@ -53,7 +53,7 @@ def test_a_member_that_was_stopped_has_everything(
         check_logins(member)
         check_writes(member, ROOT)
         assert member.stop() == 0
-        member.start()  # on what this version has written
+        member.start()  # now on data that this version has written
         member.wait_until_healthy()
         check_writes(member, ROOT)
 
@@ -75,7 +75,7 @@ def test_a_member_that_was_killed_has_every_write_that_it_acknowledged(
         check_writes(member, ROOT)
 
 
-def test_a_cluster_goes_on_with_its_learner(
+def test_a_cluster_restarts_with_its_learner(
     release: Path, expected: Mapping[str, Stored], tmp_path: Path
 ) -> None:
     stored.unpack(release / "cluster.tar.xz", tmp_path)
@@ -115,7 +115,7 @@ def test_a_backup_restores_everything(
         check_writes(member)
 
 
-def test_a_recorded_history_still_holds(release: Path) -> None:
+def test_a_recorded_history_still_passes_the_checker(release: Path) -> None:
     lines = lzma.decompress((release / "history.jsonl.xz").read_bytes()).decode().splitlines()
 
     report = check(read_history(lines))
@@ -123,30 +123,30 @@ def test_a_recorded_history_still_holds(release: Path) -> None:
     assert report.verdict is Verdict.HOLDS, report.text
 
 
-# --- what they look at
+# --- helpers
 
 
 def contents_as(before: Stored, channel: grpc.Channel, user: Metadata = ()) -> Contents:
-    """Return what a member holds, in the past as then."""
+    """Return a member's contents, with the same past revision as in the recording."""
     return contents(channel, past=before["contents"]["keys then"][0], metadata=user)
 
 
 def without_late(found: Contents) -> Contents:
-    """Leave out what was written after the contents were noted."""
+    """Omit the keys that were written after the contents were recorded."""
     late = tuple(word.encode().hex() for word in ("late/", "last"))
     keys = [key for key in found["keys"] if not key.startswith(late)]
     return {**found, "keys": keys, "revision": 0, "hash": 0}
 
 
 def disarm(member: Member) -> None:
-    """Take the alarm back that the stored data has."""
+    """Disarm the alarm in the stored data."""
     with member.client() as client:
         (alarm,) = client.alarms()
         client.disarm(alarm)
 
 
 def is_promoted(voter: Member, learner: Member) -> bool:
-    """Make the learner a voter, unless it has still to catch up."""
+    """Try to promote the learner; return False if it has not caught up yet."""
     with voter.client() as client, opened(voter.endpoint) as channel:
         found = next(each for each in client.member_list() if each.name == learner.name)
         request = rpc_pb2.MemberPromoteRequest(ID=found.member_id)
@@ -165,7 +165,7 @@ def as_user(member: Member, user: tuple[str, str] | None) -> Client:
 
 
 def check_logins(member: Member) -> None:
-    """Passwords, roles and permissions are those of before."""
+    """Check that passwords, roles and permissions are unchanged."""
     with as_user(member, ("ada", PASSWORDS["ada"])) as ada:
         assert ada.get("app/3") is not None
         ada.put("txn/a", "from ada")
@@ -178,7 +178,7 @@ def check_logins(member: Member) -> None:
 
 
 def check_writes(member: Member, user: tuple[str, str] | None = None) -> None:
-    """The member takes writes of every kind, and its watches see them."""
+    """Check that the member accepts every kind of write, and that watches see them."""
     with as_user(member, user) as client:
         first = client.put("new", "1").header.revision
         with client.watch("new", start_revision=first) as watch:

@@ -1,13 +1,13 @@
-"""A cluster of the released version becomes one of this version and goes back, while it is used.
+"""A rolling upgrade from the last release to this version and back, under load.
 
-`make upgrade` runs it. Three members of the released version are replaced one by one by today's,
-then by released ones again. Clients put, transact, watch, and hold leases and locks, as users who
-log in; `kvstore.check` judges all that they were told. While both versions are in the cluster, each
-leads and sends the other a snapshot, a member joins, moves and leaves, users come and go, and
-backups of one version are restored by the other.
+`make upgrade` runs it. Three members are upgraded one by one, and then downgraded again.
+Authenticated clients put, transact, watch, and hold leases and locks, and `kvstore.check` verifies
+their history. While the cluster is mixed, each version leads and sends the other a snapshot, a
+member joins, moves and leaves, users are added and deleted, and each version restores the other's
+backup.
 
-Requests of users go by themselves. So in two more clusters, without users, each version follows a
-leader of the other that writes many requests into each entry.
+Version 0.1 does not batch authenticated requests. So in two more clusters, without authentication,
+each version follows a leader of the other that batches many requests per entry.
 """
 
 import argparse
@@ -41,14 +41,12 @@ from tests.compatibility.operator import ROOT, Operator
 from tests.compatibility.released import RELEASED, Release, ReleaseMissing, released
 
 DIRECTORY = Path(".kvstore") / "upgrade"
-"""Where history and timeline are written."""
+"""Where the history and the timeline are written."""
 SILENCE_MAX_S = 10.0
-"""A restart explains no longer time in which nobody's write is answered: it takes an election, and
-clients that wait for three seconds.
-"""
+"""The longest write outage that a restart can explain: an election plus a client timeout of 3 s."""
 _QUICK_TRIMS = ("--snapshot-count=100", "--snapshot-catchup-entries=50")
 _TRIMMED_AFTER_S = 12.0
-"""A checkpoint, every 10 s, lets go of log entries; who needs them then is sent a snapshot."""
+"""A checkpoint, every 10 s, releases log entries; a member that needs them gets a snapshot."""
 _MISSED_ENTRIES = 300
 _SETTLED = {f"settled/{number}": f"{number} was there before" for number in range(100)}
 _INSTALLED = "installed a snapshot"
@@ -57,7 +55,7 @@ _AT_ONCE = 64
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run it; return 0 if everything holds."""
+    """Run the scenario; return 0 if all checks pass."""
     parser = argparse.ArgumentParser(prog="make upgrade")
     parser.add_argument("--seed", type=int, default=1, help="what clients draw their requests from")
     seed = parser.parse_args(arguments).seed
@@ -91,10 +89,10 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def follow_many_puts(release: Release, *, leading: Program, following: Program) -> None:
-    """Have one version apply what a leader of the other writes for puts that come together."""
+    """Make one version apply the batched puts from a leader of the other version."""
     with Cluster(3, program=release.program, flags=QUICK_ELECTIONS) as cluster:
         follower, *others = cluster.members
-        for member in (*others, follower):  # whoever is restarted last follows
+        for member in (*others, follower):  # the member restarted last is a follower
             member.stop()
             member.program = following if member is follower else leading
             member.start()
@@ -116,7 +114,7 @@ def follow_many_puts(release: Release, *, leading: Program, following: Program) 
 
 
 def longest_silence_s(history: History) -> float:
-    """Return the longest time between two writes that were answered, of whomever."""
+    """Return the longest gap between two acknowledged writes, of any client."""
     answered = sorted(
         operation.returned
         for operation in history.operations
@@ -126,7 +124,7 @@ def longest_silence_s(history: History) -> float:
 
 
 class _Upgrade:
-    """The steps, while the load goes on."""
+    """The steps of the upgrade, which run under load."""
 
     def __init__(self, cluster: Cluster, operator: Operator, load: Load, release: Release) -> None:
         self._cluster = cluster
@@ -136,7 +134,7 @@ class _Upgrade:
         self._names = {KVSTORED.name: "today's", release.program.name: "released"}
 
     def run(self) -> None:
-        """There, and back."""
+        """Upgrade all members, then downgrade them."""
         with self._cluster.client() as client:
             recorded = RecordingClient(client, self._load.recorder, "operator")
             recorded.txn(success=[Put(key, value) for key, value in _SETTLED.items()])
@@ -158,7 +156,7 @@ class _Upgrade:
         member.wait_until_healthy()
 
     def _while_mixed(self) -> None:
-        """Let the version lead that has one member, and the other one follow."""
+        """Make the member with the minority version the leader."""
         programs = [member.program for member in self._cluster.members]
         leader = next(each for each in self._cluster.members if programs.count(each.program) == 1)
         follower = next(each for each in self._cluster.members if each is not leader)
@@ -177,7 +175,7 @@ class _Upgrade:
             self._restore(leader, follower.program, place)
 
     def _send_snapshot(self, member: Member) -> None:
-        """Keep a member away until the others have let go of what it lacks."""
+        """Keep a member down until the others have compacted the entries that it needs."""
         member.stop()
         with self._cluster.leader().client() as client:
             for number in range(_MISSED_ENTRIES):
@@ -188,7 +186,7 @@ class _Upgrade:
         wait_until(lambda: _INSTALLED in member.log(), what=f"{member.name} to get a snapshot")
 
     def _restore(self, source: Member, program: Program, scratch: Path) -> None:
-        """Back `source` up, and let `program` run on that."""
+        """Take a backup of `source`, and run `program` on the restored data."""
         backup, data = scratch / "backup", scratch / "data"
         with source.client() as client:
             marker = f"of {source.name} at {self._load.elapsed_s:.3f}"
@@ -212,7 +210,7 @@ class _Upgrade:
             assert kept.items() >= {**_SETTLED, "marker": marker}.items()
 
     def _put(self, client: Client, key: str, value: str) -> None:
-        """Put until it is answered; the checker hears of each attempt."""
+        """Retry a put until it is acknowledged, recording each attempt for the checker."""
         recorded = RecordingClient(client, self._load.recorder, "operator")
 
         def is_put() -> bool:

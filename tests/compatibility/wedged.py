@@ -1,7 +1,7 @@
-"""Data directories that release 785a8b63 has wedged start and serve, with all that it acknowledged.
+"""Data directories that version 0.1.1 wedged on a full disk recover with all acknowledged writes.
 
-`python -m tests.compatibility.wedged`, which `make upgrade` runs. Each case lets the released
-program run out of a small disk, kills it, and starts today's on the same disk.
+`make upgrade` runs this, as `python -m tests.compatibility.wedged`. Each case makes the release
+fill a small disk, kills it, and starts the current version on the same disk.
 """
 
 import asyncio
@@ -62,7 +62,7 @@ CASES: list[tuple[Load, int, int]] = [
     (compaction, 1, 1000),
     (many_small_transactions, 1, 400),
 ]
-"""The load, the number of members, and the MiB of each disk."""
+"""The load, the number of members, and the size of each disk in MiB."""
 
 
 def takes_a_put(client: Client) -> bool:
@@ -79,7 +79,7 @@ def check(load: Load, size: int, disk_mib: int) -> str:
     with Cluster(size, program=program, flags=(), disk_mib=disk_mib) as cluster:
         with cluster.client() as client:
             client.put("kept/first", "v")
-            with suppress(RpcError):  # that is how the release fails
+            with suppress(RpcError):  # the release is expected to fail
                 load(cluster, client, acknowledged)
             was_wedged = not takes_a_put(client) or not takes_a_put(client)
         cluster.kill(*(member for member in cluster.members if member.is_running))

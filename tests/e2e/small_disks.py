@@ -1,9 +1,9 @@
-"""Three real members on small disks take generated requests of every shape, with kills between.
+"""Stress test: three members on small disks serve random requests, and are killed in between.
 
 `python -m tests.e2e.small_disks [--requests 100000] [--seed 0]`, or `make small-disks`.
 
-It fails if a member ends or refuses a request, an election happens without a kill, an acknowledged
-write is lost, or a keyspace takes more than five times the keys and values that are live.
+It fails if a member exits or rejects a request, an election happens without a kill, an acknowledged
+write is lost, or a keyspace grows beyond five times its live keys and values.
 """
 
 import argparse
@@ -32,7 +32,7 @@ RETRY_S = 60
 
 
 class Worker:
-    """Writes the keys of one prefix, and knows what they must hold."""
+    """Writes the keys under one prefix, and tracks their expected values."""
 
     def __init__(self, client: Client, number: int, seed: int, live_bytes: int) -> None:
         self.client = client
@@ -66,7 +66,7 @@ class Worker:
             self.rng.choices(steps, weights)[0]()
 
     def send(self, request: Callable[[], object]) -> None:
-        """Repeat a request until it is acknowledged; all of them are idempotent."""
+        """Retry a request until it is acknowledged; all of them are idempotent."""
         self.requests += 1
         deadline = time.monotonic() + RETRY_S
         while True:

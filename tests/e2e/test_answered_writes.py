@@ -1,4 +1,4 @@
-"""What begins after a put was answered shows it, on whichever member: with real processes."""
+"""A request that starts after a put was acknowledged sees it, on every member."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -26,14 +26,14 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[ClusterProcess]:
 
 
 def listed(channel: grpc.Channel, _: Path) -> int:
-    """Return the revision of the key in a list."""
+    """Return the key's revision according to Range."""
     request = rpc_pb2.RangeRequest(key=KEY, range_end=KEY + b"z", limit=5000)
     answer = rpc_pb2_grpc.KVStub(channel).Range(request, timeout=TIMEOUT_S)
     return int(answer.kvs[0].mod_revision)
 
 
 def streamed(channel: grpc.Channel, _: Path) -> int:
-    """Return the revision of the key in a streamed list."""
+    """Return the key's revision according to RangeStream."""
     whole = rpc_pb2.RangeStreamResponse()
     request = rpc_pb2.RangeRequest(key=KEY, range_end=KEY + b"z")
     for part in rpc_pb2_grpc.KVStub(channel).RangeStream(request, timeout=TIMEOUT_S):
@@ -42,13 +42,13 @@ def streamed(channel: grpc.Channel, _: Path) -> int:
 
 
 def hashed(channel: grpc.Channel, _: Path) -> int:
-    """Return the revision that a hash is of."""
+    """Return the revision of a hash."""
     stub = rpc_pb2_grpc.MaintenanceStub(channel)
     return int(stub.HashKV(rpc_pb2.HashKVRequest(), timeout=TIMEOUT_S).hash_revision)
 
 
 def backed_up(channel: grpc.Channel, place: Path) -> int:
-    """Return the revision that a backup holds."""
+    """Return the revision of a backup."""
     stub = rpc_pb2_grpc.MaintenanceStub(channel)
     blobs = stub.Snapshot(rpc_pb2.SnapshotRequest(), timeout=TIMEOUT_S)
     path = place / "backup"
@@ -59,7 +59,7 @@ def backed_up(channel: grpc.Channel, place: Path) -> int:
 LOOKS: tuple[Callable[[grpc.Channel, Path], int], ...] = (listed, streamed, hashed, backed_up)
 
 
-def test_what_begins_after_an_answered_put_shows_it(
+def test_a_request_after_an_acknowledged_put_sees_it(
     cluster: ClusterProcess, tmp_path: Path
 ) -> None:
     missed = dict.fromkeys((look.__name__ for look in LOOKS), 0)

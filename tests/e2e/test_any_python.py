@@ -1,7 +1,7 @@
 """Everything runs on a Python that was built without the optional parts of its system modules.
 
-Each program runs in a real process, in which the names are removed before anything is imported:
-that also reaches compiled modules and the members that the program starts.
+Each command runs in a subprocess that deletes those names before any other import, which also
+affects compiled modules and the members that the command starts.
 """
 
 import json
@@ -32,7 +32,7 @@ OPTIONAL = {
         TCP_NOTSENT_LOWAT TCP_QUICKACK TCP_USER_TIMEOUT
     """,
 }
-"""What conda-forge's builds, macOS or an old C library lack."""
+"""The names that are missing in conda-forge's builds, on macOS, or with an old C library."""
 
 SITE = f"""
 import importlib, os
@@ -122,7 +122,7 @@ def test_a_local_cluster_starts_with_tls(python: BarePython) -> None:
 
 
 def test_the_doctor_measures_the_disk(python: BarePython) -> None:
-    # Its exit status is its verdict on this machine.
+    # The exit status depends on this machine.
     done = python.run("-m", "kvstore.cli.umbrella", "doctor", "--no-members", "--json")
     assert not done.stderr
     assert "disk" in str(json.loads(done.stdout))

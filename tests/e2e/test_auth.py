@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 PUT = "/etcdserverpb.KV/Put"
 RANGE = "/etcdserverpb.KV/Range"
 WRITTEN_BYTES_MAX = 64 << 20
-"""Far above what the test writes; the keyspace's file is sparse, and huge to look at."""
+"""Far more than the test writes; the keyspace file is sparse, and too large to read whole."""
 FLAGS = ["--bcrypt-cost=4", "--log-level=debug"]
 
 
@@ -35,19 +35,19 @@ def members(cluster: ClusterProcess) -> list[AnyRpc]:
 
 
 def as_clients_do(rpc: AnyRpc, put: rpc_pb2.PutRequest, login: Metadata) -> tuple[str, str]:
-    """Put; again if the member had not applied the last change of roles when it was asked."""
+    """Put, and retry if the member had not applied the latest role change yet."""
     while True:
         decision = rpc.call(PUT, put, login).decision
         if decision != ("INVALID_ARGUMENT", "etcdserver: revision of auth store is old"):
             return decision
 
 
-def test_a_token_counts_on_every_member_at_once(cluster: ClusterProcess) -> None:
+def test_a_token_is_valid_on_every_member_immediately(cluster: ClusterProcess) -> None:
     first, *others = members(cluster)
     for _ in range(10):
         login = token(first, "both")
         for other in others:
-            # Serializable: nothing else would make the member wait for the token.
+            # Serializable, so that only the token makes the member wait.
             read = rpc_pb2.RangeRequest(key=b"k1", serializable=True)
             assert other.call(RANGE, read, login).decision == ("OK", "")
             watch = rpc_pb2.WatchRequest(create_request=rpc_pb2.WatchCreateRequest(key=b"k1"))
@@ -56,7 +56,7 @@ def test_a_token_counts_on_every_member_at_once(cluster: ClusterProcess) -> None
         rpc.close()
 
 
-def test_a_changed_role_counts_at_once_for_who_is_logged_in(cluster: ClusterProcess) -> None:
+def test_a_role_change_applies_to_existing_tokens_immediately(cluster: ClusterProcess) -> None:
     first, second, third = members(cluster)
     root, login = token(first, "root"), token(second, "stranger")
     put = rpc_pb2.PutRequest(key=b"k1", value=b"v")
@@ -74,7 +74,7 @@ def test_a_changed_role_counts_at_once_for_who_is_logged_in(cluster: ClusterProc
         rpc.close()
 
 
-def test_a_lease_ends_in_time_although_nobody_asks_for_it_by_name(cluster: ClusterProcess) -> None:
+def test_a_lease_expires_on_time_with_authentication_enabled(cluster: ClusterProcess) -> None:
     first, *others = members(cluster)
     root = token(first, "root")
     lease = rpc_pb2.LeaseGrantRequest(ID=77, TTL=2)
@@ -107,7 +107,7 @@ def test_users_and_roles_survive_a_restart_and_tokens_do_not() -> None:
         rpc.close()
 
 
-def test_a_member_that_is_sent_the_whole_state_knows_users_and_roles() -> None:
+def test_a_snapshot_carries_users_and_roles() -> None:
     flags = [*FLAGS, "--snapshot-count=100", "--snapshot-catchup-entries=10"]
     with ClusterProcess(KVSTORED, 3, flags=flags) as cluster:
         cluster.members[2].kill()
@@ -128,7 +128,7 @@ def test_a_member_that_is_sent_the_whole_state_knows_users_and_roles() -> None:
         late.close()
 
 
-def test_no_password_and_no_token_reaches_the_disk_in_the_clear_or_a_log() -> None:
+def test_no_password_or_token_is_stored_or_logged_in_cleartext() -> None:
     password, wrong = secrets.token_hex(16), secrets.token_hex(16)
     with ClusterProcess(KVSTORED, flags=FLAGS) as cluster:
         rpc = AnyRpc(cluster.endpoints[0])

@@ -1,4 +1,4 @@
-"""Members that make their own certificates."""
+"""Members that generate their own certificates."""
 
 import ssl
 import subprocess

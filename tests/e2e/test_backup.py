@@ -1,4 +1,4 @@
-"""Backups by the command line: saved under load, checked, restored; and online defragmentation."""
+"""Backups through the CLI: save under load, verify and restore. Also online defragmentation."""
 
 import subprocess
 from collections.abc import Iterator
@@ -35,7 +35,7 @@ def fill(endpoint: str) -> int:
 
 
 def save_under_load(cluster: ClusterProcess, backup: Path) -> str:
-    """Save a backup of the first member while others write; return what is printed."""
+    """Save a backup of the first member during writes; return the command's output."""
     with WritingLoad(Target("kvstored", cluster.endpoints)) as load:
         load.wait_for_progress()
         printed = ctl("--endpoints", cluster.endpoints[0], "snapshot", "save", str(backup))
@@ -44,7 +44,7 @@ def save_under_load(cluster: ClusterProcess, backup: Path) -> str:
 
 
 def restore(backup: Path, member: MemberProcess, *flags: str) -> str:
-    """Make the directory of a member that founds a new cluster."""
+    """Restore the data directory of an initial member of a new cluster."""
     return ctl(
         "snapshot", "restore", str(backup), "--data-dir", str(member.data_dir), "--name", "m0",
         "--initial-cluster", f"m0={member.peer_url}", "--initial-cluster-token", "restored",
@@ -136,7 +136,7 @@ def test_etcdctl_saves_our_backups(cluster: ClusterProcess, tmp_path: Path) -> N
     assert ctl("snapshot", "status", str(backup)).count(", ") == 4
 
 
-def test_defragmentation_gives_space_back_while_writes_go_on(cluster: ClusterProcess) -> None:
+def test_defragmentation_frees_space_while_writes_continue(cluster: ClusterProcess) -> None:
     member = cluster.members[0]
     revision = fill(member.endpoint)
     with Client(member.endpoint) as client:

@@ -1,4 +1,4 @@
-"""The benchmark measures: a short one of each way to ask, on one member of ours."""
+"""Short benchmark runs of each kind of workload, against one kvstore member."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -37,7 +37,7 @@ def member() -> Iterator[Server]:
     file_system_of(Path(gettempdir())).split()[0] in MEMORY_FILE_SYSTEMS,
     reason="the temporary directory is in memory: nothing is measured there",
 )
-def test_the_command_measures_both_and_writes_what_it_found(tmp_path: Path) -> None:
+def test_the_command_measures_both_servers_and_writes_the_results(tmp_path: Path) -> None:
     words = ["bench", "put-one-member", "--quick", "--in-flight", "8", "--out", str(tmp_path)]
     result = CliRunner().invoke(main, words)
     assert result.exit_code == 0, result.output
@@ -54,7 +54,7 @@ def test_a_curve_is_measured_level_by_level(tmp_path: Path) -> None:
     assert results.cells == [("curve-keys", 1), ("curve-keys", 300)]
 
 
-def test_puts_over_tls_are_measured_and_what_goes_on_beside_them() -> None:
+def test_tls_puts_and_their_background_load_are_measured() -> None:
     workloads = load_workloads()
     puts = replace(workloads["put-tls"], keys=300, beside="range", beside_in_flight=2)
     with Members(KVSTORED, is_secured=True) as members:
@@ -89,7 +89,9 @@ def test_puts_with_authentication_are_measured_and_need_their_token() -> None:
         "txn-create-or-get",
     ],
 )
-def test_what_people_send_is_measured_and_answers_are_checked(member: Server, name: str) -> None:
+def test_realistic_workloads_are_measured_and_their_responses_checked(
+    member: Server, name: str
+) -> None:
     workload = replace(load_workloads()[name], keys=300, in_flight=16)
     member.prepare(workload)
     for _ in range(2):
@@ -98,7 +100,7 @@ def test_what_people_send_is_measured_and_answers_are_checked(member: Server, na
 
 
 @pytest.mark.parametrize("name", ["pages-at-one-revision", "pages-at-the-newest"])
-def test_a_list_is_read_to_its_end_by_the_page(member: Server, name: str) -> None:
+def test_a_paginated_list_is_read_to_its_end(member: Server, name: str) -> None:
     workload = replace(load_workloads()[name], keys=1200)
     member.prepare(workload)
     measured = member.measure(workload, warm_up_s=0, seconds=0)
@@ -106,7 +108,7 @@ def test_a_list_is_read_to_its_end_by_the_page(member: Server, name: str) -> Non
     assert measured.server_cpu_us > 0
 
 
-def test_a_page_without_one_of_its_keys_is_noticed(member: Server) -> None:
+def test_a_page_with_a_missing_key_is_detected(member: Server) -> None:
     workload = replace(load_workloads()["pages-at-the-newest"], keys=1200)
     member.prepare(workload)
     with Client(member.endpoint(workload.to)) as client:
@@ -115,7 +117,7 @@ def test_a_page_without_one_of_its_keys_is_noticed(member: Server) -> None:
         member.measure(workload, warm_up_s=0, seconds=0)
 
 
-def test_what_many_rounds_have_piled_up_is_compacted(
+def test_history_from_many_rounds_is_compacted(
     member: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with Client(member.endpoint(To.LEADER)) as client:
@@ -129,7 +131,7 @@ def test_what_many_rounds_have_piled_up_is_compacted(
             client.get("k", revision=before)
 
 
-def test_a_killed_member_is_measured_until_its_first_answer() -> None:
+def test_a_restart_is_measured_until_the_first_response() -> None:
     restart = replace(load_workloads()["restart"], keys=300)
     with Members(KVSTORED) as members:
         server = Server("kvstore", members)
@@ -142,7 +144,7 @@ def test_a_killed_member_is_measured_until_its_first_answer() -> None:
     assert measured.anonymous_mib > 10
 
 
-def test_a_stall_is_charged_to_all_that_came_meanwhile() -> None:
+def test_a_stall_counts_toward_the_latency_of_all_requests_due_meanwhile() -> None:
     puts = load_workloads()["put-at-a-rate"]
     with ClusterProcess(BREAKABLE) as cluster:
         (member,) = cluster.members

@@ -1,4 +1,4 @@
-"""`kvstore chaos`: a short run of the whole thing, from the command line to the picture."""
+"""`kvstore chaos`: short end-to-end runs, from the command line to the rendered timeline."""
 
 import re
 import signal
@@ -56,7 +56,7 @@ def test_a_real_etcd_is_the_control(tmp_path: Path) -> None:
     assert set(faults(tmp_path)) == {"pause"}
 
 
-def test_an_etcd_that_is_not_there_is_bad_usage(tmp_path: Path) -> None:
+def test_a_missing_etcd_is_a_usage_error(tmp_path: Path) -> None:
     result = run(tmp_path, "--etcd", str(tmp_path / "nowhere"))
     assert result.exit_code == 2
     assert "no etcd at" in result.output
@@ -75,7 +75,7 @@ resume m2
 """
 
 
-def test_a_script_breaks_a_cluster_in_the_words_of_the_faults() -> None:
+def test_a_script_injects_faults_by_name() -> None:
     result = CliRunner().invoke(main, ["chaos", "shell"], input=SCRIPT)
     assert result.exit_code == 0, result.output
     lines = result.output.splitlines()
@@ -84,7 +84,7 @@ def test_a_script_breaks_a_cluster_in_the_words_of_the_faults() -> None:
     assert any(line.startswith("m2 ") and "paused" in line for line in lines)
 
 
-def test_the_script_of_the_page_runs() -> None:
+def test_the_script_in_the_documentation_runs() -> None:
     *_, block = (one for one in blocks(ROOT / "docs/testing.md") if one.language == "console")
     command, _, script = block.text.partition(" <<'END'\n")
     result = CliRunner().invoke(
@@ -106,7 +106,7 @@ def test_the_script_of_the_page_runs() -> None:
         ("pause", "which member?"),
     ],
 )
-def test_what_a_script_cannot_mean_is_refused(single: Console, line: str, why: str) -> None:
+def test_an_invalid_script_line_is_rejected(single: Console, line: str, why: str) -> None:
     with pytest.raises(CommandRefused, match=re.escape(why)):
         single.obey(line)
 

@@ -1,4 +1,4 @@
-"""The client library, in both its forms, against the real etcd."""
+"""The blocking and the asyncio client against a real etcd."""
 
 import asyncio
 import inspect
@@ -46,7 +46,7 @@ PATIENT = Timing(timeout_s=20)
 
 
 class Driven:
-    """An AsyncClient whose calls are run to their end: one test body serves both clients."""
+    """Runs an AsyncClient's calls to completion, so that one test body covers both clients."""
 
     def __init__(self, client: AsyncClient, runner: asyncio.Runner) -> None:
         self._client = client
@@ -163,7 +163,7 @@ def test_a_transaction_runs_one_branch_and_returns_its_results(client: Client) -
     assert count.count == 1
 
 
-def test_refusals_are_classes_found_by_etcds_texts(client: Client) -> None:
+def test_etcd_error_messages_map_to_exception_classes(client: Client) -> None:
     now = client.put("k", "v").header.revision
     with pytest.raises(FutureRevision):
         client.get("k", revision=now + 100)
@@ -248,7 +248,7 @@ async def test_a_loop_over_an_async_watch_continues_where_the_last_one_stopped(
         assert (await anext(aiter(watch))).kv.key == b"j/4"
 
 
-def test_a_watch_that_begins_in_compacted_history_is_told_where_history_begins(
+def test_a_watch_from_compacted_history_reports_the_compact_revision(
     etcd: ClusterProcess,
 ) -> None:
     with Client(etcd.endpoints, timing=PATIENT) as client:
@@ -260,7 +260,7 @@ def test_a_watch_that_begins_in_compacted_history_is_told_where_history_begins(
         assert refusal.value.compact_revision == now
 
 
-def test_a_progress_request_is_answered_with_an_empty_batch(etcd: ClusterProcess) -> None:
+def test_a_progress_request_yields_an_empty_batch(etcd: ClusterProcess) -> None:
     with Client(etcd.endpoints, timing=PATIENT) as client, client.watch("quiet") as watch:
         revision = client.put("loud", "v").header.revision
         watch.request_progress()
@@ -313,7 +313,7 @@ def test_a_lease_lives_as_long_as_its_block_and_knows_when_it_is_lost(
         assert client.get("here") is None
 
 
-def test_an_endpoint_that_is_not_there_is_unavailable_not_unknown() -> None:
+def test_a_missing_endpoint_raises_unavailable_not_outcome_unknown() -> None:
     with (
         Client("127.0.0.1:1", timing=Timing(timeout_s=0.5)) as client,
         pytest.raises(Unavailable, match="failed to connect"),

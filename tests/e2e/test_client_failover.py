@@ -1,4 +1,4 @@
-"""The client library while members of a real etcd cluster come and go."""
+"""Client failover while members of a real etcd cluster stop and restart."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -23,7 +23,7 @@ def etcd() -> Iterator[ClusterProcess]:
 
 
 def put_somehow(client: Client, key: str, value: str) -> None:
-    """Put, again if the outcome was unknown: the same put twice leaves the same value."""
+    """Put, and retry if the outcome is unknown; the put is idempotent."""
     while True:
         try:
             client.put(key, value)
@@ -32,7 +32,7 @@ def put_somehow(client: Client, key: str, value: str) -> None:
         return
 
 
-def test_calls_and_a_watch_move_on_when_their_member_is_killed(etcd: ClusterProcess) -> None:
+def test_calls_and_a_watch_fail_over_when_their_member_is_killed(etcd: ClusterProcess) -> None:
     with (
         Client(etcd.endpoints, timing=TIMING) as client,
         client.watch(prefix("k/"), start_revision=1) as watch,
@@ -85,7 +85,7 @@ async def put_until_known(client: AsyncClient, key: str) -> None:
         return
 
 
-def test_a_frozen_member_makes_a_write_unknown_and_a_read_move_on(etcd: ClusterProcess) -> None:
+def test_on_a_frozen_member_a_write_is_unknown_and_a_read_fails_over(etcd: ClusterProcess) -> None:
     timing = Timing(timeout_s=2, connect_timeout_s=1)
     with Client(etcd.endpoints[:1], timing=timing) as client:
         client.put("k", "v")

@@ -1,4 +1,4 @@
-"""The commands of docs/coming_from.md take a real etcd's data to our server, and back."""
+"""The commands of the migration guide move a real etcd's data to kvstore, and back."""
 
 import os
 import re
@@ -46,7 +46,7 @@ def test_data_moves_with_a_backup_and_with_a_mirror(
 
 
 def _check_that_it_follows(command: str, source: str, destination: str) -> None:
-    """Run a mirror until a change has come through."""
+    """Run a mirror until it has copied one change."""
     key = f"from {source}"
     program, *words = shlex.split(command)
     assert program == "kvstorectl"

@@ -1,4 +1,4 @@
-"""The page at `/ui/`, in a real browser, with real members behind it."""
+"""The web UI at `/ui/`, in a real browser, with real members behind it."""
 
 import json
 import os
@@ -29,7 +29,7 @@ KUBERNETES_OBJECT = (
 )
 """A ConfigMap in protobuf."""
 APP = {"permType": "READWRITE", "key": "YXBwLw==", "range_end": "YXBwMA=="}
-"""Everything that begins with app/."""
+"""The range of all keys with the prefix app/."""
 USERS: list[tuple[str, dict[str, object]]] = [
     ("user/add", {"name": "root", "password": "rootpw"}),
     ("role/add", {"name": "root"}),
@@ -63,7 +63,7 @@ def store(cluster: ClusterProcess) -> Iterator[Client]:
 
 @pytest.fixture
 def visit(browser: browsers.Browser, cluster: ClusterProcess, store: Client) -> Iterator[Visit]:
-    """A window at the page of an empty store."""
+    """A browser window with the web UI of an empty store."""
     store.delete(EVERYTHING)
     context = browser.new_context()
     found = Visit(context, f"http://{cluster.endpoints[0]}/ui/")
@@ -73,7 +73,7 @@ def visit(browser: browsers.Browser, cluster: ClusterProcess, store: Client) -> 
     assert found.hosts == {cluster.endpoints[0]}, "the page spoke to somebody else"
 
 
-def test_keys_are_a_tree_and_what_changes_appears(visit: Visit, store: Client) -> None:
+def test_keys_are_shown_as_a_tree_that_updates_live(visit: Visit, store: Client) -> None:
     visit.sees("There are no keys.")
     store.put("app/colour", "blue")
     visit.row("app/")
@@ -129,7 +129,7 @@ def test_what_a_real_kube_apiserver_stores_is_shown_as_yaml(visit: Visit, store:
     visit.sees('colour: "<b>blue</b>"', at=".key pre")
 
 
-def test_whoever_writes_second_is_shown_what_the_first_wrote(visit: Visit, store: Client) -> None:
+def test_a_conflicting_edit_shows_the_other_writers_value(visit: Visit, store: Client) -> None:
     store.put("greeting", "hello")
     visit.row("greeting")
     visit.page.get_by_role("button", name="Edit").click()
@@ -156,9 +156,7 @@ def test_a_large_value_is_shown_in_part_and_saved_whole(visit: Visit, store: Cli
     assert download.value.path().read_text() == value
 
 
-def test_a_revision_that_is_compacted_while_it_is_shown_is_said_to_be_gone(
-    visit: Visit, store: Client
-) -> None:
+def test_a_revision_compacted_while_shown_is_reported_as_gone(visit: Visit, store: Client) -> None:
     then = store.put("k", "old").header.revision
     now = store.put("k", "new").header.revision
     visit.page.goto(f"{visit.url}#/keys/k?at={then}")
@@ -170,12 +168,12 @@ def test_a_revision_that_is_compacted_while_it_is_shown_is_said_to_be_gone(
     visit.sees("new", at=".key pre")
 
 
-def test_a_page_that_nobody_sees_asks_for_nothing(visit: Visit, store: Client) -> None:
+def test_a_hidden_tab_sends_no_requests(visit: Visit, store: Client) -> None:
     store.put("k", "seen")
     visit.row("k")
     visit.sees("seen", at=".key pre")
     visit.is_looked_at(False)
-    visit.page.wait_for_timeout(500)  # answers to what was asked before
+    visit.page.wait_for_timeout(500)  # let pending requests finish
     asked = len(visit.requests)
     store.put("k", "unseen")
     visit.page.wait_for_timeout(1500)
@@ -201,7 +199,7 @@ def test_a_key_is_written_and_deleted_by_keyboard(visit: Visit, store: Client) -
     assert store.get("app/new") is None
 
 
-def test_many_keys_are_asked_for_as_they_are_seen(visit: Visit, store: Client) -> None:
+def test_many_keys_are_loaded_as_they_scroll_into_view(visit: Visit, store: Client) -> None:
     for start in range(0, MANY, 1000):
         store.txn(success=[Put(f"many/in/{i:07}", "") for i in range(start, start + 1000)])
     answers: list[int] = []
@@ -228,7 +226,7 @@ def test_many_keys_are_asked_for_as_they_are_seen(visit: Visit, store: Client) -
     assert max(answers) < 200_000, "an answer held more than a slice of the keys"
 
 
-def test_a_deleted_folder_is_seen_in_the_past_and_brought_back(visit: Visit, store: Client) -> None:
+def test_a_deleted_folder_is_shown_in_the_past_and_restored(visit: Visit, store: Client) -> None:
     store.put("old/a", "1")
     store.put("old/b", "2")
     then = store.put("other", "same").header.revision
@@ -254,9 +252,7 @@ def test_a_deleted_folder_is_seen_in_the_past_and_brought_back(visit: Visit, sto
     ]
 
 
-def test_nothing_is_brought_back_over_a_change_that_was_not_seen(
-    visit: Visit, store: Client
-) -> None:
+def test_a_restore_does_not_overwrite_an_unseen_change(visit: Visit, store: Client) -> None:
     then = store.put("old/a", "1").header.revision
     store.delete("old/a")
     visit.page.goto(f"{visit.url}#/keys/old%2F?at={then}&show=changes")
@@ -267,7 +263,7 @@ def test_nothing_is_brought_back_over_a_change_that_was_not_seen(
     assert store.get("old/a").value == b"quicker"
 
 
-def test_the_history_of_a_key_has_its_deletion_and_goes_on(visit: Visit, store: Client) -> None:
+def test_the_history_of_a_key_continues_past_its_deletion(visit: Visit, store: Client) -> None:
     store.put("told", "one\ntwo")
     store.put("told", "one\n2")
     store.delete("told")
@@ -291,7 +287,7 @@ def test_more_changes_than_can_be_read_are_shown_in_part(visit: Visit, store: Cl
     store.txn(success=[Put(f"flood/{i}", "") for i in range(400)])
     visit.sees("More is written than can be read")
     last = visit.page.locator(".feed li").first
-    while "last" not in last.inner_text():  # it listens again after a pause
+    while "last" not in last.inner_text():  # it reconnects after a pause
         store.put("last", "")
         visit.page.wait_for_timeout(200)
 
@@ -312,14 +308,14 @@ def test_the_cluster_its_locks_and_live_changes_are_shown(visit: Visit, store: C
 
 
 @pytest.mark.etcd
-def test_the_same_page_shows_a_real_etcd(
+def test_the_web_ui_works_with_a_real_etcd(
     browser: browsers.Browser, reference_etcd: Program
 ) -> None:
     with ClusterProcess(reference_etcd) as cluster:
         visit_by_kvstore_ui(browser, cluster.endpoints[0])
 
 
-def test_a_server_that_goes_away_is_said_to_be_away_until_it_is_back(
+def test_a_server_is_shown_as_unreachable_until_it_is_back(
     visit: Visit, store: Client, cluster: ClusterProcess
 ) -> None:
     store.put("greeting", "hello")
@@ -354,7 +350,7 @@ def test_a_user_sees_what_their_roles_allow_and_signs_in_again_when_a_token_is_g
         visit.page.get_by_role("link", name="Access").click()
         visit.sees("read and write app/…", at="table")
         visit.page.get_by_role("link", name="Keys").click()
-        cluster.members[0].stop()  # it forgets its tokens
+        cluster.members[0].stop()  # which invalidates its tokens
         cluster.members[0].start()
         visit.sees("Your session has ended.")
         _sign_in(visit, "annpw")

@@ -1,4 +1,4 @@
-"""`kvstore top` and `kvstore shell`, as a person at a terminal sees them."""
+"""`kvstore top` and `kvstore shell`, run in a terminal."""
 
 import sys
 import urllib.request
@@ -23,7 +23,7 @@ def cluster() -> Iterator[ClusterProcess]:
         yield running
 
 
-def test_top_shows_members_and_goes_on_when_one_leaves(cluster: ClusterProcess) -> None:
+def test_top_shows_members_and_continues_when_one_leaves(cluster: ClusterProcess) -> None:
     endpoints = ",".join(cluster.endpoints)
     with Terminal([*KVSTORE, "top", "--endpoints", endpoints], size=(30, 160)) as person:
         seen = person.wait_for("q ends")
@@ -84,13 +84,13 @@ def test_the_shell_walks_through_keys(cluster: ClusterProcess, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("command", ["top", "shell"])
-def test_an_address_where_nobody_listens_ends_with_what_to_do(command: str) -> None:
+def test_an_unreachable_address_exits_with_advice(command: str) -> None:
     with Terminal([*KVSTORE, command, "--endpoints", "127.0.0.1:1"]) as person:
         assert person.ended() == 1
     assert "nobody listens there. Is the member running" in person.text
 
 
-def test_the_page_of_any_cluster_is_served_until_ctrl_c(cluster: ClusterProcess) -> None:
+def test_the_web_ui_is_served_for_any_cluster_until_ctrl_c(cluster: ClusterProcess) -> None:
     command = [*KVSTORE, "ui", "--port", "0", "--endpoints", cluster.endpoints[0]]
     with Terminal(command) as person:
         seen = person.wait_for(f" shows {cluster.endpoints[0]}")

@@ -1,4 +1,4 @@
-"""A member whose stored bytes are changed: it does not start, or is named by an alarm."""
+"""A member with corrupted data either does not start, or gets a CORRUPT alarm."""
 
 import os
 import time
@@ -15,12 +15,12 @@ VALUE, DAMAGED = b"as it was written", b"as it was writteo"
 
 
 def change_a_stored_bit(member: MemberProcess) -> None:
-    """Change a value in the keyspace's file, in every page that ever held it, as a bad disk does.
+    """Corrupt a value in every page of the keyspace file that ever held it, like a bad disk.
 
-    The engine maps the file, so that a member that runs reads the change, too.
+    LMDB maps the file, so a running member sees the change too.
     """
     (data_file,) = member.data_dir.glob("member/keyspace.[0-9]*/data.mdb")
-    # A member that runs commits short writes together, a second after the last one.
+    # A running member commits small writes together, up to a second after the last one.
     wait_until(lambda: VALUE in data_file.read_bytes(), 30, "it has not stored what is to change")
     with data_file.open("r+b") as file:
         content, place = file.read(), -1

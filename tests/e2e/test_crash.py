@@ -1,4 +1,4 @@
-"""`kill -9` under a writing load: nothing acknowledged is lost, nothing is applied twice."""
+"""`kill -9` under write load: no acknowledged write is lost, and none is applied twice."""
 
 import time
 
@@ -45,7 +45,7 @@ def test_acknowledged_writes_survive_kills(
                 for member in killed:
                     member.kill()
                 if len(killed) < members:
-                    load.wait_for_progress(5)  # the others go on
+                    load.wait_for_progress(5)  # the others keep serving
                 else:
                     time.sleep(DOWN_S)
                 cluster.start()

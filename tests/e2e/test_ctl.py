@@ -1,4 +1,4 @@
-"""`kvstorectl` beside the real etcdctl, on the same real etcd: same output, same exit code."""
+"""`kvstorectl` and the real etcdctl against one real etcd: same output, same exit code."""
 
 import re
 import subprocess
@@ -29,7 +29,7 @@ def etcd() -> Iterator[ClusterProcess]:
 def run(
     command: Sequence[str], etcd: ClusterProcess, arguments: Sequence[str], stdin: bytes = b""
 ) -> tuple[bytes, list[bytes], int]:
-    """Return what was printed, the complaint, and the exit code."""
+    """Return the output, the error lines and the exit code."""
     done = subprocess.run(
         [*command, *arguments],
         input=stdin,
@@ -53,7 +53,7 @@ MASKS = [
 
 
 def masked(result: tuple[bytes, list[bytes], int]) -> tuple[bytes, list[bytes], int]:
-    """Blank what two runs of one command cannot share."""
+    """Mask the fields that differ between two runs of a command."""
     output, complaints, code = result
     for pattern, replacement in MASKS:
         output = pattern.sub(replacement, output)
@@ -159,7 +159,7 @@ def test_writes_print_what_etcdctl_prints(
         "get a --command-timeout=1s --endpoints=127.0.0.1:1",
     ],
 )
-def test_refusals_are_etcdctls_word_for_word(command: str, etcd: ClusterProcess) -> None:
+def test_errors_match_etcdctl_word_for_word(command: str, etcd: ClusterProcess) -> None:
     arguments = command.split()
     environment = ("/usr/bin/env", "-u", "ETCDCTL_ENDPOINTS") if "--endpoints" in command else ()
     theirs = run((*environment, etcd_tool("etcdctl")), etcd, arguments)
@@ -186,7 +186,7 @@ def test_a_transaction_may_end_with_its_file(rest: bytes, etcd: ClusterProcess) 
 
 @pytest.mark.parametrize("form", ["simple", "json", "fields"])
 def test_a_watch_prints_what_etcdctl_prints(form: str, etcd: ClusterProcess) -> None:
-    """Both replay the same history; each is ended once it has printed as much as the other."""
+    """Both replay the same history; each is stopped once it has printed as much as the other."""
     revision = re.search(
         rb'"revision":(\d+)', run((etcd_tool("etcdctl"),), etcd, ["get", "a", "-w", "json"])[0]
     )
@@ -229,7 +229,7 @@ def test_a_watch_of_compacted_history_says_so_and_exits_with_5(etcd: ClusterProc
     assert ours == (b"", [b"Error: watch is canceled by the server"], 5)
 
 
-def test_version_is_the_one_whose_behaviour_it_has(etcd: ClusterProcess) -> None:
+def test_version_reports_the_emulated_etcd_version(etcd: ClusterProcess) -> None:
     assert run(OURS, etcd, ["version"])[0] == b"etcdctl version: 3.7.4\nAPI version: 3.7\n"
 
 

@@ -1,7 +1,7 @@
-"""Every command of `kvstorectl` with the mistakes that everybody makes.
+"""Every `kvstorectl` command under common user mistakes.
 
-The commands are found by walking through the program, and called as the first example of their help
-says: a new command is walked, too. Whatever it talks to is a socket of this test.
+Commands are discovered from the command tree, and run as in the first example of their help, so new
+commands are covered automatically. They only ever connect to sockets of this test.
 """
 
 import re
@@ -32,17 +32,17 @@ INPUT = {
     "user add": "secret\nsecret\n",
     "user passwd": "secret\nsecret\n",
 }
-"""What is typed into the commands that read something."""
+"""The standard input for commands that read it."""
 ALONE = {
     *("completion", "help", "options", "version", "snapshot restore", "snapshot status"),
     *("context add", "context ls", "context rm", "context use"),
 }
-"""Commands that talk to no server."""
+"""Commands that do not contact a server."""
 QUICK = ["--command-timeout", "100ms", "--dial-timeout", "100ms"]
 SLOWER = ["--command-timeout", "1s", "--dial-timeout", "1s"]
-"""For a machine that was held up for as long as `QUICK` allows."""
+"""A longer limit, for a machine that stalled for as long as `QUICK` allows."""
 PATIENCE_S = 2.0
-"""After which those that wait for a server, as they should, are ended."""
+"""After this time, commands that rightly wait for a server are stopped."""
 WAITS = "Waiting for a server: "
 ADDRESS = re.compile(r"[\w.-]+:\d+")
 
@@ -53,7 +53,7 @@ EACH_CLIENT = pytest.mark.parametrize("name", sorted(COMMANDS.keys() - ALONE))
 
 
 def example(name: str, address: str, *flags: str) -> list[str]:
-    """Return the first example of a command, with `address` in place of those it talks about."""
+    """Return a command's first example, with `address` in place of its endpoints."""
     line, _, _ = (COMMANDS[name].epilog or "").splitlines()[0].partition(" > ")
     words = ["-" if word == "app.json" else word for word in shlex.split(line)]
     words = [ADDRESS.sub(address, word) for word in words]
@@ -68,27 +68,27 @@ def shell() -> Iterator[CtlZygote]:
 
 @contextmanager
 def listening(behaviour: str, context: ssl.SSLContext | None = None) -> Iterator[str]:
-    """Give the address of a socket: `absent`, `silent`, or one that `hangs up`."""
-    with socket.socket() as door:
-        door.bind((HOST, 0))
-        address = f"{HOST}:{door.getsockname()[1]}"
+    """Yield the address of a socket that is `absent`, is `silent`, or `hangs up`."""
+    with socket.socket() as listener:
+        listener.bind((HOST, 0))
+        address = f"{HOST}:{listener.getsockname()[1]}"
         if behaviour == "absent":
             yield address
             return
-        door.listen()
-        server = threading.Thread(target=_serve, args=(door, behaviour, context))
+        listener.listen()
+        server = threading.Thread(target=_serve, args=(listener, behaviour, context))
         server.start()
         try:
             yield address
         finally:
-            door.shutdown(socket.SHUT_RDWR)
+            listener.shutdown(socket.SHUT_RDWR)
             server.join()
 
 
-def _serve(door: socket.socket, behaviour: str, context: ssl.SSLContext | None) -> None:
+def _serve(listener: socket.socket, behaviour: str, context: ssl.SSLContext | None) -> None:
     with ExitStack() as held, suppress(OSError):
         while True:
-            stream, _ = door.accept()
+            stream, _ = listener.accept()
             if behaviour == "silent":
                 held.enter_context(stream)
                 continue
@@ -100,7 +100,7 @@ def _serve(door: socket.socket, behaviour: str, context: ssl.SSLContext | None) 
 
 
 def check(name: str, code: int, said: str, *causes: str) -> None:
-    """Hold what a person reads to this: a cause and a next step, in a few lines."""
+    """Check that an error message gives a cause and a next step, in a few lines."""
     assert "Traceback" not in said
     assert any(cause.lower() in said.lower() for cause in causes), said
     if WAITS in said:
@@ -131,7 +131,7 @@ def test_help_names_the_arguments(name: str, shell: CtlZygote) -> None:
 
 
 @EACH_CLIENT
-def test_nobody_listens(name: str, shell: CtlZygote) -> None:
+def test_the_connection_is_refused(name: str, shell: CtlZygote) -> None:
     with listening("absent") as address:
         for limits in (QUICK, SLOWER):
             words = example(name, address, "--endpoints", address, *limits)
@@ -144,7 +144,7 @@ def test_nobody_listens(name: str, shell: CtlZygote) -> None:
 
 
 @EACH_CLIENT
-def test_the_server_wants_tls(name: str, shell: CtlZygote) -> None:
+def test_the_server_requires_tls(name: str, shell: CtlZygote) -> None:
     with listening("hangs up") as address:
         words = example(name, address, "--endpoints", address, *QUICK)
         seen = shell.seen_at_terminal(
@@ -155,7 +155,7 @@ def test_the_server_wants_tls(name: str, shell: CtlZygote) -> None:
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> tuple[ssl.SSLContext, Path]:
-    """A server's side of TLS, and an authority that has nothing to do with it."""
+    """A server TLS context, and an unrelated CA."""
     directory, now = tmp_path_factory.mktemp("tls"), datetime.now(UTC)
     for name in ("ours", "stranger"):
         by = authority(name, now=now, days=1)
@@ -169,7 +169,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> tuple[ssl.SSLConte
 
 
 @EACH_CLIENT
-def test_the_certificate_is_of_another_authority(
+def test_the_certificate_is_from_another_ca(
     name: str, shell: CtlZygote, certificates: tuple[ssl.SSLContext, Path]
 ) -> None:
     context, stranger = certificates
@@ -194,7 +194,7 @@ def test_the_certificate_is_of_another_authority(
         ("get", "text/ca.pem", "Not a directory"),
     ],
 )
-def test_the_file_is_not_what_it_should_be(
+def test_the_file_has_the_wrong_content(
     name: str, file: str, cause: str, shell: CtlZygote, tmp_path: Path
 ) -> None:
     (tmp_path / "text").write_text("no certificate\n")
@@ -219,7 +219,7 @@ def test_a_flag_is_mistyped(name: str, shell: CtlZygote) -> None:
 
 
 @EACH_CLIENT
-def test_an_interrupt_ends_it_at_once(name: str, shell: CtlZygote) -> None:
+def test_an_interrupt_exits_immediately(name: str, shell: CtlZygote) -> None:
     with listening("silent") as address:
         words = example(name, address, "--endpoints", address)
         code, said = shell.seen_at_terminal(words, INPUT.get(name, ""), ends="SIGINT", after_s=0.2)
@@ -228,7 +228,7 @@ def test_an_interrupt_ends_it_at_once(name: str, shell: CtlZygote) -> None:
 
 
 @EACH
-def test_nobody_reads_to_the_end(name: str, shell: CtlZygote) -> None:
+def test_the_output_pipe_is_closed_early(name: str, shell: CtlZygote) -> None:
     _, said = shell.seen_at_terminal([*name.split(), "--help"], is_piped_away=True)
     assert said == ""
 

@@ -1,4 +1,4 @@
-"""kvstorectl's past, editor and files, as a person at a terminal and as a script see them."""
+"""kvstorectl's history, edit, export and import commands, in a terminal and in a script."""
 
 import json
 import sys
@@ -36,7 +36,7 @@ def at_terminal(endpoint: str, *arguments: str, **environment: str) -> Terminal:
 
 
 def editor(folder: Path, *commands: str) -> str:
-    """Return an editor that does `commands` with its file, "$1"."""
+    """Return an editor script that runs `commands` on its file, "$1"."""
     script = folder / "editor"
     script.write_text("\n".join(["#!/bin/sh", *commands]))
     script.chmod(0o700)
@@ -62,7 +62,7 @@ def test_a_history_shows_every_change_with_its_time(endpoint: str, client: Clien
     assert [line.split("\t")[0] for line in lines] == [str(last - 1), str(last)]
 
 
-def test_a_prefix_is_compared_and_brought_back_after_a_look(endpoint: str, client: Client) -> None:
+def test_a_prefix_is_diffed_and_restored_after_a_preview(endpoint: str, client: Client) -> None:
     client.put("old/a", "1")
     before = client.put("old/b", "1\n2\n3").header.revision
     client.put("old/b", "1\n2!\n3")
@@ -83,7 +83,7 @@ def test_a_prefix_is_compared_and_brought_back_after_a_look(endpoint: str, clien
     assert [[kv.value for kv in one.kvs] for one in found] == [[b"1"], [b"1\n2\n3"], []]
 
 
-def test_nothing_is_brought_back_if_somebody_was_quicker(endpoint: str, client: Client) -> None:
+def test_nothing_is_restored_after_a_concurrent_change(endpoint: str, client: Client) -> None:
     before = client.put("race/a", "1").header.revision
     client.put("race/a", "2")
     with at_terminal(endpoint, "revert", "race/", "--prefix", "--to", str(before)) as person:
@@ -99,7 +99,7 @@ def test_nothing_is_brought_back_if_somebody_was_quicker(endpoint: str, client: 
     assert "add --yes" in ctl(*words, code=128)
 
 
-def test_a_value_is_edited_unless_somebody_was_quicker(
+def test_a_value_is_edited_unless_it_changed_concurrently(
     endpoint: str, client: Client, tmp_path: Path
 ) -> None:
     client.put("edit/me", "one")
@@ -134,7 +134,7 @@ def test_a_time_names_the_revision_that_was_current(endpoint: str, client: Clien
 
 
 @pytest.mark.parametrize("format_", ["json", "yaml", "env"])
-def test_what_is_exported_is_imported_again(
+def test_an_export_can_be_imported(
     endpoint: str, client: Client, tmp_path: Path, format_: str
 ) -> None:
     values = {"size": "3", "text": "two\nlines # 'quoted' \"twice\" <script>", "no": "no"}

@@ -1,4 +1,4 @@
-"""Deleting very many keys at once: no leader change, and reads of other keys go on."""
+"""Deleting very many keys in one request causes no election, and does not block other reads."""
 
 import threading
 import time
@@ -34,7 +34,7 @@ def load(target: Target, count: int) -> None:
 
 
 class Reader:
-    """Reads another key from one member without pause, and keeps the longest wait."""
+    """Continuously reads another key from one member, and records the highest latency."""
 
     def __init__(self, target: Target, member: int, *, serializable: bool) -> None:
         self.name = f"{'serializable' if serializable else 'linearizable'}, member {member}"
@@ -70,7 +70,7 @@ def term(target: Target) -> int:
     return outcome.response.raftTerm
 
 
-def test_deleting_a_huge_prefix_changes_no_leader_and_lets_reads_go_on(
+def test_deleting_a_huge_prefix_keeps_the_leader_and_does_not_block_reads(
     candidate: Program, *, full: bool
 ) -> None:
     count = FULL_KEYS if full else SMALL_KEYS

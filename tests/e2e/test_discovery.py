@@ -1,4 +1,4 @@
-"""New clusters whose members find each other through a cluster that runs already."""
+"""New clusters whose members find each other through a discovery service."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -27,7 +27,7 @@ def service(candidate: Program) -> Iterator[ClusterProcess]:
         yield running
 
 
-def founder(name: str, directory: Path, service: ClusterProcess) -> MemberProcess:
+def new_member(name: str, directory: Path, service: ClusterProcess) -> MemberProcess:
     client_port, peer_port = free_ports(2)
     place = Place(
         name=name, directory=directory / name, client_port=client_port, peer_port=peer_port
@@ -36,38 +36,36 @@ def founder(name: str, directory: Path, service: ClusterProcess) -> MemberProces
     return MemberProcess(KVSTORED, place, flags)
 
 
-def test_members_that_share_a_token_found_one_cluster(
+def test_members_that_share_a_token_form_one_cluster(
     service: ClusterProcess, tmp_path: Path
 ) -> None:
     with Client(service.endpoints) as client:
         client.put(f"/_etcd/registry/{TOKEN}/_config/size", "2")
-    founders = [founder(name, tmp_path, service) for name in ("a", "b")]
-    late = founder("late", tmp_path, service)
+    members = [new_member(name, tmp_path, service) for name in ("a", "b")]
+    late = new_member("late", tmp_path, service)
     try:
-        for member in founders:
+        for member in members:
             member.start()
-        for member in founders:
+        for member in members:
             member.wait_for_log(READY_LINE)
         late.start()
         assert late.wait_for_exit() == 1
         assert "discovery: cluster is full" in late.log()
         service.close()
-        # What a member has learned it keeps: the service is not asked again.
-        founders[0].kill()
-        founders[0].start()
-        founders[0].wait_for_log(READY_LINE)
-        with Client(founders[0].endpoint) as client:
+        # A member stores the result, and does not query the service again.
+        members[0].kill()
+        members[0].start()
+        members[0].wait_for_log(READY_LINE)
+        with Client(members[0].endpoint) as client:
             assert sorted(member.name for member in client.member_list()) == ["a", "b"]
     finally:
-        for member in founders:
+        for member in members:
             if member.is_running:
                 member.kill()
 
 
-def test_a_token_that_nobody_has_given_a_size_is_refused(
-    service: ClusterProcess, tmp_path: Path
-) -> None:
-    member = founder("a", tmp_path, service)
+def test_a_token_without_a_cluster_size_is_refused(service: ClusterProcess, tmp_path: Path) -> None:
+    member = new_member("a", tmp_path, service)
     member.start()
     assert member.wait_for_exit() == 1
     assert "discovery: size key not found" in member.log()

@@ -1,6 +1,6 @@
-"""Members on real filesystems that are lost and come back, or that others fill.
+"""Members on real filesystems that lose power, or that other processes fill.
 
-`make power-cuts` runs them: they take minutes, root and loop devices.
+`make power-cuts` runs these tests, which take minutes and need root and loop devices.
 """
 
 import os
@@ -41,7 +41,7 @@ def require(kind: str) -> None:
 
 
 def lose_a_volume(program: Program, directory: Path, seed: int) -> str:
-    """Lose a member's volume during a checkpoint, and mount it again; return what was wrong."""
+    """Cut off a member's volume during a checkpoint and remount it; return any problem found."""
     rng = Random(seed)
     directory.mkdir()
     with LoopDisk(directory, "ext4", 512) as disk:
@@ -54,7 +54,7 @@ def lose_a_volume(program: Program, directory: Path, seed: int) -> str:
                 load.wait_for_progress(200)
                 point = member.failpoint(f"checkpoint_before_{rng.choice(['sync', 'save'])}")
                 point.arm("hold")
-                time.sleep(rng.uniform(5.0, 6.0))  # a checkpoint has begun, and puts go on
+                time.sleep(rng.uniform(5.0, 6.0))  # a checkpoint has begun, and puts continue
                 point.release()
                 time.sleep(rng.choice([0, rng.uniform(0, 0.05)]))
                 disk.lose()
@@ -63,19 +63,19 @@ def lose_a_volume(program: Program, directory: Path, seed: int) -> str:
                 member.kill()
             disk.unmount()
             disk.mount()
-            for _ in range(2):  # the second start finds what the first has made of it
+            for _ in range(2):  # the second start checks what the first one recovered
                 cluster.start()
                 check_members_agree(target, load.answers)
                 member.kill()
             target.close()
-        except Exception as problem:  # told with the others'
+        except Exception as problem:  # reported together with the other runs
             return f"seed {seed}: {type(problem).__name__}: ... {str(problem)[-1500:]}"
         finally:
             cluster.close()
     return ""
 
 
-def test_members_whose_volume_was_lost_and_came_back_hold_all_that_was_answered(
+def test_members_keep_all_acknowledged_writes_after_losing_their_volume(
     candidate: Program, tmp_path: Path
 ) -> None:
     require("ext4")
@@ -131,7 +131,7 @@ def test_a_disk_that_others_fill_refuses_writes_and_nothing_else(
             read(target)
             if not is_restarted:
                 member.kill()
-                if is_shared:  # then even the first page can only be written elsewhere
+                if is_shared:  # even overwriting the first page then needs a new block
                     member.start()
                     member.wait_for_log("make space on the disk")
                     time.sleep(PAST_A_CHECKPOINT_S)

@@ -1,4 +1,4 @@
-"""Held and failing WAL syncs on real processes: nothing is promised before it is durable."""
+"""Blocked and failing WAL syncs in real processes: nothing is acknowledged before it is durable."""
 
 import time
 from collections.abc import Iterator
@@ -50,7 +50,7 @@ def open_watch(target: Target, member: int) -> Stream:
 
 
 def values(target: Target, member: int, *, serializable: bool) -> list[bytes] | None:
-    """The key's values as read now; None if the read is not answered in time."""
+    """Read the key's values; None if the read times out."""
     request = rpc_pb2.RangeRequest(key=KEY, serializable=serializable)
     response = target.start("Range", request, member, timeout_s=0.5).outcome().response
     if not isinstance(response, rpc_pb2.RangeResponse):
@@ -59,7 +59,7 @@ def values(target: Target, member: int, *, serializable: bool) -> list[bytes] | 
 
 
 def assert_nothing_shows(target: Target, put: Pending, watches: list[Stream]) -> None:
-    """For the whole hold: the put is not answered, and no read or watch shows its value."""
+    """Assert that the put stays unacknowledged and invisible to reads and watches."""
     until = time.monotonic() + HELD_S
     while time.monotonic() < until:
         for member in range(len(target.endpoints)):
@@ -72,10 +72,10 @@ def assert_nothing_shows(target: Target, put: Pending, watches: list[Stream]) ->
 @pytest.mark.parametrize(
     ("members", "which"), [(1, "leader"), (3, "leader"), (3, "both followers")]
 )
-def test_nothing_is_shown_before_a_quorum_has_synced(
+def test_nothing_is_visible_before_a_quorum_has_synced(
     candidate: Program, members: int, which: str, only_etcd_has_no_failpoints: None
 ) -> None:
-    # A leader whose sync takes an election timeout resigns, and its followers are a quorum.
+    # A leader whose sync takes an election timeout steps down, and its followers are a quorum.
     flags = [f"--election-timeout={2000 * HELD_S:.0f}"] if (members, which) == (3, "leader") else []
     with ClusterProcess(candidate, members, flags=flags) as cluster:
         target = Target("candidate", cluster.endpoints)
@@ -84,7 +84,7 @@ def test_nothing_is_shown_before_a_quorum_has_synced(
             target.barrier(member)
         watches = [open_watch(target, member) for member in range(members)]
         with syncs_held(chosen(cluster, target, which)):
-            time.sleep(0.3)  # syncs under way pass the point first
+            time.sleep(0.3)  # let syncs in progress get past the failpoint
             request = rpc_pb2.PutRequest(key=KEY, value=b"after")
             put = target.start("Put", request, target.leader(), timeout_s=HELD_S + 10)
             assert_nothing_shows(target, put, watches)
@@ -98,7 +98,7 @@ def test_nothing_is_shown_before_a_quorum_has_synced(
         target.close()
 
 
-def test_puts_go_on_while_one_follower_cannot_sync(
+def test_puts_continue_while_one_follower_cannot_sync(
     candidate: Program, only_etcd_has_no_failpoints: None
 ) -> None:
     with ClusterProcess(candidate, 3) as cluster:
@@ -124,7 +124,7 @@ def test_puts_go_on_while_one_follower_cannot_sync(
 
 
 @pytest.mark.parametrize("members", [1, 3])
-def test_a_failed_sync_stops_the_member_and_the_others_go_on(
+def test_a_failed_sync_stops_the_member_and_the_others_continue(
     candidate: Program, members: int, only_etcd_has_no_failpoints: None
 ) -> None:
     with ClusterProcess(candidate, members) as cluster:

@@ -1,4 +1,4 @@
-"""A file system of limited size that fills up: a clear refusal, nothing lost, no signal."""
+"""A small filesystem that fills up: a clear error, no data loss, and no crash by signal."""
 
 import os
 import resource
@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow]
 
 DISK_MIB = 1024
 BALLAST_MIB = 200
-"""What an operator removes to make space."""
+"""A file that the operator deletes to free space."""
 LOG_SEGMENT_MIB = 64
 MORE_REFUSALS = 10
 VALUE = bytes(range(256)) * 4096
@@ -74,7 +74,7 @@ def test_a_full_disk_refuses_writes_and_loses_nothing(candidate: Program, small_
         assert member.is_running, f"the member ended with {member.exit_code}"
         assert len(acknowledged) > 10
         assert acknowledged <= keys(target), "acknowledged keys are not read while the disk is full"
-        # The log's upkeep gives blocks back and takes them again, so a put now and then may pass.
+        # WAL maintenance frees and reallocates blocks, so an occasional put may succeed.
         refusals = 0
         number = DISK_MIB
         while refusals < MORE_REFUSALS:
@@ -94,7 +94,7 @@ def test_a_full_disk_refuses_writes_and_loses_nothing(candidate: Program, small_
         target.close()
 
 
-def test_a_member_begins_again_when_the_disk_takes_less_than_it_promised() -> None:
+def test_a_member_restarts_when_a_write_to_allocated_space_fails() -> None:
     with ClusterProcess(KVSTORED, 1) as cluster:
         target, member = Target("candidate", cluster.endpoints), cluster.members[0]
         pid, acknowledged = member.pid, set[bytes]()
@@ -108,9 +108,9 @@ def test_a_member_begins_again_when_the_disk_takes_less_than_it_promised() -> No
                 acknowledged.add(b"%d" % number)
             return is_ok
 
-        while number < LOG_SEGMENT_MIB + 10:  # the log goes on at the start of its next file
+        while number < LOG_SEGMENT_MIB + 10:  # until the WAL is at the start of its next segment
             assert put_next()
-        # What is behind this in a file is refused, although its blocks are allocated.
+        # Writes beyond this offset fail, although their blocks are allocated.
         limit = (LOG_SEGMENT_MIB << 20, resource.RLIM_INFINITY)
         resource.prlimit(pid, resource.RLIMIT_FSIZE, limit)
         while put_next():

@@ -1,7 +1,7 @@
-"""What goes on when its server restarts and its token runs out: nothing lost, nothing twice.
+"""Watches, mirrors, locks and leases resume after a server restart that expires their token.
 
-The same for both of our clients and for `kvstorectl`, against our server and a real etcd, with both
-kinds of tokens. Tokens live for two seconds here, and the server is away for longer.
+No event may be lost or duplicated. The tests cover both clients and `kvstorectl`, against kvstore
+and a real etcd, with both token types. Tokens last two seconds, and the server is down for longer.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ SERVERS = [
 
 
 class Lines:
-    """What somebody has seen so far, line by line; a thread adds to it."""
+    """The lines that an observer has produced so far; a thread appends to them."""
 
     def __init__(self, source: Callable[[], Iterable[str]]) -> None:
         self._lines: list[str] = []
@@ -52,11 +52,11 @@ class Lines:
 
     @property
     def count(self) -> int:
-        """How many there are by now."""
+        """The number of lines so far."""
         return len(self._lines)
 
     def wait_for(self, *wanted: str) -> None:
-        """Wait for as many lines as are wanted; they have to be these, and no others."""
+        """Wait for `len(wanted)` lines, and assert that they are exactly these."""
         with self._changed:
             self._changed.wait_for(lambda: len(self._lines) >= len(wanted), PATIENCE_S)
             assert self._lines == list(wanted)
@@ -64,20 +64,20 @@ class Lines:
 
 @dataclass
 class Command:
-    """A running `kvstorectl`, and what it prints."""
+    """A running `kvstorectl` and its output."""
 
     process: subprocess.Popen[str]
     printed: Lines
 
 
 class Scene:
-    """A member with users, a client of it, and all those who follow something there."""
+    """A member with authentication, a client, and all the long-running observers."""
 
     def __init__(self, cluster: ClusterProcess, copy: ClusterProcess, stack: ExitStack) -> None:
         self.cluster = cluster
         self._stack = stack
         endpoint = cluster.endpoints[0]
-        _ask_for_passwords(endpoint)
+        _enable_auth(endpoint)
         self.client = stack.enter_context(
             Client(endpoint, timing=TIMING, user="root", password="secret")
         )
@@ -99,7 +99,7 @@ class Scene:
         self.wait_for_keys("l/", 2)
 
     def run(self, *words: str) -> Command:
-        """Start a command; the end of the scene ends it."""
+        """Start a command, which is stopped at teardown."""
         flags = ["--endpoints", self.cluster.endpoints[0], "--user", "root:secret"]
         process = subprocess.Popen(
             [*KVSTORECTL, *flags, *words],
@@ -119,15 +119,15 @@ class Scene:
         )
 
     def restart(self) -> None:
-        """Let every token run out while the server is away."""
+        """Restart the server, keeping it down until every token has expired."""
         self.cluster.members[0].kill()
         time.sleep(TOKEN_S + 0.5)
         self.cluster.members[0].start()
         self.cluster.wait_until_healthy()
 
 
-def _ask_for_passwords(endpoint: str) -> None:
-    """Turn authentication on, for the one user `root`."""
+def _enable_auth(endpoint: str) -> None:
+    """Enable authentication, with `root` as the only user."""
     rpc = AnyRpc(endpoint)
     for name, request in (
         ("UserAdd", rpc_pb2.AuthUserAddRequest(name="root", password="secret")),
@@ -155,7 +155,7 @@ def _seen_by_asyncio(endpoint: str, *, count: int) -> Sequence[str]:
 
 @contextmanager
 def played(server: Program, flags: Sequence[str]) -> Iterator[Scene]:
-    """Give the scene after a change, a restart and another change."""
+    """Yield the scene after a change, a restart and another change."""
     with (
         ClusterProcess(server, 1, flags=flags) as cluster,
         ClusterProcess(KVSTORED, 1) as copy,
@@ -165,7 +165,7 @@ def played(server: Program, flags: Sequence[str]) -> Iterator[Scene]:
         scene.client.put("k/before", "1")
         scene.watch.printed.wait_for("PUT", "k/before", "1")
         scene.leaders.printed.wait_for("leader/1", "anna")
-        # A mirror that begins later finds both keys, and copies them in the order of their names.
+        # A mirror that starts later finds both keys, and copies them in key order.
         wait_until(lambda: scene.copy.range(prefix("k/")).count == 1, PATIENCE_S, "the first copy")
         scene.restart()
         scene.client.put("k/after", "2")
@@ -197,7 +197,7 @@ def test_watches_of_both_clients_see_each_change_once(scene: Scene) -> None:
     scene.asynchronous.wait_for("k/before", "k/after")
 
 
-def test_a_watch_can_be_opened_after_the_token_ran_out(scene: Scene) -> None:
+def test_a_watch_can_be_opened_after_the_token_expired(scene: Scene) -> None:
     time.sleep(TOKEN_S + 0.5)
     with scene.client.watch("late") as watch:
         scene.client.put("late", "")
@@ -216,12 +216,12 @@ def test_a_mirror_writes_each_change_once(scene: Scene) -> None:
     assert versions == {b"k/before": 1, b"k/after": 1}
 
 
-def test_who_listens_to_an_election_hears_of_the_next_leader(scene: Scene) -> None:
+def test_an_election_observer_sees_the_next_leader(scene: Scene) -> None:
     scene.client.delete("leader/1")
     scene.leaders.printed.wait_for("leader/1", "anna", "leader/2", "berta")
 
 
-def test_who_waits_for_a_lock_keeps_the_place(scene: Scene) -> None:
+def test_a_lock_waiter_keeps_its_queue_position(scene: Scene) -> None:
     assert scene.client.range(prefix("l/")).count == 2
     assert scene.waiter.process.poll() is None
     scene.holder.process.terminate()

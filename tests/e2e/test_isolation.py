@@ -1,4 +1,4 @@
-"""No test sees the clusters, contexts or variables of the user."""
+"""Tests are isolated from the user's own clusters, contexts and environment variables."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from kvstore_kube.launcher.own_kubeconfig import default_path
 USERS = "users-cluster.invalid:2379"
 
 
-def test_programs_find_no_settings() -> None:
+def test_commands_find_no_user_settings() -> None:
     assert USERS not in settings_from({}).endpoints
     assert "of-the-user" not in Contexts().names()
     assert flags.read([], os.environ).text("name") == "default"
@@ -26,7 +26,7 @@ def test_programs_find_no_settings() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("has_variables", [False, True])
-def test_they_find_none_in_a_run_by_a_user_who_has_all_kinds(
+def test_commands_find_no_settings_even_if_the_user_has_every_kind(
     tmp_path: Path, has_variables: bool
 ) -> None:
     profile, kubeconfig = tmp_path / PROFILE_DEFAULT, tmp_path / ".kube" / "config"
@@ -42,7 +42,7 @@ def test_they_find_none_in_a_run_by_a_user_who_has_all_kinds(
         "KUBECONFIG": str(kubeconfig),
         "KUBERNETES_SERVICE_HOST": USERS,
     }
-    test = f"{__file__}::{test_programs_find_no_settings.__name__}"
+    test = f"{__file__}::{test_commands_find_no_user_settings.__name__}"
 
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", test],

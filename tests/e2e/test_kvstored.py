@@ -1,4 +1,4 @@
-"""`kvstored` as init systems and etcd's own test harness see it: lines, signals, exit codes."""
+"""`kvstored` as init systems and etcd's test harness see it: log lines, signals and exit codes."""
 
 import json
 import os
@@ -57,7 +57,7 @@ def ready(
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_member_stops_in_order_at_a_signal(tmp_path: Path, number: signal.Signals) -> None:
+def test_a_member_stops_cleanly_on_a_signal(tmp_path: Path, number: signal.Signals) -> None:
     with ready(flags(tmp_path / "data", free_base_port(1))) as process:
         process.send_signal(number)
         _, rest = process.communicate(timeout=30)
@@ -87,7 +87,7 @@ def test_variables_configure_a_member_as_flags_do(tmp_path: Path) -> None:
         assert (tmp_path / "data").is_dir()
 
 
-def test_a_port_that_is_taken_ends_a_member_with_1_and_the_address(tmp_path: Path) -> None:
+def test_a_port_in_use_exits_with_1_and_names_the_address(tmp_path: Path) -> None:
     base_port = free_base_port(1)
     with socket.create_server(("127.0.0.1", base_port)):
         process = start(flags(tmp_path / "data", base_port), dict(os.environ))
@@ -97,7 +97,7 @@ def test_a_port_that_is_taken_ends_a_member_with_1_and_the_address(tmp_path: Pat
     assert "address already in use" in error
 
 
-def test_who_connects_while_a_member_starts_waits_and_is_served(tmp_path: Path) -> None:
+def test_a_client_that_connects_during_startup_waits_and_is_served(tmp_path: Path) -> None:
     base_port, log = free_base_port(1), tmp_path / "log"
     process = start(
         [*flags(tmp_path / "data", base_port), f"--log-outputs={log}"], dict(os.environ)
@@ -114,7 +114,7 @@ def test_who_connects_while_a_member_starts_waits_and_is_served(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("is_abstract", [False, True])
-def test_a_service_manager_hears_when_a_member_is_ready(tmp_path: Path, is_abstract: bool) -> None:
+def test_systemd_is_notified_when_a_member_is_ready(tmp_path: Path, is_abstract: bool) -> None:
     name = f"{'@' if is_abstract else ''}{tmp_path}/notify"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind("\0" + name[1:] if is_abstract else name)

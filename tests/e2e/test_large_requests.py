@@ -1,4 +1,4 @@
-"""`--max-request-bytes` can be raised above every fixed bound on a request's way."""
+"""`--max-request-bytes` can be raised above every fixed limit on the request path."""
 
 import grpc
 import pytest
@@ -18,5 +18,5 @@ def test_a_value_of_70_mib_is_stored_under_a_limit_of_100() -> None:
         kv = rpc_pb2_grpc.KVStub(channel)
         kv.Put(rpc_pb2.PutRequest(key=b"a", value=value))
         (found,) = kv.Range(rpc_pb2.RangeRequest(key=b"a")).kvs
-    is_intact = found.value == value  # pytest would print a difference of this size
+    is_intact = found.value == value  # or pytest would print a huge diff
     assert is_intact

@@ -1,4 +1,4 @@
-"""`kvstore local` with real members: what a newcomer does first."""
+"""`kvstore local` with real members: a new user's first steps."""
 
 import os
 import signal
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 
 class Cluster:
-    """One directory and its ports, driven by the commands that people type."""
+    """A local cluster in one directory, driven through the CLI."""
 
     def __init__(self, directory: Path, *, size: int = 3) -> None:
         self.directory = directory
@@ -45,7 +45,7 @@ class Cluster:
         return done.stdout
 
     def change(self, url: str, *arguments: str) -> None:
-        """Change the membership: that is refused until members were connected for some seconds."""
+        """Change the membership, retrying until the members have been connected long enough."""
         command = ("kvstore.cli.control", "--endpoints", url, "member", *arguments)
         wait_until(lambda: run(*command).returncode == 0, 60, f"refused: {command}")
 
@@ -63,7 +63,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         cluster.local("stop")
 
 
-def test_what_is_written_on_one_member_is_read_on_every_other(cluster: Cluster) -> None:
+def test_a_write_to_one_member_is_read_on_every_other(cluster: Cluster) -> None:
     cluster.up()
     assert cluster.control(cluster.urls[0], "put", "greeting", "hello") == "OK\n"
     for url in cluster.urls:
@@ -79,7 +79,7 @@ def test_a_cluster_that_was_stopped_starts_again_with_its_data(cluster: Cluster)
     assert cluster.control(cluster.urls[2], "get", "greeting") == "greeting\nhello\n"
 
 
-def test_members_stop_in_order_when_asked_to(cluster: Cluster) -> None:
+def test_members_stop_cleanly_on_request(cluster: Cluster) -> None:
     cluster.up()
     assert cluster.local("stop").returncode == 0
     for log in cluster.directory.glob("*.log"):
@@ -88,7 +88,7 @@ def test_members_stop_in_order_when_asked_to(cluster: Cluster) -> None:
         assert "Traceback" not in text
 
 
-def test_the_others_go_on_when_a_member_is_killed(cluster: Cluster) -> None:
+def test_the_others_continue_when_a_member_is_killed(cluster: Cluster) -> None:
     cluster.up()
     listed = cluster.local("ls").stdout.splitlines()
     name, pid, state = listed[1].split()[:3]
@@ -99,7 +99,7 @@ def test_the_others_go_on_when_a_member_is_killed(cluster: Cluster) -> None:
     assert cluster.local("ls").stdout.splitlines()[1].split()[2] == "stopped"
 
 
-def test_a_removed_member_stays_away_until_it_is_added_anew(cluster: Cluster) -> None:
+def test_a_removed_member_stays_down_until_it_is_added_again(cluster: Cluster) -> None:
     cluster.up()
     first, second, third = cluster.urls
     cluster.control(first, "put", "greeting", "hello")
@@ -121,7 +121,7 @@ def test_a_removed_member_stays_away_until_it_is_added_anew(cluster: Cluster) ->
     assert (cluster.directory / "m2.data.removed-1" / "member").is_dir()
 
     cluster.local("stop")
-    cluster.up()  # by now it is a member like the others
+    cluster.up()  # by now it is a regular member
     cluster.local("stop")
     assert cluster.local("rm", "--yes").returncode == 0
     assert not cluster.directory.exists()

@@ -1,4 +1,4 @@
-"""`kvstore local` from outside, with programs that only look like members."""
+"""`kvstore local` as a black box, with fake member processes."""
 
 import json
 import os
@@ -38,7 +38,7 @@ pytestmark = pytest.mark.slow
 
 
 def kvstore(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """Run the umbrella command to its end."""
+    """Run the `kvstore` command to completion."""
     command = [sys.executable, "-c", SUB_COMMAND, *arguments]
     return subprocess.run(
         command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False
@@ -74,7 +74,7 @@ def start_up(
 def running(
     directory: Path, base_port: int, environment: Mapping[str, str] | None = None
 ) -> Iterator["subprocess.Popen[str]"]:
-    """Hold a cluster of two in the foreground; it is ready, and is stopped at the end."""
+    """Run a two-member cluster in the foreground; yield when it is ready, and stop it on exit."""
     with start_up(directory, base_port, environment=environment) as process:
         try:
             assert process.stdout is not None
@@ -106,7 +106,7 @@ def directory(tmp_path: Path) -> Iterator[Path]:
         kvstore("local", "stop", "--dir", str(path))
 
 
-def test_up_says_ready_with_every_url_once_every_member_answers(directory: Path) -> None:
+def test_up_prints_every_url_once_all_members_are_ready(directory: Path) -> None:
     base_port = free_base_port()
     with start_up(directory, base_port) as process:
         assert process.stdout is not None
@@ -124,7 +124,7 @@ def test_up_says_ready_with_every_url_once_every_member_answers(directory: Path)
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_a_stop_signal_stops_every_member_in_order(directory: Path, number: signal.Signals) -> None:
+def test_a_stop_signal_stops_every_member_cleanly(directory: Path, number: signal.Signals) -> None:
     with running(directory, free_base_port()) as process:
         process.send_signal(number)
         process.communicate(timeout=30)
@@ -158,7 +158,7 @@ def test_a_running_cluster_is_not_started_twice(directory: Path) -> None:
         assert states(directory) == ["healthy", "healthy"]
 
 
-def test_stop_ends_a_cluster_held_in_another_foreground(directory: Path) -> None:
+def test_stop_stops_a_cluster_that_runs_in_another_terminal(directory: Path) -> None:
     with running(directory, free_base_port()) as process:
         stopped = kvstore("local", "stop", "--dir", str(directory))
         assert stopped.stdout == "stopped: m1, m2\n"
@@ -185,7 +185,7 @@ def test_members_whose_launcher_was_killed_are_still_known(directory: Path) -> N
     assert states(directory) == ["stopped", "stopped"]
 
 
-def test_a_member_that_dies_is_shown_and_the_others_go_on(directory: Path) -> None:
+def test_a_member_that_dies_is_shown_and_the_others_continue(directory: Path) -> None:
     with running(directory, free_base_port()) as process:
         pid = members(directory)[0]["pid"]
         assert isinstance(pid, int)
@@ -197,7 +197,7 @@ def test_a_member_that_dies_is_shown_and_the_others_go_on(directory: Path) -> No
         assert states(directory) == ["stopped", "healthy"]
 
 
-def test_up_ends_with_1_when_every_member_died(directory: Path) -> None:
+def test_up_exits_with_1_when_every_member_died(directory: Path) -> None:
     with running(directory, free_base_port()) as process:
         for member in members(directory):
             assert isinstance(member["pid"], int)
@@ -205,7 +205,7 @@ def test_up_ends_with_1_when_every_member_died(directory: Path) -> None:
         assert process.wait(timeout=30) == 1
 
 
-def test_a_member_that_dies_at_its_start_ends_all_and_its_log_is_shown(directory: Path) -> None:
+def test_a_member_that_dies_at_startup_stops_all_and_its_log_is_shown(directory: Path) -> None:
     with start_up(directory, free_base_port(), environment={"FAKE_MEMBER": "dies"}) as process:
         _, error = process.communicate(timeout=30)
     assert process.returncode == 1
@@ -214,7 +214,7 @@ def test_a_member_that_dies_at_its_start_ends_all_and_its_log_is_shown(directory
     assert states(directory) == ["stopped", "stopped"]
 
 
-def test_a_majority_goes_on_without_a_member_that_dies_at_its_start(directory: Path) -> None:
+def test_a_majority_continues_without_a_member_that_dies_at_startup(directory: Path) -> None:
     base_port = free_base_port()
     environment = {"FAKE_MEMBER": "m2 dies"}
     with start_up(directory, base_port, size=3, environment=environment) as process:
@@ -230,7 +230,7 @@ def test_a_majority_goes_on_without_a_member_that_dies_at_its_start(directory: P
     assert "fake member m2" in error
 
 
-def test_a_stop_signal_ends_the_waiting_too(directory: Path) -> None:
+def test_a_stop_signal_interrupts_the_wait_for_readiness(directory: Path) -> None:
     with start_up(directory, free_base_port(), environment={"FAKE_MEMBER": "deaf"}) as process:
         assert process.stdout is not None
         assert process.stdout.readline().startswith("m1: starting")
@@ -259,7 +259,7 @@ def test_variables_meant_for_another_etcd_do_not_reach_the_members(directory: Pa
         assert "fake member m1 unset" in (directory / "m1.log").read_text()
 
 
-def test_a_port_taken_names_its_owner_and_suggests_others(directory: Path, tmp_path: Path) -> None:
+def test_a_port_in_use_names_its_owner_and_suggests_others(directory: Path, tmp_path: Path) -> None:
     base_port = free_base_port()
     with running(directory, base_port):
         refused = kvstore(
@@ -282,7 +282,7 @@ def test_logs_are_those_of_all_members_or_of_one(directory: Path) -> None:
     assert "there are m1, m2" in missing.stderr
 
 
-def test_rm_refuses_a_running_cluster_and_leaves_what_is_not_its_own(directory: Path) -> None:
+def test_rm_refuses_a_running_cluster_and_keeps_foreign_files(directory: Path) -> None:
     with running(directory, free_base_port()):
         refused = kvstore("local", "rm", "--yes", "--dir", str(directory))
         assert refused.returncode == 1

@@ -1,4 +1,4 @@
-"""Data directories that are missing, somebody else's, cut short or of another format."""
+"""Data directories that are missing, incomplete, another member's, or of another format."""
 
 import json
 import shutil
@@ -18,7 +18,7 @@ def cluster(candidate: Program) -> Iterator[ClusterProcess]:
 
 
 def ends_with(member: MemberProcess, text: str) -> None:
-    """Start a member that must refuse to run, and say why."""
+    """Start a member, and assert that it exits with this message."""
     member.start()
     assert member.wait_for_exit() == 1
     assert text in member.log()
@@ -39,7 +39,7 @@ def test_a_member_refuses_the_data_of_another(cluster: ClusterProcess) -> None:
     one.kill()
     other.kill()
     shutil.rmtree(one.data_dir)
-    other.data_dir.rename(one.data_dir)  # a copy would write out the sparse map
+    other.data_dir.rename(one.data_dir)  # a copy would fill in the sparse file
 
     ends_with(one, "belongs to member")
 
@@ -63,7 +63,7 @@ def test_a_keyspace_without_its_log_is_refused(cluster: ClusterProcess) -> None:
 
 
 def test_a_log_without_its_keyspace_is_refused(cluster: ClusterProcess) -> None:
-    """What was trimmed from the log can be in the keyspace only: an empty one would lack it."""
+    """Compacted entries exist only in the keyspace, so an empty one would silently lose them."""
     member = cluster.members[0]
     member.kill()
     (keyspace,) = (member.data_dir / "member").glob("keyspace.[0-9]*")

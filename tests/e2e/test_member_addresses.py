@@ -1,4 +1,4 @@
-"""Changing where members are reached, with mistakes, while clients write."""
+"""Changing members' peer URLs, including to wrong ones, while clients write."""
 
 import pytest
 
@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.slow]
 
 
 def move(cluster: ClusterProcess, member: int, url: str, asked: int = 0) -> None:
-    """Tell the cluster that a member is reached at `url`."""
+    """Update a member's peer URL to `url`."""
     request = rpc_pb2.MemberUpdateRequest(ID=member, peerURLs=[url])
     outcome = until_healthy(cluster, "MemberUpdate", request, asked)
     assert outcome.is_ok, outcome
@@ -56,7 +56,7 @@ def test_a_wrong_address_can_be_corrected_after_every_member_was_started_again(
 
 
 def test_a_member_that_was_down_is_found_at_its_new_address(candidate: Program) -> None:
-    """It is a learner, which the writes do not wait for."""
+    """The member is a learner, so that writes do not wait for it."""
     with ClusterProcess(candidate, 1) as cluster:
         newcomer = cluster.newcomer("m1")
         learner = add(cluster, newcomer, is_learner=True)

@@ -40,7 +40,7 @@ def target(cluster: ClusterProcess) -> Target:
 
 
 def add(cluster: ClusterProcess, newcomer: MemberProcess, *, is_learner: bool = False) -> int:
-    """Add a member; return its id. Waits until the cluster is settled enough to be changed."""
+    """Add a member, once the cluster is healthy enough for that; return its ID."""
     request = rpc_pb2.MemberAddRequest(peerURLs=[newcomer.peer_url], isLearner=is_learner)
     outcome = until_healthy(cluster, "MemberAdd", request)
     assert isinstance(outcome.response, rpc_pb2.MemberAddResponse), outcome
@@ -48,7 +48,7 @@ def add(cluster: ClusterProcess, newcomer: MemberProcess, *, is_learner: bool = 
 
 
 def until_healthy(cluster: ClusterProcess, rpc: str, request: Message, asked: int = 0) -> Outcome:
-    """Call until the cluster is settled: `unhealthy cluster` it says in the first 5 s."""
+    """Retry an RPC while it fails with `unhealthy cluster`, as it does in the first 5 s."""
     calls = target(cluster)
     outcomes: list[Outcome] = []
 
@@ -108,19 +108,19 @@ def test_one_member_grows_to_three_and_each_serves(alone: ClusterProcess) -> Non
         assert value(alone, member, b"before") == b"1"
     assert sorted(ids(alone)) == ["m0", "m1", "m2"]
     assert not any(member.isLearner for member in members(alone).values())
-    if alone.program.name == KVSTORED.name:  # etcd's newcomers vote before they have caught up
+    if alone.program.name == KVSTORED.name:  # etcd's new members vote before they have caught up
         founder = alone.members[0]
         wait_until(
             lambda: founder.log().count("a new voter has caught up") == 2,
             STEP_S,
             "the newcomers do not vote",
         )
-    # Now the founder can go.
+    # Now the initial member can be removed.
     alone.members[0].kill()
     wait_until(alone.members[1].is_healthy, STEP_S, "no quorum without the founder")
 
 
-def test_a_learner_serves_what_learners_serve_and_is_promoted(alone: ClusterProcess) -> None:
+def test_a_learner_serves_only_learner_rpcs_and_is_promoted(alone: ClusterProcess) -> None:
     put(alone, 0, b"k", b"v")
     newcomer = alone.newcomer("m1")
     learner = add(alone, newcomer, is_learner=True)
@@ -157,7 +157,7 @@ def test_a_learner_serves_what_learners_serve_and_is_promoted(alone: ClusterProc
     calls.close()
 
 
-def test_a_leader_that_removes_itself_hands_over_first_and_stays_away(
+def test_a_leader_that_removes_itself_transfers_leadership_first_and_stays_down(
     three: ClusterProcess,
 ) -> None:
     leader = target(three).leader()
@@ -170,7 +170,7 @@ def test_a_leader_that_removes_itself_hands_over_first_and_stays_away(
 
 
 def check_that_it_ends_in_one_line(cluster: ClusterProcess, removed: MemberProcess) -> None:
-    """For etcd the exit code depends on how far its start has come: a race."""
+    """etcd's exit code is not checked, because it depends on a race during startup."""
     code, log = removed.wait_for_exit(STEP_S), removed.log()
     assert "permanently removed from the cluster" in log
     if cluster.program.name == KVSTORED.name:
@@ -179,7 +179,7 @@ def check_that_it_ends_in_one_line(cluster: ClusterProcess, removed: MemberProce
         assert not {json.loads(line)["level"] for line in log.splitlines()} - {"info", "warn"}, log
 
 
-def test_a_member_that_was_removed_while_it_was_down_hears_of_it_when_it_starts(
+def test_a_member_removed_while_down_learns_of_it_at_startup(
     three: ClusterProcess,
 ) -> None:
     down = three.members[2]
@@ -203,7 +203,7 @@ def test_a_member_whose_data_is_gone_is_replaced_by_a_new_one(three: ClusterProc
     assert value(three, 2, b"k") == b"v"
 
 
-def test_a_lost_cluster_goes_on_from_one_member(three: ClusterProcess) -> None:
+def test_a_lost_cluster_recovers_from_one_member(three: ClusterProcess) -> None:
     put(three, 0, b"k", b"v")
     for member in three.members:
         member.kill()
@@ -216,6 +216,6 @@ def test_a_lost_cluster_goes_on_from_one_member(three: ClusterProcess) -> None:
     assert isinstance(listed, rpc_pb2.MemberListResponse)
     assert [member.name for member in listed.members] == ["m1"]
     calls.close()
-    # The others belong to a cluster that is no more: they do not disturb the new one.
+    # The members of the old cluster do not disturb the new one.
     three.members[0].start()
     assert three.members[0].wait_for_exit() == 0

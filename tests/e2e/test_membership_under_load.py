@@ -1,6 +1,6 @@
-"""A cluster that grows, is replaced member by member and shrinks, while it is written to.
+"""A cluster grows, has its members replaced one by one, and shrinks, under write load.
 
-The whole length runs with KVSTORE_FULL=1: 1 → 3 → 5, each of the five replaced, and back to 1.
+KVSTORE_FULL=1 runs the full scenario: 1 → 3 → 5 members, all five replaced, and back to 1.
 """
 
 import shutil
@@ -19,7 +19,7 @@ STEP_S = 60.0
 
 
 class _Watched:
-    """Waits for progress after each step, and notes how long writes stood still."""
+    """Waits for write progress after each step, and records how long writes stalled."""
 
     def __init__(self, cluster: ClusterProcess, load: WritingLoad) -> None:
         self._cluster = cluster
@@ -52,7 +52,7 @@ def test_no_acknowledged_write_is_lost_while_the_members_change(
 ) -> None:
     largest = 5 if full else 2
     with ClusterProcess(candidate, 1) as cluster:
-        # The load writes through the founder while it lives, later through whoever is left.
+        # The load writes through the initial member, and later through any that remains.
         load_target = Target("candidate", cluster.endpoints)
         with WritingLoad(load_target, writers=2) as load:
             watched = _Watched(cluster, load)

@@ -1,4 +1,4 @@
-"""make-mirror between our cluster and a real etcd, both ways."""
+"""make-mirror between kvstore and a real etcd, in both directions."""
 
 import subprocess
 import sys
@@ -53,7 +53,7 @@ def wait_for(client: Client, key: bytes, value: bytes) -> None:
 
 
 @pytest.mark.parametrize(("source", "destination"), [("kvstore", "etcd"), ("etcd", "kvstore")])
-def test_a_mirror_copies_what_is_there_and_follows_what_comes(
+def test_a_mirror_copies_existing_keys_and_follows_changes(
     clusters: dict[str, str], source: str, destination: str
 ) -> None:
     name = source.encode()
@@ -101,7 +101,7 @@ def test_a_mirror_that_starts_at_a_revision_keeps_the_names_of_the_keys(
         assert copy.get(b"a") is None
 
 
-def test_a_mirror_that_starts_at_a_revision_leaves_out_what_is_older(
+def test_a_mirror_that_starts_at_a_revision_skips_older_changes(
     clusters: dict[str, str],
 ) -> None:
     with Client(clusters["kvstore"]) as origin, Client(clusters["etcd"]) as copy:

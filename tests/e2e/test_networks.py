@@ -1,4 +1,4 @@
-"""Members in the networks that people have: no IPv6, names in place of addresses, wildcards."""
+"""Members in real-world networks: no IPv6, host names instead of addresses, wildcards."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.slow]
 THREE = "127.0.0.1 localhost\n" + "".join(f"10.9.0.{n} m{n}.etcd.test\n" for n in (1, 2, 3))
 
 
-def test_a_member_without_flags_starts_where_localhost_has_an_address_that_is_turned_off(
+def test_a_default_member_starts_although_one_address_of_localhost_is_disabled(
     tmp_path: Path,
 ) -> None:
     script = """
@@ -24,7 +24,7 @@ def test_a_member_without_flags_starts_where_localhost_has_an_address_that_is_tu
 
 
 def test_members_with_one_wildcard_certificate_and_names_form_a_cluster(tmp_path: Path) -> None:
-    """As those of a StatefulSet do: each advertises its address, and is listed by its name."""
+    """As in a StatefulSet: each member advertises its IP address, and is listed by its name."""
     TlsFiles(tmp_path).make("peer", "peer", ["*.etcd.test"])
     script = """
     all=

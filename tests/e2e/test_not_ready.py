@@ -1,4 +1,4 @@
-"""A member that was restarted without its peers: clients pass it by, operators still reach it."""
+"""A member restarted without its peers: clients fail over, and operators can still reach it."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +13,7 @@ from tests.support.not_ready import first_member_restarted_without_peers
 pytestmark = [pytest.mark.slow]
 
 TIMING = Timing(timeout_s=5)
-"""Shorter than the 7 s for which a member keeps a request that waits for a leader."""
+"""Shorter than the 7 s for which a request waits for a leader."""
 
 
 @pytest.fixture(scope="module")
@@ -22,14 +22,14 @@ def cluster() -> Iterator[Cluster]:
         yield started
 
 
-def test_a_write_goes_on_to_the_next_endpoint(cluster: Cluster) -> None:
+def test_a_write_fails_over_to_the_next_endpoint(cluster: Cluster) -> None:
     with Client(cluster.endpoints, timing=TIMING) as client:
         client.put("blocking", "v")
 
     assert "not ready: clients are sent to other members" in cluster.members[0].log()
 
 
-async def test_an_asynchronous_write_goes_on_to_the_next_endpoint(cluster: Cluster) -> None:
+async def test_an_asynchronous_write_fails_over_to_the_next_endpoint(cluster: Cluster) -> None:
     async with AsyncClient(cluster.endpoints, timing=TIMING) as client:
         await client.put("asynchronous", "v")
         assert await client.get("asynchronous") is not None

@@ -1,4 +1,4 @@
-"""The commands of docs/operations.md run, on members that are not root's."""
+"""The commands of the operations guide work, with members that do not run as root."""
 
 import os
 import re
@@ -19,13 +19,13 @@ from tests.support.readme import ROOT, Block
 
 BIN = Path(sys.executable).parent
 SOMEBODY = 61_234
-"""A user and group that own nothing; on a real machine they are called kvstore."""
+"""An unprivileged user and group, which stand for the guide's `kvstore` account."""
 PASSWORD = "correct-horse"
 AGAIN = 'again() { for _ in {1..60}; do "$@" && return; sleep 0.5; done; return 1; }\n'
 
 
 def may_run_this_python() -> bool:
-    """Whether tests can become another user, and that user may run the project."""
+    """Whether tests can switch to another user, and that user can run this interpreter."""
     if os.geteuid() != 0:
         return False
     command = [sys.executable, "-c", "import kvstore"]
@@ -46,14 +46,14 @@ pytestmark = [
 
 
 class Machines:
-    """Three machines of the page, which share this one."""
+    """The guide's three machines, all simulated on this one."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self._ports = free_ports(6)
 
     def text(self, text: str, machine: int = 1) -> str:
-        """Return what the page says, for one machine, with paths and ports of the test."""
+        """Adapt text from the guide to one machine, with this test's paths and ports."""
         text = re.sub(r"(--name |advertise-\w+-urls https://)db1", rf"\1db{machine}", text)
         for number in (1, 2, 3):
             for port in (2379, 2380):
@@ -73,7 +73,7 @@ class Machines:
         return text
 
     def run(self, script: str) -> str:
-        """Run commands as root; return what they print."""
+        """Run a script as root; return its output."""
         done = subprocess.run(
             ["bash", "-c", f"set -eux\n{script}"],
             cwd=self.directory,
@@ -82,13 +82,13 @@ class Machines:
             text=True,
             timeout=120,
             check=False,
-            start_new_session=True,  # without a terminal, passwords are read from the input
+            start_new_session=True,  # without a terminal, passwords are read from stdin
         )
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
     def service(self, unit: str, machine: int, *flags: str) -> "subprocess.Popen[bytes]":
-        """Do what systemd does with the unit on one machine; `flags` were added to it."""
+        """Start the unit on one machine as systemd would, with extra `flags`."""
         (command,) = re.findall(r"^ExecStart=((?:.*\\\n)*.*)$", unit, re.MULTILINE)
         state = self.directory / f"db{machine}"
         state.mkdir(exist_ok=True)
@@ -115,7 +115,7 @@ class Machines:
 
     @contextmanager
     def services(self, unit: str) -> "Iterator[list[subprocess.Popen[bytes]]]":
-        """Run the unit on each machine; what the test leaves in the list is ended."""
+        """Run the unit on each machine, and stop the processes in the list on exit."""
         started: list[subprocess.Popen[bytes]] = []
         try:
             started.extend(self.service(unit, machine) for machine in (1, 2, 3))
@@ -130,7 +130,7 @@ class Machines:
 
 @pytest.fixture
 def machines() -> Iterator[Machines]:
-    # pytest's own folders are closed to other users.
+    # Other users cannot access pytest's temporary directories.
     directory = Path(tempfile.mkdtemp(prefix="operations-"))
     directory.chmod(0o755)
     yield Machines(directory)
@@ -138,7 +138,7 @@ def machines() -> Iterator[Machines]:
 
 
 def sections() -> dict[str, list[Block]]:
-    """Return the page's examples by title."""
+    """Return the guide's examples by section title."""
     page = (ROOT / "docs/operations.md").read_text()
     return {
         part.partition("\n")[0]: [
@@ -148,7 +148,7 @@ def sections() -> dict[str, list[Block]]:
     }
 
 
-def test_a_cluster_is_set_up_used_and_restored_as_the_page_says(machines: Machines) -> None:
+def test_a_cluster_is_set_up_used_and_restored_as_documented(machines: Machines) -> None:
     page = sections()
     (unit,) = (one.text for one in page["Three members"] if one.language == "ini")
     _install, certificates, readable, variables = (
@@ -178,7 +178,7 @@ def test_a_cluster_is_set_up_used_and_restored_as_the_page_says(machines: Machin
         assert machines.run(variables + read) == "blue\n"
 
         def changed(title: str, name: str) -> str:
-            """Change the members as the page says; a cluster that just started may refuse it."""
+            """Run a documented membership change, retrying while the cluster is new."""
             listed = machines.run(variables + "kvstorectl member list")
             (member,) = re.findall(rf"^(\w+), \w+, {name},", listed, re.MULTILINE)
             script = shell(title).replace("8e9e05c52164694d", member)

@@ -1,4 +1,4 @@
-"""SIGSTOP of the leader for longer than a lease lives: it wakes up deposed, and must know it."""
+"""A leader paused (SIGSTOP) for longer than a lease's TTL must notice that it was deposed."""
 
 import threading
 import time
@@ -22,8 +22,8 @@ COUNTER = b"counter"
 class Keeper:
     """Keeps the lease alive and rewrites a key, through members that are not paused.
 
-    What a read may not be behind is the revision of an answer, not the value: a put of unknown
-    outcome may be applied as late as when the paused leader wakes.
+    Reads are compared by acknowledged revision, not by value: a put with an unknown outcome may be
+    applied as late as when the paused leader resumes.
     """
 
     def __init__(self, target: Target, members: list[int]) -> None:
@@ -54,7 +54,7 @@ class Keeper:
             try:
                 stream.wait(lambda stream=stream: bool(stream.responses), "keep-alive", 1.0)  # type: ignore[misc]
             except (StreamEnded, StreamSilent):
-                continue  # no leader yet: the next try may find one
+                continue  # no leader yet; retry
             finally:
                 stream.close()
             (response,) = stream.responses
@@ -78,7 +78,7 @@ class Keeper:
 
 
 def read_revision(target: Target, member: int) -> int | None:
-    """The mod_revision of the key as `member` reads it; None if it does not answer in time."""
+    """Read the key's mod_revision from `member`; None on a timeout."""
     request = rpc_pb2.RangeRequest(key=COUNTER)
     response = target.start("Range", request, member, timeout_s=2).outcome().response
     if not isinstance(response, rpc_pb2.RangeResponse):
@@ -86,7 +86,7 @@ def read_revision(target: Target, member: int) -> int | None:
     return response.kvs[0].mod_revision
 
 
-def test_a_leader_that_slept_serves_nothing_stale_and_revokes_no_live_lease(
+def test_a_paused_leader_serves_no_stale_read_and_revokes_no_live_lease(
     candidate: Program, *, full: bool
 ) -> None:
     with ClusterProcess(candidate, 3) as cluster:
@@ -103,7 +103,7 @@ def test_a_leader_that_slept_serves_nothing_stale_and_revokes_no_live_lease(
             try:
                 time.sleep(TTL_S + (FULL_BEYOND_S if full else SMALL_BEYOND_S))
                 renewals_before = keeper.renewals
-                # Waiting in the socket when it wakes: answered by the deposed leader, if by anyone.
+                # Already in the socket when it resumes, so the deposed leader handles it.
                 at_least = keeper.acknowledged
                 request = rpc_pb2.RangeRequest(key=COUNTER)
                 waiting = [target.start("Range", request, leader, timeout_s=10) for _ in range(20)]

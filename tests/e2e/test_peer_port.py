@@ -1,4 +1,4 @@
-"""What operators see of the links between real members: the peer port's HTTP, metrics, errors."""
+"""The peer port of real members as operators see it: HTTP, metrics and errors."""
 
 import asyncio
 import json
@@ -57,7 +57,7 @@ def test_the_metrics_of_etcds_alerts_show_a_member_that_is_down() -> None:
 
 
 @pytest.mark.etcd
-def test_a_member_that_tries_to_join_etcd_is_told_to_restore_a_snapshot(
+def test_joining_an_etcd_cluster_fails_with_advice_to_restore_a_snapshot(
     reference_etcd: Program,
 ) -> None:
     with ClusterProcess(reference_etcd, 1) as cluster:

@@ -1,4 +1,4 @@
-"""The examples of README.md and of the manual run as they stand, on other ports."""
+"""The examples of README.md and of the manual run unchanged, apart from their ports."""
 
 import os
 import re
@@ -20,7 +20,7 @@ BIN = Path(sys.executable).parent
 _WATCH_UNTIL_SEEN = (
     'timeout() { shift; sed /waiting/q <(exec timeout 60 "$@" 2> /dev/null); kill $!; }'
 )
-"""A reader sees when the watch has shown the change; how soon that is depends on the machine."""
+"""A reader would wait until the watch shows the change, which takes longer on slow machines."""
 
 pytestmark = [
     pytest.mark.slow,
@@ -31,7 +31,7 @@ pytestmark = [
 
 @contextmanager
 def cluster(directory: Path, base_port: int) -> Iterator[None]:
-    """Do what `make cluster` does, in `directory`; end it with Ctrl-C."""
+    """Run the equivalent of `make cluster` in `directory`, and stop it with Ctrl-C."""
     command = [str(BIN / "kvstore"), "local", "up", "-n", "3", "--base-port", str(base_port)]
     with subprocess.Popen(command, cwd=directory, stdout=subprocess.PIPE, text=True) as process:
         try:
@@ -58,11 +58,11 @@ def test_a_port_that_contains_one_of_the_readme_is_not_replaced_again() -> None:
 
 
 def script(examples: list[Block], base_port: int) -> str:
-    """Return all shell examples after `make cluster` as one script: a reader uses one terminal."""
+    """Join the shell examples after `make cluster` into one script, as for one terminal."""
     shell = [block.text for block in examples if block.language == "sh"]
     assert shell[0] == "make cluster\n"
     text = on_ports("".join(["set -eux\n", *shell[1:]]), base_port)
-    # The default endpoint is not where this cluster is.
+    # This cluster is not at the default endpoint.
     return re.sub(
         r"kvstorectl (?!--endpoints)", f"kvstorectl --endpoints 127.0.0.1:{base_port} ", text
     )
@@ -120,7 +120,7 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
         for said in ("blue\n", "SUCCESS\n", "jobs/1\nwaiting\n", "one at a time\n"):
             assert said in shell.stdout
 
-        # The page is one program: later blocks use what earlier ones made.
+        # Run the page as one script, since later blocks depend on earlier ones.
         page = blocks(ROOT / "docs/python.md")
         examples = [one.text for one in page if one.language == "python"]
         printed = python(on_ports("\n".join(examples), base_port), tmp_path)
@@ -129,7 +129,7 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
 
 
 def python(program: str, directory: Path) -> str:
-    """Run a program; return what it printed."""
+    """Run Python source; return its output."""
     done = subprocess.run(
         [sys.executable, "-c", program],
         cwd=directory,

@@ -1,4 +1,4 @@
-"""Which revision was current when: on real members, whatever happens to them."""
+"""Mapping times to revisions on real members, across restarts and other events."""
 
 import json
 import random
@@ -25,11 +25,11 @@ pytestmark = [pytest.mark.slow]
 
 MOMENTS = 1000
 SLACK_MS = 4000
-"""Notes are a second apart; on a machine that is busy with other tests, they may come late."""
+"""Timestamps are recorded a second apart, and may be late on a loaded machine."""
 
 
-class NotedWrites:
-    """Writes ten times a second, and keeps between which moments each revision was made."""
+class TimedWrites:
+    """Writes ten times a second, and records the time interval of each revision's put."""
 
     def __init__(self, endpoints: list[str]) -> None:
         self._endpoints = endpoints
@@ -53,15 +53,15 @@ class NotedWrites:
         self._thread.join()
 
     def wait_for(self, more: int) -> None:
-        """Wait for this number of writes from now on."""
+        """Wait for `more` additional writes."""
         wanted = len(self.revisions) + more
         while len(self.revisions) < wanted:
             assert self._thread.is_alive()
             time.sleep(0.05)
 
     def check(self, moment: int, revision: int) -> None:
-        """Fail unless `revision` was current at `moment`, or a bit earlier."""
-        newest = bisect_right(self.begun, moment)  # those after it were not even asked for
+        """Assert that `revision` was current at `moment`, or shortly before."""
+        newest = bisect_right(self.begun, moment)  # later puts had not been sent yet
         assert newest == len(self.revisions) or revision < self.revisions[newest]
         oldest = bisect_right(self.answered, moment - SLACK_MS) - 1
         assert oldest < 0 or revision >= self.revisions[oldest]
@@ -73,7 +73,7 @@ class NotedWrites:
                 try:
                     revision = client.put("k", "v").header.revision
                 except RpcError:
-                    continue  # there is no leader at the moment
+                    continue  # no leader at the moment
                 self.begun.append(begun)
                 self.answered.append(int(1000 * time.time()))
                 self.revisions.append(revision)
@@ -81,7 +81,7 @@ class NotedWrites:
 
 
 def times(member: MemberProcess, **request: list[int]) -> Any:
-    """Ask one member by the JSON gateway."""
+    """Query one member through the JSON gateway."""
     url = f"http://{member.endpoint}/v3/kvstore/times"
     with urllib.request.urlopen(url, json.dumps(request).encode(), timeout=30) as answer:
         return json.load(answer)
@@ -98,15 +98,15 @@ def leader_of(cluster: ClusterProcess) -> MemberProcess:
                 return member
 
 
-def check_all(member: MemberProcess, writes: NotedWrites, rng: random.Random) -> None:
+def check_all(member: MemberProcess, writes: TimedWrites, rng: random.Random) -> None:
     first, last = writes.answered[0] + SLACK_MS, writes.answered[-1]
     moments = [rng.randint(first, last) for _ in range(MOMENTS)]
     for moment, found in zip(moments, times(member, moments=moments)["moments"], strict=True):
         writes.check(moment, int(found["revision"]))
 
 
-def check_as_people_ask(member: MemberProcess, writes: NotedWrites, rng: random.Random) -> None:
-    """Find revisions as `get --at` does, from the oldest moment that can be read on."""
+def check_get_at(member: MemberProcess, writes: TimedWrites, rng: random.Random) -> None:
+    """Look up revisions as `get --at` does, starting at the oldest available time."""
     running = Session(settings_from({"endpoints": member.endpoint}, {}))
     first, last = int(times(member)["oldest"]["unix_ms"]), writes.answered[-1]
     for _ in range(MOMENTS):
@@ -115,10 +115,10 @@ def check_as_people_ask(member: MemberProcess, writes: NotedWrites, rng: random.
         writes.check(moment, revision_at(running, text))
 
 
-def test_a_thousand_moments_find_their_revisions_whatever_happened_since(tmp_path: Path) -> None:
+def test_a_thousand_times_map_to_their_revisions_after_any_event(tmp_path: Path) -> None:
     rng = random.Random(4)
     with ClusterProcess(KVSTORED, 3) as cluster:
-        with NotedWrites(cluster.endpoints) as writes:
+        with TimedWrites(cluster.endpoints) as writes:
             writes.wait_for(40)
             leader = leader_of(cluster)
             leader.kill()
@@ -131,14 +131,14 @@ def test_a_thousand_moments_find_their_revisions_whatever_happened_since(tmp_pat
         for member in cluster.members:
             member.stop()
         cluster.start()
-        with NotedWrites(cluster.endpoints) as later:  # one more note, which all have to apply
+        with TimedWrites(cluster.endpoints) as later:  # one more timestamp for all to apply
             later.wait_for(30)
         for member in cluster.members:
             check_all(member, writes, rng)
             found = times(member)
             assert int(found["compact_revision"]) == compacted
             assert int(found["oldest"]["revision"]) >= compacted
-        check_as_people_ask(cluster.members[1], writes, rng)
+        check_get_at(cluster.members[1], writes, rng)
         backup = tmp_path / "backup"
         ctl("--endpoints", cluster.endpoints[0], "snapshot", "save", str(backup))
     with ClusterProcess(KVSTORED) as alone:
@@ -155,14 +155,12 @@ def test_a_thousand_moments_find_their_revisions_whatever_happened_since(tmp_pat
         check_all(member, writes, rng)
 
 
-def test_a_revision_knows_when_it_was_made() -> None:
+def test_a_revision_maps_to_its_time() -> None:
     with ClusterProcess(KVSTORED) as cluster:
         (member,) = cluster.members
-        with NotedWrites(cluster.endpoints) as writes:
+        with TimedWrites(cluster.endpoints) as writes:
             writes.wait_for(40)
-        oldest = int(
-            times(member)["oldest"]["revision"]
-        )  # nobody knows when earlier ones were made
+        oldest = int(times(member)["oldest"]["revision"])  # earlier revisions have no timestamp
         known = [index for index, one in enumerate(writes.revisions) if one > oldest][:10]
         assert known
         made = times(member, revisions=[writes.revisions[index] for index in known])["revisions"]
@@ -172,7 +170,7 @@ def test_a_revision_knows_when_it_was_made() -> None:
             assert writes.begun[index] <= noted <= writes.answered[index] + SLACK_MS
 
 
-def test_too_many_questions_are_refused_with_the_number_that_is_allowed() -> None:
+def test_too_many_lookups_are_refused_with_the_limit() -> None:
     with ClusterProcess(KVSTORED) as cluster, pytest.raises(urllib.error.HTTPError) as refusal:
         times(cluster.members[0], moments=[1] * 1001)
     assert "at most 1000" in json.load(refusal.value)["message"]

@@ -1,4 +1,4 @@
-"""A follower away until the log it needs is trimmed: it comes back by snapshot, and complete."""
+"""A follower that is down until the log is compacted catches up through a snapshot."""
 
 import time
 
@@ -18,13 +18,13 @@ TRIMMING_FLAGS = (
 )
 ENTRIES_MISSED = 1000
 TRIMMED_AFTER_S = 12.0
-"""A checkpoint makes entries durable elsewhere, so that they can go: every 10 s by default."""
+"""Entries can be compacted only after a checkpoint, which is every 10 s by default."""
 FULL_ROUNDS = 5
 SMALL_ROUNDS = 1
 INSTALLED = ("applied snapshot", "installed a snapshot")
-"""etcd's words and ours, in the log of a member that took a snapshot."""
+"""What etcd and kvstore log when a member installs a snapshot."""
 GIVEN_UP = ("lost TCP streaming connection", "lost connection to peer")
-"""The same of a member that hears nothing from another for 5 s."""
+"""What they log when a peer has been silent for 5 s."""
 
 
 def has_installed_snapshot(log: str) -> bool:
@@ -32,7 +32,7 @@ def has_installed_snapshot(log: str) -> bool:
 
 
 def pause_until_given_up(member: MemberProcess, leader: MemberProcess) -> None:
-    """Pause, and let the leader notice: what it sends before waits in the kernel to be read."""
+    """Pause a member until the leader disconnects it; earlier messages stay in its socket."""
 
     def times_given_up() -> int:
         return sum(leader.log().count(words) for words in GIVEN_UP)
@@ -43,7 +43,7 @@ def pause_until_given_up(member: MemberProcess, leader: MemberProcess) -> None:
 
 
 def put_one_by_one(target: Target, member: int, count: int) -> None:
-    """Each put waits for the one before, so that each is an entry of its own."""
+    """Put sequentially, so that each put is a separate log entry."""
     for number in range(count):
         request = rpc_pb2.PutRequest(key=b"missed/%d" % (number % 50), value=b"%d" % number)
         outcome = target.call("Put", request, member)
@@ -83,7 +83,7 @@ def test_a_follower_returns_by_snapshot_and_its_watchers_miss_nothing(
 
 
 class Watch:
-    """A watch of all keys on one member that is resumed where it ended, as clients do."""
+    """A watch of all keys on one member, which can resume after its last event as clients do."""
 
     def __init__(self, target: Target, member: int) -> None:
         self._target = target
@@ -107,7 +107,7 @@ class Watch:
         self._stream, self._read = self._open(last + 1), 0
 
     def check(self, until: int) -> None:
-        """Wait for revision `until`; every revision before it must be there exactly once."""
+        """Wait for revision `until`, and check that each earlier revision arrived exactly once."""
         self._stream.wait(lambda: self._take() >= until, f"revision {until}", 60)
         seen = [event.kv.mod_revision for event in self._events]
         assert seen == list(range(self._first, until + 1))

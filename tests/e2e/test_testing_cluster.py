@@ -1,4 +1,4 @@
-"""`kvstore.testing`: its clusters are real, its faults have effect, and healing undoes them."""
+"""`kvstore.testing`: its clusters are real, its faults take effect, and healing undoes them."""
 
 import asyncio
 import json
@@ -51,7 +51,7 @@ def can_write(member: Member) -> bool:
     return True
 
 
-def test_a_killed_leader_is_succeeded_and_comes_back_with_all_data(three: Cluster) -> None:
+def test_a_killed_leader_is_replaced_and_comes_back_with_all_data(three: Cluster) -> None:
     leader = three.leader()
     with three.client() as client:
         client.put("before", "kill")
@@ -87,12 +87,12 @@ def test_a_one_way_cut_stops_one_direction_only(three: Cluster) -> None:
     leader = three.leader()
     followers = [member for member in three.members if member is not leader]
     for follower in followers:
-        three.cut(leader, follower)  # its heartbeats are lost; what they say reaches it
+        three.cut(leader, follower)  # its heartbeats are lost, but it still receives
     assert three.leader(other_than=leader) in followers
     assert three.cuts == {(leader.name, follower.name) for follower in followers}
 
 
-def test_a_paused_member_does_not_answer_and_goes_on_where_it_was(three: Cluster) -> None:
+def test_a_paused_member_does_not_respond_and_resumes_afterward(three: Cluster) -> None:
     follower = next(member for member in three.members if member is not three.leader())
     pid = follower.pid
     follower.pause()
@@ -119,7 +119,7 @@ def test_slow_syncs_slow_writes_down_until_healed(three: Cluster) -> None:
         assert not three.is_faulty
 
 
-def test_everything_at_once_is_healed(three: Cluster) -> None:
+def test_simultaneous_faults_are_all_healed(three: Cluster) -> None:
     first, second, third = three.members
     three.kill(first)
     second.pause()
@@ -153,7 +153,7 @@ def test_a_full_disk_refuses_writes_and_is_emptied_again() -> None:
         assert can_write(member)
 
 
-def test_a_skewed_clock_shows_in_the_log_and_leases_live_on() -> None:
+def test_a_skewed_clock_shows_in_the_log_and_leases_survive() -> None:
     if libfaketime() is None:
         pytest.skip("libfaketime is not installed (Debian: apt-get install libfaketime)")
     with Cluster(1, own_clocks=True) as cluster, cluster.client() as client:
@@ -173,7 +173,7 @@ def test_a_skewed_clock_shows_in_the_log_and_leases_live_on() -> None:
 
 
 @pytest.mark.etcd
-def test_a_real_etcd_is_broken_alike() -> None:
+def test_faults_work_on_a_real_etcd() -> None:
     with Cluster(3, program=etcd()) as cluster:
         leader = cluster.leader()
         cluster.partition(leader)
@@ -183,7 +183,7 @@ def test_a_real_etcd_is_broken_alike() -> None:
         assert can_write(leader)
 
 
-def test_what_cannot_be_is_refused_with_the_reason() -> None:
+def test_impossible_requests_are_refused_with_the_reason() -> None:
     go_program = Program(name="etcd", command=("etcd",))
     with pytest.raises(FaultUnavailable, match="its clock cannot be skewed"):
         Cluster(1, program=go_program, own_clocks=True)
@@ -199,7 +199,7 @@ def test_what_cannot_be_is_refused_with_the_reason() -> None:
         cluster.close()
 
 
-def test_a_member_that_cannot_start_says_so_with_its_log(
+def test_a_member_that_cannot_start_raises_with_its_log(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     cluster = Cluster(1, flags=["--election-timeout=1"])
@@ -209,7 +209,7 @@ def test_a_member_that_cannot_start_says_so_with_its_log(
     cluster.close()
 
 
-def test_a_member_runs_another_program_from_its_next_start_on() -> None:
+def test_a_member_runs_another_binary_from_its_next_start_on() -> None:
     with Cluster() as cluster, cluster.client() as client:
         client.put("written by", "the first")
         (member,) = cluster.members
@@ -221,7 +221,7 @@ def test_a_member_runs_another_program_from_its_next_start_on() -> None:
         assert client.get("written by") is not None
 
 
-def test_a_cluster_that_asks_for_users_is_used_by_its_own() -> None:
+def test_a_cluster_with_authentication_logs_its_clients_in() -> None:
     with Cluster(user=("root", "secret")) as cluster:
         for command in ("user add root:secret", "user grant-role root root", "auth enable"):
             ctl("--endpoints", cluster.endpoints[0], *command.split())
@@ -253,7 +253,7 @@ async def test_an_async_cluster_lets_other_tasks_run() -> None:
 
 
 def test_one_member_starts_in_about_the_time_its_imports_take() -> None:
-    """The goal is a second; what is asserted bounds what this package adds to the server's own."""
+    """The goal is one second; the assertion bounds this package's overhead over the server's."""
     began = time.monotonic()
     with Cluster(program=KVSTORED) as cluster:
         took_s = time.monotonic() - began

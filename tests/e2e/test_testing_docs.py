@@ -1,4 +1,4 @@
-"""The code of docs/testing.md runs: the newcomer's path, from top to bottom."""
+"""The examples of the testing guide run, from top to bottom."""
 
 import subprocess
 import sys
@@ -16,14 +16,14 @@ _TRIES = 6
 
 
 class Page(NamedTuple):
-    """The examples of docs/testing.md."""
+    """The examples of the testing guide."""
 
     fixtures: str
     alone: str
     lock: str
     hasty: str
     counter: str = ""
-    """Of released versions."""
+    """Examples from the guides of released versions."""
 
 
 @pytest.fixture(params=editions("docs/testing.md"))
@@ -44,7 +44,7 @@ def test_clusters_are_context_managers_without_pytest(page: Page) -> None:
     assert done.stdout == "revision 2\nrevision 2\n"
 
 
-def test_the_pages_tests_pass(page: Page, pytester: pytest.Pytester) -> None:
+def test_the_documented_tests_pass(page: Page, pytester: pytest.Pytester) -> None:
     pytester.makepyfile(test_page=page.fixtures + page.lock + page.counter)
     result = pytester.runpytest_subprocess("-p", "no:cacheprovider", timeout=280)
     result.assert_outcomes(passed=4 if page.counter else 3)
@@ -53,7 +53,7 @@ def test_the_pages_tests_pass(page: Page, pytester: pytest.Pytester) -> None:
 @pytest.mark.timeout(900)
 def test_the_hasty_lock_is_caught(page: Page, pytester: pytest.Pytester) -> None:
     pytester.makepyfile(test_page=page.lock + page.hasty)
-    for _ in range(_TRIES):  # each draws other examples, and few of them need not do
+    for _ in range(_TRIES):  # each run draws different examples, and may miss the bug
         result = pytester.runpytest_subprocess(
             "-p", "no:cacheprovider", "-k", "test_a_hasty_lock", timeout=280
         )

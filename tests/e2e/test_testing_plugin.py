@@ -1,4 +1,4 @@
-"""The pytest plugin, as somebody who installed the package meets it."""
+"""The pytest plugin, as a user of the installed package sees it."""
 
 import pytest
 
@@ -53,7 +53,7 @@ def test_alone(session_cluster, number):
 """
 
 
-def test_two_processes_have_clusters_of_their_own_and_logs_of_what_failed(
+def test_two_processes_get_separate_clusters_and_logs_of_failures(
     pytester: pytest.Pytester,
 ) -> None:
     pytester.makepyfile(test_suite=SUITE, test_at_the_same_time=AT_THE_SAME_TIME)

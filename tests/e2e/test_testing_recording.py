@@ -1,4 +1,4 @@
-"""What `kvstore.testing` records of a real server is a history that the checker understands."""
+"""`kvstore.testing` records histories of a real server that the checker accepts."""
 
 import pytest
 
@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.slow]
 
 
 def every_request(client: RecordingClient) -> int:
-    """Make each kind of request, in each of its shapes; return the last revision."""
+    """Send every variant of every request; return the last revision."""
     revision = client.put("a", "1").header.revision
     client.put("a", "2", previous=True)
     client.put(b"\xff", b"\xfe")
@@ -89,7 +89,7 @@ def test_every_request_is_recorded_so_that_the_checker_explains_all(cluster: Clu
     assert read_history(write_history(history)) == history
 
 
-def test_a_watch_goes_on_behind_a_compaction(cluster: Cluster) -> None:
+def test_a_watch_resumes_after_a_compaction(cluster: Cluster) -> None:
     with cluster.client() as client:
         for number in range(5):
             client.put("k", str(number))
@@ -105,7 +105,7 @@ def test_a_watch_goes_on_behind_a_compaction(cluster: Cluster) -> None:
     assert [event.revision for event in second.events] == [4, 5, 6]
 
 
-def test_without_revisions_keys_are_judged_by_their_values(cluster: Cluster) -> None:
+def test_without_revisions_keys_are_checked_by_their_values(cluster: Cluster) -> None:
     recorder = SharedRecorder()
     with cluster.client() as client, Client(cluster.endpoints) as other:
         other.put("k", "not recorded")

@@ -42,7 +42,7 @@ def with_users() -> Iterator[Cluster]:
         yield cluster
 
 
-def test_it_fails_before_the_first_example_if_nobody_listens() -> None:
+def test_it_fails_before_the_first_example_if_no_server_listens() -> None:
     class Impatient(ConsistencyTest):
         timeout_s = 0.05
 

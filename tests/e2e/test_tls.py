@@ -1,4 +1,4 @@
-"""Who is let in over TLS, on the client port and on the peer port of a real member."""
+"""TLS authentication on the client port and the peer port of a real member."""
 
 import contextlib
 import socket
@@ -52,8 +52,8 @@ class Member:
         self.process.start()
         self.process.wait_for_log(READY_LINE)
 
-    def heard(self, port: str, name: str | None) -> bytes:
-        """Shake hands, with a certificate or without, send a request; return what came back."""
+    def response(self, port: str, name: str | None) -> bytes:
+        """Send a request over TLS, with or without a certificate; return the response."""
         context = client_context(file=self.files.path("ca"))
         if name is not None:
             context.load_cert_chain(*self.files.pair(name))
@@ -67,8 +67,8 @@ class Member:
         except (ssl.SSLError, ConnectionError):
             return b""
 
-    def heard_in_the_clear(self, port: str) -> bytes:
-        """Send a request without TLS; return what came back."""
+    def cleartext_response(self, port: str) -> bytes:
+        """Send a request in cleartext; return the response."""
         with socket.create_connection(("127.0.0.1", self.ports[port]), timeout=10) as plain:
             plain.sendall(HTTP_REQUEST)
             with contextlib.suppress(ConnectionError):
@@ -76,7 +76,7 @@ class Member:
         return b""
 
     def rpc(self, name: str = "client") -> AnyRpc:
-        """Calls with a certificate."""
+        """Return a gRPC client with the certificate `name`."""
         certificate, key = self.files.pair(name)
         credentials = grpc.ssl_channel_credentials(
             Path(self.files.path("ca")).read_bytes(),
@@ -86,7 +86,7 @@ class Member:
         return AnyRpc(f"127.0.0.1:{self.ports['client']}", credentials)
 
     def close(self) -> None:
-        """End the process."""
+        """Stop the process."""
         self.process.kill()
 
 
@@ -103,13 +103,13 @@ BAD = ["foreign", "expired", "revoked", "wrong-name", None]
 
 @pytest.mark.parametrize("name", BAD)
 @pytest.mark.parametrize("port", ["client", "peer"])
-def test_who_does_not_belong_is_told_nothing_and_the_operator_of_it(
+def test_an_untrusted_client_gets_no_response_and_is_logged(
     member: Member, port: str, name: str | None
 ) -> None:
     rejected = f"rejected connection on {port} endpoint"
     before = member.process.log()
 
-    assert member.heard(port, name) == b""
+    assert member.response(port, name) == b""
 
     wait_until(
         lambda: member.process.log().count(rejected) > before.count(rejected), "no word in the log"
@@ -117,14 +117,14 @@ def test_who_does_not_belong_is_told_nothing_and_the_operator_of_it(
 
 
 @pytest.mark.parametrize("port", ["client", "peer"])
-def test_who_speaks_in_the_clear_is_told_nothing(member: Member, port: str) -> None:
-    # A TLS alert may come back: seven bytes that begin with its type, 21.
-    assert member.heard_in_the_clear(port)[:1] in (b"", b"\x15")
+def test_a_cleartext_client_gets_no_response(member: Member, port: str) -> None:
+    # A TLS alert may come back: seven bytes, starting with the record type 21.
+    assert member.cleartext_response(port)[:1] in (b"", b"\x15")
 
 
-def test_who_belongs_is_served_by_http_and_grpc_on_one_port(member: Member) -> None:
-    assert member.heard("client", "client").startswith(b"HTTP/1.1 200")
-    assert member.heard("peer", "client").startswith(b"HTTP/1.1 200")
+def test_a_trusted_client_is_served_http_and_grpc_on_one_port(member: Member) -> None:
+    assert member.response("client", "client").startswith(b"HTTP/1.1 200")
+    assert member.response("peer", "client").startswith(b"HTTP/1.1 200")
     rpc = member.rpc()
     assert rpc.call(RANGE, K1).code == "OK"
     rpc.close()
@@ -134,7 +134,7 @@ def test_who_belongs_is_served_by_http_and_grpc_on_one_port(member: Member) -> N
 def store(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Member]:
-    """One member with mutual TLS, ours or a real etcd."""
+    """One member with mutual TLS: kvstore or a real etcd."""
     program = KVSTORED if request.param == "kvstored" else request.getfixturevalue("reference_etcd")
     files = TlsFiles(tmp_path_factory.mktemp("certificates"))
     member = Member(tmp_path_factory.mktemp("member"), files, program=program)
@@ -162,7 +162,7 @@ async def test_the_asyncio_client_speaks_mutual_tls(store: Member) -> None:
                 await client.get("k")
 
 
-def test_the_kubernetes_api_server_meets_its_store_over_mutual_tls(
+def test_the_kubernetes_api_server_connects_to_its_store_over_mutual_tls(
     store: Member, tmp_path: Path
 ) -> None:
     certificate, key = store.files.pair("client")
@@ -211,19 +211,19 @@ def test_certificates_and_revocations_change_without_a_restart(tmp_path: Path) -
         )
 
         last = files.make("last", "member", ["127.0.0.1", "client.example"])
-        assert member.heard("client", "last").startswith(b"HTTP/1.1 200")
+        assert member.response("client", "last").startswith(b"HTTP/1.1 200")
         files.revoke(files.revoked, last)
-        wait_until(lambda: member.heard("client", "last") == b"", "still let in")
-        assert member.heard("client", "client").startswith(b"HTTP/1.1 200")
+        wait_until(lambda: member.response("client", "last") == b"", "still let in")
+        assert member.response("client", "client").startswith(b"HTTP/1.1 200")
 
         Path(files.path("member")).write_text("no certificate")
         member.process.wait_for_log("the former ones stay in use")
-        assert member.heard("client", "client").startswith(b"HTTP/1.1 200")
+        assert member.response("client", "client").startswith(b"HTTP/1.1 200")
     finally:
         member.close()
 
 
-def test_the_name_in_a_certificate_is_a_users(tmp_path: Path) -> None:
+def test_the_common_name_of_a_certificate_is_the_user_name(tmp_path: Path) -> None:
     (tmp_path / "certificates").mkdir()
     files = TlsFiles(tmp_path / "certificates")
     member = Member(tmp_path / "member", files)
@@ -241,7 +241,7 @@ def test_the_name_in_a_certificate_is_a_users(tmp_path: Path) -> None:
             "root": "OK",
             "unknown": "PERMISSION_DENIED",
         }
-        # A token goes before the certificate.
+        # A token takes precedence over the certificate.
         login = token(calls["stranger"], "reader")
         assert calls["stranger"].call(RANGE, K1, login).code == "OK"
     finally:

@@ -11,7 +11,7 @@ from kvstore.base.ids import ClusterId, MemberId
 from kvstore.base.urls import url_texts
 from kvstore.raft.consensus import Membership
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig
-from kvstore.server.net.resolver import Places, answer_of
+from kvstore.server.net.resolver import UrlComparer, run_in_thread
 from kvstore.transport.address import PeerAddress
 from kvstore.transport.discovery import CannotDescribe, describe_cluster
 
@@ -38,7 +38,7 @@ async def joined(
             ]
         ) from problem
     known = {urls: member for member, urls in found.membership.peer_urls.items()}
-    ids, problems = await answer_of(lambda: matched(listed, known))
+    ids, problems = await run_in_thread(lambda: matched(listed, known))
     if problems:
         raise ConfigurationRefused(problems)
     return ids[config.name], found.cluster_id, found.membership
@@ -55,15 +55,15 @@ def matched(
             f"--initial-cluster names {len(listed)}, the cluster has {len(known)} ({texts}). "
             "Add this member first (kvstorectl member add), and use the list that it prints"
         ]
-    places, ids, problems = Places(), {}, []
+    comparer, ids, problems = UrlComparer(), {}, []
     for name, urls in listed.items():
         # Try identical URLs first, since they need no DNS lookup.
         candidates = sorted(known, key=lambda other: sorted(other) != sorted(urls))
-        match = next((other for other in candidates if places.are_same(urls, other)), None)
+        match = next((other for other in candidates if comparer.are_same(urls, other)), None)
         if match is not None:
             ids[name] = known[match]
             continue
-        why = places.difference and f", last resolver error ({places.difference})"
+        why = comparer.difference and f", last resolver error ({comparer.difference})"
         problems.append(
             f"error validating peerURLs: PeerURLs: no match found for existing member "
             f"({name}, [{' '.join(urls)}]){why}"

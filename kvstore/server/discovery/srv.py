@@ -11,7 +11,7 @@ from typing import Literal
 
 from kvstore.base.urls import cluster_urls, url_texts
 from kvstore.server.config.discovery import DiscoveryRefused
-from kvstore.server.net.resolver import Places
+from kvstore.server.net.resolver import UrlComparer
 
 Records = list[tuple[str, int]]
 """The host and port of each record, in order of preference."""
@@ -57,9 +57,9 @@ def initial_cluster_by_dns(domain: str, name: str, own: str) -> str:
     urls = urls_by_dns("server", domain, name)
     advertised = url_texts(own_urls)
     mine = set(urls) & set(advertised)
-    for places in (Places(patience_s=0), Places()):  # peers may not resolve yet
+    for comparer in (UrlComparer(timeout_s=0), UrlComparer()):  # peers may not resolve yet
         mine = mine or {
-            url for url in urls if any(places.are_same([url], [one]) for one in advertised)
+            url for url in urls if any(comparer.are_same([url], [one]) for one in advertised)
         }
     if not mine:
         raise DiscoveryRefused(

@@ -14,7 +14,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from kvstore.server.net.open_files import RESERVED_FROM_CLIENTS, has_room
+from kvstore.server.net.open_files import RESERVED_FROM_CLIENTS, has_free_descriptors
 from kvstore.server.net.sockets import BACKLOG
 
 logger = logging.getLogger(__name__)
@@ -29,7 +29,7 @@ _KEEPALIVE_S = 30
 """The idle time and probe interval of TCP keepalive, as in etcd; nine failed probes disconnect."""
 
 
-class Port:
+class Acceptor:
     """Accepts connections on listening sockets until `close`."""
 
     def __init__(  # noqa: PLR0913  # keyword-only settings
@@ -40,7 +40,7 @@ class Port:
         endpoint: str,
         tls: Callable[[], ssl.SSLContext] | None = None,
         handshake_timeout_s: float,
-        serves_plain: bool = False,
+        serves_cleartext: bool = False,
         reserved_files: int = RESERVED_FROM_CLIENTS,
     ) -> None:
         """Take ownership of the bound, non-blocking sockets in `listening`.
@@ -54,7 +54,7 @@ class Port:
         self._tls = tls
         self._endpoint = endpoint
         self._timeout_s = handshake_timeout_s
-        self._serves_plain = serves_plain
+        self._serves_cleartext = serves_cleartext
         self._reserved_files = reserved_files
         self._loop = asyncio.get_running_loop()
         self._undecided: dict[socket.socket, asyncio.TimerHandle] = {}
@@ -87,7 +87,7 @@ class Port:
                 self._loop.remove_reader(listening)
                 self._loop.call_later(_ACCEPT_RETRY_S, self._resume, listening)
             return  # any other error: the client disconnected before it was accepted
-        if not has_room(connection.fileno(), reserved=self._reserved_files):
+        if not has_free_descriptors(connection.fileno(), reserved=self._reserved_files):
             connection.close()
             self._refuse("too many open files")
             return
@@ -130,7 +130,7 @@ class Port:
             return
         self._undecided.pop(connection).cancel()
         self._loop.remove_reader(connection)
-        is_tls = first == _HANDSHAKE or not self._serves_plain
+        is_tls = first == _HANDSHAKE or not self._serves_cleartext
         self._begin(connection, client, tls() if is_tls else None)
 
     def _begin(self, connection: socket.socket, client: str, tls: ssl.SSLContext | None) -> None:

@@ -1,8 +1,8 @@
-"""The client port: carries bytes between sockets and the protocols of `kvstore.wire`.
+"""The client port: moves bytes between sockets and the protocols of `kvstore.wire`.
 
-One port serves gRPC and HTTP: the first bytes, or ALPN under TLS, tell HTTP/2 from HTTP/1.1. The
-answers of one loop iteration leave in one write for each connection. All decisions about the
-protocols are in `kvstore.wire`; this shell owns sockets, timers and the number of connections.
+One port serves both gRPC and HTTP: the first bytes, or ALPN under TLS, select HTTP/2 or HTTP/1.1.
+The responses of one loop iteration go out in one write per connection. All protocol logic is in
+`kvstore.wire`; this shell owns the sockets, the timers and the set of connections.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from kvstore.base import fast_paths
 from kvstore.base.clock import Clock
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import Method, UnaryMethod
-from kvstore.server.net.acceptor import Port, log_rejected, unix_socket
+from kvstore.server.net.acceptor import Acceptor, log_rejected, unix_socket
 from kvstore.server.tls.contexts import name_of
 from kvstore.wire.grpc.calls import StreamRoute, UnaryRoute
 from kvstore.wire.grpc.dispatch import Dispatcher, OpenHttp, Routes
@@ -48,23 +48,23 @@ _DISPATCHER: Final[type[Dispatcher]] = FastDispatcher if fast_paths.ARE_ON else 
 
 TICK_S: Final = 1.0
 _PIECE_BYTES: Final = 2048
-"""Larger pieces, on average, go to the socket one by one: joining them costs more."""
+"""Above this average size, buffers are written with `writelines` instead of being joined."""
 KEEPALIVE_INTERVAL_S: Final = 7200.0
 KEEPALIVE_TIMEOUT_S: Final = 20.0
 """etcd's --grpc-keepalive-interval and --grpc-keepalive-timeout."""
 SHUTDOWN_ROUND_S: Final = 1.0
-"""How long a client may take to answer the PING between the two GOAWAYs of a shutdown."""
+"""How long a client may take to acknowledge the PING between the two GOAWAYs of a shutdown."""
 SOCKET_BUFFER_BYTES: Final = 1 << 20
-"""Above this unsent in the socket's buffer, a connection's data wait in its streams."""
+"""The high-water mark of the write buffer; above it, data stays queued in the streams."""
 
 
 class Listener:
     """Serves `routes` and `http` on any number of addresses until `close`.
 
-    Must be made and used on the running loop's thread.
+    It must be created and used on the event loop's thread.
     """
 
-    def __init__(  # noqa: PLR0913 - the last two are etcd's flags, for tests and operators
+    def __init__(  # noqa: PLR0913  # keyword-only settings
         self,
         routes: Mapping[str, Method],
         http: HttpHandler,
@@ -76,13 +76,13 @@ class Listener:
         admits: Callable[[Mapping[str, object] | None], bool] = lambda _: True,
         tallies: Tallies | None = None,
     ) -> None:
-        """`admits` says whether a client with this verified certificate may connect.
+        """`admits` decides whether a client with a given verified certificate may connect.
 
-        `tallies` counts calls; other listeners may use it, too.
+        `tallies` counts the calls, and may be shared with other listeners.
         """
         self.admits = admits
         self.bytes_received = 0
-        """Of gRPC: connections with other requests are not counted."""
+        """Counted for gRPC connections only."""
         self.bytes_sent = 0
         self.limits = limits
         self.clock = clock
@@ -102,14 +102,14 @@ class Listener:
         self._http = http
         self._connections: set[Connection] = set()
         self._to_flush: dict[Connection, None] = {}
-        self._ports: list[Port] = []
+        self._ports: list[Acceptor] = []
         self._loop = asyncio.get_running_loop()
         self._is_closing = False
         self._is_empty = asyncio.Event()
         self._tick_timer = self._loop.call_later(TICK_S, self._tick)
 
     async def listen(self, sockets: Sequence[socket.socket]) -> None:
-        """Serve on sockets that listen already and do not block; they are taken over."""
+        """Take ownership of non-blocking listening sockets, and serve on them."""
         self._open(sockets)
 
     def listen_tls(
@@ -117,19 +117,19 @@ class Listener:
         sockets: Sequence[socket.socket],
         tls: Callable[[], ssl.SSLContext],
         *,
-        serves_plain: bool = False,
+        serves_cleartext: bool = False,
     ) -> None:
-        """Serve on sockets as `listen` does, with TLS.
+        """Like `listen`, but with TLS.
 
-        `tls` returns the context for the next connection. With `serves_plain`, clients without TLS
-        are served as well.
+        `tls` returns the context for the next connection. With `serves_cleartext`, clients without
+        TLS are served as well.
         """
-        self._open(sockets, tls, serves_plain=serves_plain)
+        self._open(sockets, tls, serves_cleartext=serves_cleartext)
 
     async def listen_unix(
         self, path: Path, *, tls: Callable[[], ssl.SSLContext] | None = None
     ) -> None:
-        """Serve on a unix socket, in place of one that somebody left behind."""
+        """Serve on a Unix socket, replacing a stale socket file."""
         self._open([unix_socket(path)], tls)
 
     def _open(
@@ -137,21 +137,21 @@ class Listener:
         sockets: Sequence[socket.socket],
         tls: Callable[[], ssl.SSLContext] | None = None,
         *,
-        serves_plain: bool = False,
+        serves_cleartext: bool = False,
     ) -> None:
         self._ports.append(
-            Port(
+            Acceptor(
                 sockets,
                 self._protocol,
                 endpoint="client",
                 tls=tls,
                 handshake_timeout_s=self.limits.handshake_timeout_s,
-                serves_plain=serves_plain,
+                serves_cleartext=serves_cleartext,
             )
         )
 
     async def close(self, *, grace_s: float = 5.0) -> None:
-        """Accept nothing new, let clients finish for at most `grace_s`, then cut them off."""
+        """Stop accepting, give clients `grace_s` to finish, then abort their connections."""
         self._is_closing = True
         for port in self._ports:
             port.close()
@@ -174,19 +174,19 @@ class Listener:
 
     @property
     def connections_count(self) -> int:
-        """How many clients are connected."""
+        """The number of connected clients."""
         return len(self._connections)
 
     def flush(self) -> None:
-        """Write for every connection now, not at the end of the iteration."""
+        """Write all pending output now, instead of at the end of the loop iteration."""
         to_flush, self._to_flush = self._to_flush, {}
         for connection in to_flush:
             try:
                 connection.flush()
-            except Exception as cause:  # after any error, here and below, the others are served
+            except Exception as cause:  # one connection's failure must not affect the others
                 connection.fail(cause)
 
-    # --- for connections
+    # --- called by connections
 
     def flush_soon(self, connection: "Connection") -> None:
         """Flush `connection` at the end of this loop iteration."""
@@ -195,20 +195,20 @@ class Listener:
         self._to_flush[connection] = None
 
     def admit(self, connection: "Connection") -> bool:
-        """Count a new connection; False if it came too late."""
+        """Register a new connection; return False if the listener is closing."""
         if self._is_closing:
             return False
         self._connections.add(connection)
         return True
 
     def leave(self, connection: "Connection") -> None:
-        """Count a connection out."""
+        """Unregister a closed connection."""
         self._connections.discard(connection)
         if self._is_closing and not self._connections:
             self._is_empty.set()
 
     def requests_of(self, sender: Sender, open_http: OpenHttp) -> Dispatcher:
-        """Return the dispatcher of one HTTP/2 connection."""
+        """Create the dispatcher for one HTTP/2 connection."""
         return _DISPATCHER(sender, self.routes, open_http, message_bytes_max=self.message_bytes_max)
 
     def serve_http(self, request: HttpRequest, respond: Respond) -> None:
@@ -223,7 +223,7 @@ class Listener:
 
     @property
     def body_bytes_max(self) -> int:
-        """The largest body that is not gRPC: base64 and JSON take more room than protobuf."""
+        """The size limit of an HTTP body; JSON with base64 is larger than the protobuf."""
         return 2 * self.message_bytes_max
 
     def _protocol(self) -> "Connection":
@@ -240,18 +240,18 @@ class Listener:
 
 
 class Pause(Enum):
-    """Why a client is not read for a while."""
+    """Why reading from a client is paused."""
 
-    READS_NOTHING = "reads nothing"
-    """It has many answers to read, and does not read them."""
-    GIVES_UP_TOO_MUCH = "gives up too much"
-    """It opens streams and resets them, faster than it may; read again at the next tick."""
-    INPUT_WAITS = "input waits"
-    """Pipelined HTTP/1.1 requests or websocket messages have arrived and are not served yet."""
+    UNREAD_RESPONSES = "unread responses"
+    """The client is not reading its responses."""
+    RAPID_RESET = "rapid reset"
+    """The client resets streams faster than allowed; reading resumes at the next tick."""
+    PENDING_INPUT = "pending input"
+    """Pipelined HTTP/1.1 requests or WebSocket messages are waiting to be served."""
 
 
 class Connection(asyncio.Protocol):
-    """One client's socket."""
+    """One client connection, which speaks either HTTP/2 or HTTP/1.1."""
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
@@ -263,11 +263,11 @@ class Connection(asyncio.Protocol):
         self._first_bytes = b""
         self._connected_at = self._clock.monotonic()
         self._is_blocked = False
-        """Whether the socket takes nothing more."""
+        """Whether the write buffer is full."""
         self._pauses: set[Pause] = set()
-        """Why it is not read now."""
+        """The reasons why reading is paused."""
         self._client_name = ""
-        """The common name in its verified certificate."""
+        """The common name of the client's verified certificate."""
         self._is_secure = False
         self._speaks_grpc = False
 
@@ -298,7 +298,7 @@ class Connection(asyncio.Protocol):
                 self._is_blocked
                 and http2.sender.queued_bytes > self._limits.connection_unsent_bytes_max
             ):
-                self._pause_reading(Pause.READS_NOTHING)
+                self._pause_reading(Pause.UNREAD_RESPONSES)
         elif self._http1 is not None:
             self._http1.receive(data, self._clock.monotonic())
             self._pace(self._http1)
@@ -308,7 +308,7 @@ class Connection(asyncio.Protocol):
     def eof_received(self) -> bool:
         if self._http1 is not None:
             self._http1.receive(b"", self._clock.monotonic())
-            return not self._http1.is_idle  # an answer may still be under way
+            return not self._http1.is_idle  # a response may still be pending
         return False
 
     def pause_writing(self) -> None:
@@ -324,25 +324,25 @@ class Connection(asyncio.Protocol):
             self._http2.sender.set_writable(is_writable=True)
         if self._http1 is not None:
             self._http1.set_writable(is_writable=True)
-        self._read_again(Pause.READS_NOTHING)
+        self._resume_reading(Pause.UNREAD_RESPONSES)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        del exc  # why a client left changes nothing for us
+        del exc  # the reason makes no difference
         self._listener.leave(self)
         if self._http2 is not None:
             self._http2.lost()
         if self._http1 is not None:
             self._http1.lost()
-        # They refer back to this object. As cycles, thousands of closed connections would wait for
-        # the collector, which then holds the loop for a tenth of a second.
+        # Break the reference cycles through this object. Otherwise thousands of closed connections
+        # would wait for the garbage collector, which would then stall the event loop.
         self._transport = None
         self._http2 = None
         self._http1 = None
 
-    # --- calls of the listener
+    # --- called by the listener
 
     def flush(self) -> None:
-        """Write the bytes that wait, and close if they were the last."""
+        """Write the pending output, and close the connection if the protocol has finished."""
         transport = self._transport
         if transport is None or transport.is_closing():
             return
@@ -367,7 +367,7 @@ class Connection(asyncio.Protocol):
             self._pace(http1)
 
     def tick(self, now: float) -> None:
-        """Judge every timeout of this connection."""
+        """Enforce this connection's timeouts."""
         limits = self._limits
         if not self._is_ready() and now - self._connected_at >= limits.handshake_timeout_s:
             self.abort()
@@ -379,7 +379,7 @@ class Connection(asyncio.Protocol):
                 idle_timeout_s=limits.idle_http1_timeout_s,
             )
         if self._http2 is not None:
-            self._read_again(Pause.GIVES_UP_TOO_MUCH)
+            self._resume_reading(Pause.RAPID_RESET)
             self._http2.tick(now)
             if self._listener.pings_clients and not self._http2.keep_alive(
                 now,
@@ -389,7 +389,7 @@ class Connection(asyncio.Protocol):
                 self.abort()
 
     def begin_shutdown(self) -> None:
-        """Tell the client that it should leave."""
+        """Start a graceful shutdown: ask the client to disconnect."""
         if self._http2 is not None:
             self._http2.begin_shutdown()
         elif self._http1 is not None:
@@ -398,21 +398,21 @@ class Connection(asyncio.Protocol):
             self.abort()
 
     def finish_shutdown(self) -> None:
-        """Accept no further stream."""
+        """Stop accepting new streams."""
         if self._http2 is not None:
             self._http2.finish_shutdown()
 
     def fail(self, cause: Exception) -> None:
-        """Cut the connection after a fault of this server."""
-        logger.error("a connection failed", exc_info=cause)
+        """Log an internal error, and abort the connection."""
+        logger.error("internal error on a client connection", exc_info=cause)
         self.abort()
 
     def abort(self) -> None:
-        """Cut the connection."""
+        """Close the connection immediately."""
         if self._transport is not None:
             self._transport.abort()
 
-    # --- inside
+    # --- internals
 
     def _wake(self) -> None:
         self._listener.flush_soon(self)
@@ -426,7 +426,7 @@ class Connection(asyncio.Protocol):
             log_rejected(
                 "client", _address(self._transport), "client certificate authentication failed"
             )
-            self._transport.set_protocol(_Refused(self._listener, self))
+            self._transport.set_protocol(_Discard(self._listener, self))
             self.abort()
             return
         if tls.context.verify_mode is ssl.CERT_REQUIRED:
@@ -471,7 +471,7 @@ class Connection(asyncio.Protocol):
             limits=self._limits,
             frequent=FREQUENT,
             wake=self._wake,
-            throttle=partial(self._pause_reading, Pause.GIVES_UP_TOO_MUCH),
+            throttle=partial(self._pause_reading, Pause.RAPID_RESET),
             now=self._clock.monotonic(),
         )
         self._http2.sender.client_name = self._client_name
@@ -484,13 +484,13 @@ class Connection(asyncio.Protocol):
         return self._listener.open_http(sender, stream, head)
 
     def _pace(self, http1: Http1Connection) -> None:
-        """Read the socket only while `http1` keeps up; HTTP/1.1 has no other flow control."""
+        """Pause reading while `http1` is backed up; HTTP/1.1 has no flow control."""
         if self._transport is None or self._transport.is_closing():
             return
         if http1.wants_input:
-            self._read_again(Pause.INPUT_WAITS)
+            self._resume_reading(Pause.PENDING_INPUT)
         else:
-            self._pause_reading(Pause.INPUT_WAITS)
+            self._pause_reading(Pause.PENDING_INPUT)
 
     def _pause_reading(self, why: "Pause") -> None:
         assert self._transport is not None
@@ -498,8 +498,8 @@ class Connection(asyncio.Protocol):
             self._transport.pause_reading()
         self._pauses.add(why)
 
-    def _read_again(self, why: "Pause") -> None:
-        """Go on reading, if `why` was the last reason not to."""
+    def _resume_reading(self, why: "Pause") -> None:
+        """Clear one reason for pausing, and resume reading if it was the last."""
         if why in self._pauses:
             self._pauses.remove(why)
             if not self._pauses and self._transport is not None:
@@ -528,8 +528,8 @@ class _DatedRespond:
         return replace(response, headers={"date": date, **response.headers})
 
 
-class _Refused(asyncio.Protocol):
-    """Ignores bytes that a refused client has sent together with the end of its handshake."""
+class _Discard(asyncio.Protocol):
+    """Discards the data that a rejected client sent along with the end of its handshake."""
 
     def __init__(self, listener: Listener, connection: Connection) -> None:
         self._listener = listener
@@ -541,6 +541,6 @@ class _Refused(asyncio.Protocol):
 
 
 def _address(transport: asyncio.Transport) -> str:
-    """Return the client's address; a unix socket's client has none."""
+    """Return the client's address, or "unix" for a Unix socket."""
     name = transport.get_extra_info("peername")
     return f"{name[0]}:{name[1]}" if isinstance(name, tuple) else "unix"

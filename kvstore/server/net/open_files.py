@@ -16,7 +16,7 @@ def raise_limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-def has_room(descriptor: int, *, reserved: int) -> bool:
+def has_free_descriptors(descriptor: int, *, reserved: int) -> bool:
     """Whether at least `reserved` descriptors are still free, now that `descriptor` is open.
 
     The kernel assigns the lowest free number, so a new descriptor shows how many are in use.

@@ -31,7 +31,7 @@ _pause = threading.Event().wait
 _LOCALHOST = frozenset(map(ip_address, ("127.0.0.1", "::1")))
 
 
-async def answer_of(lookup: Callable[[], _Result]) -> _Result:
+async def run_in_thread(lookup: Callable[[], _Result]) -> _Result:
     """Call `lookup` in a daemon thread; return its result, or raise its exception.
 
     Raises:
@@ -106,7 +106,7 @@ def names_in_dns(address: str) -> frozenset[str]:
     return frozenset(item.target.to_text(omit_final_dot=True) for item in found)
 
 
-class Places:
+class UrlComparer:
     """Compares URLs by the addresses that they resolve to, as etcd does.
 
     It retries unresolvable names for up to 30 seconds in total, so do not use it on the event loop.
@@ -115,13 +115,13 @@ class Places:
     def __init__(
         self,
         *,
-        patience_s: float = _TIMEOUT_S,
+        timeout_s: float = _TIMEOUT_S,
         clock: Clock | None = None,
         look_up: Callable[[str], frozenset[object]] = addresses_of,
         pause: Callable[[float], object] = _pause,
     ) -> None:
         self._clock = clock or SystemClock()
-        self._deadline = self._clock.monotonic() + patience_s
+        self._deadline = self._clock.monotonic() + timeout_s
         self._look_up = look_up
         self._pause = pause
         self._known: dict[str, frozenset[object]] = {}

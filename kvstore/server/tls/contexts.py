@@ -214,7 +214,7 @@ def own_certificate_problem(files: TlsFiles, rules: TlsRules, *, as_client: bool
         except ssl.SSLError as refusal:
             if "NO_SHARED_CIPHER" in str(refusal):
                 return (
-                    f"{refusal}: --cipher-suites must match the key type, and with TLS 1.2 an ECDSA "
+                    f"{refusal}: --cipher-suites must suit the key, and with TLS 1.2 an ECDSA "
                     "certificate needs keyUsage digitalSignature"
                 )
             return str(refusal)
@@ -271,7 +271,7 @@ def revocations(files: TlsFiles) -> "Revoked | None":
     return revoked_serials(files.crl, files.trusted_ca, now=now)
 
 
-class Reloading:
+class ContextReloader:
     """Provides TLS contexts built from the latest valid set of certificate files."""
 
     def __init__(self, files: TlsFiles, rules: TlsRules) -> None:
@@ -290,7 +290,7 @@ class Reloading:
             self._listening = self._new_listening()
         return self._listening
 
-    def look(self) -> None:
+    def reload(self) -> None:
         """Reload the files if one has changed; if they are invalid, keep the previous ones."""
         stamps = _stamps(self._files)
         if stamps == self._seen:
@@ -307,7 +307,7 @@ class Reloading:
         self._newest = newest
         logger.info("reloaded certificates", extra={"file": self._files.certificate})
 
-    def dialling_context(self) -> ssl.SSLContext:
+    def dialing_context(self) -> ssl.SSLContext:
         """Return a context for outgoing connections, from the current files and the latest CRL."""
         return client_context(self._files, self._rules, self._newest.revoked)
 

@@ -1,4 +1,4 @@
-"""Certificates are read as people save them, or the file and what to do are named."""
+"""Certificate files load in common encodings, or the error names the file and the fix."""
 
 import ssl
 from collections.abc import Callable
@@ -54,7 +54,7 @@ def _key(pair: KeyPair, encoding: Encoding = Encoding.PEM, phrase: bytes = b"") 
         "a comment in Latin-1",
     ],
 )
-def test_each_way_in_which_editors_save_them_is_read(
+def test_common_encodings_and_line_endings_are_accepted(
     files: tuple[Path, Path], saved: Callable[[bytes], bytes]
 ) -> None:
     for path in files:
@@ -63,15 +63,13 @@ def test_each_way_in_which_editors_save_them_is_read(
     assert client_context(file=files[0]).cert_store_stats()["x509"] == 1
 
 
-def test_a_key_may_stand_in_the_certificates_file(files: tuple[Path, Path]) -> None:
+def test_the_key_may_be_in_the_certificate_file(files: tuple[Path, Path]) -> None:
     certificate, key = files
     certificate.write_bytes(key.read_bytes() + certificate.read_bytes())
     identify_by_files(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, None)
 
 
-def test_what_cannot_be_used_is_named_with_the_next_step(
-    files: tuple[Path, Path], pair: KeyPair
-) -> None:
+def test_an_unusable_file_is_named_with_the_fix(files: tuple[Path, Path], pair: KeyPair) -> None:
     certificate, key = files
     good = {path: path.read_bytes() for path in files}
     other = authority("another", now=datetime.now(UTC), days=2)

@@ -1,4 +1,4 @@
-"""Ids recorded from a real etcd 3.5.1 (`etcdctl member list`, `endpoint status`)."""
+"""The expected IDs were recorded from etcd 3.5.1 (`etcdctl member list`, `endpoint status`)."""
 
 from kvstore.base.etcd_ids import cluster_id, member_id
 
@@ -16,7 +16,7 @@ def test_the_order_of_peer_urls_and_members_does_not_matter() -> None:
     assert cluster_id([first, second]) == cluster_id([second, first])
 
 
-def test_token_and_time_of_joining_make_another_member() -> None:
+def test_the_token_and_the_join_time_change_the_member_id() -> None:
     urls = ["http://10.0.0.1:2380"]
     ids = {
         member_id(urls, token="a"),

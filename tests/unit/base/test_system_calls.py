@@ -1,4 +1,4 @@
-"""The fallbacks keep the promises of the system calls that they stand in for."""
+"""The fallbacks give the same guarantees as the system calls that they replace."""
 
 import errno
 import fcntl
@@ -22,7 +22,7 @@ def descriptor(tmp_path: Path) -> Iterator[int]:
 
 
 def like_macos(monkeypatch: pytest.MonkeyPatch, error: int = 0) -> list[str]:
-    """Offer F_FULLFSYNC, which fails with `error`; return the list of syncs that succeed."""
+    """Emulate F_FULLFSYNC, failing with `error`; return the list of successful syncs."""
     synced: list[str] = []
 
     def control(_descriptor: int, request: int) -> None:

@@ -40,17 +40,17 @@ def server(leaf: KeyPair, tmp_path: Path) -> ssl.SSLContext:
     return context
 
 
-def test_an_intermediate_authority_needs_no_root(
-    server: ssl.SSLContext, intermediate: KeyPair
-) -> None:
+def test_an_intermediate_ca_needs_no_root(server: ssl.SSLContext, intermediate: KeyPair) -> None:
     assert handshake(server, client_context(pem=pem(intermediate)))
 
 
-def test_a_server_s_own_certificate_vouches_for_it(server: ssl.SSLContext, leaf: KeyPair) -> None:
+def test_a_server_certificate_can_be_trusted_directly(
+    server: ssl.SSLContext, leaf: KeyPair
+) -> None:
     assert handshake(server, client_context(pem=pem(leaf)))
 
 
-def test_a_client_of_an_intermediate_authority_is_let_in(
+def test_a_client_of_an_intermediate_ca_is_accepted(
     server: ssl.SSLContext, intermediate: KeyPair, tmp_path: Path
 ) -> None:
     (tmp_path / "ca.pem").write_bytes(pem(intermediate))
@@ -62,7 +62,7 @@ def test_a_client_of_an_intermediate_authority_is_let_in(
     assert handshake(server, client)
 
 
-def test_an_authority_of_the_same_name_is_not_believed(server: ssl.SSLContext) -> None:
+def test_another_ca_with_the_same_name_is_not_trusted(server: ssl.SSLContext) -> None:
     impostor = authority("intermediate", now=NOW, days=3)
 
     with pytest.raises(ssl.SSLCertVerificationError):

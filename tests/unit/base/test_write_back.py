@@ -18,7 +18,7 @@ def test_after_a_write_back_the_sync_has_nothing_left_to_write() -> None:
         assert cached_pages(file.fileno()).unwritten == 0
 
 
-def test_a_write_back_that_fails_says_so() -> None:
+def test_a_failed_write_back_raises() -> None:
     read_end, write_end = os.pipe()
     os.close(write_end)
     with pytest.raises(OSError, match="Illegal seek"):

@@ -1,4 +1,4 @@
-"""kvstore.raft.leader: what a leader may call committed."""
+"""The leader's commit rule."""
 
 import pytest
 
@@ -10,7 +10,9 @@ from kvstore.raft.leader import leader_commit, majority_index
     ("durable_on", "expected"),
     [([7], 7), ([7, 3], 3), ([7, 3, 5], 5), ([9, 1, 1, 8], 1), ([9, 1, 1, 8, 7], 7)],
 )
-def test_a_majority_has_it(durable_on: list[int], expected: int) -> None:
+def test_the_majority_index_is_the_highest_on_a_quorum(
+    durable_on: list[int], expected: int
+) -> None:
     assert majority_index([LogIndex(index) for index in durable_on]) == expected
 
 
@@ -35,9 +37,9 @@ def test_an_entry_of_an_older_term_is_not_committed_by_counting() -> None:
     assert commit([4, 5, 2], {3: 2, 4: 2, 5: 4}) == 2
 
 
-def test_never_less_than_known() -> None:
+def test_the_commit_index_never_decreases() -> None:
     assert commit([1, 1, 1], {1: 4}) == 2
 
 
-def test_nobody_commits_nothing() -> None:
+def test_nothing_is_committed_without_voters() -> None:
     assert commit([], {9: 4}) == 2

@@ -1,4 +1,4 @@
-"""When followers hear of a commit: with an append, at once if asked, by heartbeat at the latest."""
+"""Followers learn the commit index from an append, from a heartbeat, or on demand."""
 
 from kvstore.base.ids import LogIndex
 from kvstore.raft import messages as wire
@@ -7,7 +7,7 @@ from tests.support.raft_lab import Lab
 
 
 def committed_by_two() -> Lab:
-    """Member 1 leads, and has just heard that member 2 holds its newest entry too."""
+    """Member 1 leads, and member 2 has just acknowledged its last entry."""
     lab = Lab(3)
     lab.elect(1)
     lab.settle()
@@ -24,7 +24,7 @@ def commits_sent(lab: Lab, receiver: int) -> list[LogIndex]:
     return [message.commit for message in decoded if isinstance(message, wire.Append)]
 
 
-def test_a_commit_alone_is_not_worth_a_message_unless_the_member_says_so() -> None:
+def test_the_commit_index_alone_is_sent_only_on_demand() -> None:
     lab = committed_by_two()
 
     lab[1].turn(announces_commit=False)
@@ -58,8 +58,8 @@ def test_a_heartbeat_carries_the_commit_if_nothing_else_did() -> None:
     assert commits_sent(lab, 2) == [lab[1].engine.commit_index]
 
 
-def test_a_follower_that_reads_hears_of_the_commit_with_its_answer() -> None:
-    """Its read waits for an index that it would learn to be committed a heartbeat later."""
+def test_a_reading_follower_gets_the_commit_index_with_its_read_index() -> None:
+    """Otherwise its read would wait for the next heartbeat."""
     lab = committed_by_two()
     lab[1].turn(announces_commit=False)
     answers: list[object] = []

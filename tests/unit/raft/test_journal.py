@@ -1,4 +1,4 @@
-"""kvstore.raft.journal over the real write-ahead log, on a simulated disk."""
+"""The Raft journal over the real write-ahead log, on a simulated disk."""
 
 from pathlib import Path
 from random import Random
@@ -22,7 +22,7 @@ FIRST = Membership(voters=frozenset({MemberId(1), MemberId(2)}))
 
 
 class LosesAll(SeededEntropy):
-    """Dice that let nothing survive a power cut that was not synced."""
+    """An RNG under which no unsynced data survives a power cut."""
 
     def fraction(self) -> float:
         return 1.0
@@ -66,7 +66,7 @@ def test_a_new_log_holds_the_entry_that_every_log_begins_with() -> None:
     assert journal.durable_index == 1
 
 
-def test_what_was_appended_is_durable_once_synced() -> None:
+def test_appended_entries_are_durable_once_synced() -> None:
     disk = SimDisk()
     journal = opened(disk)
     journal.append(command(2))
@@ -79,7 +79,7 @@ def test_what_was_appended_is_durable_once_synced() -> None:
     assert (again.term, again.vote) == (3, 2)
 
 
-def test_a_truncation_lowers_what_is_durable_at_once() -> None:
+def test_a_truncation_lowers_the_durable_index_immediately() -> None:
     journal = with_entries(3)
     journal.save_term(Term(1), None)
     journal.truncate(LogIndex(3))
@@ -119,8 +119,8 @@ def test_a_gap_is_refused() -> None:
         opened(SimDisk()).append(command(5))
 
 
-def test_a_batch_holds_at_least_one_entry_and_no_more_bytes_than_asked_for() -> None:
-    journal = with_entries(10)  # 100 bytes each, with their share of memory
+def test_a_batch_has_at_least_one_entry_and_respects_the_byte_limit() -> None:
+    journal = with_entries(10)  # 100 bytes each, including the per-entry overhead
     assert [entry.index for entry in journal.batch(LogIndex(3), 1, upto=LogIndex(11))] == [3]
     assert [entry.index for entry in journal.batch(LogIndex(3), 300, upto=LogIndex(11))] == [
         3,
@@ -135,7 +135,7 @@ def test_a_batch_holds_at_least_one_entry_and_no_more_bytes_than_asked_for() -> 
     ("entries_max", "bytes_max", "expected"),
     [(100, 10_000, 1), (4, 10_000, 6), (100, 300, 7), (100, 299, 8), (0, 10_000, 10), (100, 0, 10)],
 )
-def test_the_trim_point_keeps_what_fits_both_bounds(
+def test_the_trim_point_respects_both_limits(
     entries_max: int, bytes_max: int, expected: int
 ) -> None:
     journal = with_entries(10)
@@ -143,8 +143,8 @@ def test_the_trim_point_keeps_what_fits_both_bounds(
     assert trim == expected
 
 
-class JournalBesideAList(RuleBasedStateMachine):
-    """The journal behaves as a list of entries from which a power cut takes what was not synced."""
+class JournalModel(RuleBasedStateMachine):
+    """The journal behaves like a list of entries that loses its unsynced tail in a power cut."""
 
     @initialize()
     def open(self) -> None:
@@ -199,7 +199,7 @@ class JournalBesideAList(RuleBasedStateMachine):
 
     @rule(seed=st.integers(0, 100))
     def cut_power(self, seed: int) -> None:
-        """Only after a sync is it known exactly what survives."""
+        """Sync first, since only then is the surviving state known exactly."""
         self.sync()
         self.disk.crash(SeededEntropy(Random(seed)))
         self.journal = opened(self.disk)
@@ -228,5 +228,5 @@ class JournalBesideAList(RuleBasedStateMachine):
         assert journal.term_at(LogIndex(self.base[0] - 1)) is None
 
 
-TestJournalBesideAList = JournalBesideAList.TestCase
-TestJournalBesideAList.settings = settings(max_examples=40, stateful_step_count=30, deadline=None)
+TestJournalModel = JournalModel.TestCase
+TestJournalModel.settings = settings(max_examples=40, stateful_step_count=30, deadline=None)

@@ -1,4 +1,4 @@
-"""Histories of terms and membership: each makes a fix necessary (F1, F5, F11-F23 but not F15)."""
+"""Election and membership scenarios that each need one fix (F1, F5, F11-F14, F16-F23)."""
 
 from collections.abc import Sequence
 from random import Random
@@ -21,14 +21,14 @@ ONE, TWO, THREE, FOUR, FIVE = (MemberId(number) for number in range(1, 6))
 
 
 class LosesAll(Random):
-    """Dice that let nothing survive that was not synced."""
+    """An RNG under which no unsynced data survives a power cut."""
 
     def randint(self, a: int, b: int) -> int:
         return a
 
 
 def restarted(lab: Lab, member: int) -> None:
-    """Cut a member's power, losing all that was not synced, and start it again."""
+    """Cut a member's power, losing all unsynced data, and restart it."""
     lab[member].log.crash(LosesAll(0))
     lab.start(MemberId(member), lab[member].image)
     lab.link(MemberId(member))
@@ -62,7 +62,7 @@ def test_f01_a_term_survives_a_power_cut_right_after_its_campaign() -> None:
 
 
 def candidate(members: int) -> Lab:
-    """Member 1 campaigns, and has heard nothing yet."""
+    """Member 1 campaigns, and has no responses yet."""
     lab = Lab(members)
     lab.pass_time(3)
     lab.turn(1)
@@ -74,7 +74,7 @@ def candidate(members: int) -> Lab:
     return lab
 
 
-def test_f05_a_vote_repeated_is_no_second_vote() -> None:
+def test_f05_a_duplicate_vote_counts_once() -> None:
     lab = candidate(5)
     vote = wire.Vote(lab[1].engine.term)
     lab.say(2, 1, vote)
@@ -84,7 +84,7 @@ def test_f05_a_vote_repeated_is_no_second_vote() -> None:
     assert lab[1].leads
 
 
-def test_f05_a_strangers_vote_counts_nothing() -> None:
+def test_f05_a_vote_from_a_non_member_is_ignored() -> None:
     lab = candidate(3)
     lab.say(9, 1, wire.Vote(lab[1].engine.term))
     assert not lab[1].leads
@@ -97,7 +97,7 @@ def with_learner(lab: Lab) -> Membership:
     return Membership(voters=lab.first.voters, learners=frozenset({FOUR}))
 
 
-def test_f11_a_membership_is_in_force_as_soon_as_it_is_in_the_log() -> None:
+def test_f11_a_membership_takes_effect_as_soon_as_it_is_appended() -> None:
     lab = led()
     lab[1].engine.propose_membership(with_learner(lab))
     lab.turn(1)
@@ -105,7 +105,7 @@ def test_f11_a_membership_is_in_force_as_soon_as_it_is_in_the_log() -> None:
     assert lab[2].engine.membership == with_learner(lab)
 
 
-def test_f11_an_uncommitted_membership_is_in_force_after_a_restart() -> None:
+def test_f11_an_uncommitted_membership_is_in_effect_after_a_restart() -> None:
     lab = led()
     lab[1].engine.propose_membership(with_learner(lab))
     lab.turn(1)
@@ -114,7 +114,7 @@ def test_f11_an_uncommitted_membership_is_in_force_after_a_restart() -> None:
     assert lab[2].engine.membership == with_learner(lab)
 
 
-def test_f11_a_membership_leaves_with_its_entry() -> None:
+def test_f11_a_truncated_membership_is_rolled_back() -> None:
     lab = led()
     lab[1].engine.propose_membership(with_learner(lab))
     lab.turn(1)
@@ -126,7 +126,7 @@ def test_f11_a_membership_leaves_with_its_entry() -> None:
     assert lab[1].engine.other_voters == (TWO, THREE)
 
 
-def test_f11_a_joiner_learns_who_takes_part_from_the_log() -> None:
+def test_f11_a_joining_member_learns_the_membership_from_the_log() -> None:
     lab = led()
     joiner = lab.join(4)
     assert joiner.engine.membership == Membership()
@@ -155,7 +155,7 @@ def test_f12_a_change_waits_for_an_entry_of_the_leaders_own_term() -> None:
     lab[1].engine.propose_membership(with_learner(lab))
 
 
-def test_f22_a_leader_hands_over_before_it_is_removed() -> None:
+def test_f22_a_leader_transfers_leadership_before_it_is_removed() -> None:
     lab = led()
     without_me = Membership(voters=frozenset({TWO, THREE}), removed=frozenset({ONE}))
     with pytest.raises(NotLeader):
@@ -167,7 +167,7 @@ def test_f22_a_leader_hands_over_before_it_is_removed() -> None:
     assert successor.engine.commit_index == successor.engine.last_index
 
 
-def test_f22_a_member_that_is_gone_counts_for_nothing() -> None:
+def test_f22_a_removed_member_does_not_count_toward_the_quorum() -> None:
     lab = led()
     lab[1].engine.propose_membership(
         Membership(voters=frozenset({ONE, TWO}), removed=frozenset({THREE}))
@@ -179,11 +179,11 @@ def test_f22_a_member_that_is_gone_counts_for_nothing() -> None:
     assert b"x" not in lab[1].commands
 
 
-# --- F23: removals that may still fail
+# --- F23: uncommitted removals
 
 
 def with_removal_cut_short(members: int) -> Lab:
-    """The last member alone has its removal; member 1 led, and lost it with its power."""
+    """Only the last member has its own removal; the leader, member 1, lost it in a power cut."""
     lab = led(members)
     gone = lab.ids[-1]
     lab.syncs = False
@@ -213,7 +213,7 @@ def test_f23_a_member_that_alone_has_its_removal_leads_until_it_is_committed() -
     assert lab[1].commands == [b"alone"]
 
 
-def test_f23_a_candidate_that_is_no_voter_does_not_count_itself() -> None:
+def test_f23_a_non_voting_candidate_does_not_count_itself() -> None:
     lab = with_removal_cut_short(3)
     lab.pass_time(3)
     lab.turn(3)
@@ -240,10 +240,10 @@ def test_f23_a_member_whose_removal_is_committed_does_not_campaign() -> None:
     assert len(lab.queue(3, 1)) == sent
 
 
-# --- F13, F14: who leads
+# --- F13, F14: leadership
 
 
-def test_f13_a_member_that_was_cut_off_deposes_nobody() -> None:
+def test_f13_a_partitioned_member_does_not_disrupt_the_leader() -> None:
     lab = led()
     term = lab[1].engine.term
     cut(lab, 3, 1, 2)
@@ -256,7 +256,7 @@ def test_f13_a_member_that_was_cut_off_deposes_nobody() -> None:
     assert lab[1].engine.term == term
 
 
-def test_f13_no_pre_vote_is_granted_while_a_leader_is_heard() -> None:
+def test_f13_no_pre_vote_is_granted_while_the_leader_is_alive() -> None:
     lab = led()
     last = lab[2].journal
     lab.say(3, 2, wire.PreVoteRequest(lab[2].engine.term, last.last_index, last.last_term))
@@ -265,7 +265,7 @@ def test_f13_no_pre_vote_is_granted_while_a_leader_is_heard() -> None:
     )
 
 
-def test_f14_a_stale_leader_is_told_and_steps_down() -> None:
+def test_f14_a_stale_leader_is_notified_and_steps_down() -> None:
     lab = led()
     old = lab[1].engine.term
     cut(lab, 1, 2, 3)
@@ -310,7 +310,7 @@ def test_f16_a_follower_forwards_nothing() -> None:
     assert not lab.queue(2, 1)
 
 
-def test_f18_what_failed_to_apply_is_not_applied_again() -> None:
+def test_f18_a_failed_apply_is_not_repeated() -> None:
     lab = led()
     calls: list[int] = []
 
@@ -344,7 +344,7 @@ def test_f19_a_log_that_begins_after_the_keyspace_is_refused() -> None:
         journal.agree_with(Applied(LogIndex(5), Term(1), lab.first, 2))
 
 
-def test_f19_what_was_not_known_applied_is_not_trusted_as_committed() -> None:
+def test_f19_unapplied_entries_are_not_assumed_committed_after_a_restart() -> None:
     lab = led()
     lab.put(1, "x")
     lab.flow(1, 2)
@@ -357,7 +357,7 @@ def test_f19_what_was_not_known_applied_is_not_trusted_as_committed() -> None:
 # --- F21: transfer
 
 
-def test_f21_leadership_is_handed_over_under_load() -> None:
+def test_f21_leadership_is_transferred_under_load() -> None:
     lab = led()
     lab.put(1, "in flight")
     lab[1].engine.transfer_leadership(THREE)
@@ -368,7 +368,7 @@ def test_f21_leadership_is_handed_over_under_load() -> None:
     assert lab[3].commands == [b"in flight"]
 
 
-def test_f21_a_handover_that_does_not_succeed_is_given_up() -> None:
+def test_f21_a_failed_transfer_times_out() -> None:
     lab = led()
     cut(lab, 1, 3)
     lab[1].engine.transfer_leadership(THREE)
@@ -377,7 +377,7 @@ def test_f21_a_handover_that_does_not_succeed_is_given_up() -> None:
     lab.put(1, "again")
 
 
-def test_f21_there_must_be_another_voter() -> None:
+def test_f21_a_transfer_needs_another_voter() -> None:
     lab = led()
     with pytest.raises(BadLeaderTransferee):
         lab[1].engine.transfer_leadership(FIVE)

@@ -1,4 +1,4 @@
-"""kvstore.raft.membership: bytes, and which changes are safe."""
+"""The encoding of memberships, and which changes are safe."""
 
 import pytest
 from hypothesis import given
@@ -32,7 +32,7 @@ def of(voters: str, learners: str = "", removed: str = "") -> Membership:
 
 
 @given(memberships)
-def test_a_membership_survives(membership: Membership) -> None:
+def test_a_membership_round_trips(membership: Membership) -> None:
     assert decode_membership(encode_membership(membership)) == membership
 
 

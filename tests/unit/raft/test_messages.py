@@ -1,4 +1,4 @@
-"""kvstore.raft.messages: there and back, and nothing else."""
+"""Raft messages round-trip, and malformed ones are rejected."""
 
 import pytest
 from hypothesis import given
@@ -29,7 +29,7 @@ FIXED = [
 
 
 @given(st.data(), st.sampled_from(FIXED))
-def test_a_message_of_fixed_size_survives(
+def test_a_fixed_size_message_round_trips(
     data: st.DataObject, kind: type[wire.PeerMessage]
 ) -> None:
     fields = len(kind._fields)
@@ -38,7 +38,7 @@ def test_a_message_of_fixed_size_survives(
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.binary(max_size=50)), max_size=5))
-def test_an_append_survives(parts: list[tuple[int, bytes]]) -> None:
+def test_an_append_round_trips(parts: list[tuple[int, bytes]]) -> None:
     entries, term = [], 4
     for position, (step, data) in enumerate(parts):
         term += step

@@ -1,4 +1,4 @@
-"""Bytes from outside are never run: nothing here could, and the library is kept from it."""
+"""Untrusted bytes are never executed: kvstore and pysyncobj do not unpickle or eval."""
 
 import ast
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ _BUILTINS = {"eval", "exec", "compile"}
 
 
 def uses(source: Path) -> Iterator[str]:
-    """Yield what in a file could turn bytes into running code."""
+    """Yield the constructs in a source file that could execute data as code."""
     for node in ast.walk(ast.parse(source.read_text())):
         match node:
             case ast.Import(names=names):

@@ -1,4 +1,4 @@
-"""kvstore.raft.pysyncobj_library: the library that it is written for, and no other."""
+"""The pysyncobj adapter accepts only the audited version of the library."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Directed histories of reads that must see every write acknowledged before them (F15)."""
+"""ReadIndex scenarios: a read must see every write that was acknowledged before it (F15)."""
 
 from kvstore.base.errors import (
     ReadLeaderChanged,
@@ -22,7 +22,7 @@ class Reads:
 
 
 def read_pings(lab: Lab, leader: int, voter: int) -> list[wire.ReadPing]:
-    """What of a ReadIndex round is under way to a voter."""
+    """Return the ReadIndex pings in flight to a voter."""
     return [
         decoded
         for message in lab.queue(leader, voter)
@@ -31,7 +31,7 @@ def read_pings(lab: Lab, leader: int, voter: int) -> list[wire.ReadPing]:
 
 
 def read_replies(lab: Lab, leader: int, follower: int) -> list[wire.ReadReply]:
-    """What is under way to a follower that asked for an index."""
+    """Return the read index replies in flight to a follower."""
     return [
         decoded
         for message in lab.queue(leader, follower)
@@ -39,7 +39,7 @@ def read_replies(lab: Lab, leader: int, follower: int) -> list[wire.ReadReply]:
     ]
 
 
-def test_f15_an_isolated_leader_answers_no_read() -> None:
+def test_f15_an_isolated_leader_serves_no_read() -> None:
     lab = led()
     reads = Reads()
     lab.queue(1, 2).clear()
@@ -53,7 +53,7 @@ def test_f15_an_isolated_leader_answers_no_read() -> None:
     assert [type(outcome) for outcome in reads.outcomes] == [ReadLeaderChanged]
 
 
-def test_f15_a_read_is_answered_once_a_majority_confirms() -> None:
+def test_f15_a_read_is_served_once_a_majority_confirms() -> None:
     lab = led(5)
     lab.put(1, "x")
     lab.settle()
@@ -68,8 +68,8 @@ def test_f15_a_read_is_answered_once_a_majority_confirms() -> None:
     assert reads.outcomes == [lab[1].engine.commit_index]
 
 
-def asked_in_a_round(lab: Lab, *, confirming: tuple[int, ...], took_s: float = 0.0) -> list[int]:
-    """Let `confirming` respond to a round of member 1; return all whom it has asked."""
+def pinged_in_a_round(lab: Lab, *, confirming: tuple[int, ...], took_s: float = 0.0) -> list[int]:
+    """Let `confirming` respond to a round of member 1; return all members that it pinged."""
     reads = Reads()
     lab[1].engine.read_index(reads)
     lab.turn(1)
@@ -83,22 +83,22 @@ def asked_in_a_round(lab: Lab, *, confirming: tuple[int, ...], took_s: float = 0
     return [*asked]
 
 
-def test_after_a_quick_round_only_the_quickest_majority_is_asked() -> None:
+def test_after_a_fast_round_only_the_fastest_majority_is_pinged() -> None:
     lab = led(5)
-    assert asked_in_a_round(lab, confirming=(3, 5)) == [2, 3, 4, 5]
-    assert asked_in_a_round(lab, confirming=(3, 5)) == [3, 5]
+    assert pinged_in_a_round(lab, confirming=(3, 5)) == [2, 3, 4, 5]
+    assert pinged_in_a_round(lab, confirming=(3, 5)) == [3, 5]
 
 
-def test_now_and_then_a_round_asks_all_so_that_a_quicker_member_is_found() -> None:
+def test_all_voters_are_pinged_periodically_to_find_a_faster_one() -> None:
     lab = led()
-    asked_in_a_round(lab, confirming=(3,))
-    rounds = [asked_in_a_round(lab, confirming=(3,)) for _ in range(64)]
+    pinged_in_a_round(lab, confirming=(3,))
+    rounds = [pinged_in_a_round(lab, confirming=(3,)) for _ in range(64)]
     assert (rounds.count([3]), rounds.count([2, 3])) == (63, 1)
 
 
-def test_a_round_without_an_answer_asks_everybody() -> None:
+def test_a_round_without_a_response_pings_all_voters() -> None:
     lab = led()
-    asked_in_a_round(lab, confirming=(2,))
+    pinged_in_a_round(lab, confirming=(2,))
     reads = Reads()
     lab[1].engine.read_index(reads)
     lab.turn(1)
@@ -114,17 +114,17 @@ def test_a_round_without_an_answer_asks_everybody() -> None:
 def test_between_distant_members_no_round_waits_for_more_than_the_quickest_majority() -> None:
     lab = led()
     for _ in range(4):
-        assert asked_in_a_round(lab, confirming=(2,), took_s=0.01) == [2, 3]
+        assert pinged_in_a_round(lab, confirming=(2,), took_s=0.01) == [2, 3]
 
 
-def test_a_round_asks_whom_it_can_reach() -> None:
+def test_a_round_pings_the_reachable_voters() -> None:
     lab = led()
-    asked_in_a_round(lab, confirming=(2,))
+    pinged_in_a_round(lab, confirming=(2,))
     cut(lab, 1, 2)
-    assert asked_in_a_round(lab, confirming=(3,)) == [3]
+    assert pinged_in_a_round(lab, confirming=(3,)) == [3]
 
 
-def test_f15_a_read_index_is_one_that_the_leaders_own_disk_has() -> None:
+def test_f15_a_read_index_is_durable_on_the_leader() -> None:
     lab = led()
     lab.syncs = False
     lab.put(1, "x")
@@ -158,7 +158,7 @@ def test_f15_the_index_is_the_one_at_the_start_of_the_round() -> None:
     assert reads.outcomes == [at_start]
 
 
-def test_f15_a_pong_of_an_earlier_term_is_void() -> None:
+def test_f15_a_pong_of_an_earlier_term_is_ignored() -> None:
     lab = led()
     reads = Reads()
     lab[1].engine.read_index(reads)
@@ -181,7 +181,7 @@ def test_f15_only_current_voters_confirm_a_round() -> None:
     assert reads.outcomes == []
 
 
-def test_f15_a_pong_of_a_member_that_has_left_since_is_worth_nothing() -> None:
+def test_f15_a_pong_of_a_member_removed_since_does_not_count() -> None:
     lab = led(5)
     reads = Reads()
     lab[1].engine.read_index(reads)
@@ -199,7 +199,7 @@ def test_f15_a_pong_of_a_member_that_has_left_since_is_worth_nothing() -> None:
     assert len(reads.outcomes) == 1
 
 
-def test_f15_an_answer_to_an_earlier_round_is_void() -> None:
+def test_f15_a_response_to_an_earlier_round_is_ignored() -> None:
     lab = led()
     first, second = Reads(), Reads()
     lab[1].engine.read_index(first)
@@ -214,7 +214,7 @@ def test_f15_an_answer_to_an_earlier_round_is_void() -> None:
     assert (len(first.outcomes), second.outcomes) == (1, [])
 
 
-def test_f15_a_new_leader_answers_only_after_an_entry_of_its_term_is_committed() -> None:
+def test_f15_a_new_leader_serves_reads_only_after_committing_in_its_term() -> None:
     lab = Lab(3)
     lab.elect(1, voters=[2])
     reads = Reads()
@@ -225,7 +225,7 @@ def test_f15_a_new_leader_answers_only_after_an_entry_of_its_term_is_committed()
     assert reads.outcomes == [lab[1].journal.last_index]
 
 
-def test_f15_a_follower_asks_its_leader_and_asks_again() -> None:
+def test_f15_a_follower_requests_a_read_index_and_retries() -> None:
     lab = led()
     reads = Reads()
     lab[3].engine.read_index(reads)
@@ -237,7 +237,7 @@ def test_f15_a_follower_asks_its_leader_and_asks_again() -> None:
     assert reads.outcomes == [lab[1].engine.commit_index] * 2
 
 
-def test_a_follower_of_three_needs_no_other_answer_than_its_leaders() -> None:
+def test_a_follower_of_three_needs_only_the_leaders_response() -> None:
     lab = led()
     reads = Reads()
     lab[3].engine.read_index(reads)
@@ -248,7 +248,7 @@ def test_a_follower_of_three_needs_no_other_answer_than_its_leaders() -> None:
     assert reads.outcomes == [lab[1].engine.commit_index]
 
 
-def test_f15_a_follower_of_five_is_answered_once_a_majority_confirms() -> None:
+def test_f15_a_follower_of_five_is_served_once_a_majority_confirms() -> None:
     lab = led(5)
     reads = Reads()
     lab[5].engine.read_index(reads)
@@ -263,7 +263,7 @@ def test_f15_a_follower_of_five_is_answered_once_a_majority_confirms() -> None:
     assert reads.outcomes == [lab[1].engine.commit_index]
 
 
-def test_f15_a_new_leader_answers_followers_only_after_an_entry_of_its_term_is_committed() -> None:
+def test_f15_a_new_leader_serves_followers_only_after_committing_in_its_term() -> None:
     lab = Lab(3)
     lab.elect(1, voters=[2])
     lab.say(3, 1, wire.ReadRequest(lab[1].engine.term, 7))
@@ -274,7 +274,7 @@ def test_f15_a_new_leader_answers_followers_only_after_an_entry_of_its_term_is_c
     assert (reply.request, reply.read_index) == (8, lab[1].journal.last_index)
 
 
-def test_f15_a_read_that_nobody_can_answer_is_given_up() -> None:
+def test_f15_a_read_without_a_quorum_times_out() -> None:
     lab = led()
     cut(lab, 3, 1, 2)
     reads = Reads()
@@ -286,7 +286,7 @@ def test_f15_a_read_that_nobody_can_answer_is_given_up() -> None:
     assert isinstance(reads.outcomes[0], ReadLeaderChanged | ReadTimedOut)
 
 
-def test_f15_a_single_member_needs_nobody() -> None:
+def test_f15_a_single_member_needs_no_confirmation() -> None:
     lab = Lab(1)
     lab.turn(1)
     reads = Reads()

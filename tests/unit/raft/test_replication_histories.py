@@ -1,4 +1,4 @@
-"""Directed histories of log replication: each makes one fix of the library necessary (F2-F10)."""
+"""Log replication scenarios that each need one fix of the library (F2-F10)."""
 
 import pytest
 
@@ -17,12 +17,12 @@ def appends(lab: Lab, sender: int, receiver: int) -> list[wire.Append]:
     return [message for message in decoded if isinstance(message, wire.Append)]
 
 
-def entries_under_way(lab: Lab, sender: int, receiver: int) -> int:
+def entries_in_flight(lab: Lab, sender: int, receiver: int) -> int:
     return sum(len(append.entries) for append in appends(lab, sender, receiver))
 
 
 def divergent() -> Lab:
-    """Member 2 led once and has two entries that nobody else has; member 1 leads now."""
+    """Member 2 has two unreplicated entries from its term as leader; member 1 leads now."""
     lab = Lab(3, limits=Limits(peer_frame_bytes_max=1))
     lab.elect(2)
     lab.settle()
@@ -32,7 +32,7 @@ def divergent() -> Lab:
     return lab
 
 
-def test_f02_a_follower_acknowledges_only_what_its_disk_has() -> None:
+def test_f02_a_follower_acknowledges_only_durable_entries() -> None:
     lab = led()
     lab.syncs = False
     lab.put(1, "x")
@@ -46,7 +46,7 @@ def test_f02_a_follower_acknowledges_only_what_its_disk_has() -> None:
     assert lab[1].engine.match_index(TWO) == index
 
 
-def test_f03_a_single_member_commits_only_what_its_disk_has() -> None:
+def test_f03_a_single_member_commits_only_durable_entries() -> None:
     lab = Lab(1)
     lab.turn(1)
     lab.syncs = False
@@ -58,7 +58,7 @@ def test_f03_a_single_member_commits_only_what_its_disk_has() -> None:
     assert lab[1].commands == [b"x"]
 
 
-def test_f03_a_leader_does_not_count_its_own_log_before_its_disk_has_it() -> None:
+def test_f03_a_leader_counts_its_own_entries_only_once_durable() -> None:
     lab = led(5)
     lab.syncs = False
     lab.put(1, "x")
@@ -72,7 +72,7 @@ def test_f03_a_leader_does_not_count_its_own_log_before_its_disk_has_it() -> Non
     assert b"x" in lab[1].commands
 
 
-def test_f04_an_acknowledgement_of_an_earlier_term_counts_nothing() -> None:
+def test_f04_an_ack_of_an_earlier_term_is_ignored() -> None:
     lab = led()
     before = lab[1].engine.term
     lab.elect(2)
@@ -85,7 +85,7 @@ def test_f04_an_acknowledgement_of_an_earlier_term_counts_nothing() -> None:
     assert b"x" not in lab[1].commands
 
 
-def test_f05_an_acknowledgement_of_a_stranger_counts_nothing() -> None:
+def test_f05_an_ack_from_a_non_member_is_ignored() -> None:
     lab = led()
     lab.put(1, "x")
     lab.say(9, 1, wire.Ack(lab[1].engine.term, lab[1].engine.last_index))
@@ -93,13 +93,13 @@ def test_f05_an_acknowledgement_of_a_stranger_counts_nothing() -> None:
     assert b"x" not in lab[1].commands
 
 
-def test_an_acknowledgement_of_what_was_never_sent_is_refused() -> None:
+def test_an_ack_beyond_the_leaders_log_is_refused() -> None:
     lab = led()
     with pytest.raises(ProtocolError, match="never sent"):
         lab.say(2, 1, wire.Ack(lab[1].engine.term, LogIndex(1000)))
 
 
-def test_f06_an_older_append_does_not_take_back_what_a_newer_one_brought() -> None:
+def test_f06_a_delayed_append_does_not_truncate_newer_entries() -> None:
     lab = led(peer_frame_bytes_max=1)
     lab.put(1, "a", "b", "c")
     old = lab.queue(1, 2)[0]
@@ -132,7 +132,7 @@ def test_f07_a_stale_tail_is_not_committed_by_a_leaders_higher_commit_index() ->
     lab.lose(1, 2)
     lab.settle([1, 3])
     lab.lose(1, 2)
-    # A heartbeat at the last position that is equal in both logs.
+    # A heartbeat at the last index at which both logs match.
     common = LogIndex(2)
     common_term = lab[1].journal.term_at(common)
     assert common_term is not None
@@ -146,10 +146,10 @@ def test_f07_a_stale_tail_is_not_committed_by_a_leaders_higher_commit_index() ->
 def test_f08_an_acknowledgement_does_not_make_the_leader_send_again() -> None:
     lab = led(peer_frame_bytes_max=1)
     lab.put(1, *[f"v{number}" for number in range(9)])
-    assert entries_under_way(lab, 1, 2) == 9
+    assert entries_in_flight(lab, 1, 2) == 9
     lab.flow(1, 2, count=1)
     lab.flow(2, 1)
-    assert entries_under_way(lab, 1, 2) == 8
+    assert entries_in_flight(lab, 1, 2) == 8
 
 
 @pytest.mark.parametrize("message_bytes", [1, 1 << 16])
@@ -172,7 +172,7 @@ def test_f08_a_conflict_of_many_entries_takes_few_round_trips() -> None:
     lab.elect(1, voters=[3])
     lab.put(1, *[f"good {number}" for number in range(400)])
     lab.settle([1, 3])
-    # Elected again, it begins to send at the end of its log.
+    # After its re-election, it starts sending from the end of its log.
     lab.say(3, 1, wire.StaleTerm(Term(lab[1].engine.term + 1)))
     lab.elect(1, voters=[3])
     trips = 0
@@ -193,10 +193,10 @@ def test_f08_a_lost_message_is_noticed_by_the_next_heartbeat() -> None:
     assert lab[2].commands == [b"lost"]
 
 
-def test_f09_what_is_in_flight_stays_within_the_window() -> None:
+def test_f09_bytes_in_flight_stay_within_the_window() -> None:
     lab = led(peer_frame_bytes_max=1000, peer_window_bytes=5000)
     lab.put(1, *["." * 900 for _ in range(50)])
-    assert 5 <= entries_under_way(lab, 1, 2) <= 6
+    assert 5 <= entries_in_flight(lab, 1, 2) <= 6
     lab.settle(periods=8)
     assert len(lab[2].commands) == 50
 
@@ -224,7 +224,7 @@ def test_f09_a_peer_that_needs_a_snapshot_gets_one_message_a_heartbeat() -> None
     assert TWO in lab[1].snapshots_wanted
 
 
-def test_f10_a_peer_that_waits_for_a_snapshot_keeps_the_leader_its_quorum() -> None:
+def test_f10_a_peer_that_waits_for_a_snapshot_counts_toward_the_quorum() -> None:
     lab = behind()
     term = lab[1].engine.term
     lab[1].engine.peer_disconnected(THREE)
@@ -258,7 +258,7 @@ def test_f10_a_snapshot_that_the_log_contains_only_moves_the_commit_index() -> N
     assert lab[2].commands == [b"a", b"b"]
 
 
-def test_f10_after_a_snapshot_replication_goes_on_from_there() -> None:
+def test_f10_replication_resumes_after_a_snapshot() -> None:
     lab = behind()
     lab.settle(periods=2)
     leader = lab[1].engine
@@ -279,7 +279,7 @@ def test_f20_a_large_entry_travels_whole() -> None:
 
 
 def let_only_overtaking_messages_through(lab: Lab, *, periods: int) -> None:
-    """Let heartbeat intervals pass, while the entries of member 1 are stuck on their way."""
+    """Let heartbeat intervals pass while member 1's entries are stuck in flight."""
     for _ in range(periods):
         lab.pass_time(0.11)
         lab.turn(1)
@@ -301,12 +301,12 @@ def test_heartbeats_that_overtake_entries_keep_the_leader_and_nothing_is_sent_tw
     assert [(lab[each].engine.leader, lab[each].engine.term) for each in lab.ids] == [
         (ONE, term)
     ] * 3
-    assert entries_under_way(lab, 1, 2) == 1
+    assert entries_in_flight(lab, 1, 2) == 1
     lab.settle()
     assert lab[2].commands == [b"slow"]
 
 
-def test_a_new_leader_is_heard_before_any_follower_has_acknowledged_an_entry() -> None:
+def test_a_new_leaders_heartbeats_arrive_before_any_entry_is_acknowledged() -> None:
     lab = Lab(3)
     lab.elect(1)
     let_only_overtaking_messages_through(lab, periods=30)

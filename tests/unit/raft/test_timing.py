@@ -1,4 +1,4 @@
-"""kvstore.raft.timing: what a member refuses to run with."""
+"""Validation of the heartbeat interval and the election timeout."""
 
 import pytest
 

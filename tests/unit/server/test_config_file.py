@@ -8,8 +8,8 @@ from kvstore.server.config.file import read_config_file
 from kvstore.server.config.flags import FLAGS, FlagError
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 
-# Every setting of etcd's file: versions, the line as etcd takes it, our flag and its value.
-# An empty flag: it is taken, and has no meaning here.
+# Every setting of etcd's file: versions, the YAML line, and our flag with its value. An empty flag
+# means that the setting is accepted without effect.
 SETTINGS: tuple[tuple[str, str, str, str], ...] = (
     ("3.4 3.5 3.6 3.7", "name: m1", "name", "m1"),
     ("3.4 3.5 3.6 3.7", "data-dir: /d", "data-dir", "/d"),
@@ -255,7 +255,7 @@ SETTINGS: tuple[tuple[str, str, str, str], ...] = (
         "map",
     ),
 )
-"""Those whose names begin with `experimental-` and that have a newer name are below."""
+"""The `experimental-` settings that have a newer name are listed below."""
 EXPERIMENTAL = {
     "initial-corrupt-check": "true",
     "corrupt-check-time": "1000000000",
@@ -300,14 +300,18 @@ def loaded(directory: Path, text: str) -> ServerConfig:
     ("line", "flag", "value"),
     [pytest.param(*row[1:], id=f"{row[1]} ({row[0]})") for row in SETTINGS],
 )
-def test_every_setting_of_etcd_is_taken(tmp_path: Path, line: str, flag: str, value: str) -> None:
+def test_every_setting_of_etcd_is_accepted(
+    tmp_path: Path, line: str, flag: str, value: str
+) -> None:
     found = read_config_file(write(tmp_path, line))
     assert found.values == ({flag: value} if flag else {})
     assert bool(found.without_effect) is not bool(flag)
 
 
 @pytest.mark.parametrize(("name", "value"), EXPERIMENTAL.items())
-def test_every_experimental_setting_of_etcd_is_taken(tmp_path: Path, name: str, value: str) -> None:
+def test_every_experimental_setting_of_etcd_is_accepted(
+    tmp_path: Path, name: str, value: str
+) -> None:
     flag = FLAGS[f"experimental-{name}"].name
     assert list(settings(tmp_path, f"experimental-{name}: {value}")) == [flag]
 
@@ -340,7 +344,7 @@ peer-transport-security:
     }
 
 
-# The settings of the file that etcd's releases come with, versions 3.4 and 3.7 together.
+# The settings in the sample files of etcd 3.4 and 3.7, combined.
 SAMPLE = """
 name: 'default'
 data-dir:
@@ -403,7 +407,7 @@ tls-max-version: 'TLS1.3'
 """
 
 
-def test_the_file_that_etcd_comes_with_starts_a_member(tmp_path: Path) -> None:
+def test_etcds_sample_file_starts_a_member(tmp_path: Path) -> None:
     config = loaded(tmp_path, SAMPLE)
     assert config.auto_compaction.retention == 3600
     assert not config.cluster.is_strict
@@ -413,7 +417,7 @@ def test_the_file_that_etcd_comes_with_starts_a_member(tmp_path: Path) -> None:
 
 
 def test_the_file_that_k3s_writes_starts_a_member(tmp_path: Path) -> None:
-    """Its keys and their forms: durations are whole nanoseconds."""
+    """k3s writes durations as integer nanoseconds."""
     config = loaded(
         tmp_path,
         """
@@ -445,7 +449,7 @@ socket-options: {reuse-address: true, reuse-port: true}
 
 
 @pytest.mark.parametrize("word", ["007", "1:30", "on", "no", "0x10", "1.10", "2026-12-22", "'~'"])
-def test_a_text_stays_as_it_is_written(tmp_path: Path, word: str) -> None:
+def test_a_string_is_not_reinterpreted(tmp_path: Path, word: str) -> None:
     assert settings(tmp_path, f"name: {word}") == {"name": word.strip("'")}
 
 
@@ -453,8 +457,8 @@ def test_a_text_stays_as_it_is_written(tmp_path: Path, word: str) -> None:
     ("word", "number"),
     [("007", 7), ("08", 8), ("0o17", 15), ("0b11", 3), ("1_000", 1000), ("1.0", 1), ("'5'", 5)],
 )
-def test_a_number_is_one_by_the_rules_of_go(tmp_path: Path, word: str, number: int) -> None:
-    """Recorded from etcd 3.7, but for the one in quotes, which etcd refuses."""
+def test_numbers_are_parsed_by_the_rules_of_go(tmp_path: Path, word: str, number: int) -> None:
+    """Recorded from etcd 3.7, except for the quoted one, which etcd rejects."""
     assert settings(tmp_path, f"max-wals: {word}") == {"max-wals": str(number)}
 
 
@@ -470,12 +474,12 @@ def test_a_retention_without_a_unit_is_in_hours(tmp_path: Path) -> None:
     assert loaded(tmp_path, "auto-compaction-retention: 1").auto_compaction.retention == 3600
 
 
-def test_what_is_left_empty_keeps_its_default(tmp_path: Path) -> None:
+def test_an_empty_value_keeps_the_default(tmp_path: Path) -> None:
     text = "name:\nauto-tls: ~\nmax-wals: null\nlog-outputs: []\npeer-transport-security:\n"
     assert settings(tmp_path, text) == {}
 
 
-def test_zero_asks_for_the_default_where_it_does_in_etcd(tmp_path: Path) -> None:
+def test_zero_means_the_default_where_it_does_in_etcd(tmp_path: Path) -> None:
     names = (
         "snapshot-count",
         "compaction-batch-limit",
@@ -490,12 +494,12 @@ def test_zero_asks_for_the_default_where_it_does_in_etcd(tmp_path: Path) -> None
     assert zeros == defaults
 
 
-def test_clients_need_not_be_told_an_address_by_the_file(tmp_path: Path) -> None:
+def test_the_file_does_not_require_advertise_client_urls(tmp_path: Path) -> None:
     config = loaded(tmp_path, "listen-client-urls: http://127.0.0.1:4001")
     assert config.listen.advertised_client_urls == ("http://localhost:2379",)
 
 
-def test_settings_are_found_in_any_case_and_in_what_is_merged(tmp_path: Path) -> None:
+def test_settings_are_case_insensitive_and_support_merge_keys(tmp_path: Path) -> None:
     text = "Peer-Transport-Security: &tls {Cert-File: /c}\nclient-transport-security: {<<: *tls}\n"
     assert settings(tmp_path, text) == {"peer-cert-file": "/c", "cert-file": "/c"}
 
@@ -506,7 +510,7 @@ def test_a_newer_name_of_a_setting_wins(tmp_path: Path) -> None:
         assert settings(tmp_path, text) == {"memory-mlock": "true"}
 
 
-def test_a_file_beats_flags_and_variables_and_says_so(tmp_path: Path) -> None:
+def test_a_file_overrides_flags_and_variables_with_a_warning(tmp_path: Path) -> None:
     path = write(tmp_path, "max-txn-ops: 7\n")
     config = load(["--config-file", str(path), "--max-txn-ops", "9"], {"ETCD_NAME": "x"})
     assert config.limits.txn_ops_max == 7
@@ -514,7 +518,7 @@ def test_a_file_beats_flags_and_variables_and_says_so(tmp_path: Path) -> None:
     assert any("are ignored" in note for note in config.notes)
 
 
-def test_a_client_has_one_rule_for_its_names(tmp_path: Path) -> None:
+def test_allowed_cn_and_allowed_hostname_are_mutually_exclusive(tmp_path: Path) -> None:
     with pytest.raises(ConfigurationRefused, match="exclude each other"):
         loaded(tmp_path, "client-transport-security: {allowed-cn: [a], allowed-hostname: [b]}")
 
@@ -547,13 +551,13 @@ def test_a_client_has_one_rule_for_its_names(tmp_path: Path) -> None:
         ("a: \0", "error loading config file"),
     ],
 )
-def test_what_cannot_be_obeyed_is_told_in_one_line(tmp_path: Path, text: str, says: str) -> None:
+def test_an_invalid_file_is_reported_in_one_line(tmp_path: Path, text: str, says: str) -> None:
     with pytest.raises(FlagError, match=says) as refused:
         settings(tmp_path, text)
     assert "\n" not in str(refused.value)
 
 
-def test_a_file_is_read_as_editors_save_it(tmp_path: Path) -> None:
+def test_common_file_encodings_are_accepted(tmp_path: Path) -> None:
     file = tmp_path / "etcd.yml"
     text = "# with a hard\u00a0\r\nname: Zo\u00eb\r\nheartbeat-interval: 200\r\n"
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):

@@ -1,4 +1,4 @@
-"""A member that is started on etcd's files says how to import them, and leaves them alone."""
+"""A member started on etcd's files explains how to import them, and leaves them untouched."""
 
 import json
 from pathlib import Path
@@ -51,6 +51,6 @@ def test_on_the_files_of_etcd_a_member_names_the_restore_and_writes_nothing(
     assert sorted(tmp_path.rglob("*")) == before
 
 
-def test_a_database_of_etcd_beside_our_own_data_is_ignored(tmp_path: Path) -> None:
+def test_an_etcd_database_next_to_our_own_data_is_ignored(tmp_path: Path) -> None:
     touch(tmp_path / "member", "snap/db", "keyspace.1/data.mdb", "wal/0000000000000000.wal")
     assert not unusable_because(tmp_path, tmp_path / "member" / "wal")

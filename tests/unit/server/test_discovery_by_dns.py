@@ -1,4 +1,4 @@
-"""Members found by SRV records, asked of a name server on this machine."""
+"""SRV discovery, against a name server that the test runs."""
 
 import socket
 from collections.abc import Iterator
@@ -33,7 +33,7 @@ def _resolvers(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         yield
 
 
-async def test_the_founders_are_those_that_the_domain_names() -> None:
+async def test_the_initial_members_come_from_the_srv_records() -> None:
     settings = DiscoverySettings(domain="kv.test")
     found = await discovered(settings, MemberId(1), "mine=http://b.kv.test:2380")
     assert found == "0=http://a.kv.test:2380,mine=http://b.kv.test:2380"

@@ -1,4 +1,4 @@
-"""What only some etcds leave in their files; tests/conformance asks a real one for the rest."""
+"""Rare contents of etcd backups; tests/conformance covers the rest with a real etcd."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ from kvstore.wire.pb import kv_pb2
 
 
 class Buckets:
-    """A file of bbolt's, as far as it is read."""
+    """A fake of `BoltFile`."""
 
     def __init__(self, **buckets: dict[bytes, bytes]) -> None:
         self.buckets = buckets
@@ -18,15 +18,15 @@ class Buckets:
         yield from self.buckets.get(bucket.decode(), {}).items()
 
 
-def place(main: int) -> bytes:
+def revision_key(main: int) -> bytes:
     return main.to_bytes(8) + b"_" + bytes(8)
 
 
-def test_a_revision_that_a_restore_has_raised_stays_raised() -> None:
+def test_a_bumped_revision_is_preserved() -> None:
     put = kv_pb2.KeyValue(key=b"k", value=b"v", create_revision=2, mod_revision=2, version=1)
     file = Buckets(
-        key={place(2): put.SerializeToString(), place(1_000_002): b""},
-        meta={b"scheduledCompactRev": place(1_000_002)},
+        key={revision_key(2): put.SerializeToString(), revision_key(1_000_002): b""},
+        meta={b"scheduledCompactRev": revision_key(1_000_002)},
     )
     backend = MemoryBackend()
     etcd_backup._fill(file, backend, lambda _: None)

@@ -1,4 +1,4 @@
-"""Feature gates by their flag and by the older flags of the same features."""
+"""Feature gates, set by `--feature-gates` and by their legacy flags."""
 
 import pytest
 
@@ -54,15 +54,15 @@ def test_a_feature_is_switched_by_one_flag_only() -> None:
         ("LeaseCheckpoint=true", "feature LeaseCheckpoint is not supported"),
     ],
 )
-def test_what_is_no_feature_is_refused_by_name(text: str, problem: str) -> None:
+def test_an_unknown_feature_is_refused_by_name(text: str, problem: str) -> None:
     assert problem in problems(f"--feature-gates={text}")[0]
 
 
-def test_a_feature_without_effect_is_noted() -> None:
+def test_a_feature_without_effect_is_warned_about() -> None:
     (note,) = load(["--feature-gates=SetMemberLocalAddr=true"], {}).notes
     assert note == "feature SetMemberLocalAddr=true has no effect on this server"
 
 
-def test_every_older_flag_is_a_flag() -> None:
+def test_every_legacy_flag_of_a_feature_is_defined() -> None:
     older = {feature.older_flag for feature in FEATURES.values() if feature.older_flag}
     assert older <= set(flags.FLAGS)

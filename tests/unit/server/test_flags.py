@@ -1,4 +1,4 @@
-"""Command lines are read by the rules of Go's flag package, with its texts."""
+"""Command lines are parsed by the rules of Go's flag package, with its error messages."""
 
 import pytest
 
@@ -63,7 +63,7 @@ def test_a_boolean_stands_alone_and_takes_no_next_word() -> None:
         ),
     ],
 )
-def test_what_cannot_be_read_is_refused_in_the_words_of_etcd(
+def test_an_invalid_command_line_is_refused_with_etcds_message(
     arguments: list[str], text: str
 ) -> None:
     with pytest.raises(flags.FlagError) as refused:
@@ -71,7 +71,7 @@ def test_what_cannot_be_read_is_refused_in_the_words_of_etcd(
     assert str(refused.value) == text
 
 
-def test_flags_win_over_variables_and_empty_variables_are_none() -> None:
+def test_flags_override_variables_and_empty_variables_are_ignored() -> None:
     environment = {"ETCD_NAME": "variable", "ETCD_MAX_TXN_OPS": "7", "ETCD_DATA_DIR": ""}
     values = flags.read(["--name", "flag"], environment)
     assert values.text("name") == "flag"
@@ -79,7 +79,7 @@ def test_flags_win_over_variables_and_empty_variables_are_none() -> None:
     assert not values.is_given("data-dir")
 
 
-def test_variables_that_no_flag_has_are_found() -> None:
+def test_unknown_variables_are_found() -> None:
     environment = {"ETCD_NAME": "x", "ETCD_NONSENSE": "1", "ETCDCTL_API": "3", "HOME": "/"}
     assert flags.unknown_variables(environment) == ["ETCD_NONSENSE"]
 
@@ -110,7 +110,7 @@ def test_durations_are_written_as_in_go(text: str, seconds: float) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "5", "s", "5 s", "1d", "1h-2m", ".s", "5ss"])
-def test_other_texts_are_no_durations(text: str) -> None:
+def test_invalid_durations_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="parse error"):
         duration_s(text)
 
@@ -122,7 +122,7 @@ def test_a_flag_is_not_set_by_both_its_names() -> None:
 
 
 @pytest.mark.parametrize("flag", ["-h", "--help", "-help"])
-def test_help_is_asked_for_by_any_of_its_names(flag: str) -> None:
+def test_every_spelling_of_help_is_recognized(flag: str) -> None:
     with pytest.raises(flags.HelpWanted):
         flags.read([flag], {})
 

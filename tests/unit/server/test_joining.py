@@ -1,4 +1,4 @@
-"""kvstore.server.discovery.join: which member of a running cluster a newcomer is."""
+"""Matching a joining member's flags to the members of a running cluster."""
 
 from kvstore.base.ids import MemberId
 from kvstore.server.discovery.join import matched
@@ -6,7 +6,7 @@ from kvstore.server.discovery.join import matched
 ONE, TWO = MemberId(1), MemberId(2)
 
 
-def test_members_are_found_by_where_their_urls_lead() -> None:
+def test_members_are_matched_by_resolved_urls() -> None:
     known = {("http://127.0.0.1:1", "http://[::1]:2"): ONE, ("http://127.0.0.1:3",): TWO}
     listed = {"b": ("http://localhost:3",), "a": ("http://localhost:2", "http://localhost:1")}
     assert matched(listed, known) == ({"a": ONE, "b": TWO}, [])

@@ -1,4 +1,4 @@
-"""The client port with real sockets: grpcio and the standard library as clients of an echo."""
+"""The client port over real sockets, with grpcio and stdlib clients against an echo service."""
 
 import asyncio
 import contextlib
@@ -46,7 +46,7 @@ STREAM_HEAD = b"\x83\x86\x04\x0e/t.Echo/Stream\x0f\x10\x10application/grpc"
 
 
 class Stream:
-    """Echoes; a message `many:N` is answered by N messages."""
+    """Echoes each message; responds to `many:N` with N messages."""
 
     def __init__(self, call: StreamCall) -> None:
         self.call = call
@@ -72,7 +72,7 @@ class Stream:
 
 
 class Collect(Stream):
-    """Client streaming: one message that joins all."""
+    """Client streaming: responds with the concatenation of all messages."""
 
     def __init__(self, call: StreamCall) -> None:
         super().__init__(call)
@@ -173,7 +173,7 @@ class RawClient:
         return cls(*await asyncio.open_connection("127.0.0.1", world.port))
 
     async def rest(self) -> bytes:
-        """Return what comes until the end, by close or by reset."""
+        """Read until the connection is closed or reset."""
         async with asyncio.timeout(10):
             try:
                 return await self.reader.read()
@@ -197,7 +197,7 @@ async def test_a_unary_call_of_any_size_comes_back(channel: grpc.aio.Channel, si
     assert await echo(b"x" * size) == b"x" * size
 
 
-async def test_many_calls_at_once_are_each_answered(channel: grpc.aio.Channel) -> None:
+async def test_many_concurrent_calls_each_get_a_response(channel: grpc.aio.Channel) -> None:
     echo = channel.unary_unary("/t.Echo/Unary")
     requests = [b"%d" % number for number in range(500)]
     assert await asyncio.gather(*(echo(request) for request in requests)) == requests
@@ -237,7 +237,7 @@ async def test_failures_keep_code_and_text(channel: grpc.aio.Channel, path: str)
         ),
     ],
 )
-async def test_refusals_keep_grpc_go_s_texts(
+async def test_errors_have_grpc_gos_messages(
     channel: grpc.aio.Channel, path: str, body: bytes, code: grpc.StatusCode, text: str
 ) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as failure:
@@ -253,12 +253,12 @@ async def test_a_deadline_ends_the_call_on_both_sides(
     assert failure.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
     call = world.kept[0]
     assert call.timeout_s is not None
-    assert 0 < call.timeout_s <= 0.11  # gRPC rounds up what is left
+    assert 0 < call.timeout_s <= 0.11  # gRPC rounds the remaining time up
     await until(lambda: not call.is_open)
     call.reply(b"late")
 
 
-async def test_a_call_may_be_answered_in_a_later_turn(
+async def test_a_handler_may_respond_in_a_later_loop_iteration(
     world: World, channel: grpc.aio.Channel
 ) -> None:
     calls = [channel.unary_unary("/t.Echo/Keep")(b"") for _ in range(3)]
@@ -300,7 +300,7 @@ async def test_a_cancelled_stream_reaches_its_handler(
         await world.streams[0].is_closed.wait()
 
 
-async def test_what_has_ended_is_freed_without_the_garbage_collector(
+async def test_finished_calls_are_freed_without_the_garbage_collector(
     world: World, channel: grpc.aio.Channel
 ) -> None:
     """A large message would stay in memory until the collector runs, which is rare."""
@@ -336,7 +336,7 @@ async def test_what_has_ended_is_freed_without_the_garbage_collector(
 async def test_a_closed_connection_is_freed_without_the_garbage_collector(
     world: World, sent: bytes
 ) -> None:
-    """To collect those of 1,500 clients holds the loop for a tenth of a second."""
+    """Collecting thousands of closed connections would stall the event loop."""
 
     def in_memory() -> int:
         return sum(type(one) is Connection for one in gc.get_objects())
@@ -410,7 +410,7 @@ async def test_http1_is_served_on_the_same_port(world: World) -> None:
     ]
 
 
-async def test_what_speaks_neither_protocol_is_cut_off(world: World) -> None:
+async def test_a_client_of_an_unknown_protocol_is_disconnected(world: World) -> None:
     client = await RawClient.connect(world)
     client.writer.write(b"\x16\x03\x01\x02\x00\x01")
     assert await client.rest() == b""
@@ -428,10 +428,10 @@ async def test_the_first_bytes_may_come_in_pieces(world: World, size: int) -> No
     await client.close()
 
 
-# --- time and number
+# --- timeouts and limits
 
 
-async def test_a_client_that_says_nothing_is_cut_off_after_the_handshake_timeout(
+async def test_a_silent_client_is_disconnected_after_the_handshake_timeout(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = await RawClient.connect(world)
@@ -456,7 +456,7 @@ async def test_pings_too_often_end_in_goaway_and_close(world: World) -> None:
 
 @pytest.fixture
 def few_files() -> Iterator[None]:
-    """A table of open files with room for a handful of clients."""
+    """Lower the limit on open files, so that only a few clients fit."""
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     with socket.socket() as last:
         soft = last.fileno() + RESERVED_FROM_CLIENTS + 10
@@ -465,7 +465,7 @@ def few_files() -> Iterator[None]:
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
 
 
-async def test_a_full_table_of_files_refuses_clients_and_keeps_room_for_the_rest(
+async def test_clients_are_refused_before_file_descriptors_run_out(
     world: World, few_files: None, caplog: pytest.LogCaptureFixture
 ) -> None:
     clients = [await RawClient.connect(world) for _ in range(20)]
@@ -488,7 +488,7 @@ async def test_a_full_table_of_files_refuses_clients_and_keeps_room_for_the_rest
     await client.close()
 
 
-async def test_who_gives_up_too_many_calls_is_read_again_at_the_next_tick() -> None:
+async def test_a_client_that_resets_too_many_streams_is_paused_until_the_next_tick() -> None:
     world = await World(Limits(abandoned_streams_per_s_max=10)).start()
     client = await RawClient.connect(world)
     client.writer.write(PREFACE + settings_frame({}))
@@ -549,7 +549,7 @@ async def test_silent_clients_are_pinged_unless_the_interval_is_0(interval_s: fl
     await world.listener.close(grace_s=0)
 
 
-async def test_tcp_asks_whether_a_silent_client_is_still_there(world: World) -> None:
+async def test_tcp_keepalive_is_enabled(world: World) -> None:
     client = await RawClient.connect(world)
     await until(lambda: world.listener.connections_count == 1)
     connection = next(iter(world.listener._connections))
@@ -570,7 +570,7 @@ async def test_bytes_of_grpc_are_counted_both_ways_and_no_others(
     world: World, channel: grpc.aio.Channel
 ) -> None:
     await channel.unary_unary("/t.Echo/Unary")(b"x" * 1000)
-    await channel.close()  # or a ping of the library's may still be answered
+    await channel.close()  # or a pending ping of grpcio could still be counted
     await until(lambda: world.listener.connections_count == 0)
     received, sent = world.listener.bytes_received, world.listener.bytes_sent
     assert received > 1000
@@ -583,7 +583,7 @@ async def test_bytes_of_grpc_are_counted_both_ways_and_no_others(
     assert (world.listener.bytes_received, world.listener.bytes_sent) == (received, sent)
 
 
-# --- the end
+# --- shutdown
 
 
 async def test_a_close_lets_calls_in_progress_finish() -> None:
@@ -599,14 +599,14 @@ async def test_a_close_lets_calls_in_progress_finish() -> None:
     assert world.listener.connections_count == 0
 
 
-async def test_only_a_call_that_takes_longer_than_wanted_is_logged(
+async def test_only_calls_above_the_threshold_are_logged_as_slow(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     world = await World(slow_rpc_s=0.3).start()
     async with grpc.aio.insecure_channel(world.address) as channel:
         for number, seconds in enumerate((0.25, 1.5)):
             answer = asyncio.ensure_future(channel.unary_unary("/t.Echo/Keep")(b""))
-            await until(lambda: len(world.kept) > number)  # noqa: B023 - waited for at once
+            await until(lambda: len(world.kept) > number)  # noqa: B023  # awaited within this iteration
             world.clock.now += seconds
             world.kept[number].reply(b"")
             await answer
@@ -617,7 +617,7 @@ async def test_only_a_call_that_takes_longer_than_wanted_is_logged(
     assert line["remote"].startswith("127.0.0.1:")
 
 
-async def test_a_close_cuts_off_what_does_not_end_in_time() -> None:
+async def test_a_close_aborts_calls_after_the_grace_period() -> None:
     world = await World().start()
     async with grpc.aio.insecure_channel(world.address) as channel:
         stream = channel.stream_stream("/t.Echo/Stream")()
@@ -688,7 +688,7 @@ async def test_one_port_serves_clients_with_tls_and_without(
     world = await World().start()
     port = free_base_port(1)
     sockets = listening_sockets("localhost", port)
-    world.listener.listen_tls(sockets, lambda: context, serves_plain=True)
+    world.listener.listen_tls(sockets, lambda: context, serves_cleartext=True)
     credentials = grpc.ssl_channel_credentials(cert.read_bytes())
     silent = socket.create_connection(("127.0.0.1", port))
     async with (

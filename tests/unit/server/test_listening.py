@@ -1,4 +1,4 @@
-"""kvstore.server.net.sockets: which sockets an address means."""
+"""Which sockets are bound for a listen address."""
 
 import contextlib
 import errno
@@ -34,7 +34,7 @@ def _ipv6() -> Iterator[None]:
 
 @pytest.mark.usefixtures("_ipv6")
 @pytest.mark.parametrize("host", ["0.0.0.0", "[::]", "[0:0:0:0:0:0:0:0]"])
-def test_everywhere_means_both_families(host: str) -> None:
+def test_a_wildcard_address_covers_ipv4_and_ipv6(host: str) -> None:
     port = free_base_port(1)
     told = urls(f"http://{host}:{port}")
     sockets = ListeningSockets(told, reserved(told))
@@ -42,7 +42,7 @@ def test_everywhere_means_both_families(host: str) -> None:
 
 
 @pytest.mark.usefixtures("_ipv6")
-def test_both_may_be_given_too() -> None:
+def test_both_wildcard_addresses_may_be_given() -> None:
     port = free_base_port(1)
     told = urls(f"http://0.0.0.0:{port},http://[::]:{port}")
     sockets = ListeningSockets(told, {})
@@ -51,7 +51,7 @@ def test_both_may_be_given_too() -> None:
 
 
 @pytest.mark.usefixtures("_ipv6")
-def test_a_family_that_another_program_serves_is_left_to_it() -> None:
+def test_a_family_in_use_by_another_process_is_skipped() -> None:
     # A port that is free for IPv6 alone may be in use for IPv4.
     with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True) as both:
         port = both.getsockname()[1]

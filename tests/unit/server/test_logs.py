@@ -1,4 +1,4 @@
-"""Log lines are JSON objects that tools made for etcd's log can read."""
+"""Log lines are JSON objects that tools for etcd's log can read."""
 
 import gzip
 import io
@@ -31,7 +31,7 @@ def test_a_line_has_level_time_caller_message_and_fields(tmp_path: Path) -> None
     assert str(line["ts"]).endswith("Z")
 
 
-def test_the_console_has_words_and_only_the_fields_in_json(tmp_path: Path) -> None:
+def test_the_console_format_has_only_the_fields_in_json(tmp_path: Path) -> None:
     file = tmp_path / "log"
     config = LogConfig(outputs=(str(file),), format="console")
     assert config.problems() == []
@@ -81,7 +81,7 @@ def test_after_the_block_the_logging_of_the_process_is_as_before() -> None:
     assert (list(root.handlers), root.level) == (handlers, level)
 
 
-def test_a_field_that_json_does_not_know_is_written_as_text() -> None:
+def test_a_field_that_is_not_json_serializable_is_written_as_text() -> None:
     stream = io.StringIO()
     handler = logging.StreamHandler(stream)
     handler.setFormatter(JsonFormatter())
@@ -90,14 +90,14 @@ def test_a_field_that_json_does_not_know_is_written_as_text() -> None:
     assert lines(stream.getvalue())[0]["where"] == "/x"
 
 
-def test_a_full_log_file_is_set_aside_and_the_oldest_are_removed(tmp_path: Path) -> None:
+def test_a_full_log_file_is_rotated_and_the_oldest_are_removed(tmp_path: Path) -> None:
     file, others = tmp_path / "kv.log", tmp_path / "kv-2-2026-01-02T03-04-05.678.log"
     others.write_text("of another member")
     rotation = Rotation(bytes_max=1, files_max=2, compresses=True)
     with logging_to(LogConfig(outputs=(str(file),), rotation=rotation)):
         for number in range(4):
             logger.warning("line %d", number)
-            time.sleep(0.002)  # a name has milliseconds
+            time.sleep(0.002)  # file names have millisecond resolution
     assert file.read_text() == ""
     assert others.exists()
     kept = sorted(tmp_path.glob("kv-20*.log.gz"))
@@ -125,7 +125,7 @@ def test_a_rotated_log_file_gets_its_folder(tmp_path: Path) -> None:
     assert [line["msg"] for line in lines(file.read_text())] == ["written"]
 
 
-def test_where_nothing_can_be_written_is_told_before_the_start(tmp_path: Path) -> None:
+def test_an_unwritable_output_is_reported_before_startup(tmp_path: Path) -> None:
     missing = tmp_path / "missing"
     for output, why in (
         (tmp_path, "it is a directory, a file is needed"),
@@ -136,8 +136,8 @@ def test_where_nothing_can_be_written_is_told_before_the_start(tmp_path: Path) -
         assert config.problems() == [f"--log-outputs {output}: {why}"]
 
 
-def test_settings_of_the_rotation_are_named_in_any_case() -> None:
-    """Go reads them so, and etcd's own documentation writes `MaxSize`."""
+def test_rotation_settings_are_case_insensitive() -> None:
+    """Go parses them that way, and etcd's documentation writes `MaxSize`."""
     assert Rotation.of('{"MaxSize": 1, "maxAge": 2, "LOCALTIME": true, "compress": null}') == (
         Rotation(bytes_max=1 << 20, days_max=2, uses_local_time=True)
     )

@@ -12,14 +12,14 @@ UNARY = UnaryMethod(lambda call, _: call.fail(1, ""))
 PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 
 
-def test_whole_numbers_and_bounds_have_no_point() -> None:
+def test_integer_values_and_bounds_have_no_decimal_point() -> None:
     text = b'a 1.0\na -7.0\na 0.5\nb{le="1.0"} 2.0\nb{le="0.5"} 1.5e+06\n# TYPE a untyped\n'
     assert as_go_writes(text) == (
         b'a 1\na -7\na 0.5\nb{le="1"} 2\nb{le="0.5"} 1.5e+06\n# TYPE a counter\n'
     )
 
 
-def test_what_clients_call_themselves_is_left_as_it_is() -> None:
+def test_client_supplied_labels_are_not_reformatted() -> None:
     text = b'a{client_api_version="3.0",x="le=\\"1.0\\" 2.0"} 1\n'
     assert as_go_writes(text) == text
 

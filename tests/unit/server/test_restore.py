@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def backup(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A backup with three keys, and older versions and deleted keys beside them."""
+    """A backup with three live keys, plus older versions and deleted keys."""
     path = tmp_path_factory.mktemp("backup") / "backup"
     with ClusterProcess(KVSTORED, 1) as cluster, Client(cluster.endpoints[0]) as client:
         for key in ("short", "short", "k" * 2000, "deleted", "d" * 2000):

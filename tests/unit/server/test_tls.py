@@ -7,7 +7,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from kvstore.server.tls.contexts import (
-    Reloading,
+    ContextReloader,
     TlsFiles,
     TlsRules,
     client_context,
@@ -17,7 +17,7 @@ from kvstore.server.tls.contexts import (
     server_context,
 )
 from kvstore.server.tls.revocations import revoked_serials
-from kvstore.server.tls_setup import objection_to_peer
+from kvstore.server.tls_setup import peer_rejection_reason
 from tests.support.handshake import handshake
 from tests.support.tls_files import TlsFiles as Made
 
@@ -40,7 +40,7 @@ CERTIFICATE = {
         ((), ("alice",), False),
     ],
 )
-def test_a_name_is_allowed_if_one_of_the_list_is_its(
+def test_a_certificate_is_allowed_if_it_has_a_listed_name(
     names: tuple[str, ...], hosts: tuple[str, ...], allowed: bool
 ) -> None:
     files = TlsFiles(allowed_names=names, allowed_hosts=hosts)
@@ -55,7 +55,7 @@ def test_of_several_common_names_the_last_one_counts() -> None:
     assert not is_allowed(TlsFiles(allowed_names=("root",)), certificate)
 
 
-def test_without_a_certificate_no_name_is_right() -> None:
+def test_without_a_certificate_no_name_is_allowed() -> None:
     assert is_allowed(TlsFiles(), None)
     assert not is_allowed(TlsFiles(allowed_names=("alice",)), None)
     assert not is_allowed(TlsFiles(allowed_hosts=("db.example",)), None)
@@ -74,7 +74,7 @@ def test_without_a_certificate_no_name_is_right() -> None:
         ),
     ],
 )
-def test_rules_that_cannot_be_kept_are_told(rules: TlsRules, problem: str) -> None:
+def test_invalid_tls_rules_are_reported(rules: TlsRules, problem: str) -> None:
     (found,) = rules.problems()
 
     assert problem in found
@@ -90,7 +90,7 @@ def test_rules_that_cannot_be_kept_are_told(rules: TlsRules, problem: str) -> No
         ),
     ],
 )
-def test_a_cipher_suite_in_gos_words_is_the_one_that_is_agreed(
+def test_a_cipher_suite_given_by_its_go_name_is_negotiated(
     tmp_path: Path, suites: tuple[str, ...], expected: str
 ) -> None:
     made = Made(tmp_path)
@@ -106,7 +106,7 @@ def test_a_cipher_suite_in_gos_words_is_the_one_that_is_agreed(
 
 
 @pytest.mark.parametrize("host", ["db.elsewhere", "10.9.9.9"])
-def test_a_member_does_not_dial_who_has_another_name(tmp_path: Path, host: str) -> None:
+def test_a_member_rejects_a_peer_with_another_host_name(tmp_path: Path, host: str) -> None:
     made = Made(tmp_path)
     certificate, key = made.pair("member")
     files = TlsFiles(certificate=certificate, key=key, trusted_ca=made.path("ca"))
@@ -126,15 +126,15 @@ def test_a_member_does_not_dial_who_has_another_name(tmp_path: Path, host: str) 
         ((), "127.0.0.1", True),
     ],
 )
-async def test_a_peer_dials_from_where_its_certificate_says(
+async def test_a_peer_must_connect_from_an_address_in_its_certificate(
     names: tuple[tuple[str, str], ...], address: str, *, admitted: bool
 ) -> None:
     certificate = {"subject": (), "subjectAltName": names}
 
-    rejection_reason = await objection_to_peer(TlsFiles(), certificate, address)
+    rejection_reason = await peer_rejection_reason(TlsFiles(), certificate, address)
     assert bool(rejection_reason) is not admitted
     assert admitted or address in rejection_reason
-    assert not await objection_to_peer(TlsFiles(skips_client_hosts=True), certificate, address)
+    assert not await peer_rejection_reason(TlsFiles(skips_client_hosts=True), certificate, address)
 
 
 def test_a_revocation_list_may_be_der_or_pem(tmp_path: Path) -> None:
@@ -148,7 +148,7 @@ def test_a_revocation_list_may_be_der_or_pem(tmp_path: Path) -> None:
         assert revocations(files) == {made.revoked.certificate.serial_number}
 
 
-def test_a_revocation_list_that_is_out_of_date_still_counts_and_is_complained_about(
+def test_an_expired_revocation_list_still_applies_with_a_warning(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     made = Made(tmp_path)
@@ -158,7 +158,7 @@ def test_a_revocation_list_that_is_out_of_date_still_counts_and_is_complained_ab
     assert "out of date" in caplog.text
 
 
-def test_a_revocation_list_of_somebody_else_is_refused(tmp_path: Path) -> None:
+def test_a_revocation_list_from_an_untrusted_ca_is_refused(tmp_path: Path) -> None:
     made = Made(tmp_path)
     for authority in ("foreign-ca", "client"):
         with pytest.raises(ValueError, match="has signed it"):
@@ -172,7 +172,7 @@ def test_no_session_is_resumed(tmp_path: Path) -> None:
     made = Made(tmp_path)
     certificate, key = made.pair("member")
     files = TlsFiles(certificate=certificate, key=key, trusted_ca=made.path("ca"))
-    port = Reloading(files, TLS_1_2)
+    port = ContextReloader(files, TLS_1_2)
     client = made.client_context()
 
     first = handshake(port.context(), client)
@@ -183,7 +183,7 @@ def test_no_session_is_resumed(tmp_path: Path) -> None:
     assert not again.session_reused
 
 
-def test_a_client_whose_authority_was_taken_out_does_not_get_in_by_its_session(
+def test_a_client_of_a_removed_ca_cannot_resume_its_session(
     tmp_path: Path,
 ) -> None:
     made = Made(tmp_path)
@@ -191,21 +191,21 @@ def test_a_client_whose_authority_was_taken_out_does_not_get_in_by_its_session(
     authorities = tmp_path / "authorities.pem"
     authorities.write_bytes(Path(made.path("ca")).read_bytes())
     files = TlsFiles(certificate=certificate, key=key, trusted_ca=str(authorities))
-    port = Reloading(files, TLS_1_2)
+    port = ContextReloader(files, TLS_1_2)
     client = made.client_context()
     session = handshake(port.context(), client).session
 
     authorities.write_bytes(Path(made.path("foreign-ca")).read_bytes())
-    port.look()
+    port.reload()
 
     with pytest.raises(ssl.SSLError):
         handshake(port.context(), client, session=session)
 
 
-def test_a_context_without_sessions_accepts_many(tmp_path: Path) -> None:
+def test_a_context_without_sessions_is_reused(tmp_path: Path) -> None:
     made = Made(tmp_path)
     certificate, key = made.pair("member")
-    port = Reloading(TlsFiles(certificate=certificate, key=key), TlsRules())
+    port = ContextReloader(TlsFiles(certificate=certificate, key=key), TlsRules())
     first = port.context()
 
     handshake(first, made.client_context())

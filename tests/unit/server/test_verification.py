@@ -1,4 +1,4 @@
-"""Which certificate chains a member accepts, when it listens and when it dials."""
+"""Which certificate chains a member accepts, as a server and as a client."""
 
 import ssl
 import subprocess
@@ -13,7 +13,7 @@ from cryptography import x509
 
 from kvstore.base.clock import SystemClock
 from kvstore.server.tls import openssl
-from kvstore.server.tls.contexts import Reloading, TlsFiles, TlsRules, client_context
+from kvstore.server.tls.contexts import ContextReloader, TlsFiles, TlsRules, client_context
 from kvstore.server.tls_setup import make_tls
 from tests.support.certificate_chains import (
     ANY_USAGE,
@@ -39,12 +39,12 @@ needs_openssl_functions = pytest.mark.skipif(
 def refusal(
     directory: Path, other: Issued, role: str, trusted: Sequence[Issued] = (ROOT,), crl: bytes = b""
 ) -> str:
-    """Return why a member refuses the other side in this role; empty if it accepts it."""
-    own = Reloading(issue("own", ROOT).files(directory / "own", trusted, crl), TlsRules())
-    theirs = Reloading(other.files(directory / "other", [ROOT]), TlsRules())
+    """Return why a member in this role rejects the other side, or "" if it accepts it."""
+    own = ContextReloader(issue("own", ROOT).files(directory / "own", trusted, crl), TlsRules())
+    theirs = ContextReloader(other.files(directory / "other", [ROOT]), TlsRules())
     server, client = (own, theirs) if role == "client" else (theirs, own)
     try:
-        handshake(server.context(), client.dialling_context())
+        handshake(server.context(), client.dialing_context())
     except ssl.SSLError as error:
         return str(error)
     return ""
@@ -133,7 +133,7 @@ def test_what_only_go_can_verify_is_refused_with_advice(tmp_path: Path) -> None:
 
 
 @ROLES
-def test_who_has_a_revoked_ca_in_its_chain_is_refused(tmp_path: Path, role: str) -> None:
+def test_a_chain_with_a_revoked_ca_is_refused(tmp_path: Path, role: str) -> None:
     other, crl = issue("other", MIDDLE), ROOT.revoking(MIDDLE)
     assert not refusal(tmp_path, other, role, crl=ROOT.revoking())
 
@@ -146,7 +146,7 @@ def test_who_has_a_revoked_ca_in_its_chain_is_refused(tmp_path: Path, role: str)
 
 @ROLES
 def test_a_revoked_ca_with_the_name_of_its_issuer_is_refused(tmp_path: Path, role: str) -> None:
-    """A CA that changes its key signs the new key with the old one, under the same name."""
+    """In a key rollover, a CA signs its new key with the old one, under the same name."""
 
     def identifiers(own: bytes, issuers: bytes) -> tuple[x509.ExtensionType, ...]:
         return x509.SubjectKeyIdentifier(own), x509.AuthorityKeyIdentifier(issuers, None, None)
@@ -173,7 +173,7 @@ def test_a_session_that_is_resumed_on_a_connection_accepted_earlier_is_refused(
     tmp_path: Path,
 ) -> None:
     files = issue("own", ROOT).files(tmp_path, [ROOT])
-    shared = Reloading(files, TlsRules(version_max="TLS1.2")).context()
+    shared = ContextReloader(files, TlsRules(version_max="TLS1.2")).context()
     client = client_context(replace(files, is_automatic=True), TlsRules())
     session = handshake(shared, client).session
 

@@ -1,4 +1,4 @@
-"""kvstore.transport.address: peer URLs, and which of them anybody can reach."""
+"""Parsing peer URLs."""
 
 import pytest
 

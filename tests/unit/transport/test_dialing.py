@@ -1,4 +1,4 @@
-"""kvstore.transport.dialing: a name with several addresses, of which some drop packets."""
+"""Dialing a name with several addresses, some of which drop packets."""
 
 import asyncio
 import socket
@@ -30,7 +30,7 @@ Dial = Callable[[list[list[str]]], str]
 
 @pytest.fixture(params=[asyncio.SelectorEventLoop, uvloop.Loop])
 def dial(request: pytest.FixtureRequest, port: int) -> Dial:
-    """Connect to a name whose look-ups have these results, one by one; return the address used."""
+    """Dial a name whose successive lookups return these results; return the address used."""
 
     def run(results: list[list[str]]) -> str:
         async def getaddrinfo(*_: object, **__: object) -> list[tuple[object, ...]]:

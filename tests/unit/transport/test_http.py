@@ -1,4 +1,4 @@
-"""kvstore.transport.http: one request to the peer port."""
+"""HTTP requests to the peer port."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""kvstore.transport.session: frames, hellos, limits, deadlines."""
+"""The peer session: frames, handshake, limits and timeouts."""
 
 import struct
 
@@ -32,7 +32,7 @@ def identity(member: int, cluster: int = 7) -> PeerIdentity:
     return PeerIdentity(ClusterId(cluster), MemberId(member), incarnation=member + 100)
 
 
-def dialler(**changes: int) -> PeerSession:
+def dialer(**changes: int) -> PeerSession:
     return PeerSession(identity(1, **changes), dialed=TWO, limits=LIMITS, now=0.0)
 
 
@@ -49,7 +49,7 @@ def pump(sender: PeerSession, receiver: PeerSession, chunk: int = 1 << 20) -> li
 
 
 def connected() -> tuple[PeerSession, PeerSession]:
-    one, two = dialler(), acceptor()
+    one, two = dialer(), acceptor()
     assert pump(one, two) == [HelloReceived(ONE, 101)]
     assert pump(two, one) == [HelloReceived(TWO, 102)]
     return one, two
@@ -76,10 +76,10 @@ def test_every_channel_is_carried(channel: Channel) -> None:
     assert pump(one, two) == [Message(channel, b"x")]
 
 
-def test_who_was_dialled_sends_messages_only_after_saying_so() -> None:
+def test_the_accepting_side_sends_only_after_switching_to_bidirectional() -> None:
     one, two = connected()
     two.send(Channel.RAFT, b"unasked")
-    with pytest.raises(ProtocolError, match="the side that was dialled"):
+    with pytest.raises(ProtocolError, match="unexpected message on an outgoing connection"):
         pump(two, one)
     one, two = connected()
     assert two.make_bidirectional()
@@ -92,9 +92,9 @@ def test_who_was_dialled_sends_messages_only_after_saying_so() -> None:
     assert two.receive_data(one.data_to_send(), 1.5) == [RoundTrip(0.5)]
 
 
-def test_a_member_of_the_first_version_is_not_told_of_both_ways() -> None:
-    """Its hello is that of today but for the highest bit of the incarnation."""
-    one, two = dialler(), acceptor()
+def test_a_peer_of_the_first_version_is_not_switched_to_bidirectional() -> None:
+    """Its hello differs from the current one only in the highest bit of the incarnation."""
+    one, two = dialer(), acceptor()
     hello = bytearray(one.data_to_send())
     payload = hello[FRAME.size :]
     at = struct.calcsize("<B8sHQQ")
@@ -117,14 +117,14 @@ def test_a_raft_message_overtakes_a_snapshot_after_one_frame() -> None:
 
 
 def test_nothing_is_sent_before_the_peer_is_known() -> None:
-    one, two = dialler(), acceptor()
+    one, two = dialer(), acceptor()
     one.send(Channel.RAFT, b"early")
     assert pump(one, two) == [HelloReceived(ONE, 101)]
     pump(two, one)
     assert pump(one, two) == [Message(Channel.RAFT, b"early")]
 
 
-def test_a_full_queue_drops_what_raft_would_send_again() -> None:
+def test_a_full_queue_drops_raft_messages() -> None:
     one, two = connected()
     accepted = [one.send(Channel.RAFT, b"r" * 900) for _ in range(6)]
     assert accepted == [True] * 4 + [False] * 2
@@ -133,8 +133,8 @@ def test_a_full_queue_drops_what_raft_would_send_again() -> None:
 
 
 @pytest.mark.parametrize("first", [1, 500, 1000])
-def test_where_there_is_room_a_full_frame_is_taken(first: int) -> None:
-    """A snapshot begins with a small frame: its sender gives up when a frame is refused."""
+def test_a_queue_that_reports_capacity_takes_a_full_frame(first: int) -> None:
+    """A snapshot starts with a small frame, and its sender aborts if a frame is refused."""
     one, _ = connected()
     assert one.send(Channel.SNAPSHOT, b"s" * first)
     sent = 1
@@ -154,12 +154,12 @@ def test_a_message_larger_than_its_queue_still_goes_alone() -> None:
 @pytest.mark.parametrize(
     ("one", "two", "reason"),
     [
-        (dialler(cluster=8), acceptor(), Refusal.WRONG_CLUSTER),
-        (dialler(), acceptor(member=3), Refusal.WRONG_MEMBER),
-        (dialler(), acceptor(removed=frozenset({ONE})), Refusal.REMOVED),
+        (dialer(cluster=8), acceptor(), Refusal.WRONG_CLUSTER),
+        (dialer(), acceptor(member=3), Refusal.WRONG_MEMBER),
+        (dialer(), acceptor(removed=frozenset({ONE})), Refusal.REMOVED),
     ],
 )
-def test_a_wrong_peer_is_refused_and_told_why(
+def test_a_wrong_peer_is_refused_with_the_reason(
     one: PeerSession, two: PeerSession, reason: Refusal
 ) -> None:
     with pytest.raises(PeerRefused) as caught:
@@ -168,8 +168,8 @@ def test_a_wrong_peer_is_refused_and_told_why(
     assert one.receive_data(two.data_to_send(), now=0.0) == [RefusalReceived(reason)]
 
 
-def test_another_member_at_the_dialled_address_is_not_taken_for_the_right_one() -> None:
-    one = dialler()
+def test_another_member_at_the_dialed_address_is_refused() -> None:
+    one = dialer()
     impostor = PeerSession(identity(3), dialed=ONE, limits=LIMITS, now=0.0)
     with pytest.raises(PeerRefused):
         pump(impostor, one)
@@ -191,7 +191,7 @@ def test_a_flipped_bit_closes_the_connection() -> None:
     assert two.receive_data(bytes(data), now=0.0) == [Message(Channel.RAFT, b"payload")]
 
 
-def test_a_frame_over_the_limit_is_refused_by_its_head_alone() -> None:
+def test_an_oversized_frame_is_refused_by_its_header_alone() -> None:
     _, two = connected()
     with pytest.raises(ProtocolError, match="frame of 1001 bytes"):
         two.receive_data((1001).to_bytes(4, "little") + bytes(6), now=0.0)
@@ -220,8 +220,8 @@ def test_a_quiet_connection_is_kept_by_pings() -> None:
         one.receive_data(two.data_to_send(), now)
 
 
-def test_each_pong_says_how_long_its_ping_was_under_way() -> None:
-    """Also when the next ping has left before the first pong arrives."""
+def test_each_pong_reports_the_round_trip_time_of_its_ping() -> None:
+    """This holds even if the next ping is sent before the first pong arrives."""
     one, two = connected()
     one.handle_deadline(1.0)
     first = one.data_to_send()
@@ -235,7 +235,7 @@ def test_each_pong_says_how_long_its_ping_was_under_way() -> None:
         one.receive_data(pong, 3.0)
 
 
-def test_a_silent_peer_is_given_up() -> None:
+def test_a_silent_peer_times_out() -> None:
     one, two = connected()
     for session in (one, two):
         while (deadline := session.next_deadline()) < 5.0:
@@ -244,8 +244,8 @@ def test_a_silent_peer_is_given_up() -> None:
             session.handle_deadline(5.0)
 
 
-def test_a_member_that_was_born_anew_is_refused_by_who_knows_its_former_birth() -> None:
-    """It has lost what it promised: its votes and acknowledgements must not count again."""
+def test_a_member_with_a_recreated_data_directory_is_refused() -> None:
+    """It has lost its votes and acknowledged entries, so it must not count toward a quorum."""
     reborn = PeerSession(identity(1)._replace(birth=11), dialed=TWO, limits=LIMITS, now=0.0)
     knowing = PeerSession(
         identity(2), dialed=None, birth_of={ONE: 10}.__getitem__, limits=LIMITS, now=0.0
@@ -258,7 +258,7 @@ def test_a_member_that_was_born_anew_is_refused_by_who_knows_its_former_birth() 
 
 
 @pytest.mark.parametrize("published", [0, 10])
-def test_a_member_whose_birth_is_the_published_one_or_not_known_yet_is_greeted(
+def test_a_member_with_a_matching_or_unpublished_birth_id_is_accepted(
     published: int,
 ) -> None:
     coming = PeerSession(identity(1)._replace(birth=10), dialed=TWO, limits=LIMITS, now=0.0)
@@ -285,7 +285,7 @@ def test_a_connection_is_kept_while_its_pings_wait_behind_a_long_message() -> No
 
 
 def test_only_a_flag_that_older_members_ignore_offers_a_priority_connection() -> None:
-    hello = dialler().data_to_send()
+    hello = dialer().data_to_send()
     new, old = acceptor(), acceptor()
     assert new.receive_data(hello, now=0.0) == [HelloReceived(ONE, 101)]
     assert old.receive_data(control_frame(hello[FRAME.size :]), now=0.0) == [
@@ -309,7 +309,7 @@ def test_a_priority_connection_is_checked_like_any_other() -> None:
 def test_the_longest_message_has_space_for_the_largest_request(
     channel: Channel, request_mib: int, limit_mib: int
 ) -> None:
-    """The receiver counts each frame as a full one, so short frames are enough to try it."""
+    """The receiver counts every frame as full, so short frames are enough for this test."""
     one = PeerSession(identity(1), dialed=TWO, limits=Limits(peer_frame_bytes_max=1), now=0.0)
     limits = Limits(peer_frame_bytes_max=MIB, request_bytes_max=request_mib * MIB)
     two = PeerSession(identity(2), dialed=None, limits=limits, now=0.0)

@@ -1,4 +1,4 @@
-"""kvstore.transport.transport: links between members over real sockets."""
+"""Links between members, over real sockets."""
 
 import asyncio
 import contextlib
@@ -106,8 +106,8 @@ async def test_a_link_carries_messages_of_any_size_both_ways() -> None:
         assert await one.next() == (TWO, Channel.LEASE, b"renew")
 
 
-async def test_what_answers_a_message_is_written_at_once() -> None:
-    """The engine's messages ask the loop for nothing: who takes one sees to the answers."""
+async def test_a_response_to_a_message_is_written_immediately() -> None:
+    """Raft messages schedule no flush: the connection that delivers one flushes the responses."""
     one, two = pair()
     async with one.running(), two.running():
         assert await one.next() == ("up", TWO)
@@ -159,14 +159,14 @@ async def test_a_member_that_restarts_is_linked_again() -> None:
             ]
 
 
-async def test_a_member_of_another_cluster_is_told_that_it_is() -> None:
+async def test_a_member_of_another_cluster_is_refused_with_the_reason() -> None:
     one, two = pair(other_cluster=8)
     one.transport.set_peers({})
     async with one.running(), two.running():
         assert await two.next() == ("refused", ONE, Refusal.WRONG_CLUSTER)
 
 
-async def test_a_removed_member_is_told_that_it_is() -> None:
+async def test_a_removed_member_is_refused_with_the_reason() -> None:
     one, two = pair()
     one.transport.refuse(frozenset({TWO}))
     one.transport.set_peers({})
@@ -220,8 +220,8 @@ async def test_a_new_address_counts_from_the_next_dial() -> None:
             assert link.outgoing is not link.incoming, "it was dialled at its new address"
 
 
-async def test_who_waits_for_a_wrong_address_dials_the_corrected_one_at_once() -> None:
-    """Something answers there, and says nothing: that alone would take five seconds."""
+async def test_a_corrected_address_is_dialed_immediately() -> None:
+    """The wrong address accepts but stays silent, which would take five seconds to time out."""
     one, two = pair()
     two.transport.set_peers({})
     silent = socket.create_server(("127.0.0.1", 0))
@@ -236,7 +236,7 @@ async def test_who_waits_for_a_wrong_address_dials_the_corrected_one_at_once() -
         silent.close()
 
 
-async def test_a_member_that_cannot_be_dialled_is_linked_by_its_own_connection() -> None:
+async def test_a_member_that_cannot_be_dialed_is_linked_by_its_own_connection() -> None:
     one, two = pair()
     one.transport.set_peers(moved_to(9))
     async with one.running():
@@ -262,7 +262,7 @@ async def test_a_member_that_cannot_be_dialled_is_linked_by_its_own_connection()
             assert link.outgoing is not link.incoming, "the corrected address is used"
 
 
-async def test_who_shows_no_certificate_is_sent_nothing_before_its_birth_is_known(
+async def test_a_peer_without_a_certificate_is_sent_nothing_until_its_birth_id_is_known(
     tmp_path: Path,
 ) -> None:
     made = Made(tmp_path)
@@ -320,7 +320,7 @@ async def test_when_half_a_link_breaks_the_other_half_ends() -> None:
 def test_a_dial_that_is_cut_short_leaves_no_connection_behind(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """uvloop closes the socket of such a dial, and does not tell the connection."""
+    """uvloop closes the socket of such a dial without notifying the protocol."""
     one, two = pair()
     know, dialed = one.transport.opened, []
 
@@ -329,7 +329,7 @@ def test_a_dial_that_is_cut_short_leaves_no_connection_behind(
         if connection.is_outgoing:
             dialed.append(connection)
             if len(dialed) == 1:
-                one.transport._dial_now(TWO)  # as when the other side says hello at this moment
+                one.transport._dial_now(TWO)  # as if the peer's hello arrived right now
 
     monkeypatch.setattr(one.transport, "opened", opened)
 
@@ -360,7 +360,7 @@ async def linked_with_priority(one: Member, two: Member) -> None:
 
 
 ENTRIES = wire.encode(wire.Append(Term(1), LogIndex(1), 1, LogIndex(1), Term(1), []))
-"""A message that has to keep its place among the appends."""
+"""A message that must stay in order with the appends."""
 URGENT = [
     (Channel.RAFT, wire.encode(message))
     for message in (
@@ -374,7 +374,7 @@ URGENT = [
 
 @pytest.mark.parametrize("can_dial", [True, False])
 @pytest.mark.parametrize("bulk", [Channel.RAFT, Channel.FORWARD, Channel.SNAPSHOT])
-async def test_heartbeats_and_read_rounds_overtake_what_is_stuck_in_a_socket(
+async def test_heartbeats_and_read_rounds_overtake_data_stuck_in_a_socket(
     bulk: Channel, *, can_dial: bool
 ) -> None:
     one, two = pair()
@@ -427,7 +427,7 @@ async def test_an_outage_is_logged_once_and_its_end_once(caplog: pytest.LogCaptu
         again.transport.set_peers({ONE: (one.url,)})
         async with again.running():
             assert await one.next() == ("up", TWO)
-            one.transport.set_peers({})  # on purpose: no outage
+            one.transport.set_peers({})  # deliberate, so not an outage
             assert await one.next() == ("down", TWO)
     assert lines() == [
         ("WARNING", "cannot reach peer", two.url),
