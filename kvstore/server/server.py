@@ -1,7 +1,6 @@
-"""The composition root: builds a member from its configuration, and runs it until it is stopped.
+"""The composition root: builds a member from its configuration, and runs it until it stops.
 
-The only place that builds objects, and the only one that knows asyncio, sockets and signals beside
-the listener and the peer transport.
+It connects the member's pure core to the event loop, threads, disk, sockets and signals.
 """
 
 import asyncio
@@ -46,17 +45,17 @@ from kvstore.rpc.http.host_whitelist import HostWhitelist
 from kvstore.server.busy_poll import BusyPoller, has_processor_to_spare
 from kvstore.server.config.discovery import DiscoveryRefused
 from kvstore.server.config.settings import ClusterConfig, ConfigurationRefused, ServerConfig
-from kvstore.server.discovery.join import joined
+from kvstore.server.discovery.join import join_cluster
 from kvstore.server.interpreter import give_back_memory, tune_interpreter
 from kvstore.server.metrics.expvar import variables
 from kvstore.server.metrics.rpc_counters import rpc_tallies
 from kvstore.server.net.listener import Listener
-from kvstore.server.net.resolver import answer_of
+from kvstore.server.net.resolver import run_in_thread
 from kvstore.server.net.sockets import ListeningSockets, Reserved
 from kvstore.server.peer_documents import peer_documents
 from kvstore.server.runtime import LoopScheduler, ThreadWorker
 from kvstore.server.services import Services
-from kvstore.server.systemd import tell_service_manager
+from kvstore.server.systemd import notify_systemd
 from kvstore.server.tls_setup import make_tls
 from kvstore.transport.address import PeerAddress
 from kvstore.transport.discovery import ClusterDescription
@@ -69,26 +68,26 @@ logger = logging.getLogger(__name__)
 
 _TICKS_PER_HEARTBEAT = 2
 _LATE_TICK_S = 0.2
-"""A tick that is later than this is worth a warning: elections may follow."""
+"""A tick that is later than this is logged, because such stalls can cause elections."""
 _PUBLISH_RETRY_S = 1.0
 _BIRTH_BITS = 63
 _METRICS_AFTER_S = 0.5
 _SHUTDOWN_GRACE_S = 3.0
-_REPLAY_PATIENCE_S = 5.0
+_REPLAY_TIMEOUT_S = 5.0
 """etcd's --wait-cluster-ready-timeout."""
 _FIRST_REVISION = 1
-"""The revision of a keyspace that nobody has written to."""
+"""The revision of an empty keyspace."""
 
 
 async def run(config: ServerConfig, reserved: Reserved) -> None:
-    """Run a member until SIGTERM or SIGINT; `reserved` are the sockets that listen already.
+    """Run a member until SIGTERM or SIGINT; `reserved` are the sockets that are already bound.
 
     Raises:
-        MemberFailed: it cannot start, or must not go on.
-        ConfigurationRefused: its flags do not fit a member without data.
+        MemberFailed: the member cannot start, or has to stop.
+        ConfigurationRefused: the flags are invalid for a member without data.
         OSError: an address cannot be bound.
     """
-    server = Server(_fitted_to_disk(config), reserved)
+    server = Server(_scaled_to_disk(config), reserved)
     try:
         await server.start()
         tune_interpreter()
@@ -97,8 +96,8 @@ async def run(config: ServerConfig, reserved: Reserved) -> None:
         await server.close()
 
 
-def _fitted_to_disk(config: ServerConfig) -> ServerConfig:
-    """Scale the log to the filesystem that holds it, or will hold it."""
+def _scaled_to_disk(config: ServerConfig) -> ServerConfig:
+    """Scale the WAL's limits to the size of its filesystem."""
     directory = config.wal_directory.absolute()
     existing = next(path for path in (directory, *directory.parents) if path.exists())
     total = shutil.disk_usage(existing).total
@@ -107,7 +106,7 @@ def _fitted_to_disk(config: ServerConfig) -> ServerConfig:
 
 
 class Server:
-    """One running member: its parts, its sockets, its timers."""
+    """One running member, with its sockets, threads and timers."""
 
     peer_message: Callable[[MemberId, Channel, bytes], None]
 
@@ -120,7 +119,7 @@ class Server:
         self._clock = SystemClock()
         self._entropy = SystemEntropy()
         self._ended: asyncio.Future[None] = self._loop.create_future()
-        self._peer_came = asyncio.Event()
+        self._peer_connected = asyncio.Event()
         self._scheduler = LoopScheduler(self._loop)
         self._log_worker = ThreadWorker(self._loop, "wal")
         self._disk_worker = ThreadWorker(self._loop, "disk")
@@ -137,10 +136,10 @@ class Server:
         self._closers: list[Callable[[], Awaitable[None] | None]] = []
 
     async def start(self) -> None:
-        """Open the data, join the peers, listen to clients."""
+        """Open the data directory, start the member, and listen for clients if it is ready."""
         config = self._config
         self._tls = await make_tls(config.listen, config.data_dir, self._clock)
-        identity, founders = await self._identity()
+        identity, initial = await self._identity()
         directory = config.data_dir / "member"
         lock = lock_directory(directory)
         self._closers.append(lambda: os.close(lock))
@@ -149,7 +148,7 @@ class Server:
             LmdbKeyspaces(directory, config.limits),
             config.wal_directory,
             disk=RealDisk(),
-            founders=founders,
+            founders=initial,
             limits=config.limits,
             entropy=self._entropy,
             is_alone=config.cluster.is_forced_alone,
@@ -208,7 +207,7 @@ class Server:
             round_confirmed=None if poller is None else poller.round_confirmed,
         )
         self._member = self._node.member
-        self.peer_message = self._member.receive  # so that a message passes no call in between
+        self.peer_message = self._member.receive  # bound directly, to save a call per message
         if identity.member_id in self._member.roster.applied.removed:
             raise MemberRemoved("this member was removed from the cluster")
         self._transport.describe = self._description
@@ -257,10 +256,10 @@ class Server:
             gateway if config.listen.has_gateway else None,
         )
         listen = config.listen
-        handle = Page(http.handle) if listen.has_page else http.handle
+        handle = Page(http.handle) if listen.has_ui else http.handle
         client_http = HostWhitelist(CrossOrigin(handle, listen.cors), listen.host_whitelist)
         if listen.client_http_urls:
-            # HTTP has ports of its own, so the others answer nothing but gRPC.
+            # HTTP has dedicated ports, so the others serve only gRPC.
             await self._serve_at(services.methods, HttpRoutes.refuse, listen.client_urls)
             await self._serve_at({}, client_http, listen.client_http_urls)
         else:
@@ -270,9 +269,9 @@ class Server:
         self._publish()
 
     def _metrics(self, checks: HealthChecks) -> Callable[[], bytes]:
-        """Return what writes `/metrics`.
+        """Return the function that renders `/metrics`.
 
-        Its library takes a fifteenth of a start to load, so a thread does that a moment later.
+        prometheus_client is slow to import, so a worker thread imports it shortly after startup.
         """
 
         @cache
@@ -284,7 +283,7 @@ class Server:
             return metrics_text(self._node, checks, self._config.features, self._transport, rpcs)
 
         def loaded(_: object) -> None:
-            text()  # if the thread failed, this raises the same error
+            text()  # if the import failed, this raises the same error
 
         load = partial(import_module, "kvstore.server.metrics.registry")
         timer = self._loop.call_later(_METRICS_AFTER_S, self._auth_worker.submit, load, loaded)
@@ -294,7 +293,7 @@ class Server:
     async def _serve_at(
         self, methods: Mapping[str, Method], http: HttpHandler, urls: Sequence[Url]
     ) -> None:
-        """Serve clients at these addresses, if there are any."""
+        """Serve clients on these URLs, if there are any."""
         if not urls:
             return
         listen = self._config.listen
@@ -322,12 +321,12 @@ class Server:
                 continue
             sockets = self._sockets.at(host, port)
             if secure is not None:
-                listener.listen_tls(sockets, secure, serves_plain="http" in found)
+                listener.listen_tls(sockets, secure, serves_cleartext="http" in found)
             else:
                 await listener.listen(sockets)
 
     async def serve(self) -> None:
-        """Run until a signal asks for the end or the member fails."""
+        """Run until a shutdown signal arrives or the member fails."""
         for number in (signal.SIGTERM, signal.SIGINT):
             self._loop.add_signal_handler(number, self._end)
         try:
@@ -337,41 +336,41 @@ class Server:
                 if self._has_to_replay:
                     await self._replay()
                 if self._config.corruption.at_start:
-                    await self._compare_with_others()
-                if not self._listeners:  # `start` left it for now
+                    await self._check_initial_hashes()
+                if not self._listeners:  # `start` deferred this
                     await self._listen(self._services)
                 await self._ended
-                await self._hand_over()
+                await self._transfer_leadership()
                 peers.cancel()
         except ExceptionGroup as group:
-            # One task at a time can fail here: its own exception says more than the group.
+            # Only one task can fail here, and its exception is clearer than the group.
             raise group.exceptions[0] from None
 
     async def _replay(self) -> None:
-        """Apply what the log holds, before a client reads an older state than it has seen here.
+        """Replay the log before serving, so that no client reads older state than it saw here.
 
-        Only a majority knows how much of the log counts. Without one, clients are served after a
-        while, as etcd does.
+        Only a quorum can tell how much of the log is committed. Without one, clients are served
+        after a timeout, as in etcd.
         """
         replayed: asyncio.Future[bool] = self._loop.create_future()
-        self._member.apply_answered(replayed.set_result, patience_s=_REPLAY_PATIENCE_S)
+        self._member.apply_answered(replayed.set_result, patience_s=_REPLAY_TIMEOUT_S)
         await asyncio.wait((replayed, self._ended), return_when=asyncio.FIRST_COMPLETED)
 
-    async def _compare_with_others(self) -> None:
-        """Compare this member's data with the others', before it serves clients.
+    async def _check_initial_hashes(self) -> None:
+        """Run the initial corruption check: compare hashes with the peers before serving clients.
 
         Raises:
-            MemberFailed: the data differ.
+            MemberFailed: the hashes differ.
         """
         member = self._member
         if member.keyspace.revision <= _FIRST_REVISION:
             return
         others = member.consensus.membership.members - {member.id}
-        with contextlib.suppress(TimeoutError):  # members that are away are left out
+        with contextlib.suppress(TimeoutError):  # unreachable members are skipped
             async with asyncio.timeout(2 * member.config.election_timeout_s):
                 while not all(map(member.links.is_linked, others)):
-                    self._peer_came.clear()
-                    await self._peer_came.wait()
+                    self._peer_connected.clear()
+                    await self._peer_connected.wait()
         compared: asyncio.Future[bool] = self._loop.create_future()
         self._node.corruption.check_itself(compared.set_result)
         await asyncio.wait((compared, self._ended), return_when=asyncio.FIRST_COMPLETED)
@@ -379,7 +378,7 @@ class Server:
             raise MemberFailed(f"{member.id:016x} found data inconsistency with peers")
 
     async def close(self) -> None:
-        """Close all that was opened."""
+        """Release all resources, in reverse order of acquisition."""
         for number in (signal.SIGTERM, signal.SIGINT):
             self._loop.remove_signal_handler(number)
         if self._tick_timer is not None:
@@ -392,7 +391,7 @@ class Server:
     # --- identity
 
     async def _identity(self) -> tuple[Identity, Membership]:
-        """Return the identity of the data, stored or new, and the first membership of a new log."""
+        """Load or create the member's identity; return it with the initial membership."""
         config = self._config
         stored = stored_identity(config.data_dir)
         found = "" if stored is None else stored.founders
@@ -401,71 +400,71 @@ class Server:
         if found:
             members = cluster_urls(found)
             config = replace(config, cluster=replace(config.cluster, initial_members=members))
-        founders = _founders(config.cluster)
-        # As the cluster lists them: these may be other names of the places that are advertised.
+        initial = _initial_membership(config.cluster)
+        # Prefer the URLs in --initial-cluster, which may be aliases of the advertised ones.
         own = config.cluster.initial_members.get(config.name)
         own_urls = config.listen.advertised_peer_urls if own is None else url_texts(own)
-        told = member_id(own_urls, token=config.cluster.token)
+        own_id = member_id(own_urls, token=config.cluster.token)
         if stored is not None:
-            if told in founders.voters and stored.member_id in founders.voters - {told}:
+            if own_id in initial.voters and stored.member_id in initial.voters - {own_id}:
                 raise WrongDataDirectory(
                     f"{config.data_dir} belongs to member {stored.member_id:x}, "
-                    f"but the flags describe member {told:x}"
+                    f"but the flags describe member {own_id:x}"
                 )
-            return stored, founders
-        problems = await answer_of(config.bootstrap_problems)
+            return stored, initial
+        problems = await run_in_thread(config.bootstrap_problems)
         if problems:
             raise ConfigurationRefused(problems)
-        cluster = cluster_id(founders.voters)
+        cluster = cluster_id(initial.voters)
         if config.cluster.state == "existing":
-            told, cluster, founders = await joined(config, self._transport_context)
+            own_id, cluster, initial = await join_cluster(config, self._transport_context)
         identity = Identity(
             cluster_id=cluster,
-            member_id=told,
+            member_id=own_id,
             birth=self._entropy.bits(_BIRTH_BITS) or 1,
             founders=found,
         )
         store_identity(config.data_dir, identity)
-        return identity, founders
+        return identity, initial
 
     async def _discover(self) -> str:
-        """Return the founders of this cluster, as discovery finds them."""
-        from kvstore.server.discovery.initial_cluster import discovered  # noqa: PLC0415 - grpcio is slow to load
+        """Run discovery, and return the initial members in `--initial-cluster` syntax."""
+        from kvstore.server.discovery.initial_cluster import discover  # noqa: PLC0415 - grpcio is slow to load
 
         cluster, own_urls = self._config.cluster, self._config.listen.advertised_peer_urls
         try:
-            return await discovered(
+            return await discover(
                 cluster.discovery, member_id(own_urls, token=cluster.token), str(cluster)
             )
         except (DiscoveryRefused, OSError, ValueError) as problem:
             raise ConfigurationRefused([str(problem)]) from problem
 
     def _transport_context(self, address: PeerAddress) -> ssl.SSLContext | None:
-        """Return the context for asking a peer before there is a transport; None without TLS."""
+        """Return the TLS context for querying a peer before the transport exists, or None."""
         if not address.is_tls:
             return None
         if self._tls.peers is None:
             raise ValueError(f"no certificates for {address.host}:{address.port}")
         return self._tls.peers.client()
 
-    # --- the peer transport's inbox
+    # --- PeerInbox
 
     def peer_connected(self, member: MemberId) -> None:
-        """Tell the member."""
+        """Notify the member that the link to a peer is up."""
         self._member.peer_connected(member)
-        self._peer_came.set()
+        self._peer_connected.set()
 
     def peer_disconnected(self, member: MemberId) -> None:
-        """Tell the member."""
+        """Notify the member that the link to a peer is down."""
         self._member.peer_disconnected(member)
 
     def peer_refused(self, member: MemberId, reason: Refusal) -> None:
-        """Stop if this member was removed from the cluster."""
+        """Stop if the refusal means that this member was removed or has lost its data."""
         if reason is Refusal.REMOVED:
             self._member.stop(MemberRemoved("this member was removed from the cluster"))
             return
         logger.error(
-            "a peer refuses this member", extra={"peer": f"{member:x}", "why": reason.name}
+            "a peer refused the connection", extra={"peer": f"{member:x}", "why": reason.name}
         )
         if reason is Refusal.ALREADY_BOOTSTRAPPED:
             own = self._member.id
@@ -483,25 +482,25 @@ class Server:
         attributes = self._member.keyspace.tables.attributes.get(member)
         return 0 if attributes is None else attributes.birth
 
-    # --- timers and the end
+    # --- timers and shutdown
 
     def _tick(self) -> None:
         now = self._clock.monotonic()
         if now - self._tick_due > _LATE_TICK_S:
             logger.warning(
-                "the event loop was held up", extra={"seconds": round(now - self._tick_due, 3)}
+                "the event loop stalled", extra={"seconds": round(now - self._tick_due, 3)}
             )
         interval_s = self._member.config.heartbeat_s / _TICKS_PER_HEARTBEAT
         try:
             self._node.tick()
             self._services.tick()
             self._tls.tick()
-        finally:  # after an exception, too: without ticks this member would be deaf
+        finally:  # even after an exception: heartbeats and elections depend on ticks
             self._tick_due = self._clock.monotonic() + interval_s
             self._tick_timer = self._loop.call_later(interval_s, self._tick)
 
     def _publish(self) -> None:
-        """Tell the cluster this member's name and addresses; once it knows, the member is ready."""
+        """Propose this member's name and client URLs; it is ready once they are applied."""
         config = self._member.config
         attributes = raft_pb2.MemberAttributes(
             name=config.name,
@@ -517,7 +516,7 @@ class Server:
                     "ready to serve client requests",
                     extra={"member": f"{self._member.id:x}", "urls": list(config.client_urls)},
                 )
-                tell_service_manager("READY=1")
+                notify_systemd("READY=1")
                 if worthwhile_bytes := self._config.defragments_above_bytes:
                     self._node.defragmentation.start_if_worthwhile(worthwhile_bytes)
             elif self._member.failure is None:
@@ -525,7 +524,7 @@ class Server:
 
         self._member.propose(OperationKind.MEMBER_ATTRIBUTES, payload, published)
 
-    async def _hand_over(self) -> None:
+    async def _transfer_leadership(self) -> None:
         member = self._member
         others = member.consensus.membership.voters - {member.id}
         if (
@@ -534,12 +533,12 @@ class Server:
             or not any(map(member.links.is_linked, others))
         ):
             return
-        logger.info("handing leadership over")
+        logger.info("transferring leadership")
         deposed = asyncio.Event()
         member.register(on_leader_change=lambda is_leader: None if is_leader else deposed.set())
         member.consensus.transfer_leadership()
         member.schedule_turn()
-        with contextlib.suppress(TimeoutError):  # nobody could take it: the others will elect
+        with contextlib.suppress(TimeoutError):  # no successor: the others will hold an election
             async with asyncio.timeout(member.config.election_timeout_s):
                 await deposed.wait()
 
@@ -554,12 +553,12 @@ class Server:
             stop = MemberFailed(f"{type(failure).__name__}: {failure}")
             stop.__cause__ = failure
             failure = stop
-        if not isinstance(failure, MemberRemoved):  # that is no failure, and the command says it
-            logger.critical("this member stops", exc_info=failure)
+        if not isinstance(failure, MemberRemoved):  # removal is no failure; the CLI reports it
+            logger.critical("member failed and is stopping", exc_info=failure)
         self._ended.set_exception(failure)
 
 
-def _founders(cluster: ClusterConfig) -> Membership:
+def _initial_membership(cluster: ClusterConfig) -> Membership:
     """Return the membership with which a new cluster starts."""
     peer_urls = {
         member_id(url_texts(addresses), token=cluster.token): url_texts(addresses)

@@ -7,7 +7,7 @@ import socket
 logger = logging.getLogger(__name__)
 
 
-def tell_service_manager(state: str) -> None:
+def notify_systemd(state: str) -> None:
     """Send a state such as `READY=1` to systemd, if it supervises this process."""
     address = os.environ.get("NOTIFY_SOCKET")
     if not address:

@@ -78,12 +78,12 @@ def features_of(values: FlagValues) -> tuple[Mapping[str, bool], list[str], list
         for name in asked
         if FEATURES[name].refusal and not given.get("AllAlpha")
     ]
-    notes = [
+    warnings = [
         f"feature {name}={str(wanted[name]).lower()} has no effect on this server"
         for name in asked
         if not FEATURES[name].effect
     ]
-    return wanted, problems, notes
+    return wanted, problems, warnings
 
 
 def _given(text: str) -> tuple[dict[str, bool], list[str]]:

@@ -1,8 +1,7 @@
-"""etcd's server flags as a table, and the reading of command lines and `ETCD_*` variables.
+"""The table of all server flags: etcd's, and a few of kvstore's own.
 
-Nothing that etcd knows is silently ignored: a flag is *used*; or it has no meaning here and is
-*noted* in the log, as are those that only *older* versions of etcd have; or it is to come *later*
-and refused unless it is given its default.
+No etcd flag is silently ignored. A flag is either used, or accepted without effect and a warning is
+logged, or unsupported and rejected unless it has its default value.
 """
 
 import textwrap
@@ -17,40 +16,40 @@ from kvstore.server.config.log import ROTATION_DEFAULT, Rotation
 
 
 class Use(Enum):
-    """The use of a flag in this server."""
+    """How kvstore supports a flag. The compatibility tests compare the values across releases."""
 
     USED = "used"
-    NOTED = "has no meaning here"
-    OLDER = "of older versions of etcd, without effect"
-    LATER = "not supported yet"
+    IGNORED = "has no meaning here"
+    LEGACY = "of older versions of etcd, without effect"
+    UNSUPPORTED = "not supported yet"
 
 
 class FlagError(Exception):
-    """The command line cannot be read; the text is Go's, as etcd prints it above its usage."""
+    """The command line is invalid; the message is that of Go's flag package, as in etcd."""
 
 
 class UnknownFlag(FlagError):
-    """There is no such flag."""
+    """The flag does not exist."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"flag provided but not defined: -{name}")
         self.meant = next(iter(get_close_matches(name, FLAGS, 1)), None)
-        """The flag that comes closest."""
+        """The most similar flag name, if any."""
 
 
 class HelpWanted(Exception):
     """`-h` or `--help` was given."""
 
 
-def _urls(text: str) -> tuple[Url, ...]:
+def optional_urls(text: str) -> tuple[Url, ...]:
     return urls(text) if text else ()
 
 
 def retention(text: str) -> float:
-    """Read a retention: a number without a unit means hours, or revisions, as the mode says.
+    """Parse a retention; a bare number means hours or revisions, depending on the mode.
 
     Raises:
-        ValueError: it is neither a number nor a duration.
+        ValueError: `text` is neither a number nor a duration.
     """
     return float(natural(text)) if text.isdecimal() else duration_s(text)
 
@@ -69,32 +68,32 @@ _metrics = _one_of("basic", "extensive")
 _v2_deprecation = _one_of(
     "not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"
 )
-_proxy = _one_of("off", refusal="the proxy of etcd's version 2 does not exist here")
+_proxy = _one_of("off", refusal="the etcd v2 proxy is not supported")
 _cluster_state = _one_of("new", "existing", refusal="invalid value")
 
-_EMPTY_MEANS_DEFAULT = (
+EMPTY_MEANS_DEFAULT = (
     *("auth-token", "auto-compaction-mode", "auto-compaction-retention", "metrics"),
     *("log-format", "log-level", "log-rotation-config-json", "tls-min-version"),
 )
-"""Templates leave values empty, and for these flags etcd starts all the same."""
-_OF_ETCD_0_4 = (
+"""For these flags etcd accepts an empty value, which deployment templates often produce."""
+_ETCD_0_4_FLAGS = (
     *("cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force"),
     *("max-result-buffer", "max-retry-attempts", "peer-election-timeout"),
     *("peer-heartbeat-interval", "retry-interval", "snapshot", "v", "vv"),
 )
-"""Every later version accepts and ignores them."""
+"""Flags of etcd 0.4, which every later version accepts and ignores."""
 
 
 @dataclass(frozen=True, slots=True)
 class Flag:
-    """One flag: `--name`, or the variable `ETCD_NAME`."""
+    """One flag: `--name`, or the environment variable `ETCD_NAME`."""
 
     name: str
     default: str
     help: str
-    """The setting; for a flag that comes later, the feature that it belongs to."""
+    """The help text; for an unsupported flag, the name of the missing feature."""
     check: Callable[[str], object] = str
-    """Raises ValueError for a text that the flag does not take."""
+    """Parses a value, and raises ValueError if it is invalid."""
     use: Use = Use.USED
     aliases: tuple[str, ...] = ()
 
@@ -104,20 +103,20 @@ class Flag:
         return self.check is boolean
 
 
-def _later(name: str, default: str, help_: str, check: Callable[[str], object] = str) -> Flag:
-    return Flag(name, default, help_, check, Use.LATER)
+def _unsupported(name: str, default: str, help_: str, check: Callable[[str], object] = str) -> Flag:
+    return Flag(name, default, help_, check, Use.UNSUPPORTED)
 
 
-def _noted(
+def _ignored(
     name: str, default: str, check: Callable[[str], object] = str, aliases: tuple[str, ...] = ()
 ) -> Flag:
     return Flag(
-        name, default, "Accepted for etcd's sake; has no effect.", check, Use.NOTED, aliases
+        name, default, "Accepted for compatibility; has no effect.", check, Use.IGNORED, aliases
     )
 
 
-def _older(name: str, default: str, check: Callable[[str], object] = str) -> Flag:
-    return Flag(name, default, "Of older versions of etcd; has no effect.", check, Use.OLDER)
+def _legacy(name: str, default: str, check: Callable[[str], object] = str) -> Flag:
+    return Flag(name, default, "A flag of older etcd versions; has no effect.", check, Use.LEGACY)
 
 
 _TRACING: tuple[tuple[str, str, Callable[[str], object]], ...] = (
@@ -130,37 +129,73 @@ _TRACING: tuple[tuple[str, str, Callable[[str], object]], ...] = (
 GROUPS: dict[str, tuple[Flag, ...]] = {
     "Member": (
         Flag("name", "default", "Human-readable name for this member."),
-        Flag("config-file", "", "YAML file with these settings; flags and variables are ignored."),
+        Flag(
+            "config-file",
+            "",
+            "Path to a YAML configuration file. If set, other flags and ETCD_* variables are ignored.",
+        ),
         Flag("data-dir", "", "Path to the data directory. Default: <name>.etcd."),
-        Flag("wal-dir", "", "Path to a directory for the write-ahead log alone."),
-        Flag("listen-peer-urls", "http://localhost:2380", "URLs to listen on for peers.", urls),
-        Flag("listen-client-urls", "http://localhost:2379", "URLs to listen on for clients.", urls),
-        Flag("listen-client-http-urls", "", "URLs for HTTP alone; gRPC keeps the others.", _urls),
-        Flag("listen-metrics-urls", "", "More URLs for metrics and health alone.", _urls),
-        Flag("enable-grpc-gateway", "true", "Serve every rpc as JSON over HTTP.", boolean),
+        Flag("wal-dir", "", "Path to a dedicated directory for the write-ahead log (WAL)."),
+        Flag(
+            "listen-peer-urls",
+            "http://localhost:2380",
+            "Comma-separated URLs to listen on for peer traffic.",
+            urls,
+        ),
+        Flag(
+            "listen-client-urls",
+            "http://localhost:2379",
+            "Comma-separated URLs to listen on for client traffic.",
+            urls,
+        ),
+        Flag(
+            "listen-client-http-urls",
+            "",
+            "URLs that serve only HTTP. If set, --listen-client-urls serve only gRPC.",
+            optional_urls,
+        ),
+        Flag(
+            "listen-metrics-urls",
+            "",
+            "Additional URLs that serve only metrics and health checks.",
+            optional_urls,
+        ),
+        Flag("enable-grpc-gateway", "true", "Serve the v3 API as JSON over HTTP.", boolean),
         Flag(
             "enable-ui",
             "false",
-            "Serve a page for people at /ui/ of the client URLs. (Not a flag of etcd.)",
+            "Serve the web UI at /ui/ on the client URLs. (kvstore only.)",
             boolean,
         ),
-        Flag("cors", "*", "Origins whose pages may use HTTP, comma-separated."),
-        Flag("host-whitelist", "*", "Host names of HTTP requests without TLS, comma-separated."),
+        Flag("cors", "*", "Comma-separated origins allowed to make CORS requests."),
+        Flag(
+            "host-whitelist",
+            "*",
+            "Comma-separated Host headers accepted in HTTP requests without TLS.",
+        ),
         Flag(
             "peer-insecure-bind",
             "false",
-            "Let peers without TLS reach this member from other machines. (Not a flag of etcd.)",
+            "Allow a non-loopback peer URL without TLS (insecure). (kvstore only.)",
             boolean,
         ),
-        Flag("heartbeat-interval", "100", "Milliseconds between two heartbeats.", natural),
+        Flag("heartbeat-interval", "100", "Raft heartbeat interval, in milliseconds.", natural),
         Flag(
-            "election-timeout", "1000", "Milliseconds without a heartbeat to an election.", natural
+            "election-timeout",
+            "1000",
+            "Time without a heartbeat before a follower starts an election, in milliseconds.",
+            natural,
         ),
-        Flag("snapshot-count", "10000", "Log entries between two trims of the log.", natural),
+        Flag(
+            "snapshot-count",
+            "10000",
+            "Number of entries between two compactions of the Raft log.",
+            natural,
+        ),
         Flag(
             "snapshot-catchup-entries",
             "5000",
-            "Log entries kept for members that lag.",
+            "Number of Raft log entries retained for slow followers to catch up.",
             natural,
             aliases=(
                 "experimental-snapshot-catchup-entries",
@@ -170,51 +205,73 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         Flag(
             "quota-backend-bytes",
             "0",
-            "Size that raises the NOSPACE alarm (0: 2 GiB, below: none).",
+            "Backend size that raises the NOSPACE alarm (0: 2 GiB; negative: no quota).",
             integer,
         ),
-        Flag("max-txn-ops", "128", "Operations in one transaction at most.", natural),
-        Flag("max-request-bytes", "1572864", "Bytes in one request at most.", natural),
-        Flag("max-concurrent-streams", "4294967295", "Open streams per connection.", natural),
+        Flag("max-txn-ops", "128", "Maximum number of operations in a transaction.", natural),
+        Flag(
+            "max-request-bytes", "1572864", "Maximum size of a client request, in bytes.", natural
+        ),
+        Flag(
+            "max-concurrent-streams",
+            "4294967295",
+            "Maximum number of concurrent streams per client connection.",
+            natural,
+        ),
         Flag(
             "busy-poll",
             "0",
             "Busy-poll the sockets for this long after each linearizable read, such as 500us."
-            " Lowers latency and uses a CPU core (0: off). (Not a flag of etcd.)",
+            " Lowers latency and uses a CPU core (0: off). (kvstore only.)",
             duration_s,
             aliases=("stay-awake",),
         ),
-        Flag("grpc-keepalive-min-time", "5s", "Shortest time between two pings.", duration_s),
-        Flag("grpc-keepalive-interval", "2h", "Time between our pings (0: none).", duration_s),
-        Flag("grpc-keepalive-timeout", "20s", "Wait for the answer to a ping.", duration_s),
+        Flag(
+            "grpc-keepalive-min-time",
+            "5s",
+            "Minimum interval that a client must leave between its pings.",
+            duration_s,
+        ),
+        Flag(
+            "grpc-keepalive-interval",
+            "2h",
+            "Interval of the server's pings to idle clients (0: disabled).",
+            duration_s,
+        ),
+        Flag(
+            "grpc-keepalive-timeout",
+            "20s",
+            "Time to wait for a ping response before closing the connection.",
+            duration_s,
+        ),
         Flag(
             "watch-progress-notify-interval",
             "10m",
-            "Time between two progress notices to an idle watcher.",
+            "Interval of progress notifications to idle watchers that request them.",
             duration_s,
             aliases=("experimental-watch-progress-notify-interval",),
         ),
         Flag(
             "corrupt-check-time",
             "0s",
-            "Time between two comparisons of all members' data (0: none).",
+            "Interval of corruption checks, which compare all members' hashes (0: disabled).",
             duration_s,
             aliases=("experimental-corrupt-check-time",),
         ),
         Flag(
             "compact-hash-check-time",
             "1m",
-            "Time between two comparisons of what compactions left (feature CompactHashCheck).",
+            "Interval of comparing the members' compaction hashes (feature CompactHashCheck).",
             duration_s,
             aliases=("experimental-compact-hash-check-time",),
         ),
         Flag(
             "feature-gates",
             "",
-            "Features to switch on or off: A=true,B=false; AllAlpha and AllBeta name groups.",
+            "Features to enable or disable, as A=true,B=false. AllAlpha and AllBeta are groups.",
         ),
         *(
-            Flag(f"experimental-{name}", default, "Older flag of a feature gate.", boolean)
+            Flag(f"experimental-{name}", default, "Deprecated: use --feature-gates.", boolean)
             for name, default in (
                 ("initial-corrupt-check", "false"),
                 ("compact-hash-check-enabled", "false"),
@@ -227,215 +284,328 @@ GROUPS: dict[str, tuple[Flag, ...]] = {
         Flag(
             "metrics",
             "basic",
-            "'extensive' measures the time of every rpc as well.",
+            "Level of detail: 'basic', or 'extensive' to add gRPC latency histograms.",
             _metrics,
         ),
         Flag(
             "warning-unary-request-duration",
             "0s",
-            "Log unary requests that take longer (0: none). Every request is then measured.",
+            "Log unary requests slower than this, at the cost of timing each (0: disabled).",
             duration_s,
             aliases=("experimental-warning-unary-request-duration",),
         ),
         Flag(
             "bootstrap-defrag-threshold-megabytes",
             "0",
-            "Defragment after the start if that frees as many megabytes (0: never).",
+            "Defragment at startup if that frees at least this many megabytes (0: disabled).",
             natural,
             aliases=("experimental-bootstrap-defrag-threshold-megabytes",),
         ),
-        Flag("auto-compaction-mode", "periodic", "'periodic', or 'revision'.", _compaction_mode),
+        Flag(
+            "auto-compaction-mode",
+            "periodic",
+            "Retain history by age ('periodic') or by number of revisions ('revision').",
+            _compaction_mode,
+        ),
         Flag(
             "auto-compaction-retention",
             "0",
-            "History to keep: a duration (hours, without a unit), or revisions; 0 for all.",
+            "History to retain: a duration (default unit: hours) or a revision count (0: all).",
             retention,
         ),
         Flag(
             "compaction-batch-limit",
             "1000",
-            "Revisions removed in one slice of a compaction.",
+            "Maximum number of revisions removed in one step of a compaction.",
             natural,
             aliases=("experimental-compaction-batch-limit",),
         ),
     ),
     "Clustering": (
-        Flag("advertise-client-urls", "http://localhost:2379", "URLs that clients are told.", urls),
+        Flag(
+            "advertise-client-urls",
+            "http://localhost:2379",
+            "This member's client URLs, as published in the member list.",
+            urls,
+        ),
         Flag(
             "initial-advertise-peer-urls",
             "http://localhost:2380",
-            "URLs that peers are told.",
+            "The URLs at which the other members reach this one.",
             urls,
         ),
-        Flag("initial-cluster", "", "Members of a new cluster: name=url,name=url."),
-        Flag("initial-cluster-state", "new", "'new', or 'existing' to join.", _cluster_state),
-        Flag("initial-cluster-token", "etcd-cluster", "Keeps clusters apart."),
-        Flag("discovery-srv", "", "A domain whose SRV records name the founders of this cluster."),
-        Flag("discovery-srv-name", "", "The service's name in these records."),
-        Flag("discovery-endpoints", "", "A cluster where the founders of this one register."),
-        Flag("discovery-token", "", "Under which name they do."),
-        Flag("discovery-insecure-transport", "true", "Without TLS.", boolean),
-        Flag("discovery-insecure-skip-tls-verify", "false", "Take it at its word.", boolean),
-        Flag("discovery-cacert", "", "Who signs its certificates."),
-        Flag("discovery-cert", "", "Certificate shown to it."),
-        Flag("discovery-key", "", "Its key."),
-        Flag("discovery-user", "", "Name there, or name:password."),
-        Flag("discovery-password", "", "Password there."),
-        Flag("discovery-dial-timeout", "2s", "For one connection attempt.", duration_s),
-        Flag("discovery-request-timeout", "5s", "For one request.", duration_s),
-        Flag("discovery-keepalive-time", "2s", "Silence before a ping.", duration_s),
-        Flag("discovery-keepalive-timeout", "6s", "Wait for the answer to a ping.", duration_s),
+        Flag("initial-cluster", "", "The initial members and their peer URLs: name=url,name=url."),
+        Flag(
+            "initial-cluster-state",
+            "new",
+            "'new' to bootstrap a cluster, or 'existing' to join a running one.",
+            _cluster_state,
+        ),
+        Flag(
+            "initial-cluster-token",
+            "etcd-cluster",
+            "A unique name for a new cluster; its cluster and member IDs derive from it.",
+        ),
+        Flag(
+            "discovery-srv",
+            "",
+            "DNS domain whose SRV records list the initial members (requires dnspython).",
+        ),
+        Flag("discovery-srv-name", "", "Suffix of the service name in the SRV records."),
+        Flag(
+            "discovery-endpoints",
+            "",
+            "Endpoints of the discovery service, a running cluster where new members register.",
+        ),
+        Flag("discovery-token", "", "The token under which the members register for discovery."),
+        Flag(
+            "discovery-insecure-transport",
+            "true",
+            "Connect to the discovery service without TLS.",
+            boolean,
+        ),
+        Flag(
+            "discovery-insecure-skip-tls-verify",
+            "false",
+            "Do not verify the discovery service's certificate (insecure).",
+            boolean,
+        ),
+        Flag(
+            "discovery-cacert", "", "CA bundle that verifies the discovery service's certificate."
+        ),
+        Flag("discovery-cert", "", "Client certificate for the discovery service."),
+        Flag("discovery-key", "", "Private key for --discovery-cert."),
+        Flag("discovery-user", "", "User for the discovery service, as name or name:password."),
+        Flag("discovery-password", "", "Password for the discovery service."),
+        Flag(
+            "discovery-dial-timeout",
+            "2s",
+            "Timeout for connecting to the discovery service.",
+            duration_s,
+        ),
+        Flag(
+            "discovery-request-timeout",
+            "5s",
+            "Timeout for a request to the discovery service.",
+            duration_s,
+        ),
+        Flag(
+            "discovery-keepalive-time",
+            "2s",
+            "Idle time before the discovery service is pinged.",
+            duration_s,
+        ),
+        Flag(
+            "discovery-keepalive-timeout",
+            "6s",
+            "Time to wait for a ping response before closing the connection.",
+            duration_s,
+        ),
         Flag(
             "strict-reconfig-check",
             "true",
-            "Refuse changes of the members that could cost the quorum.",
+            "Reject membership changes that could cause a loss of quorum.",
             boolean,
         ),
         Flag(
             "max-learners",
             "1",
-            "Learners at a time at most.",
+            "Maximum number of learners in the cluster.",
             natural,
             aliases=("experimental-max-learners",),
         ),
         Flag(
             "force-new-cluster",
             "false",
-            "Go on as the only member, with the data of a cluster whose other members are lost.",
+            "Disaster recovery: keep this member's data, and remove all other members.",
             boolean,
         ),
     ),
     "Security": (
-        Flag("cert-file", "", "Certificate shown to clients."),
-        Flag("key-file", "", "Its key."),
-        Flag("trusted-ca-file", "", "Who signs the certificates that clients must show."),
-        Flag("client-cert-auth", "false", "Clients must show a certificate.", boolean),
-        Flag("client-crl-file", "", "Certificates of clients that are revoked."),
-        Flag("client-cert-file", "", "Accepted: this member never dials the client port."),
-        Flag("client-key-file", "", "Accepted: this member never dials the client port."),
+        Flag("cert-file", "", "TLS certificate of the client port."),
+        Flag("key-file", "", "Private key for --cert-file."),
+        Flag(
+            "trusted-ca-file",
+            "",
+            "CA bundle that verifies client certificates. If set, clients must present one.",
+        ),
+        Flag(
+            "client-cert-auth",
+            "false",
+            "Require a trusted client certificate; its CN is the user name.",
+            boolean,
+        ),
+        Flag("client-crl-file", "", "Certificate revocation list (CRL) for client certificates."),
+        Flag("client-cert-file", "", "Unused: a member never connects to a client port."),
+        Flag("client-key-file", "", "Unused: a member never connects to a client port."),
         Flag(
             "client-cert-allowed-cn",
             "",
-            "Common names that a client's certificate may have. (Not a flag of etcd.)",
+            "Comma-separated CNs allowed in client certificates. (kvstore only.)",
         ),
-        Flag("client-cert-allowed-hostname", "", "Names of which a client's certificate has one."),
-        Flag("auto-tls", "false", "Make a self-signed certificate for clients.", boolean),
-        Flag("peer-cert-file", "", "Certificate shown to peers."),
-        Flag("peer-key-file", "", "Its key."),
-        Flag("peer-trusted-ca-file", "", "Who signs the certificates that peers must show."),
-        Flag("peer-client-cert-auth", "false", "Peers must show a certificate.", boolean),
-        Flag("peer-crl-file", "", "Certificates of peers that are revoked."),
-        Flag("peer-client-cert-file", "", "Certificate shown when dialling; else the other."),
-        Flag("peer-client-key-file", "", "Its key."),
-        Flag("peer-cert-allowed-cn", "", "Common names that a peer's certificate may have."),
-        Flag("peer-cert-allowed-hostname", "", "Names of which a peer's certificate has one."),
-        Flag("peer-auto-tls", "false", "Make a self-signed certificate for peers.", boolean),
+        Flag(
+            "client-cert-allowed-hostname",
+            "",
+            "Comma-separated host names, one of which a client certificate must have as a SAN.",
+        ),
+        Flag(
+            "auto-tls", "false", "Generate a self-signed certificate for the client port.", boolean
+        ),
+        Flag("peer-cert-file", "", "TLS certificate of the peer port."),
+        Flag("peer-key-file", "", "Private key for --peer-cert-file."),
+        Flag(
+            "peer-trusted-ca-file",
+            "",
+            "CA bundle that verifies peer certificates. If set, peers must present one.",
+        ),
+        Flag(
+            "peer-client-cert-auth",
+            "false",
+            "Require a trusted client certificate from peers.",
+            boolean,
+        ),
+        Flag("peer-crl-file", "", "Certificate revocation list (CRL) for peer certificates."),
+        Flag(
+            "peer-client-cert-file",
+            "",
+            "Client certificate for connecting to peers. Default: --peer-cert-file.",
+        ),
+        Flag("peer-client-key-file", "", "Private key for --peer-client-cert-file."),
+        Flag("peer-cert-allowed-cn", "", "Comma-separated CNs allowed in peer certificates."),
+        Flag(
+            "peer-cert-allowed-hostname",
+            "",
+            "Comma-separated host names, one of which a peer certificate must have as a SAN.",
+        ),
+        Flag(
+            "peer-auto-tls",
+            "false",
+            "Generate a self-signed certificate for the peer port; peers are not verified.",
+            boolean,
+        ),
         Flag(
             "peer-skip-client-san-verification",
             "false",
-            "Peers may dial from addresses that their certificates do not name.",
+            "Do not check a connecting peer's address against the SANs of its certificate.",
             boolean,
             aliases=("experimental-peer-skip-client-san-verification",),
         ),
-        Flag("self-signed-cert-validity", "1", "Years for which those are valid.", natural),
-        Flag("cipher-suites", "", "Of TLS 1.2, in Go's names, comma-separated."),
-        Flag("tls-min-version", "TLS1.2", "TLS1.2 or TLS1.3."),
-        Flag("tls-max-version", "", "TLS1.2 or TLS1.3; empty for the newest."),
+        Flag(
+            "self-signed-cert-validity",
+            "1",
+            "Validity of generated self-signed certificates, in years.",
+            natural,
+        ),
+        Flag("cipher-suites", "", "Comma-separated TLS 1.2 cipher suites, by their Go names."),
+        Flag("tls-min-version", "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
+        Flag("tls-max-version", "", "Maximum TLS version: TLS1.2 or TLS1.3 (empty: no limit)."),
     ),
     "Authentication": (
         Flag(
             "auth-token",
             "simple",
-            "'simple', or 'jwt,sign-method=..,priv-key=..,pub-key=..,ttl=..'.",
+            "Token type: 'simple', or 'jwt,sign-method=..,priv-key=..,pub-key=..,ttl=..'.",
         ),
-        Flag("auth-token-ttl", "300", "Seconds for which an unused simple token lives.", natural),
-        Flag("bcrypt-cost", "10", "Rounds of password hashing, as a power of two.", natural),
+        Flag(
+            "auth-token-ttl",
+            "300",
+            "Time after which an unused simple token expires, in seconds.",
+            natural,
+        ),
+        Flag(
+            "bcrypt-cost", "10", "The bcrypt cost factor for hashing passwords (4 to 31).", natural
+        ),
     ),
     "Logging": (
-        Flag("logger", "zap", "'zap'; 'capnslog' of etcd 3.4 is accepted without effect."),
-        Flag("log-level", "info", "debug, info, warn, error, panic or fatal."),
+        Flag("logger", "zap", "Only 'zap'; etcd 3.4's 'capnslog' is accepted without effect."),
+        Flag("log-level", "info", "Log level: debug, info, warn, error, panic or fatal."),
         Flag(
             "log-outputs",
             "default",
-            "'default', 'stderr', 'stdout' or file names.",
+            "Comma-separated log outputs: 'default' (stderr), 'stderr', 'stdout' or file paths.",
             aliases=("log-output",),
         ),
-        Flag("log-format", "json", "'json', or 'console' with tabs between time, level and words."),
-        Flag("enable-log-rotation", "false", "Set the log file aside when it is full.", boolean),
+        Flag("log-format", "json", "Log format: 'json', or 'console' for tab-separated text."),
+        Flag(
+            "enable-log-rotation",
+            "false",
+            "Rotate the log file; --log-outputs must name exactly one file.",
+            boolean,
+        ),
         Flag(
             "log-rotation-config-json",
             ROTATION_DEFAULT,
-            "Its size in MiB, and how many are kept, for how many days.",
+            "Log rotation settings as JSON; maxsize is in MiB, maxage in days (0: no limit).",
             Rotation.of,
         ),
     ),
-    "Not supported yet (refused, unless given their defaults)": (
-        _later("discovery", "", "discovery by version 2; use --discovery-endpoints"),
-        _later("discovery-proxy", "", "discovery by version 2"),
+    "Not supported (rejected unless set to their defaults)": (
+        _unsupported("discovery", "", "v2 discovery; use --discovery-endpoints"),
+        _unsupported("discovery-proxy", "", "v2 discovery"),
     ),
     "Accepted without effect": (
-        _noted("pre-vote", "true", boolean),
-        _noted("initial-election-tick-advance", "true", boolean),
-        _noted("max-snapshots", "5", natural),
-        _noted("max-wals", "5", natural),
-        _noted("unsafe-no-fsync", "false", boolean),
-        _noted("backend-batch-limit", "0", integer),
-        _noted("backend-batch-interval", "0", duration_s),
-        _noted(
+        _ignored("pre-vote", "true", boolean),
+        _ignored("initial-election-tick-advance", "true", boolean),
+        _ignored("max-snapshots", "5", natural),
+        _ignored("max-wals", "5", natural),
+        _ignored("unsafe-no-fsync", "false", boolean),
+        _ignored("backend-batch-limit", "0", integer),
+        _ignored("backend-batch-interval", "0", duration_s),
+        _ignored(
             "backend-bbolt-freelist-type",
             "map",
             aliases=("experimental-backend-bbolt-freelist-type",),
         ),
-        _noted("memory-mlock", "false", boolean, ("experimental-memory-mlock",)),
-        _noted("socket-reuse-port", "false", boolean),
-        _noted("socket-reuse-address", "false", boolean),
-        _noted("raft-read-timeout", "5s", duration_s),
-        _noted("raft-write-timeout", "5s", duration_s),
-        _noted("downgrade-check-time", "5s", duration_s, ("experimental-downgrade-check-time",)),
-        _noted("enable-pprof", "false", boolean),
-        _noted("discovery-fallback", "exit"),
+        _ignored("memory-mlock", "false", boolean, ("experimental-memory-mlock",)),
+        _ignored("socket-reuse-port", "false", boolean),
+        _ignored("socket-reuse-address", "false", boolean),
+        _ignored("raft-read-timeout", "5s", duration_s),
+        _ignored("raft-write-timeout", "5s", duration_s),
+        _ignored("downgrade-check-time", "5s", duration_s, ("experimental-downgrade-check-time",)),
+        _ignored("enable-pprof", "false", boolean),
+        _ignored("discovery-fallback", "exit"),
         *(
-            _noted(name, default, check, (f"experimental-{name}",))
+            _ignored(name, default, check, (f"experimental-{name}",))
             for name, default, check in _TRACING
         ),
-        _noted(
+        _ignored(
             "compaction-sleep-interval",
             "10ms",
             duration_s,
             ("experimental-compaction-sleep-interval",),
         ),
-        _noted(
+        _ignored(
             "warning-apply-duration", "100ms", duration_s, ("experimental-warning-apply-duration",)
         ),
-        _noted("v2-deprecation", "write-only", _v2_deprecation),
+        _ignored("v2-deprecation", "write-only", _v2_deprecation),
     ),
-    "Of older versions of etcd, accepted without effect": (
-        _older("debug", "false", boolean),
-        _older("log-package-levels", ""),
-        _older("enable-v2", "false", boolean),
-        _older("experimental-enable-v2v3", ""),
-        _older("next-cluster-version-compatible", "false", boolean),
-        _older("proxy", "off", _proxy),
-        _older("proxy-failure-wait", "5000", natural),
-        _older("proxy-refresh-interval", "30000", natural),
-        _older("proxy-dial-timeout", "1000", natural),
-        _older("proxy-write-timeout", "5000", natural),
-        _older("proxy-read-timeout", "0", natural),
-        *(_older(name, "") for name in _OF_ETCD_0_4),
+    "Flags of older etcd versions, accepted without effect": (
+        _legacy("debug", "false", boolean),
+        _legacy("log-package-levels", ""),
+        _legacy("enable-v2", "false", boolean),
+        _legacy("experimental-enable-v2v3", ""),
+        _legacy("next-cluster-version-compatible", "false", boolean),
+        _legacy("proxy", "off", _proxy),
+        _legacy("proxy-failure-wait", "5000", natural),
+        _legacy("proxy-refresh-interval", "30000", natural),
+        _legacy("proxy-dial-timeout", "1000", natural),
+        _legacy("proxy-write-timeout", "5000", natural),
+        _legacy("proxy-read-timeout", "0", natural),
+        *(_legacy(name, "") for name in _ETCD_0_4_FLAGS),
     ),
 }
-"""Every flag once, by the title under which the usage has it."""
+"""All flags, by their section in the help text."""
 
 FLAGS: dict[str, Flag] = {
     name: flag for group in GROUPS.values() for flag in group for name in (flag.name, *flag.aliases)
 }
-"""Every flag by its name, and by its older names."""
+"""All flags, by name and by alias."""
 
 
 class FlagValues:
-    """The value of every flag: given, from the environment, or by default.
+    """The value of every flag: from the command line, from the environment, or its default.
 
-    Values were checked when they were read, so the typed accessors cannot fail.
+    Values are validated during parsing, so the typed accessors cannot fail.
     """
 
     def __init__(self, given: Mapping[str, str]) -> None:
@@ -458,31 +628,31 @@ class FlagValues:
         return integer(self.text(name))
 
     def integer_above_0(self, name: str) -> int:
-        """Return the value of a numeric flag for which 0 means its default, as it does in etcd."""
+        """Return the value of a numeric flag for which 0 means the default, as in etcd."""
         return self.integer(name) or integer(FLAGS[name].default)
 
     def duration_s(self, name: str) -> float:
-        """Return the value of a flag for a duration, in seconds."""
+        """Return the value of a duration flag, in seconds."""
         return duration_s(self.text(name))
 
     def urls(self, name: str) -> tuple[Url, ...]:
-        """Return the value of a flag for URLs."""
+        """Return the value of a flag that lists URLs."""
         return urls(self.text(name))
 
     def urls_or_none(self, name: str) -> tuple[Url, ...]:
-        """Return the value of a flag for URLs that may be empty."""
-        return _urls(self.text(name))
+        """Like `urls`, but the list may be empty."""
+        return optional_urls(self.text(name))
 
     def names(self, name: str) -> tuple[str, ...]:
-        """Return the parts of a value with commas; an empty one has none."""
+        """Return the items of a comma-separated value."""
         return tuple(filter(None, self.text(name).split(",")))
 
     def set_by(self, use: Use) -> list[Flag]:
-        """Return the flags of one use that were set, even to their defaults."""
+        """Return the flags with this support level that were set, even to their defaults."""
         return [FLAGS[name] for name in self._given if FLAGS[name].use is use]
 
     def given(self, use: Use) -> list[tuple[Flag, str]]:
-        """Return the flags of one use that were set to other values than their defaults."""
+        """Return the flags with this support level that differ from their defaults."""
         return [
             (FLAGS[name], text)
             for name, text in self._given.items()
@@ -491,18 +661,18 @@ class FlagValues:
 
 
 def read(arguments: Sequence[str], environment: Mapping[str, str]) -> FlagValues:
-    """Read a command line over `ETCD_*` variables, as etcd does; flags win.
+    """Parse a command line and the `ETCD_*` variables; flags take precedence.
 
     Raises:
-        FlagError: an unknown flag, a value that is none, or an argument that is no flag.
-        HelpWanted: `-h` or `--help`.
+        FlagError: there is an unknown flag, an invalid value, or a positional argument.
+        HelpWanted: `-h` or `--help` was given.
     """
     return FlagValues(_from_environment(environment) | _from_arguments(arguments))
 
 
 def unknown_variables(environment: Mapping[str, str]) -> list[str]:
-    """Return the `ETCD_*` variables that belong to no flag, or only to one of older versions."""
-    known = {variable(name) for name, flag in FLAGS.items() if flag.use is not Use.OLDER}
+    """Return the `ETCD_*` variables that match no flag, or only a legacy one."""
+    known = {variable(name) for name, flag in FLAGS.items() if flag.use is not Use.LEGACY}
     return sorted(name for name in environment if name.startswith("ETCD_") and name not in known)
 
 
@@ -512,12 +682,12 @@ def usage() -> str:
         "Usage:",
         "",
         "  kvstored [flags]",
-        "    Start a member.",
+        "    Start a kvstore server, as one member of a cluster.",
         "",
         "  kvstored --version",
         "    Show the version.",
         "",
-        "Every flag --foo-bar is also read from the variable ETCD_FOO_BAR; flags win.",
+        "A flag --foo-bar can also be set by the variable ETCD_FOO_BAR; the flag takes precedence.",
     ]
     for title, flags in GROUPS.items():
         lines += ["", f"{title}:"]
@@ -533,7 +703,7 @@ def usage() -> str:
 
 
 def _from_arguments(arguments: Sequence[str]) -> dict[str, str]:
-    """Read flags by the rules of Go's flag package: one dash or two, `=value` or the next word."""
+    """Parse flags as Go's flag package does: one dash or two, `=value` or the next argument."""
     given: dict[str, str] = {}
     named: dict[str, str] = {}
     rest = list(arguments)
@@ -557,7 +727,7 @@ def _from_arguments(arguments: Sequence[str]) -> dict[str, str]:
         if named.setdefault(flag.name, name) != name:
             both = f"both --{named[flag.name]} and --{name} flags are set. "
             raise FlagError(f"{both}Use only --{flag.name}")
-        if not value and name in _EMPTY_MEANS_DEFAULT:
+        if not value and name in EMPTY_MEANS_DEFAULT:
             value = flag.default
         check_value(flag, name, value)
         given[flag.name] = value
@@ -568,7 +738,7 @@ def _from_environment(environment: Mapping[str, str]) -> dict[str, str]:
     given: dict[str, str] = {}
     for name, flag in FLAGS.items():
         value = environment.get(variable(name), "")
-        if value and flag.use is not Use.OLDER:  # etcd takes an empty variable for none
+        if value and flag.use is not Use.LEGACY:  # etcd ignores empty variables
             check_value(flag, name, value)
             given[flag.name] = value
     return given
@@ -580,7 +750,7 @@ def variable(name: str) -> str:
 
 
 def check_value(flag: Flag, name: str, value: str) -> None:
-    """Raise FlagError for a value that the flag does not take."""
+    """Raise FlagError if `value` is invalid for the flag."""
     try:
         flag.check(value)
     except ValueError as error:

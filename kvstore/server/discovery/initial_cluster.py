@@ -28,7 +28,7 @@ _PING_INTERVAL_S_MIN = 10.0
 """grpc-go's minimum; servers close connections that ping more often."""
 
 
-async def discovered(settings: DiscoverySettings, own: MemberId, own_urls: str) -> str:
+async def discover(settings: DiscoverySettings, own: MemberId, own_urls: str) -> str:
     """Register this member, wait for the others, and return all in `--initial-cluster` syntax.
 
     `own_urls` is this member's entry in the same syntax.

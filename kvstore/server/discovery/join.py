@@ -18,7 +18,7 @@ from kvstore.transport.discovery import CannotDescribe, describe_cluster
 _REQUEST_TIMEOUT_S = 5.0
 
 
-async def joined(
+async def join_cluster(
     config: ServerConfig, context_for: Callable[[PeerAddress], ssl.SSLContext | None]
 ) -> tuple[MemberId, ClusterId, Membership]:
     """Return this member's ID, the cluster's ID, and the current membership.
@@ -38,13 +38,13 @@ async def joined(
             ]
         ) from problem
     known = {urls: member for member, urls in found.membership.peer_urls.items()}
-    ids, problems = await run_in_thread(lambda: matched(listed, known))
+    ids, problems = await run_in_thread(lambda: match_members(listed, known))
     if problems:
         raise ConfigurationRefused(problems)
     return ids[config.name], found.cluster_id, found.membership
 
 
-def matched(
+def match_members(
     listed: Mapping[str, tuple[str, ...]], known: Mapping[tuple[str, ...], MemberId]
 ) -> tuple[dict[str, MemberId], list[str]]:
     """Return the IDs of the members that the flags list, and the problems with that list."""

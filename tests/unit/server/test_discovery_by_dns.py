@@ -9,7 +9,7 @@ from kvstore.base.ids import MemberId
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.settings import settings_from
 from kvstore.server.config.discovery import DiscoveryRefused, DiscoverySettings
-from kvstore.server.discovery.initial_cluster import discovered
+from kvstore.server.discovery.initial_cluster import discover
 from kvstore.server.discovery.srv import urls_by_dns
 from tests.support.name_server import name_server
 
@@ -35,20 +35,20 @@ def _resolvers(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 async def test_the_initial_members_come_from_the_srv_records() -> None:
     settings = DiscoverySettings(domain="kv.test")
-    found = await discovered(settings, MemberId(1), "mine=http://b.kv.test:2380")
+    found = await discover(settings, MemberId(1), "mine=http://b.kv.test:2380")
     assert found == "0=http://a.kv.test:2380,mine=http://b.kv.test:2380"
 
 
 async def test_a_member_that_advertises_an_address_finds_itself_by_its_name() -> None:
     settings = DiscoverySettings(domain="kv.test")
     own = "mine=http://10.0.0.2:2380,mine=http://10.0.0.2:2390"
-    found = await discovered(settings, MemberId(1), own)
+    found = await discover(settings, MemberId(1), own)
     assert found == "0=http://a.kv.test:2380,mine=http://b.kv.test:2380"
 
 
 async def test_a_member_that_the_domain_does_not_name_is_refused() -> None:
     with pytest.raises(DiscoveryRefused, match=r'"mine" in SRV records.*http://a\.kv\.test:2380'):
-        await discovered(
+        await discover(
             DiscoverySettings(domain="kv.test"), MemberId(1), "mine=http://10.0.0.9:2380"
         )
 

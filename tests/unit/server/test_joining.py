@@ -1,7 +1,7 @@
 """Matching a joining member's flags to the members of a running cluster."""
 
 from kvstore.base.ids import MemberId
-from kvstore.server.discovery.join import matched
+from kvstore.server.discovery.join import match_members
 
 ONE, TWO = MemberId(1), MemberId(2)
 
@@ -9,11 +9,11 @@ ONE, TWO = MemberId(1), MemberId(2)
 def test_members_are_matched_by_resolved_urls() -> None:
     known = {("http://127.0.0.1:1", "http://[::1]:2"): ONE, ("http://127.0.0.1:3",): TWO}
     listed = {"b": ("http://localhost:3",), "a": ("http://localhost:2", "http://localhost:1")}
-    assert matched(listed, known) == ({"a": ONE, "b": TWO}, [])
+    assert match_members(listed, known) == ({"a": ONE, "b": TWO}, [])
 
 
 def test_a_member_that_the_cluster_does_not_know_is_named() -> None:
-    _, problems = matched({"a": ("http://10.0.0.1:1",)}, {("http://10.0.0.2:1",): ONE})
+    _, problems = match_members({"a": ("http://10.0.0.1:1",)}, {("http://10.0.0.2:1",): ONE})
     assert problems == [
         "error validating peerURLs: PeerURLs: no match found for existing member "
         '(a, [http://10.0.0.1:1]), last resolver error (resolved urls: "http://10.0.0.1:1" != '
@@ -22,6 +22,6 @@ def test_a_member_that_the_cluster_does_not_know_is_named() -> None:
 
 
 def test_a_list_of_another_length_is_refused_with_the_next_step() -> None:
-    _, (problem,) = matched({"a": ("http://10.0.0.1:1",)}, {})
+    _, (problem,) = match_members({"a": ("http://10.0.0.1:1",)}, {})
     assert "member count is unequal: --initial-cluster names 1, the cluster has 0" in problem
     assert "kvstorectl member add" in problem
