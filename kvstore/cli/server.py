@@ -17,7 +17,7 @@ from typing import NoReturn
 from kvstore.base.errors import MemberFailed, MemberRemoved, RoomLost, StorageFull
 from kvstore.base.full_disk import is_full
 from kvstore.base.version import ETCD_VERSION
-from kvstore.server.config import flags
+from kvstore.server.config import parser
 from kvstore.server.config.log import LogConfig
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 from kvstore.server.data_directory import unusable_because
@@ -66,11 +66,11 @@ def kvstored(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
         return 0
     try:
         config = load(arguments, environment)
-    except flags.HelpWanted:
-        print(flags.usage(), end="")
+    except parser.HelpWanted:
+        print(parser.usage(), end="")
         return 0
-    except flags.FlagError as error:
-        meant = error.meant if isinstance(error, flags.UnknownFlag) else None
+    except parser.FlagError as error:
+        meant = error.meant if isinstance(error, parser.UnknownFlag) else None
         guess = f"did you mean --{meant}? " if meant else ""
         print(f"{error}\n{guess}`kvstored --help` lists the flags", file=sys.stderr)
         return EXIT_USAGE

@@ -10,7 +10,7 @@ import pytest
 
 from kvstore.ctl.contexts import Contexts
 from kvstore.ctl.settings import PROFILE_DEFAULT, settings_from
-from kvstore.server.config import flags
+from kvstore.server.config import parser
 from kvstore_kube.launcher.own_kubeconfig import default_path
 
 USERS = "users-cluster.invalid:2379"
@@ -19,7 +19,7 @@ USERS = "users-cluster.invalid:2379"
 def test_commands_find_no_user_settings() -> None:
     assert USERS not in settings_from({}).endpoints
     assert "of-the-user" not in Contexts().names()
-    assert flags.read([], os.environ).text("name") == "default"
+    assert parser.read([], os.environ).text("name") == "default"
     assert not default_path().exists() or USERS not in default_path().read_text()
     assert not [value for value in os.environ.values() if USERS in value]
 

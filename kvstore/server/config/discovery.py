@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Self
 
-from kvstore.server.config.flags import FlagValues
+from kvstore.server.config.parser import FlagValues
 
 
 class DiscoveryRefused(Exception):

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from kvstore.base.go_values import boolean
-from kvstore.server.config.flags import FlagValues
+from kvstore.server.config.parser import FlagValues
 
 
 class Stage(Enum):

@@ -12,12 +12,8 @@ from typing import NamedTuple
 
 from kvstore.base.go_values import boolean, duration_s, integer, natural
 from kvstore.base.saved_text import NotText, text_of
-from kvstore.server.config.flags import (
-    FLAGS,
-    Flag,
-    FlagError,
-    retention,
-)
+from kvstore.server.config.flags import FLAGS, Flag, retention
+from kvstore.server.config.parser import FlagError
 
 GROUPS: Mapping[str, Mapping[str, str]] = {
     "": {"grpc-additional-server-options": ""},

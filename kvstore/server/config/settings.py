@@ -16,7 +16,7 @@ from kvstore.base.limits import GIB, KIB, MIB, Limits
 from kvstore.base.urls import Url, cluster_urls, url_texts
 from kvstore.member.config import AutoCompactionConfig, CorruptionConfig
 from kvstore.raft.timing import RaftTiming
-from kvstore.server.config import feature_gates, flags
+from kvstore.server.config import feature_gates, flags, parser
 from kvstore.server.config.auth import AuthSettings
 from kvstore.server.config.discovery import DiscoverySettings
 from kvstore.server.config.file import read_config_file
@@ -304,7 +304,7 @@ def load(arguments: Sequence[str], environment: Mapping[str, str]) -> ServerConf
         parser.HelpWanted: it asks for the help text.
         ConfigurationRefused: the resulting configuration is invalid.
     """
-    values = flags.read(arguments, environment)
+    values = parser.read(arguments, environment)
     ignored: tuple[str, ...] = ()
     if file := values.text("config-file"):
         settings = read_config_file(Path(file))
@@ -312,7 +312,7 @@ def load(arguments: Sequence[str], environment: Mapping[str, str]) -> ServerConf
             "a configuration file is given: flags and ETCD_* variables are ignored",
             *(f"{name} has no effect on this server" for name in settings.without_effect),
         )
-        values = flags.FlagValues(settings.values)
+        values = parser.FlagValues(settings.values)
     problems = [
         f"--{flag.name} is not supported ({flag.help})"
         for flag, _ in values.given(flags.Use.UNSUPPORTED)
@@ -343,7 +343,7 @@ def load(arguments: Sequence[str], environment: Mapping[str, str]) -> ServerConf
 
 
 def _config(
-    values: flags.FlagValues,
+    values: parser.FlagValues,
     members: Mapping[str, tuple[Url, ...]],
     features: Mapping[str, bool],
     notes: tuple[str, ...],
@@ -453,13 +453,13 @@ def _log_level(text: str) -> str:
     return "warn" if text.lower() == "warning" else text.lower()
 
 
-def _bcrypt_cost(values: flags.FlagValues) -> int:
+def _bcrypt_cost(values: parser.FlagValues) -> int:
     """Return the bcrypt cost; as in etcd, a value out of range means the default."""
     cost = values.integer("bcrypt-cost")
     return cost if COST_MIN <= cost <= COST_MAX else COST_DEFAULT
 
 
-def _auto_compaction(values: flags.FlagValues) -> AutoCompactionConfig:
+def _auto_compaction(values: parser.FlagValues) -> AutoCompactionConfig:
     text = values.text("auto-compaction-retention")
     kept = flags.retention(text)
     if values.text("auto-compaction-mode") == "revision":
@@ -467,7 +467,7 @@ def _auto_compaction(values: flags.FlagValues) -> AutoCompactionConfig:
     return AutoCompactionConfig(retention=kept * _HOUR_S if text.isdecimal() else kept)
 
 
-def _limits(values: flags.FlagValues) -> Limits:
+def _limits(values: parser.FlagValues) -> Limits:
     request_bytes_max = values.integer("max-request-bytes")
     # One large request or response must not fill a queue and get small ones rejected.
     queue_bytes_min = 4 * request_bytes_max
@@ -487,14 +487,14 @@ def _limits(values: flags.FlagValues) -> Limits:
     )
 
 
-def _initial_cluster(values: flags.FlagValues) -> str:
+def _initial_cluster(values: parser.FlagValues) -> str:
     """Return `--initial-cluster`, which defaults to this member with its advertised URLs."""
     name = values.text("name")
     alone = ",".join(f"{name}={url}" for url in values.urls("initial-advertise-peer-urls"))
     return values.text("initial-cluster") or alone
 
 
-def _warnings(values: flags.FlagValues, environment: Mapping[str, str]) -> tuple[str, ...]:
+def _warnings(values: parser.FlagValues, environment: Mapping[str, str]) -> tuple[str, ...]:
     ineffective = [
         f"--{flag.name}={text} has no effect on this server"
         for flag, text in values.given(flags.Use.IGNORED)
@@ -514,7 +514,8 @@ def _warnings(values: flags.FlagValues, environment: Mapping[str, str]) -> tuple
         names = ", ".join(flag.name for flag in older)
         ineffective.append(f"settings of older versions of etcd have no effect: {names}")
     unknown = [
-        f"unrecognized environment variable {name}" for name in flags.unknown_variables(environment)
+        f"unrecognized environment variable {name}"
+        for name in parser.unknown_variables(environment)
     ]
     return (*ineffective, *unknown)
 

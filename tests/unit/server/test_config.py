@@ -1,4 +1,4 @@
-"""The configuration says everything that is wrong, in etcd's words where etcd has them."""
+"""Configuration validation reports every problem, with etcd's messages where it has one."""
 
 import json
 from pathlib import Path
@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from kvstore.base.limits import GIB, MIB
-from kvstore.server.config.flags import FlagError
 from kvstore.server.config.log import Rotation
+from kvstore.server.config.parser import FlagError
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 
 
@@ -110,7 +110,7 @@ def test_values_reach_the_places_that_use_them() -> None:
         ),
     ],
 )
-def test_a_single_mistake_is_told_in_the_words_of_etcd(arguments: list[str], text: str) -> None:
+def test_a_single_mistake_is_reported_with_etcds_message(arguments: list[str], text: str) -> None:
     assert problems(*arguments) == [text]
 
 
@@ -145,7 +145,7 @@ def test_other_spellings_of_a_default_that_etcd_accepts_mean_that_default(argume
         ),
     ],
 )
-def test_what_starts_etcd_and_has_no_effect_here_is_noted(argument: str, note: str) -> None:
+def test_an_etcd_setting_without_effect_causes_a_warning(argument: str, note: str) -> None:
     config = load([argument], {})
     (found,) = config.notes
     assert note in found
@@ -156,14 +156,14 @@ def test_warning_is_the_level_warn() -> None:
     assert load(["--log-level=warning"], {}).log.level == "warn"
 
 
-def test_everything_wrong_is_told_at_once() -> None:
+def test_all_problems_are_reported_together() -> None:
     found = problems(
         "--election-timeout=60000", "--logger=foo", "--log-format=x", "--max-txn-ops=0"
     )
     assert len(found) == 4
 
 
-def test_the_rotation_of_the_log_is_configured_as_etcd_s() -> None:
+def test_log_rotation_is_configured_as_in_etcd() -> None:
     rotated = ["--enable-log-rotation", "--log-outputs=stderr,/tmp/kv.log"]
     config = load([*rotated, '--log-rotation-config-json={"maxsize": 3, "compress": true}'], {})
     assert config.log.rotation == Rotation(bytes_max=3 * MIB, compresses=True)
@@ -173,7 +173,7 @@ def test_the_rotation_of_the_log_is_configured_as_etcd_s() -> None:
 
 
 @pytest.mark.parametrize("text", ["{", "[]", '{"maxsize": "3"}', '{"maxage": -1}', '{"max": 1}'])
-def test_a_rotation_that_is_none_is_refused(text: str) -> None:
+def test_an_invalid_rotation_config_is_refused(text: str) -> None:
     with pytest.raises(FlagError, match="log-rotation-config-json"):
         load([f"--log-rotation-config-json={text}"], {})
 
@@ -182,16 +182,16 @@ def test_a_rotation_that_is_none_is_refused(text: str) -> None:
     "argument",
     ["--discovery=x", "--discovery-proxy=y"],
 )
-def test_what_comes_later_is_refused_by_name(argument: str) -> None:
+def test_an_unsupported_flag_is_refused_by_name(argument: str) -> None:
     (found,) = problems(argument)
     assert found.startswith(f"{argument.partition('=')[0]} is not supported yet")
 
 
-def test_what_comes_later_may_be_given_its_default() -> None:
+def test_an_unsupported_flag_may_be_set_to_its_default() -> None:
     load(["--client-cert-auth=f", "--auth-token", "simple", "--corrupt-check-time=0"], {})
 
 
-def test_half_a_discovery_and_two_ways_to_found_a_cluster_are_refused() -> None:
+def test_incomplete_or_conflicting_bootstrap_flags_are_refused() -> None:
     assert problems("--discovery-token=x") == [
         "both --discovery-token and --discovery-endpoints must be set"
     ]
@@ -213,13 +213,13 @@ def test_tls_urls_are_refused_without_a_certificate() -> None:
     load([*urls, "--auto-tls"], {})
 
 
-def test_half_a_certificate_is_refused() -> None:
+def test_a_certificate_without_its_key_is_refused() -> None:
     (found, missing) = problems("--peer-cert-file=/nowhere.pem")
     assert found == "KeyFile and CertFile must both be present[key: , cert: /nowhere.pem]"
     assert missing == "/nowhere.pem: no such file"
 
 
-def test_settings_without_meaning_are_noted_not_refused() -> None:
+def test_settings_without_effect_cause_warnings_not_errors() -> None:
     config = load(["--max-wals=3", "--max-snapshots=5"], {"ETCD_NONSENSE": "1"})
     assert config.notes == (
         "--max-wals=3 has no effect on this server",
@@ -227,7 +227,7 @@ def test_settings_without_meaning_are_noted_not_refused() -> None:
     )
 
 
-def test_flags_of_older_versions_are_noted_together() -> None:
+def test_legacy_flags_share_one_warning() -> None:
     config = load(["--enable-v2=false", "--debug", "--proxy", "off"], {"ETCD_ENABLE_V2": "yes"})
     assert config.notes == (
         "settings of older versions of etcd have no effect: enable-v2, debug, proxy",
@@ -260,12 +260,12 @@ def test_the_flags_that_kubeadm_writes_start_a_member() -> None:
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "127.8.8.8", "[::1]"])
-def test_peers_without_tls_may_come_from_this_machine(host: str) -> None:
+def test_a_loopback_peer_url_needs_no_tls(host: str) -> None:
     load([f"--listen-peer-urls=http://{host}:2380"], {})
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "10.1.2.3", "[::]"])
-def test_peers_without_tls_from_elsewhere_need_the_operator_to_say_so(host: str) -> None:
+def test_a_public_peer_url_without_tls_needs_peer_insecure_bind(host: str) -> None:
     listen = f"--listen-peer-urls=http://{host}:2380"
     (found,) = problems(listen)
     assert "--peer-insecure-bind" in found
@@ -311,7 +311,7 @@ def test_a_new_member_must_find_itself_in_its_cluster(arguments: list[str], text
     assert bootstrap_problems(*arguments) == [text]
 
 
-def test_localhost_and_its_address_are_one_place() -> None:
+def test_localhost_and_its_address_are_equivalent() -> None:
     assert bootstrap_problems("--initial-cluster=default=http://127.0.0.1:2380") == []
 
 
@@ -320,11 +320,11 @@ def test_a_joining_member_need_not_advertise_what_the_cluster_lists() -> None:
     assert bootstrap_problems(*arguments) == []
 
 
-def test_a_negative_quota_is_none() -> None:
+def test_a_negative_quota_disables_the_quota() -> None:
     assert load(["--quota-backend-bytes=-1"], {}).limits.quota_bytes == -1
 
 
-def test_a_configuration_is_a_value() -> None:
+def test_configurations_compare_by_value() -> None:
     config: ServerConfig = load(["--name", "a"], {})
     assert config == load([], {"ETCD_NAME": "a"})
 

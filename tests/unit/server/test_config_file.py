@@ -5,7 +5,8 @@ from pathlib import Path
 import pytest
 
 from kvstore.server.config.file import read_config_file
-from kvstore.server.config.flags import FLAGS, FlagError
+from kvstore.server.config.flags import FLAGS
+from kvstore.server.config.parser import FlagError
 from kvstore.server.config.settings import ConfigurationRefused, ServerConfig, load
 
 # Every setting of etcd's file: versions, the YAML line, and our flag with its value. An empty flag

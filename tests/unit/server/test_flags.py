@@ -3,7 +3,7 @@
 import pytest
 
 from kvstore.base.go_values import duration_s
-from kvstore.server.config import flags
+from kvstore.server.config import flags, parser
 
 
 @pytest.mark.parametrize(
@@ -11,11 +11,11 @@ from kvstore.server.config import flags
     [["--name", "a"], ["-name", "a"], ["--name=a"], ["-name=a"], ["--name=b", "--name=a"]],
 )
 def test_one_dash_or_two_with_or_without_equals_and_the_last_wins(arguments: list[str]) -> None:
-    assert flags.read(arguments, {}).text("name") == "a"
+    assert parser.read(arguments, {}).text("name") == "a"
 
 
 def test_a_boolean_stands_alone_and_takes_no_next_word() -> None:
-    values = flags.read(["--pre-vote=false", "--peer-insecure-bind", "--name", "x"], {})
+    values = parser.read(["--pre-vote=false", "--peer-insecure-bind", "--name", "x"], {})
     assert not values.boolean("pre-vote")
     assert values.boolean("peer-insecure-bind")
     assert values.text("name") == "x"
@@ -66,14 +66,14 @@ def test_a_boolean_stands_alone_and_takes_no_next_word() -> None:
 def test_an_invalid_command_line_is_refused_with_etcds_message(
     arguments: list[str], text: str
 ) -> None:
-    with pytest.raises(flags.FlagError) as refused:
-        flags.read(arguments, {})
+    with pytest.raises(parser.FlagError) as refused:
+        parser.read(arguments, {})
     assert str(refused.value) == text
 
 
 def test_flags_override_variables_and_empty_variables_are_ignored() -> None:
     environment = {"ETCD_NAME": "variable", "ETCD_MAX_TXN_OPS": "7", "ETCD_DATA_DIR": ""}
-    values = flags.read(["--name", "flag"], environment)
+    values = parser.read(["--name", "flag"], environment)
     assert values.text("name") == "flag"
     assert values.integer("max-txn-ops") == 7
     assert not values.is_given("data-dir")
@@ -81,11 +81,11 @@ def test_flags_override_variables_and_empty_variables_are_ignored() -> None:
 
 def test_unknown_variables_are_found() -> None:
     environment = {"ETCD_NAME": "x", "ETCD_NONSENSE": "1", "ETCDCTL_API": "3", "HOME": "/"}
-    assert flags.unknown_variables(environment) == ["ETCD_NONSENSE"]
+    assert parser.unknown_variables(environment) == ["ETCD_NONSENSE"]
 
 
 def test_the_older_names_of_flags_still_work() -> None:
-    values = flags.read(["--experimental-compaction-batch-limit", "10"], {})
+    values = parser.read(["--experimental-compaction-batch-limit", "10"], {})
     assert values.integer("compaction-batch-limit") == 10
 
 
@@ -117,18 +117,18 @@ def test_invalid_durations_are_rejected(text: str) -> None:
 
 def test_a_flag_is_not_set_by_both_its_names() -> None:
     names = "warning-apply-duration", "experimental-warning-apply-duration"
-    with pytest.raises(flags.FlagError, match="Use only --warning-apply-duration"):
-        flags.read([f"--{name}=1s" for name in names], {})
+    with pytest.raises(parser.FlagError, match="Use only --warning-apply-duration"):
+        parser.read([f"--{name}=1s" for name in names], {})
 
 
 @pytest.mark.parametrize("flag", ["-h", "--help", "-help"])
 def test_every_spelling_of_help_is_recognized(flag: str) -> None:
-    with pytest.raises(flags.HelpWanted):
-        flags.read([flag], {})
+    with pytest.raises(parser.HelpWanted):
+        parser.read([flag], {})
 
 
 def test_the_usage_names_every_flag() -> None:
-    usage = flags.usage()
+    usage = parser.usage()
     assert [flag.name for flag in flags.FLAGS.values() if flag.name not in usage] == []
 
 
