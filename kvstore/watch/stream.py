@@ -100,8 +100,9 @@ class Watcher:
 class Hub(Protocol):
     """The part of the hub that streams use."""
 
-    @property
-    def revision(self) -> int: ...
+    def flush(self) -> int:
+        """Publish deferred changes and return the current revision."""
+        ...
 
     def header(self, revision: int) -> bytes:
         """Return the header field of a response."""

@@ -27,7 +27,7 @@ DIFFERENCES = {
     "*: without *.0": "upstream has null for an empty list, printed as empty",
     "*: without *Labels.a": "the same for a map",
     "*: without *labels.a": "the same for a map",
-    "CustomResourceDefinition *: *spec.versions*": "upstream prints Go structs, or repeats the error",
+    "CustomResourceDefinition *: *spec.versions*": "upstream prints Go structs, or duplicates",
     "CustomResourceDefinition *: without spec": "as above",
     "Endpoints *: *subsets.0.addresses.0.ip*": "upstream repeats the error",
     "*trategy.type = [*]Not Valid![*]": "upstream prints Go structs, with pointers",
