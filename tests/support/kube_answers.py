@@ -1,4 +1,4 @@
-"""Requests for any kube-apiserver: objects of every kind, whole and with each field spoiled."""
+"""Create requests for any kube-apiserver: one object per kind, and invalid variants of each."""
 
 import copy
 import http.client
@@ -21,7 +21,7 @@ _CHOSEN = frozenset(
         *("lastPhaseTransitionTime", "clusterIP", "clusterIPs"),
     }
 )
-"""What a server chooses, or what depends on when it is asked."""
+"""Fields that the server assigns, or that depend on the time of the request."""
 _MASKS = (
     (re.compile(r"kube-api-access-\w{5}"), "kube-api-access-xxxxx"),
     (re.compile(r"^h-[a-z0-9]{5}$"), "h-xxxxx"),
@@ -32,7 +32,7 @@ _MASKS = (
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One object that is sent, to be created without effect."""
+    """An object to create in a dry run."""
 
     name: str
     path: str
@@ -40,7 +40,7 @@ class Case:
 
 
 def cases() -> Iterator[Case]:
-    """Yield every object, then what is left of it without a part, or with that part spoiled."""
+    """Yield each object, then its variants with one field removed or set to an invalid value."""
     for obj in yaml.safe_load_all(OBJECTS.read_text()):
         resource = _PATHS[obj["apiVersion"], obj["kind"]]
         root = f"/apis/{resource.api_version}" if resource.group else "/api/v1"
@@ -95,7 +95,7 @@ def _at(value: Any, place: tuple[str | int, ...]) -> Any:
 def answers(
     connection: http.client.HTTPConnection, headers: Mapping[str, str]
 ) -> Iterator[tuple[Case, Any]]:
-    """Yield what a server answers to each case: an object, or code and message of a refusal."""
+    """Yield a server's response to each case: the object, or the error's code and message."""
     for case in cases():
         body = json.dumps(case.body)
         connection.request("POST", case.path, body, {"Content-Type": "application/json", **headers})
@@ -124,10 +124,10 @@ def default_roles(
 
 
 def masked(value: Any) -> Any:
-    """Return an answer without what differs between any two servers.
+    """Return a response without the parts that differ between any two servers.
 
-    A real one looks several times at the metadata of an update, and has as many causes for each
-    mistake: here they count once.
+    kube-apiserver validates an update's metadata several times and repeats the causes, so duplicate
+    causes are removed.
     """
     if isinstance(value, dict):
         shown = {k: masked(one) for k, one in value.items() if k not in _CHOSEN}
@@ -144,7 +144,7 @@ def masked(value: Any) -> Any:
 
 
 def differences(expected: Any, got: Any, path: str = "") -> Iterator[str]:
-    """Yield a line for each part of two answers that is not equal."""
+    """Yield a line for each field in which two responses differ."""
     if isinstance(expected, dict) and isinstance(got, dict):
         for key in expected.keys() | got.keys():
             yield from differences(expected.get(key), got.get(key), f"{path}.{key}")

@@ -1,7 +1,7 @@
-"""An API server in memory, for controllers: objects, versions, a log of changes, and faults.
+"""An in-memory fake API server for controller tests, with a change log and fault injection.
 
-It knows what controllers rely on: optimistic concurrency, uids and preconditions, generated names,
-generations, finalizers, and pods that end only when their kubelet says so. It knows no validation.
+It implements what controllers rely on: optimistic concurrency, UIDs and preconditions, generated
+names, generations, finalizers, and graceful pod deletion. It does no validation.
 """
 
 import copy
@@ -35,7 +35,7 @@ COMMON = {"metadata", "status"}
 
 
 class SettableClock(ManualClock):
-    """A manual clock that begins at a date which objects can have."""
+    """A manual clock that starts at a realistic date."""
 
     def __init__(self, unix: float = 1_700_000_000.0) -> None:
         super().__init__(unix)
@@ -43,14 +43,14 @@ class SettableClock(ManualClock):
 
 @dataclass(slots=True)
 class Collection:
-    """The objects of a resource, and all that ever happened to them, each with its version."""
+    """The current objects of a resource, and the log of all their events by version."""
 
     objects: dict[str, JsonObject] = field(default_factory=dict)
     log: list[tuple[int, WatchEvent]] = field(default_factory=list)
 
 
 Fault = Callable[[str, Resource], str]
-"""Asked before each write for "" (none), "refuse" (no effect), or "lose" (effect, no answer)."""
+"""Called before each write; returns "", "refuse" (no effect) or "lose" (effect, no response)."""
 
 
 def _no_fault(_verb: str, _resource: Resource) -> str:
@@ -58,7 +58,7 @@ def _no_fault(_verb: str, _resource: Resource) -> str:
 
 
 class ApiTwin:
-    """An `Api` whose calls end at once."""
+    """An in-memory `Api` whose calls complete immediately."""
 
     def __init__(self, clock: SettableClock) -> None:
         self.clock = clock
@@ -82,7 +82,7 @@ class ApiTwin:
         found = copy.deepcopy(self._found(ref))
         if not subresource:
             return found
-        assert subresource == "scale", f"the twin has no {ref.resource.plural}/{subresource}"
+        assert subresource == "scale", f"the fake has no {ref.resource.plural}/{subresource}"
         if "replicas" not in (member(found, "spec") or {}):
             raise errors.not_found(ref.resource.plural, ref.resource.group, ref.name)
         return {"metadata": found["metadata"], "spec": {"replicas": found["spec"]["replicas"]}}
@@ -97,13 +97,13 @@ class ApiTwin:
             if (not namespace or string_at(one, "metadata", "namespace") == namespace)
             and selector.matches(member(one, "metadata", "labels") or {})
         ]
-        assert not fields, "the twin selects by labels only"
+        assert not fields, "the fake selects by labels only"
         return ObjectList(items, str(self.version))
 
     async def watch(
         self, resource: Resource, *, resource_version: str, labels: str = "", fields: str = ""
     ) -> AsyncIterator[WatchEvent]:
-        assert (labels, fields) == ("", ""), "the twin watches whole collections"
+        assert (labels, fields) == ("", ""), "the fake watches whole collections"
         for version, event in list(self.collection(resource).log):
             if version > int(resource_version):
                 yield copy.deepcopy(event)
@@ -134,7 +134,7 @@ class ApiTwin:
             self._found(ref)
             bound = string_at(body, "spec", "boundObjectRef", "name")
             return {"status": {"token": f"token of {ref.name} for {bound}"}}
-        raise AssertionError(f"the twin has no {ref.resource.plural}/{subresource}")
+        raise AssertionError(f"the fake has no {ref.resource.plural}/{subresource}")
 
     async def update(
         self, resource: Resource, body: JsonObject, *, subresource: str = ""
@@ -178,10 +178,10 @@ class ApiTwin:
             if string_at(one, "metadata", "namespace") == namespace:
                 await self.delete(ref_to(resource, one))
 
-    # --- what others than controllers do
+    # --- direct access for tests
 
     def put(self, resource: Resource, body: JsonObject) -> JsonObject:
-        """Create or replace an object, whatever its version; faults do not reach this."""
+        """Create or replace an object unconditionally, bypassing fault injection."""
         old = self.collection(resource).objects.get(key_of(body))
         if old is None:
             self._serial += 1
@@ -198,12 +198,12 @@ class ApiTwin:
         return self._write("put", resource, {**body, "metadata": metadata})
 
     def remove(self, resource: Resource, key: str) -> None:
-        """Take an object away, finalizers or not."""
+        """Remove an object, ignoring its finalizers."""
         old = self.collection(resource).objects.get(key)
         if old is not None:
             self._erase("remove", resource, old)
 
-    # --- inside
+    # --- internals
 
     def _found(self, ref: Ref) -> JsonObject:
         key = f"{ref.namespace}/{ref.name}" if ref.namespace else ref.name
@@ -215,16 +215,16 @@ class ApiTwin:
     def _meet_fault(self, verb: str, resource: Resource) -> bool:
         fault = self.fault(verb, resource)
         if fault == "refuse":
-            raise errors.internal("a fault of the test")
+            raise errors.internal("injected fault")
         return fault == "lose"
 
     def _answer(self, value: JsonObject, *, is_lost: bool) -> JsonObject:
         if is_lost:
-            raise Unreachable("a fault of the test")
+            raise Unreachable("injected fault")
         return copy.deepcopy(value)
 
     def _with_name(self, resource: Resource, body: JsonObject) -> JsonObject:
-        body = json.loads(json.dumps(body))  # what cannot be sent cannot be created
+        body = json.loads(json.dumps(body))  # the round trip rejects what is not valid JSON
         metadata = body["metadata"]
         if not metadata.get("name"):
             self._serial += 1
@@ -316,12 +316,12 @@ class ApiTwin:
 
 
 def _is_done(value: JsonObject) -> bool:
-    """Whether an object that is going has nothing left to wait for."""
+    """Whether a terminating object has no finalizers or grace period left."""
     metadata = value["metadata"]
     return (
         bool(metadata.get("deletionTimestamp"))
         and not metadata.get("finalizers")
-        and not member(value, "spec", "finalizers")  # a namespace's
+        and not member(value, "spec", "finalizers")  # namespaces have these
         and not metadata.get("deletionGracePeriodSeconds")
     )
 

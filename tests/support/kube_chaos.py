@@ -1,4 +1,4 @@
-"""Things that happen to pods and controllers in a drawn order, and the quiet after them."""
+"""Random interleavings of pod and controller steps with faults, and settling afterwards."""
 
 import random
 from collections.abc import Callable
@@ -18,12 +18,12 @@ def pod_template(app: str, image: str, version: str) -> JsonObject:
 
 
 def active_pods(world: World) -> list[JsonObject]:
-    """The pods that neither ended nor are asked to."""
+    """The pods that have neither finished nor been deleted."""
     return [pod for pod in world.api.objects(PODS) if is_active(pod)]
 
 
 def kubelet_step(world: World, choice: int) -> bool:
-    """Bind, start or end a pod, as a scheduler and kubelets do; return whether one was there."""
+    """Bind, start or remove one pod, like a scheduler or kubelet; return whether there was one."""
     pods = [
         pod
         for pod in world.api.objects(PODS)
@@ -50,7 +50,10 @@ def chaos(
     kills: bool,
     node_step: Callable[[World, int], bool] = kubelet_step,
 ) -> None:
-    """Let things happen, with faults; `kills`: pods fail, too. `node_step` is what nodes do."""
+    """Run random steps with API faults.
+
+    With `kills`, pods fail too; `node_step` plays the nodes.
+    """
     world.api.fault = lambda _verb, _resource: rng.choice([""] * 8 + ["refuse", "lose"])
     for _ in range(steps):
         choice = rng.randrange(1 << 16)
@@ -73,5 +76,5 @@ def chaos(
 
 
 def settle(world: World) -> None:
-    """Let everybody finish, without faults."""
+    """Run controllers and kubelets without faults until they are idle."""
     world.settle(between=lambda: kubelet_step(world, 0))

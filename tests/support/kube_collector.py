@@ -1,4 +1,4 @@
-"""A garbage collector that follows the informers of a test, not reflectors of its own."""
+"""A garbage collector that uses a test's informers instead of its own reflectors."""
 
 from collections.abc import Sequence
 
@@ -8,7 +8,7 @@ from kvstore_kube.kube_api.resource import Resource
 
 
 class FollowingCollector(GarbageCollector):
-    """Knows the resources that it is given, and no others."""
+    """Tracks only the given resources."""
 
     def __init__(self, environment: Environment, followed: Sequence[Resource]) -> None:
         async def discover() -> Sequence[Resource]:

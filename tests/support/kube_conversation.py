@@ -1,4 +1,4 @@
-"""Requests that build on each other, for any kube-apiserver; see `conversation.yaml`."""
+"""A sequence of dependent requests for any kube-apiserver; see `conversation.yaml`."""
 
 import http.client
 import json
@@ -16,16 +16,16 @@ from tests.support.kube_answers import OBJECTS, masked
 STEPS = OBJECTS.with_name("conversation.yaml")
 ADMIN = "secret"
 TOKENS = f"{ADMIN},admin,1,system:masters\nbob,bob,2,staff\n"
-"""The file of tokens that the server is started with."""
+"""The static token file that the server is started with."""
 ISSUER = "https://kubernetes.default.svc"
 WAIT_S = 20.0
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 _GO_DIFFERENCE = re.compile("\n[ \N{NO-BREAK SPACE}]{2}")
-"""What comes behind it is told in another way each time."""
+"""Marks the start of a Go diff in a message; the diff's text is not deterministic."""
 
 
 def conversation(connection: http.client.HTTPConnection) -> Iterator[tuple[str, Any]]:
-    """Yield what a server answers to each step that says what it is."""
+    """Run the steps, and yield the server's response to each step that has a `what`."""
     kept: dict[str, str] = {}
     for step in yaml.safe_load(STEPS.read_text()):
         deadline = time.monotonic() + WAIT_S
@@ -68,7 +68,7 @@ def _at(value: Any, path: str) -> Any:
 
 
 def _shown(answer: Any, kept: dict[str, str]) -> Any:
-    """Return an answer without what differs between two servers, and two runs."""
+    """Return a response without the parts that differ between servers or runs."""
     if isinstance(answer, dict):
         named = {name: one for name, one in masked(answer).items() if name != "managedFields"}
         return {name: _shown(one, kept) for name, one in named.items()}
@@ -82,7 +82,7 @@ def _shown(answer: Any, kept: dict[str, str]) -> Any:
 
 
 def write_tokens(directory: Path) -> Path:
-    """Return the file of tokens, made in a directory."""
+    """Write the token file to a directory, and return its path."""
     file = directory / "tokens.csv"
     file.write_text(TOKENS)
     return file

@@ -1,4 +1,4 @@
-"""Who may do what, asked of any kube-apiserver: every combination of what `guards.yaml` lists."""
+"""Authorization and admission checks for any kube-apiserver: all combinations in `guards.yaml`."""
 
 import base64
 import http.client
@@ -22,20 +22,20 @@ REQUESTS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 REVIEWS = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
 WRITERS = "writers"
 LAST = "zz-last"
-"""Bound last: a server that knows of it knows of all."""
+"""The last user to be bound: once it is authorized, the server has seen all bindings."""
 WAIT_S = 30.0
 CREATED = (http.client.OK, http.client.CREATED)
 
 
 class Guards:
-    """Asks one server, after it has made the holders, namespaces and requests."""
+    """Creates the roles, namespaces and CSRs on one server, and runs the checks against it."""
 
     def __init__(self, connection: http.client.HTTPConnection) -> None:
         self._connection = connection
         self._listed = yaml.safe_load(LISTED.read_text())
 
     def answers(self) -> Iterator[tuple[str, Any]]:
-        """Yield what was asked, and who may do it, or code and message of the refusal."""
+        """Yield each check with its result: the allowed users, or the error's code and message."""
         self._make_holders()
         self._make_namespaces()
         yield from self._rights()
@@ -44,7 +44,7 @@ class Guards:
         yield from self._certificates()
 
     def _rights(self) -> Iterator[tuple[str, Any]]:
-        """Ask for each action which holders may do it."""
+        """Yield, for each action, the users who may perform it."""
         actions = self._listed["actions"]
         wanted: list[tuple[str, dict[str, Any]]] = [
             (
@@ -67,7 +67,7 @@ class Guards:
         return bool(answer["status"]["allowed"])
 
     def _grants(self) -> Iterator[tuple[str, Any]]:
-        """Let each holder give the rights of each other, by a role and by a binding."""
+        """Let each user try to grant each other user's permissions, by a role and by a binding."""
         for user, (other, rules) in itertools.product(
             self._listed["holders"], self._listed["holders"].items()
         ):
@@ -92,7 +92,7 @@ class Guards:
                 yield f"a pod in {namespace}: {json.dumps(change)}", self._tried("POST", path, pod)
 
     def _certificates(self) -> Iterator[tuple[str, Any]]:
-        """Ask for certificates, and let each holder approve them."""
+        """Submit CSRs, and let each user try to approve them."""
         listed = self._listed["certificates"]
         for signer, usages, subject in itertools.product(
             listed["signers"], listed["usages"], listed["subjects"]
@@ -129,18 +129,18 @@ class Guards:
             self._made("/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
             path = f"/api/v1/namespaces/{name}"
             account = {"metadata": {"name": "default"}}
-            self._ask("POST", f"{path}/serviceaccounts", account)  # a server may have made it
+            self._ask("POST", f"{path}/serviceaccounts", account)  # it may exist already
             if hard := has.get("quota"):
                 spec = {"hard": hard, "scopes": has.get("scopes", [])}
                 quotas = f"{path}/resourcequotas"
                 made = self._made(quotas, {"metadata": {"name": "quota"}, "spec": spec})
-                # No controller counts.
+                # No quota controller runs, so set the usage by hand.
                 made["status"] = {"hard": hard, "used": dict.fromkeys(hard, "0")}
                 self._ask("PUT", f"{quotas}/quota/status", made)
             if limits := has.get("limits"):
                 limit_range = {"metadata": {"name": "limits"}, "spec": {"limits": limits}}
                 self._made(f"{path}/limitranges", limit_range)
-        # Admission learns of limits and quotas a little later.
+        # Wait for admission to see the limit ranges and quotas.
         plain = {"metadata": {"name": "a"}, "spec": self._listed["pod"]}
         huge = {"cpu": "9", "memory": "9Gi"}
         container = self._listed["pod"]["containers"][0] | {"resources": {"limits": huge}}
@@ -161,7 +161,7 @@ class Guards:
         return answer
 
     def _tried(self, method: str, path: str, body: dict[str, Any], user: str = "") -> Any:
-        """Try a change without effect; return `allowed`, or why not, with what was warned of."""
+        """Make a dry-run request; return `allowed` or the error, with any warnings."""
         code, answer, warnings = self._ask(method, f"{path}?dryRun=All", body, user)
         said = "allowed" if code in CREATED else masked(f"{code} {answer['message']}")
         return [said, *warnings] if warnings else said

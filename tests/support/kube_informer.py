@@ -1,4 +1,4 @@
-"""An informer that trusts nobody: it notes whatever a list or a watch may not do."""
+"""An informer that checks the list and watch contract, and records every violation."""
 
 import http.client
 import json
@@ -17,7 +17,7 @@ _INITIAL_END = "k8s.io/initial-events-end"
 
 @dataclass(slots=True)
 class Chain:
-    """What one list and the watches that follow it said: everything after `start`, up to `end`."""
+    """One list and the watches that continue it: all changes after `start`, up to `end`."""
 
     start: int
     end: int
@@ -34,14 +34,14 @@ class Picture:
 
 
 class WatchEnded(Exception):
-    """The server has forgotten the revision that the watch was to go on from."""
+    """The revision that the watch should resume from has been compacted."""
 
 
 class Informer(threading.Thread):
-    """Lists and watches `path` of the server at `url`, again and again, until `finish`.
+    """Lists and watches `path` on the server at `url` until `finish` is called.
 
-    `streams` takes the list as events of the watch, as client-go 1.35 does. `complaints` holds
-    every breach of the contract; `pictures` is for whoever can look into the store's past.
+    With `streams`, it uses a streaming list (WatchList), as client-go 1.35 does. `complaints`
+    collects contract violations; `pictures` holds snapshots to compare with the store's history.
     """
 
     def __init__(self, url: str, path: str, *, streams: bool) -> None:
@@ -58,20 +58,20 @@ class Informer(threading.Thread):
 
     @property
     def revision(self) -> int:
-        """Up to where the cache is known to be complete."""
+        """The revision up to which the cache is complete."""
         return self.chains[-1].end if self.chains else 0
 
     @property
     def picture(self) -> Picture:
-        """The cache as it is; only once the thread has ended."""
+        """A snapshot of the cache. Other threads may only read it after this one has exited."""
         return Picture(self.revision, dict(self._objects))
 
     def finish(self) -> None:
-        """End the thread; its last watch is left at its next event."""
+        """Ask the thread to exit at its next watch event."""
         self._finishing.set()
 
     def run(self) -> None:
-        """Follow the collection, whatever happens to the server."""
+        """List and watch, reconnecting after every failure."""
         is_listed = False
         while not self._finishing.is_set():
             try:
@@ -110,7 +110,7 @@ class Informer(threading.Thread):
                 self._complain(f"{event['type']} of {name_of(obj)} in a streamed list")
             else:
                 found[name_of(obj)] = version_of(obj)
-        raise ConnectionResetError("the list ended before its end was said")
+        raise ConnectionResetError("the streaming list ended without a bookmark")
 
     def _begin(self, objects: dict[str, int], revision: int) -> None:
         if revision < self.revision:
@@ -190,5 +190,5 @@ def name_of(obj: Any) -> str:
 
 
 def version_of(obj: Any) -> int:
-    """Return the revision that an object or a list is of."""
+    """Return the resourceVersion of an object or list as an integer."""
     return int(obj["metadata"]["resourceVersion"])

@@ -1,4 +1,4 @@
-"""`kvstore local up --kube --nodes N`, as a user has it, and Python's Kubernetes client."""
+"""Runs `kvstore local up --kube --nodes N`, and accesses it with the Python Kubernetes client."""
 
 import contextlib
 import gc
@@ -35,9 +35,9 @@ def _field(name: str, path: str) -> dict[str, Any]:
 
 
 def web_template(app: str, *, version: str = "1", drain_s: int = 0) -> dict[str, Any]:
-    """Return a pod template: a web server that answers with its pod's name.
+    """Return a pod template for a web server that responds with its pod's name.
 
-    `drain_s`: for how long it goes on when it is asked to end, so that proxies hear of it first.
+    `drain_s` is its preStop delay, which gives the proxies time to remove the endpoint.
     """
     container: dict[str, Any] = {
         "name": "web",
@@ -121,7 +121,7 @@ def processes(pattern: str) -> set[int]:
 
 
 def is_ready(pod: Any) -> bool:
-    """Whether a pod is to be sent requests."""
+    """Whether a pod is ready and not terminating."""
     conditions = pod.status.conditions or []
     return pod.metadata.deletion_timestamp is None and any(
         one.type == "Ready" and one.status == "True" for one in conditions
@@ -129,13 +129,13 @@ def is_ready(pod: Any) -> bool:
 
 
 def close_client(api: client.ApiClient) -> None:
-    """Close a client of Python's library, which forgets its connections."""
+    """Close an API client, including the pooled connections that it would leak."""
     api.close()
     api.rest_client.pool_manager.clear()
 
 
 class NodesCluster:
-    """A cluster that runs, and clients of it."""
+    """A running cluster, with API clients for it."""
 
     def __init__(self, directory: Path, kubeconfig: Path, addresses: Addresses) -> None:
         self.addresses = addresses
@@ -146,7 +146,7 @@ class NodesCluster:
         self.apps = client.AppsV1Api(self._api)
 
     def close(self) -> None:
-        """Close the clients, with the connections that they would leave to the collector."""
+        """Close the clients, and collect the connections that they leave behind."""
         close_client(self._api)
         gc.collect()
 
@@ -159,14 +159,14 @@ class NodesCluster:
         return {pod.metadata.name for pod in self.pods(app) if is_ready(pod)}
 
     def until_ready(self, app: str, count: int) -> None:
-        """Wait until so many pods are ready, and there are no others."""
+        """Wait until the app has exactly `count` pods, all of them ready."""
         until(
             f"{count} pods of {app} are ready",
             lambda: len(self.ready(app)) == count == len(self.pods(app)),
         )
 
     def urls(self, app: str) -> list[str]:
-        """Return where a service is: its own address, and its port of the first node."""
+        """Return a service's URLs: its cluster IP, and its node port on the first node."""
         spec = self.core.read_namespaced_service(app, NAMESPACE).spec
         node = self.core.read_node("n1").status.addresses[0].address
         return [f"http://{spec.cluster_ip}/", f"http://{node}:{spec.ports[0].node_port}/"]
@@ -193,7 +193,7 @@ class NodesCluster:
             session.close()
 
     def said_at(self, pod: str, port: int, question: bytes = b"") -> bytes:
-        """Connect to a port of a pod by port-forward; return all that is said there."""
+        """Send bytes to a pod's port by port-forward, and return everything received."""
         forwarded = portforward(
             self.core.connect_get_namespaced_pod_portforward, pod, NAMESPACE, ports=str(port)
         )
@@ -203,7 +203,7 @@ class NodesCluster:
             connection.sendall(question)
             while chunk := connection.recv(4096):
                 said += chunk
-        for thread in threading.enumerate():  # the client's own, which uses its connection
+        for thread in threading.enumerate():  # the client's thread still uses the connection
             if thread.name.startswith("Kubernetes port forward"):
                 thread.join(TIMEOUT_S)
         forwarded.websocket.close()
@@ -218,7 +218,7 @@ class NodesCluster:
 def nodes_cluster(
     directory: Path, *, nodes: int, members: int = 1, network: str = "loopback"
 ) -> Iterator[NodesCluster]:
-    """Start a cluster, and remove every process of it in the end."""
+    """Start a cluster; afterwards stop it, and check that no process is left."""
     port = free_base_port(members)
     flags = ["-n", str(members), "--kube", "--nodes", str(nodes), "-d", "--base-port", str(port)]
     flags += ["--network", network]
@@ -238,7 +238,7 @@ def nodes_cluster(
 
 
 def answers(url: str, count: int) -> Counter[str]:
-    """Ask so many times; return who answered how often."""
+    """Send `count` requests, and count the responses by pod name."""
     found: Counter[str] = Counter()
     for _ in range(count):
         with urllib.request.urlopen(url, timeout=30) as answer:
@@ -247,7 +247,7 @@ def answers(url: str, count: int) -> Counter[str]:
 
 
 def answers_at_all(url: str) -> bool:
-    """Whether anybody answers."""
+    """Whether a request to the URL succeeds."""
     try:
         return bool(answers(url, 1))
     except OSError:
@@ -256,7 +256,7 @@ def answers_at_all(url: str) -> bool:
 
 @contextlib.contextmanager
 def load(url: str) -> Iterator[Counter[str]]:
-    """Ask all the time inside the block; count answers by who gave them, failures by their text."""
+    """Send requests throughout the block; count responses by pod name, and failures by message."""
     found: Counter[str] = Counter()
     stopping = threading.Event()
 

@@ -1,4 +1,4 @@
-"""Pods and nodes in few words."""
+"""Builders for pods and nodes."""
 
 from typing import Any
 
@@ -8,7 +8,7 @@ from kvstore_kube.kube_api.objects import JsonObject
 def node(
     name: str, *, cpu: str = "4", memory: str = "8Gi", pods: str = "110", **more: Any
 ) -> JsonObject:
-    """Return a node; `labels`, `taints` and `unschedulable` may be said, too."""
+    """Return a node; also accepts `labels`, `taints` and `unschedulable`."""
     labels = {"kubernetes.io/hostname": name, **more.pop("labels", {})}
     spec = {key: more.pop(key) for key in ("taints", "unschedulable") if key in more}
     assert not more, more
@@ -22,7 +22,7 @@ def node(
 
 
 def pod(name: str, *, namespace: str = "default", **spec: Any) -> JsonObject:
-    """Return a pod of one container; `cpu`, `memory`, `labels`, `host_port` are for short."""
+    """Return a one-container pod; `cpu`, `memory`, `labels` and `host_port` are shorthands."""
     requests = {key: spec.pop(key) for key in ("cpu", "memory") if key in spec}
     labels = spec.pop("labels", {})
     container: JsonObject = {"name": "c", "image": "i"}

@@ -1,4 +1,4 @@
-"""A real API server process over a real store, and the plainest client of it."""
+"""Runs a real API server process on a real store, and provides a minimal HTTP client."""
 
 import contextlib
 import http.client
@@ -22,7 +22,7 @@ PROGRAM = Program("kvstore", (sys.executable, "-m", "kvstore.cli.umbrella"))
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What the server answered."""
+    """An HTTP response."""
 
     code: int
     headers: Mapping[str, str]
@@ -35,7 +35,7 @@ class Answer:
 
 
 class KubeClient:
-    """One request, one connection."""
+    """A client that opens a new connection for each request."""
 
     def __init__(
         self,
@@ -63,7 +63,7 @@ class KubeClient:
         headers: Mapping[str, str] | None = None,
         **query: str,
     ) -> Answer:
-        """Send a request; an object as body goes as JSON, bytes as they are."""
+        """Send a request. A bytes body is sent unchanged, and any other body as JSON."""
         sent = body if isinstance(body, bytes | None) else json.dumps(body).encode()
         with contextlib.closing(self._connection()) as connection:
             connection.request(
@@ -78,11 +78,11 @@ class KubeClient:
         return _succeeded(self.request("GET", path, **query))
 
     def create(self, path: str, body: Any, **query: str) -> Any:
-        """Return what was created; fails if nothing was."""
+        """Create an object and return it; fails on an error response."""
         return _succeeded(self.request("POST", path, body, **query))
 
     def patch(self, path: str, body: Any, *, kind: str = "merge-patch+json", **query: str) -> Any:
-        """Return what the patch made."""
+        """Patch an object and return the result."""
         headers = {"Content-Type": f"application/{kind}"}
         return _succeeded(self.request("PATCH", path, body, headers=headers, **query))
 
@@ -108,7 +108,7 @@ def _succeeded(answer: Answer) -> Any:
 
 
 class ApiServerDidNotStart(Exception):
-    """Holds what it printed."""
+    """The API server did not become ready. The message is its log."""
 
 
 @contextlib.contextmanager

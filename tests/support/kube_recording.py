@@ -1,8 +1,7 @@
-"""Requests of a real client, written down as they pass, and played again without it.
+"""Records a real client's requests through a proxy, and replays them without the client.
 
-A recording is a JSON line a request: method, path, headers that matter, body, and what a real
-kube-apiserver answered. The versions and UIDs that it gave are replaced by those of the server that
-is asked later.
+A recording has one JSON line per request: method, path, relevant headers, body, and a real
+kube-apiserver's response. On replay, its resource versions and UIDs are mapped to the new server's.
 """
 
 import base64
@@ -28,9 +27,9 @@ _AUTHORIZATION = {"Authorization": f"Bearer {TOKEN}"}
 _TIMEOUT_S = 30.0
 _PAUSE_S = 0.05
 _PATIENCE_S = 10.0
-"""Of a whole replay."""
+"""The total time that one replay may spend on retries."""
 _DOCUMENTS = re.compile(r"/openapi/|/(version|api|apis)(\?|$)|/api/v1(\?|$)|/apis/[^/]+/[^/]+$")
-"""What says what a server has; it has tests of its own."""
+"""Discovery and OpenAPI paths, which have their own tests."""
 _CHOSEN = frozenset({"token", "expirationTimestamp", "nodePort", "deletionTimestamp"})
 _CELLS = re.compile(
     r"^(TIME|\d{4}-\d\d-\d\dT[\d:.]+Z|\d+[smhd]|\d+m\d+s|<unknown>|(10|127)(\.\d+){3})$|3\d{4}(?=/TCP)"
@@ -40,7 +39,7 @@ _VERSION = re.compile(rb'(resourceVersion(?:":"|","value":"|=))(\d+)')
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """One request, and what came of it."""
+    """One request and its response."""
 
     command: str
     method: str
@@ -50,17 +49,17 @@ class Recorded:
     """Base64."""
     code: int
     answer: Any
-    """None if it is no object, or a document about the server."""
+    """The response body; None if it is not an object, or is a discovery or OpenAPI document."""
 
 
 def connection_to(address: str) -> http.client.HTTPSConnection:
-    """Return a connection to an API server whose certificate nobody knows."""
+    """Return a connection to an API server, without verifying its certificate."""
     return http.client.HTTPSConnection(address, context=unverified(), timeout=_TIMEOUT_S)
 
 
 class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True  # head and body are written one after the other
+    disable_nagle_algorithm = True  # headers and body are separate writes
     server: "Proxy"
 
     def _pass_on(self) -> None:
@@ -86,7 +85,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _stream(self, response: http.client.HTTPResponse) -> None:
         self.send_header("Connection", "close")
         self.end_headers()
-        with contextlib.suppress(OSError):  # the client has seen what it waited for
+        with contextlib.suppress(OSError):  # the client closed the watch
             while line := response.readline():
                 self.wfile.write(line)
                 self.wfile.flush()
@@ -95,11 +94,11 @@ class _Handler(BaseHTTPRequestHandler):
     do_GET = do_POST = do_PUT = do_PATCH = do_DELETE = _pass_on  # noqa: N815  the library's names
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002  the library's name
-        """Say nothing."""
+        """Suppress request logging."""
 
 
 class Proxy(ThreadingHTTPServer):
-    """Stands between a client and a server, and writes down what they say."""
+    """A proxy that records the traffic between a client and a server."""
 
     daemon_threads = True
 
@@ -107,17 +106,17 @@ class Proxy(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.target = target
         self.command = ""
-        """What the client has been told to do."""
+        """The command that the client is currently running."""
         self.recorded: list[Recorded] = []
 
     def passed(self, headers: dict[str, str], body: bytes) -> tuple[dict[str, str], bytes]:
-        """Return what the server is sent of a request: it comes from an administrator."""
+        """Return the headers and body to forward, with the administrator's credentials."""
         return headers | _AUTHORIZATION, body
 
     def note(
         self, handler: _Handler, body: bytes, response: http.client.HTTPResponse, answered: bytes
     ) -> None:
-        """Write down a request, unless the client only asks if its copy is still good."""
+        """Record a request, unless it only revalidates the client's cache."""
         code = response.status
         if "?hash=" in handler.path or code == http.HTTPStatus.NOT_MODIFIED:
             return
@@ -139,7 +138,7 @@ def _object(answered: bytes) -> Any:
 
 @contextlib.contextmanager
 def recording(target: str) -> Iterator[tuple[str, Proxy]]:
-    """Yield the URL of a proxy in front of an administrator's connection to a server, and it."""
+    """Run a recording proxy for a server; yield its URL and the proxy."""
     proxy = Proxy(target)
     with serving(proxy) as url:
         yield url, proxy
@@ -147,7 +146,7 @@ def recording(target: str) -> Iterator[tuple[str, Proxy]]:
 
 @contextlib.contextmanager
 def serving(proxy: Proxy) -> Iterator[str]:
-    """Let a proxy work; yield its URL."""
+    """Serve a proxy in a thread; yield its URL."""
     thread = threading.Thread(target=proxy.serve_forever, daemon=True)
     thread.start()
     try:
@@ -171,7 +170,7 @@ def read(path: Path) -> list[Recorded]:
 
 
 class Replay:
-    """Plays a recording to another server, in order."""
+    """Replays a recording against another server, in order."""
 
     def __init__(self, address: str) -> None:
         self._connection = connection_to(address)
@@ -180,13 +179,13 @@ class Replay:
         self._versions: dict[bytes, bytes] = {}
 
     def close(self) -> None:
-        """Leave the server."""
+        """Close the connection."""
         self._connection.close()
 
     def differences(self, one: Recorded, known: Container[str] = ()) -> list[str]:
-        """Send a request; return what of the answer is not as it was, but for what is known.
+        """Replay a request; return how the response differs, except for `known` differences.
 
-        What is read may take a moment to be so: the client had waited for it by a watch.
+        A GET is retried for a while, since the client may have waited for that state with a watch.
         """
         found = self._differences(one, known)
         while found and one.method == "GET" and self._patience_s > 0:
@@ -217,7 +216,7 @@ class Replay:
         return _VERSION.sub(lambda found: found[1] + self._versions.get(found[2], found[2]), text)
 
     def _learn(self, then: Any, now: Any) -> None:
-        """Note which UIDs and versions stand for which."""
+        """Record how the recording's UIDs and resource versions map to this server's."""
         if isinstance(then, dict) and isinstance(now, dict):
             for name, known in (("uid", self._uids), ("resourceVersion", self._versions)):
                 if then.get(name) and now.get(name):
@@ -230,7 +229,7 @@ class Replay:
 
 
 def _plain(value: Any) -> Any:
-    """Return an answer without what a server chooses, or what depends on when it is asked."""
+    """Return a response without server-assigned or time-dependent values."""
     if isinstance(value, dict):
         shown = {masked(k): _plain(masked(one)) for k, one in value.items() if k not in _CHOSEN}
         for name, arranged in _ARRANGED.items():
@@ -243,7 +242,7 @@ def _plain(value: Any) -> Any:
 
 
 def of_clients(managed: list[Any]) -> list[Any]:
-    """Return who owns fields, in an order without times; without the server's flow control."""
+    """Return managedFields in a stable order, without the flow control manager's entries."""
     kept = [one for one in managed if not one["manager"].startswith("api-priority")]
     return sorted(kept, key=json.dumps)
 
@@ -256,5 +255,5 @@ def _undescribed(columns: list[Any]) -> list[Any]:
 
 _ARRANGED: dict[str, Callable[[list[Any]], list[Any]]] = {
     "managedFields": of_clients,
-    "columnDefinitions": _undescribed,  # no client shows it
+    "columnDefinitions": _undescribed,  # no client shows the descriptions
 }

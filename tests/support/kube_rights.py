@@ -16,16 +16,16 @@ ROOT = "/registry/"
 
 
 class Rights:
-    """What is stored, as cache and store have it."""
+    """A watch cache and a fake store that hold the test's objects."""
 
     def __init__(self) -> None:
-        self.cache = WatchCache(None, root=ROOT)  # type: ignore[arg-type]  # never asked
+        self.cache = WatchCache(None, root=ROOT)  # type: ignore[arg-type]  # the store is unused
         self.rbac = Rbac(self.cache, root=ROOT)
         self.store = self
         self._revision = 1
 
     def context(self) -> ServerContext:
-        """Return what a server knows that has just this stored."""
+        """Return a server context backed by these objects."""
         store: Any = self
         return ServerContext(
             store=store,
@@ -37,7 +37,7 @@ class Rights:
         )
 
     async def get(self, key: str) -> Stored | None:
-        """Answer as the store does."""
+        """Implement `Store.get`."""
         entry = self.cache.get(key)
         return None if entry is None else Stored(entry.key, entry.value, entry.revision)
 

@@ -1,4 +1,4 @@
-"""What a user does with a cluster of nodes, and what has to come of it, whosever its parts are."""
+"""End-to-end scenarios for a cluster with nodes, with our components or upstream's."""
 
 import os
 import signal
@@ -32,7 +32,7 @@ REQUESTS = 1000 if FULL else 100
 
 
 def a_claim_keeps_what_a_pod_wrote(cluster: NodesCluster) -> None:
-    """A volume is made for a claim of the default class, outlives pods, and goes with the claim."""
+    """A default-class claim gets a volume, which outlives pods and is deleted with the claim."""
     core = cluster.core
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
     core.create_namespaced_persistent_volume_claim(
@@ -97,7 +97,7 @@ def pods_run_are_reached_by_their_service_and_replaced(cluster: NodesCluster) ->
 def a_rolling_update_under_load_fails_no_request_though_components_die(
     cluster: NodesCluster, victims: Sequence[str]
 ) -> None:
-    """One update without a death, and one with the death of each of `victims`."""
+    """Roll out once without faults, then once for each of `victims`, killing it midway."""
     cluster.apps.create_namespaced_deployment(NAMESPACE, deployment("app", 3, version="1"))
     cluster.core.create_namespaced_service(NAMESPACE, service("app"))
     cluster.until_ready("app", 3)
@@ -113,7 +113,7 @@ def a_rolling_update_under_load_fails_no_request_though_components_die(
 
 
 def _its_name_leads_to_it(cluster: NodesCluster, pod: str) -> None:
-    """The cluster's DNS knows the service; where they can be told, so do the pod's processes."""
+    """Cluster DNS resolves the service, also from inside a pod where that can be configured."""
     address = cluster.core.read_namespaced_service("web", NAMESPACE).spec.cluster_ip
     question = dns.message.make_query("web.default.svc.cluster.local.", "A")
     where, port = cluster.addresses.dns, dns_port()
@@ -125,7 +125,7 @@ def _its_name_leads_to_it(cluster: NodesCluster, pod: str) -> None:
 
 
 def _roll_out(cluster: NodesCluster, version: str, victim: str) -> None:
-    """Change the template, kill `victim` when the first new pod is there, and see the end."""
+    """Change the template, kill `victim` once a new pod exists, and wait for the rollout."""
     before = {pod.metadata.name for pod in cluster.pods("app")}
     cluster.apps.patch_namespaced_deployment(
         "app", NAMESPACE, deployment("app", 3, version=version)
@@ -137,7 +137,7 @@ def _roll_out(cluster: NodesCluster, version: str, victim: str) -> None:
     def is_done() -> bool:
         try:
             live = cluster.apps.read_namespaced_deployment("app", NAMESPACE)
-        except (ApiException, HTTPError):  # the API server is away
+        except (ApiException, HTTPError):  # the API server is down
             return False
         status = live.status
         return bool(
@@ -219,7 +219,7 @@ def _a_killed_container_runs_again(cluster: NodesCluster, pod: Any) -> None:
 
 
 def _a_killed_kubelet_finds_its_pods(cluster: NodesCluster) -> None:
-    """Its supervisor starts it again; no container is started twice, or ended."""
+    """The supervisor restarts the kubelet, and no container is restarted or stopped."""
     pods = [
         pod
         for pod in cluster.pods("web")

@@ -1,7 +1,7 @@
-"""Kubernetes' own conformance specs, as requests, and what a real kube-apiserver answered.
+"""Kubernetes' conformance specs as recorded requests, with a real kube-apiserver's responses.
 
-`tests/interop/scripts/kube_specs.sh` records them. A spec is a list of steps. What that server
-chose (names, uids, versions, addresses, ports, tokens) stands for what another one chooses.
+`tests/interop/scripts/kube_specs.sh` records them. A spec is a list of steps. On replay,
+server-assigned values (names, UIDs, versions, addresses, ports, tokens) are mapped to ours.
 """
 
 import gzip
@@ -20,27 +20,27 @@ from tests.support.kube_recording import of_clients
 
 RECORDING = Path(__file__).parents[1] / "conformance" / "recorded" / "kube_specs_1_33.json.gz"
 NODES = ("n1", "n2")
-"""What the specs find in a cluster."""
+"""The nodes that the specs expect in a cluster."""
 OF_EACH_SERVER = {
     "GET leases .answer.items[0].spec.holderIdentity": "the process",
     "GET services .answer.items[0].spec.ports[0].targetPort": "the port where it listens",
     "GET services .answer.spec.ports[0].targetPort": "as above",
 }
-"""What differs between any two servers, by method, resource and place."""
+"""Fields that differ between any two servers, by method, resource and field path."""
 CLIENT = "e2e.test/v1.33 (linux/amd64) kubernetes"
-"""The first word owns the fields that it writes."""
+"""The User-Agent, whose first word becomes the field manager."""
 _MADE_LATE = "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations/global-default"
-"""What a server makes a moment after its start, and specs name."""
+"""An object that the specs use, and that a server creates shortly after startup."""
 _WAIT_S = 10.0
-"""How long an answer may take to become the recorded one: the specs wait so, too."""
+"""How long to retry until a response matches the recording; the specs poll, too."""
 _PAUSE_S = 0.02
 _CHOSEN = ("uid", "clusterIP", "continue", "token", "nodePort", "healthCheckNodePort")
-"""Fields whose values a server chooses, and clients repeat."""
+"""Server-assigned fields whose values clients send back."""
 _UNLIKE = frozenset({"storageVersionHash", "expirationTimestamp", "deletionTimestamp", *_CHOSEN})
-"""Fields that no two servers answer alike."""
+"""Fields that differ between any two servers."""
 _WORD = re.compile(r"%[0-9A-F]{2}|[\w.-]+")
 _CHANGING = ("resourceVersion", "lastPhaseTransitionTime", "lastTransitionTime")
-"""As above, but new with each change."""
+"""Like `_CHOSEN`, but with a new value after each change."""
 _REPEATED = re.compile(rf"""(({"|".join(_CHANGING)})(?:"\s*:\s*"|=))([\w:-]+)""")
 _ASKED = re.compile(r"(\w+) /apis?/(?:[\w.-]+/)?v\w+/(?:namespaces/[^/]+/)?(\w+)")
 """Method and resource of a request."""
@@ -48,7 +48,7 @@ _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 
 
 class Step(TypedDict):
-    """A request, and what a real server answered."""
+    """A request and a real server's response."""
 
     do: str
     headers: NotRequired[dict[str, str]]
@@ -56,7 +56,7 @@ class Step(TypedDict):
     code: int
     warnings: NotRequired[list[str]]
     answer: Any
-    """The object, or the text if it is none."""
+    """The response body: decoded JSON, or else text."""
 
 
 Specs = dict[str, list[Step]]
@@ -76,7 +76,7 @@ def write(specs: Specs) -> None:
 
 
 class Replay:
-    """Asks one server the steps of many specs, as an administrator unless a step says who asks."""
+    """Replays specs against one server, as an administrator unless a step has other credentials."""
 
     def __init__(self, connection: http.client.HTTPConnection, token: str) -> None:
         self._connection = connection
@@ -85,7 +85,7 @@ class Replay:
         self._words: dict[str, str] = {}
 
     def prepare(self) -> None:
-        """Wait until the server has made all its own objects; make the nodes."""
+        """Wait until the server has finished bootstrapping, then create the nodes."""
         deadline = time.monotonic() + _WAIT_S
         while self._ask({"do": f"GET {_MADE_LATE}"})[0] != HTTPStatus.OK:
             assert time.monotonic() < deadline, _MADE_LATE
@@ -104,9 +104,9 @@ class Replay:
             assert code == HTTPStatus.CREATED, answer
 
     def differences(self, steps: Sequence[Step], known: Container[str] = ()) -> Iterator[str]:
-        """Yield a line for each part of an answer that is not the recorded one, nor a known one.
+        """Yield a line for each response field that differs from the recording.
 
-        Those are named by method, resource and place.
+        `known` lists the differences to ignore, by method, resource and field path.
         """
         deadline = time.monotonic() + _WAIT_S
         for step in steps:
@@ -119,16 +119,16 @@ class Replay:
                 self.make_account(step["answer"]["metadata"]["name"])
 
     def make_account(self, namespace: str) -> None:
-        """Make the account that pods need there: a real server leaves it to a controller."""
+        """Create a namespace's default service account, as a controller would."""
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts"
         body = json.dumps({"metadata": {"name": "default"}})
         code, _, answer = self._ask({"do": f"POST {path}", "body": body})
         assert code in (HTTPStatus.CREATED, HTTPStatus.CONFLICT), answer
 
     def _may_ask_again(self, step: Step) -> bool:
-        """Whether the answer may become the recorded one; delete what should have been refused.
+        """Whether a retry may yet match the recording. Deletes an object that was wrongly admitted.
 
-        A policy is in effect a moment after it was made.
+        A new admission policy takes a moment to become effective.
         """
         method, _, path = step["do"].partition(" ")
         if method == "POST" and step["code"] in (
@@ -169,7 +169,7 @@ class Replay:
         return response.status, warnings, value_of(text)
 
     def _in_order(self, answer: Any) -> Any:
-        """Return a list in the order that it has with our names."""
+        """Sort a recorded list by the names that its items have on our server."""
         if not isinstance(answer, dict) or "resourceVersion" not in answer.get("metadata", {}):
             return answer
         if not isinstance(answer.get("items"), list):
@@ -183,7 +183,7 @@ class Replay:
         return answer | {"items": sorted(answer["items"], key=place)}
 
     def _learn(self, theirs: Any, ours: Any) -> None:
-        """Note which of our names, uids and versions stand for theirs."""
+        """Record how the recording's names, UIDs and versions map to ours."""
         if isinstance(theirs, dict) and isinstance(ours, dict):
             if "generateName" in theirs and "generateName" in ours:
                 self._words[theirs["name"]] = ours["name"]
@@ -199,7 +199,7 @@ class Replay:
                 self._learn(one, other)
 
     def _ours(self, text: str) -> str:
-        """Return a text of the recording with what our server chose."""
+        """Replace the server-assigned values in recorded text with ours."""
         text = _WORD.sub(lambda found: self._words.get(found[0], found[0]), text)
         return _REPEATED.sub(
             lambda found: found[1] + self._changing[found[2]].get(found[3], found[3]), text
@@ -207,7 +207,7 @@ class Replay:
 
 
 def value_of(text: str) -> Any:
-    """Return the object in an answer, or its text if it is none."""
+    """Decode a response body as JSON, or else return the text."""
     try:
         return json.loads(text)
     except ValueError:
@@ -215,18 +215,18 @@ def value_of(text: str) -> Any:
 
 
 def _plain(value: Any) -> Any:
-    """Return an answer without what differs between any two servers."""
+    """Return a response without the parts that differ between any two servers."""
     if isinstance(value, dict):
         kept = {name: one for name, one in value.items() if name not in _UNLIKE}
         shown = {name: _plain(one) for name, one in masked(kept).items()}
         if managed := shown.get("managedFields"):
             shown["managedFields"] = of_clients(managed)
-        if shown.get("kind") == "APIResourceList":  # those of definitions come in any order
+        if shown.get("kind") == "APIResourceList":  # custom resources are listed in any order
             shown["resources"] = sorted(shown["resources"], key=itemgetter("name"))
         return shown
     if isinstance(value, list):
         return [_plain(one) for one in value]
     if isinstance(value, str):
         head, errors, told = _TIME.sub("TIME", value).partition("errors:\n")
-        return head + errors + "\n".join(sorted(told.split("\n")))  # Go has them in any order
+        return head + errors + "\n".join(sorted(told.split("\n")))  # Go lists them in any order
     return value

@@ -1,4 +1,4 @@
-"""docs/control_plane.md beside what happens: its trace, and its controller."""
+"""Checks the trace and the example controller in docs/control_plane.md against a cluster."""
 
 import subprocess
 import sys
@@ -31,7 +31,7 @@ DEPLOYMENT: dict[str, Any] = {
 
 
 def the_page_tells_what_happens(cluster: NodesCluster) -> None:
-    """Create a Deployment, and compare the page's trace with the store's history."""
+    """Create a Deployment, and compare the documented trace with the store's history."""
     cluster.apps.create_namespaced_deployment(NAMESPACE, DEPLOYMENT, field_manager="user")
     until("it is available", lambda: _available(cluster) == 1)
     assert _trace(cluster) == TRACE.splitlines()
@@ -45,7 +45,7 @@ def _available(cluster: NodesCluster) -> int:
 
 
 def _history(listing: Any) -> list[Any]:
-    """Return every version of objects that the store remembers, oldest first."""
+    """Return all uncompacted versions of the traced objects, oldest first."""
     events = watch.Watch().stream(
         listing, NAMESPACE, resource_version="1", timeout_seconds=5, label_selector=f"app={NAME}"
     )
@@ -53,7 +53,7 @@ def _history(listing: Any) -> list[Any]:
 
 
 def _trace(cluster: NodesCluster) -> list[str]:
-    """Return the page's lines, made from the history of the three kinds, in the store's order."""
+    """Build the trace from the history of the three kinds, in revision order."""
     steps: dict[int, str] = {}
     for what, listing in (
         ("Deployment", cluster.apps.list_namespaced_deployment),
@@ -70,7 +70,7 @@ def _trace(cluster: NodesCluster) -> list[str]:
 
 
 def _line(what: str, kind: str, value: Any) -> str:
-    """Say what a version adds to the way; empty, if nothing."""
+    """Return the trace line for one version of an object; empty if there is none."""
     name = {"Deployment": "web", "ReplicaSet": "web-HASH", "Pod": "web-HASH-ID"}[what]
     if kind == "ADDED":
         who = value.metadata.managed_fields[0].manager.removeprefix("kube-")
@@ -90,14 +90,14 @@ def _line(what: str, kind: str, value: Any) -> str:
 
 
 def _writer(value: Any) -> str:
-    """Return who wrote the status."""
+    """Return the field manager that wrote the status."""
     fields = value.metadata.managed_fields
     managers = [one.manager for one in fields if one.subresource == "status"]
     return str(managers[-1]).removeprefix("kube-")
 
 
 def the_pages_controller_counts(cluster: NodesCluster) -> None:
-    """Run it, and see it count pods of a namespace that has none yet."""
+    """Run the documented controller, and check that it counts a namespace's pods."""
     process = subprocess.Popen([sys.executable, "-c", CONTROLLER, str(cluster.kubeconfig)])
     try:
         until("it has counted", lambda: _count(cluster) == "0")

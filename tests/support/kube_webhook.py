@@ -1,4 +1,4 @@
-"""A webhook of a test: an HTTPS server of its own, and the certificate that vouches for it."""
+"""An HTTPS webhook server for tests."""
 
 import base64
 import contextlib
@@ -14,7 +14,7 @@ from typing import Any
 from kvstore.server.tls.certificates import authority, signed
 
 Respond = Callable[[str, dict[str, Any]], dict[str, Any]]
-"""From the path and the review to the `response` of the review that answers it."""
+"""Takes the URL path and the review, and returns the review's `response`."""
 
 
 @contextlib.contextmanager
@@ -35,7 +35,7 @@ def webhook(directory: Path, respond: Respond) -> Iterator[tuple[str, str]]:
             self.wfile.write(body)
 
         def log_message(self, *_: object) -> None:
-            """Say nothing."""
+            """Suppress request logging."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -53,7 +53,7 @@ def webhook(directory: Path, respond: Respond) -> Iterator[tuple[str, str]]:
 
 
 def certificate_of(directory: Path) -> tuple[Path, Path]:
-    """Make a certificate for 127.0.0.1 whose authority nobody is told of, as envtest does."""
+    """Write a certificate for 127.0.0.1 from a CA that is never shared, as envtest does."""
     now = datetime.now(UTC)
     files = directory / "webhook.crt", directory / "webhook.key"
     signed(authority("unknown", now=now, days=1), "webhook", ["127.0.0.1"], now=now, days=1).write(

@@ -1,7 +1,7 @@
-"""Controllers in a world of their own: the order of everything that happens is drawn by the test.
+"""A deterministic simulation of controllers, in which the test chooses the order of all steps.
 
-Watch events reach a controller's stores one at a time and late; writes fail, with or without
-effect; controllers die and start again from lists. What ends well under all of that is right.
+Watch events reach the stores late and one at a time. Writes fail, with or without effect.
+Controllers crash and restart from a fresh list. A correct controller must converge regardless.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ PASSES_MAX = 400
 
 
 class CountingEntropy:
-    """Dice that always fall the same way, and bits that never repeat."""
+    """A deterministic RNG: a constant fraction, and bits that count upwards."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -38,7 +38,7 @@ class CountingEntropy:
 
 
 class SilentRecorder:
-    """Keeps what controllers tell people."""
+    """Collects the events that controllers record."""
 
     def __init__(self) -> None:
         self.notes: list[tuple[str, str, str]] = []
@@ -58,7 +58,7 @@ class _Followed:
 
 
 class LateInformers:
-    """Stores that move forward only when the test says so."""
+    """Informers whose stores advance only when the test delivers an event."""
 
     def __init__(self, api: ApiTwin) -> None:
         self._api = api
@@ -75,14 +75,14 @@ class LateInformers:
         return self._followed.setdefault(key, _Followed(resource))
 
     def relist(self) -> None:
-        """Fill every store with what is there now, as a start does."""
+        """Fill every store with the current objects, as at startup."""
         for one in self._followed.values():
             changes = one.store.replace(self._api.objects(one.resource))
             one.seen = len(self._api.collection(one.resource).log)
             self._tell(one, changes)
 
     def behind(self) -> list[_Followed]:
-        """Return the collections of which something was not told yet."""
+        """Return the resources that have undelivered events."""
         return [
             one
             for one in self._followed.values()
@@ -90,7 +90,7 @@ class LateInformers:
         ]
 
     def deliver(self, one: _Followed) -> None:
-        """Let a store take one event."""
+        """Deliver one event to a store."""
         _, event = self._api.collection(one.resource).log[one.seen]
         one.seen += 1
         if event.type is WatchEventType.DELETED:
@@ -107,7 +107,7 @@ class LateInformers:
 
 
 class World:
-    """An API server, the controllers under test, and kubelets that do what they are told."""
+    """A fake API server and the controllers under test, stepped by the test."""
 
     def __init__(self, make: Callable[[Environment], Sequence[Controller]]) -> None:
         self.clock = SettableClock()
@@ -125,7 +125,7 @@ class World:
         self._runner.close()
 
     def restart(self) -> None:
-        """All controllers die and start anew, from lists."""
+        """Replace all controllers with new ones, which start from a fresh list."""
         self.informers = LateInformers(self.api)
         environment = Environment(
             self.api, self.informers, self.recorder, self.clock, CountingEntropy()
@@ -134,14 +134,14 @@ class World:
         self.informers.relist()
 
     def deliver(self, choice: int) -> bool:
-        """Let one store, by choice, take one event."""
+        """Deliver one event to the store that `choice` selects."""
         behind = self.informers.behind()
         if behind:
             self.informers.deliver(behind[choice % len(behind)])
         return bool(behind)
 
     def work(self, choice: int) -> bool:
-        """Let one controller, by choice, look at one key."""
+        """Reconcile one key in the controller that `choice` selects."""
         for offset in range(len(self.controllers)):
             controller = self.controllers[(choice + offset) % len(self.controllers)]
             key = controller.queue.take(self.clock.monotonic())
@@ -160,7 +160,7 @@ class World:
             controller.reconciled(key, None)
 
     def delete(self, resource: Resource, key: str) -> None:
-        """Ask for the end of an object, as people do: once, and for sure."""
+        """Delete an object as a user would, without injected faults."""
         fault, self.api.fault = self.api.fault, lambda _verb, _resource: ""
         self._runner.run(delete_if_there(self.api, Ref(resource, *split_key(key))))
         self.api.fault = fault
@@ -171,7 +171,7 @@ class World:
     def settle(
         self, *, between: Callable[[], bool] = lambda: False, within_s: float = 600.0
     ) -> None:
-        """No more faults: go on until nothing is left to do, now or within some time."""
+        """Turn off faults, and run until no work is ready or due within `within_s`."""
         self.api.fault = lambda _verb, _resource: ""
         for _ in range(PASSES_MAX):
             while self.deliver(0) or self.work(0):
@@ -182,11 +182,11 @@ class World:
             if not due or min(due) > self.clock.now + within_s:
                 return
             self.clock.now = max(min(due), self.clock.now)
-        raise AssertionError("the controllers find no rest")
+        raise AssertionError("the controllers do not converge")
 
 
 def set_pod_status(world: World, pod: JsonObject, phase: str, *, ready: bool) -> None:
-    """Do as a kubelet does: write a pod's phase and readiness."""
+    """Set a pod's phase and readiness, as a kubelet does."""
     stamp = timestamp(world.clock.unix())
     conditions = [
         {"type": "Ready", "status": "True" if ready else "False", "lastTransitionTime": stamp}

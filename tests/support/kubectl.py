@@ -1,4 +1,4 @@
-"""The real kubectl, where there is one."""
+"""Runs the real kubectl, if it is installed."""
 
 import os
 import shutil
@@ -12,18 +12,18 @@ import yaml
 
 
 class CommandFailed(Exception):
-    """Holds what kubectl said."""
+    """kubectl failed. The message is its output."""
 
 
 class Command(NamedTuple):
-    """How a program is started."""
+    """The arguments and environment of a process."""
 
     argv: list[str]
     environment: dict[str, str]
 
 
 class Kubectl:
-    """kubectl with a kubeconfig of its own, and nothing of the user's."""
+    """kubectl with its own kubeconfig, isolated from the user's environment."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class Kubectl:
         self._environment = environment or {}
 
     def command(self, *arguments: str) -> Command:
-        """Return how a command is started."""
+        """Return the arguments and environment for a kubectl command."""
         environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(self._config.parent),
@@ -49,7 +49,7 @@ class Kubectl:
         return Command([self._program, *self._flags, *arguments], environment)
 
     def run(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-        """Run a command, whatever comes of it."""
+        """Run a command without checking its exit status."""
         command = self.command(*arguments)
         return subprocess.run(
             command.argv,
@@ -62,14 +62,14 @@ class Kubectl:
         )
 
     def __call__(self, *arguments: str, stdin: str = "") -> str:
-        """Return what a command prints; fails if it fails."""
+        """Return a command's output; raise `CommandFailed` if it fails."""
         done = self.run(*arguments, stdin=stdin)
         if done.returncode:
             raise CommandFailed(f"kubectl {' '.join(arguments)}: {done.stdout}{done.stderr}")
         return done.stdout
 
     def with_token(self, token: str) -> "Kubectl":
-        """Return kubectl as the user whose token this is."""
+        """Return a kubectl that authenticates with this token."""
         document = yaml.safe_load(self._config.read_text())
         document["users"][0]["user"] = {"token": token}
         path = self._config.with_name("kubeconfig-of-a-token")
@@ -78,12 +78,12 @@ class Kubectl:
 
 
 def kubectl_program() -> str | None:
-    """Return kubectl; `KVSTORE_KUBECTL` names another one than that on PATH."""
+    """Return the path of kubectl: `KVSTORE_KUBECTL`, or else the one on PATH."""
     return os.environ.get("KVSTORE_KUBECTL") or shutil.which("kubectl")
 
 
 def kubectl_or_skip(config: Path, *, environment: Mapping[str, str] | None = None) -> Kubectl:
-    """Return kubectl; skips where there is none."""
+    """Return kubectl, or skip the test if it is not installed."""
     program = kubectl_program()
     if program is None:
         pytest.skip("no kubectl on PATH; KVSTORE_KUBECTL may name one")

@@ -1,4 +1,4 @@
-"""Stories: what people type into a terminal, and all that kubectl says to it.
+"""Stories: transcripts of kubectl commands with their expected output.
 
     # A comment.
     $ kubectl create configmap made
@@ -7,9 +7,9 @@
     ! error: failed to create configmap: configmaps "made" already exists
     = 1
 
-`>` is standard output, `!` standard error, `=` the exit code unless it is 0. Commands run in the
-folder of the stories, as an administrator, in a namespace that is called as the story. What has to
-differ from run to run is masked.
+`>` is stdout, `!` is stderr, and `=` is a nonzero exit code. Commands run in the stories'
+directory, as an administrator, in a namespace named after the story. Values that differ from run to
+run are masked.
 """
 
 import json
@@ -29,7 +29,7 @@ from tests.support.real_kube_apiserver import TOKEN
 
 STORIES = Path(__file__).parents[1] / "e2e" / "kube" / "stories"
 VERSION = "v1.33."
-"""Of the kubectl and the kube-apiserver that tell them."""
+"""The version of the kubectl and kube-apiserver that the stories were recorded with."""
 NAMES = sorted(path.stem for path in STORIES.glob("*.txt"))
 _EDITOR = {"KUBE_EDITOR": "sed -i s/one/two/"}
 _TIMEOUT_S = 120
@@ -51,20 +51,20 @@ _MASKS = (
     (r"(?<=\S) {2,}", "  "),
     (r"-{5,}", "-----"),
 )
-"""Last, the widths of columns, which follow from what is masked."""
+"""Column widths are masked last, since they depend on the other masked values."""
 
 
 def recording_of(name: str) -> Path:
-    """Return where the requests of a story are, with what a real server answered."""
+    """Return the path of a story's recorded requests and responses."""
     return STORIES / "recorded" / f"{name}.jsonl.gz"
 
 
 def told_again(
     name: str, program: str, address: str, directory: Path
 ) -> tuple[str, list[Recorded]]:
-    """Let kubectl tell a story to the server at an address; return it, and the requests made.
+    """Run a story against the server at `address`; return the transcript and the requests.
 
-    `directory` takes what kubectl needs and writes.
+    `directory` holds kubectl's configuration and cache.
     """
     prepare(address, name)
     lines: list[str] = []
@@ -80,13 +80,13 @@ def told_again(
 
 
 def steps(story: str) -> list[tuple[str, str]]:
-    """Return the commands of a story, each with what was said to it and any comment after that."""
+    """Return the commands of a story, each with its output and any comments that follow."""
     parts = (part.partition("\n") for part in story.split(_PROMPT)[1:])
     return [(command, answer) for command, _, answer in parts]
 
 
 def prepare(address: str, namespace: str) -> None:
-    """Make a namespace, and the account that pods need there: a real server leaves it to others."""
+    """Create a namespace and its default service account, as a controller would."""
     accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
     with closing(connection_to(address)) as connection:
         for path, name in (("/api/v1/namespaces", namespace), (accounts, "default")):

@@ -1,4 +1,4 @@
-"""`cluster`, the first name of `kvstore_kube`, goes on working and is in nobody's way."""
+"""`cluster`, the former name of `kvstore_kube`, still imports and shadows no other package."""
 
 import os
 import subprocess
@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def printed(directory: Path, program: str) -> str:
-    """What a program prints that is started in `directory`."""
+    """Run a Python script in `directory`, and return its output."""
     environment = {name: os.environ[name] for name in os.environ if name != "PYTHONSAFEPATH"}
     done = subprocess.run(
         [sys.executable, "-c", program],
@@ -21,7 +21,7 @@ def printed(directory: Path, program: str) -> str:
     return done.stdout.strip()
 
 
-def test_modules_of_the_former_name_are_those_of_the_present_one(tmp_path: Path) -> None:
+def test_the_former_name_imports_the_same_modules(tmp_path: Path) -> None:
     program = """
 from cluster.informer import Controller
 from cluster.informer.http_api import HttpApi
@@ -35,12 +35,12 @@ print(kvstore_kube.testing.__spec__.name)
     assert printed(tmp_path, program) == "kvstore_kube.testing"
 
 
-def test_a_module_of_the_users_that_is_called_cluster_comes_first(tmp_path: Path) -> None:
+def test_a_users_module_named_cluster_takes_precedence(tmp_path: Path) -> None:
     (tmp_path / "cluster.py").write_text("whose = 'mine'\n")
     assert printed(tmp_path, "import cluster; print(cluster.whose)") == "mine"
 
 
-def test_a_folder_of_the_users_without_an_init_file_comes_first(tmp_path: Path) -> None:
+def test_a_users_namespace_package_named_cluster_takes_precedence(tmp_path: Path) -> None:
     folder = tmp_path / "cluster" / "testing"
     folder.mkdir(parents=True)
     (folder.parent / "means.py").write_text("whose = 'mine'\n")
@@ -49,7 +49,7 @@ def test_a_folder_of_the_users_without_an_init_file_comes_first(tmp_path: Path) 
     assert printed(tmp_path, program) == "mine mine, too"
 
 
-def test_a_module_that_neither_has_is_missed_by_the_name_that_was_asked_for(tmp_path: Path) -> None:
+def test_a_missing_module_is_reported_by_the_requested_name(tmp_path: Path) -> None:
     program = """
 try:
     import cluster.nothing

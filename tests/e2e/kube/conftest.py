@@ -15,14 +15,14 @@ _numbers = count(1)
 
 @pytest.fixture
 def forgotten_sockets() -> Iterator[None]:
-    """Close what Python's Kubernetes client has left open, before another test is blamed for it."""
+    """Close sockets leaked by the Python Kubernetes client, so that a later test does not fail."""
     yield
     gc.collect()
 
 
 @pytest.fixture(scope="session")
 def kube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeClient]:
-    """An API server over our store, which everybody may use."""
+    """An API server on kvstore, without authentication."""
     with kube_cluster(tmp_path_factory.mktemp("kube")) as client:
         yield client
 
@@ -31,7 +31,7 @@ def kube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeClient]:
 def kube_on_both(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[KubeClient]:
-    """An API server over our store, and one over a real etcd."""
+    """An API server on kvstore, or on a real etcd (parametrized)."""
     if request.param == "kvstored":
         yield request.getfixturevalue("kube")
         return
@@ -42,7 +42,7 @@ def kube_on_both(
 
 @pytest.fixture(scope="module")
 def new_kube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The address of a server that has nothing but what every new one has."""
+    """The address of a freshly started server with only its bootstrap objects."""
     tokens = write_tokens(tmp_path_factory.mktemp("tokens"))
     with KubeCluster(flags=[f"--token-auth-file={tokens}"]) as cluster:
         yield cluster.url.removeprefix("https://")

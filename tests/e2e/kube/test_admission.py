@@ -1,4 +1,4 @@
-"""Limits, quotas and webhooks, by requests."""
+"""Admission over HTTP: LimitRanger, ResourceQuota, PodSecurity and webhooks."""
 
 import base64
 import json
@@ -10,7 +10,7 @@ from tests.support.kube_webhook import Respond, webhook
 
 
 def create_and_see(kube: KubeClient, path: str, body: dict[str, Any]) -> None:
-    """Create what admission reads from the server's cache; a list waits until it is there."""
+    """Create an object, then list, which waits until admission can see it in the cache."""
     kube.create(path, body)
     kube.get(path)
 
@@ -25,7 +25,7 @@ def pod(name: str, **container: Any) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": spec}
 
 
-def test_limits_are_given_and_kept(kube: KubeClient, namespace: str) -> None:
+def test_a_limit_range_sets_defaults_and_is_enforced(kube: KubeClient, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}"
     limit = {"type": "Container", "max": {"cpu": "1"}}
     limits = {"metadata": {"name": "l"}, "spec": {"limits": [limit]}}
@@ -41,7 +41,7 @@ def test_limits_are_given_and_kept(kube: KubeClient, namespace: str) -> None:
     )
 
 
-def test_a_quota_counts_and_refuses(kube: KubeClient, namespace: str) -> None:
+def test_a_quota_counts_objects_and_rejects_the_excess(kube: KubeClient, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}"
     quota = {"metadata": {"name": "q"}, "spec": {"hard": {"configmaps": "2"}}}
     create_and_see(kube, f"{path}/resourcequotas", quota)
@@ -55,7 +55,7 @@ def test_a_quota_counts_and_refuses(kube: KubeClient, namespace: str) -> None:
     assert kube.get(f"{path}/resourcequotas/q")["status"]["used"] == {"configmaps": "2"}
 
 
-def test_a_quota_of_amounts_takes_no_pod_without_them_and_none_that_outgrows_it(
+def test_a_compute_quota_rejects_pods_without_resources_or_over_the_limit(
     kube: KubeClient, namespace: str
 ) -> None:
     path = f"/api/v1/namespaces/{namespace}"
@@ -82,7 +82,7 @@ def test_a_quota_of_amounts_takes_no_pod_without_them_and_none_that_outgrows_it(
     )
 
 
-def test_a_namespace_keeps_out_pods_that_reach_its_nodes(kube: KubeClient, namespace: str) -> None:
+def test_pod_security_rejects_pods_with_host_access(kube: KubeClient, namespace: str) -> None:
     own, path = f"/api/v1/namespaces/{namespace}", f"/api/v1/namespaces/{namespace}/pods"
     merge = {"Content-Type": "application/merge-patch+json"}
     privileged = {"securityContext": {"privileged": True}}
@@ -122,7 +122,7 @@ def test_a_namespace_keeps_out_pods_that_reach_its_nodes(kube: KubeClient, names
 
 
 def answered(path: str, review: dict[str, Any]) -> dict[str, Any]:
-    """Answer as a webhook that labels what it may patch and refuses what is called `bad`."""
+    """Respond as a webhook that adds a label when mutating, and rejects objects named `bad`."""
     asked = review["request"]
     response: dict[str, Any] = {"uid": asked["uid"], "allowed": True}
     if path == "/patch":
@@ -160,7 +160,7 @@ def configuration(namespace: str, url: str, bundle: str, **fields: Any) -> dict[
 HOOKS = "/apis/admissionregistration.k8s.io/v1"
 
 
-def test_webhooks_patch_warn_refuse_and_may_fail(
+def test_webhooks_patch_warn_reject_and_may_fail(
     kube: KubeClient, namespace: str, tmp_path: Path
 ) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
@@ -188,10 +188,10 @@ def test_webhooks_patch_warn_refuse_and_may_fail(
     assert kube.create(path, {"metadata": {"name": "late"}})["metadata"]["name"] == "late"
 
 
-def test_no_deed_on_an_object_passes_by_its_webhooks(
+def test_subresource_actions_go_through_webhooks(
     kube: KubeClient, namespace: str, tmp_path: Path
 ) -> None:
-    """What is refused never reaches a node, nor the pod."""
+    """A rejected request reaches neither the node nor the pod."""
     path = f"/api/v1/namespaces/{namespace}"
     kube.create(f"{path}/pods", pod("bad"))
     seen: list[tuple[str, Any]] = []
@@ -245,7 +245,7 @@ def test_no_deed_on_an_object_passes_by_its_webhooks(
 def test_a_webhook_sees_the_version_that_its_rules_name(
     kube: KubeClient, namespace: str, tmp_path: Path
 ) -> None:
-    """A patch of an autoscaler in v1 leaves alone what only v2 can say."""
+    """Patching an autoscaler as v1 preserves the fields that only v2 has."""
     rule = {
         "operations": ["CREATE"],
         "apiGroups": ["autoscaling"],
@@ -271,7 +271,7 @@ def test_a_webhook_sees_the_version_that_its_rules_name(
 
 
 def patching(*operations: dict[str, Any]) -> Respond:
-    """Answer as a webhook that always makes one JSON patch."""
+    """Respond as a webhook that always returns the same JSON patch."""
     encoded = base64.b64encode(json.dumps(operations).encode()).decode()
 
     def respond(_: str, review: dict[str, Any]) -> dict[str, Any]:
@@ -281,10 +281,10 @@ def patching(*operations: dict[str, Any]) -> Respond:
     return respond
 
 
-def test_what_a_webhook_adds_gets_what_everything_gets(
+def test_containers_injected_by_a_webhook_are_defaulted_and_admitted(
     kube: KubeClient, namespace: str, tmp_path: Path
 ) -> None:
-    """Defaults, a token and limits for the sidecar of a pod; and for one of a Deployment's."""
+    """A sidecar gets defaults, the token mount and limits; also checked for a Deployment."""
     path = f"/api/v1/namespaces/{namespace}"
     limit = {"type": "Container", "default": {"cpu": "1"}}
     limits = {"metadata": {"name": "l"}, "spec": {"limits": [limit]}}
@@ -323,7 +323,7 @@ def test_what_a_webhook_adds_gets_what_everything_gets(
     assert added["terminationMessagePath"] == "/dev/termination-log"
 
 
-def test_a_webhook_may_wish_to_see_what_others_made_of_its_object(
+def test_a_webhook_with_reinvocation_sees_the_changes_of_later_webhooks(
     kube: KubeClient, namespace: str, tmp_path: Path
 ) -> None:
     seen: list[list[str]] = []

@@ -1,4 +1,4 @@
-"""What the classes of a cluster make of claims, ingresses and pods; what is told of a scale."""
+"""Admission of storage, ingress and runtime classes, and of the scale subresource."""
 
 import base64
 import contextlib
@@ -22,7 +22,7 @@ RUNTIME = "/apis/node.k8s.io/v1/runtimeclasses"
 
 @contextlib.contextmanager
 def objects(kube: KubeClient, path: str, *bodies: dict[str, Any]) -> Iterator[None]:
-    """Classes are everybody's, so they are there only while they are needed."""
+    """Create cluster-scoped objects for the duration of the block, since they affect all tests."""
     for body in bodies:
         create_and_see(kube, path, body)
     try:
@@ -52,7 +52,7 @@ def test_a_claim_without_a_class_gets_the_default_one(kube: KubeClient, namespac
     plain = {"metadata": {"name": "a-plain"}, "provisioner": "p"}
     defaults = [marked(name, annotation, provisioner="p") for name in ("c-default", "b-default")]
     with objects(kube, STORAGE, plain, *defaults):
-        # The newer one; of the same second, the first by name.
+        # The newest wins; within the same second, the first by name.
         assert kube.create(path, claim("late"))["spec"]["storageClassName"] == "b-default"
         assert (
             kube.create(path, claim("none", storageClassName=""))["spec"]["storageClassName"] == ""
@@ -90,7 +90,9 @@ def test_a_claim_grows_only_where_its_class_can_expand_volumes(
         assert kube.patch(path, larger)["spec"]["resources"]["requests"]["storage"] == "2Gi"
 
 
-def test_a_pod_takes_over_what_its_runtime_class_says(kube: KubeClient, namespace: str) -> None:
+def test_a_pod_inherits_overhead_and_scheduling_from_its_runtime_class(
+    kube: KubeClient, namespace: str
+) -> None:
     path = f"/api/v1/namespaces/{namespace}/pods"
     every = {"key": "sandbox", "operator": "Exists"}
     sandbox = {
@@ -122,10 +124,10 @@ def test_a_pod_takes_over_what_its_runtime_class_says(kube: KubeClient, namespac
     assert "Pod Overhead set without corresponding RuntimeClass" in refusal(refused)
 
 
-def test_webhooks_are_shown_the_scale_that_is_asked_for(
+def test_webhooks_receive_the_requested_scale(
     kube: KubeClient, namespace: str, tmp_path: Path
 ) -> None:
-    """Not the whole workload, which rules for `deployments/scale` know nothing of."""
+    """Webhooks for `deployments/scale` expect a Scale, not the whole workload."""
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
     template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c"}]}}
     template["spec"]["containers"][0]["image"] = "i"  # type: ignore[index]

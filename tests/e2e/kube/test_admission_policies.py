@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicies, put into force by the official Python client."""
+"""ValidatingAdmissionPolicies, created with the official Python client."""
 
 from collections.abc import Iterator
 from http import HTTPStatus
@@ -23,7 +23,7 @@ def api(kube: KubeClient) -> Iterator[client.ApiClient]:
 
 @pytest.fixture
 def policy(api: client.ApiClient, namespace: str) -> Iterator[client.AdmissionregistrationV1Api]:
-    """A policy about deployments, whose limit is a ConfigMap's."""
+    """A policy for deployments that takes its limit from a ConfigMap."""
     admission = client.AdmissionregistrationV1Api(api)
     rule = client.V1NamedRuleWithOperations(
         api_groups=["apps"],
@@ -75,7 +75,9 @@ def test_a_policy_denies_or_warns_where_it_is_bound(
     core, apps = client.CoreV1Api(api), client.AppsV1Api(api)
     limit = client.V1ConfigMap(metadata=client.V1ObjectMeta(name="limit"), data={"most": "2"})
     core.create_namespaced_config_map(namespace, limit)
-    apps.create_namespaced_deployment(namespace, deployment("before", 3))  # nothing binds it yet
+    apps.create_namespaced_deployment(
+        namespace, deployment("before", 3)
+    )  # the policy is not bound yet
     here = client.V1LabelSelector(match_labels={"kubernetes.io/metadata.name": namespace})
     binding = client.V1ValidatingAdmissionPolicyBinding(
         metadata=client.V1ObjectMeta(name=namespace),
@@ -133,7 +135,7 @@ def test_a_server_starts_although_a_policy_denies_what_it_writes(kube_cluster: K
     kube_cluster.create_namespace()
 
 
-def test_a_definition_waits_for_objects_that_admission_keeps(
+def test_crd_deletion_waits_for_objects_whose_deletion_is_denied(
     kube: KubeClient, namespace: str
 ) -> None:
     group = f"{namespace}.example.com"

@@ -1,4 +1,4 @@
-"""API servers behind the API server: an APIService leads to one, as metrics servers have it."""
+"""The aggregation layer: an APIService that points to another server, like metrics-server."""
 
 import base64
 import json
@@ -44,7 +44,7 @@ LISTED = {
 
 
 class Flowers(BaseHTTPRequestHandler):
-    """Lists its resources, and repeats every other request, with who has sent it."""
+    """An aggregated API server that serves discovery, and echoes other requests with their user."""
 
     protocol_version = "HTTP/1.1"
 
@@ -62,12 +62,12 @@ class Flowers(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress request logging."""
 
 
 @pytest.fixture(scope="module")
 def front(tmp_path_factory: pytest.TempPathFactory) -> tuple[pki.KeptPair, pki.KeptPair]:
-    """An authority, and the API server's certificate for other ones."""
+    """The front-proxy CA and client certificate."""
     directory = tmp_path_factory.mktemp("front")
     vouching = pki.keep(directory / "ca", lambda: pki.Authority.make("front").pair)
     return vouching, pki.keep(
@@ -92,7 +92,7 @@ def kube(
 
 @pytest.fixture
 def flowers(front: tuple[pki.KeptPair, pki.KeptPair], tmp_path: Path) -> Iterator[tuple[int, str]]:
-    """The port of another API server, and who vouches for it."""
+    """The port and CA bundle of an aggregated API server."""
     now = datetime.now(UTC)
     own = authority("flowers", now=now, days=1)
     files = tmp_path / "server.crt", tmp_path / "server.key"
@@ -161,7 +161,7 @@ def test_a_group_version_is_served_by_the_server_that_its_api_service_names(
     until("it to go", lambda: GROUP not in str(kube.get("/apis")))
 
 
-def test_other_servers_find_whose_certificates_count(
+def test_client_cas_are_published_for_aggregated_servers(
     kube: KubeClient, front: tuple[pki.KeptPair, pki.KeptPair]
 ) -> None:
     path = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication"

@@ -1,4 +1,4 @@
-"""The folder of `kvstore kube assets` serves those who would download Kubernetes' own programs."""
+"""The scripts of `kvstore kube assets` work in place of envtest's binaries."""
 
 import contextlib
 import subprocess
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 _ASSETS = [sys.executable, "-m", "kvstore.cli.umbrella", "kube", "assets"]
 START_S = 120
-STOP_S = 20  # envtest kills what takes longer
+STOP_S = 20  # envtest kills a process that takes longer
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +36,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @contextlib.contextmanager
 def _running(program: Path, directory: Path, health: KubeClient, *flags: str) -> Iterator[Path]:
-    """Run a program as envtest does; it ends with SIGTERM. Yield where it writes."""
+    """Run a binary as envtest does, and stop it with SIGTERM; yield its log file."""
     log = directory / f"{program.name}.log"
     with log.open("wb") as output:
         process = subprocess.Popen(
@@ -115,7 +115,7 @@ def test_envtest_gets_an_api_server_for_its_flags(folder: Path, tmp_path: Path) 
         assert client.get(f"{maps}/a")["data"] == {"x": "1"}
         assert KubeClient(url, tls=trusting).request("GET", maps).code == HTTPStatus.FORBIDDEN
 
-        # Without controllers nobody makes accounts, and many suites make this one themselves.
+        # No controller creates the default service account, so many suites create it themselves.
         accounts = "/api/v1/namespaces/default/serviceaccounts"
         client.create(accounts, {"metadata": {"name": "default"}})
         token = client.create(f"{accounts}/default/token", {"spec": {}})["status"]["token"]
@@ -137,10 +137,10 @@ def _called(program: Path, *flags: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([program, *flags], env={}, capture_output=True, text=True, check=False)
 
 
-def test_flags_that_kube_apiserver_does_not_know_are_refused_in_its_words(folder: Path) -> None:
+def test_unknown_flags_are_rejected_with_kube_apiservers_message(folder: Path) -> None:
     refused = _called(folder / "kube-apiserver", "--insecure-port=0")
     assert (refused.returncode, refused.stderr) == (1, "Error: unknown flag: --insecure-port\n")
-    helped = _called(folder / "kube-apiserver", "--help")  # envtest looks for the flag in here
+    helped = _called(folder / "kube-apiserver", "--help")  # envtest searches the help for the flag
     assert helped.returncode == 0
     assert "insecure-port" not in helped.stdout
 
@@ -155,7 +155,7 @@ def test_flags_that_kube_apiserver_does_not_know_are_refused_in_its_words(folder
         ("--cert-dir=/dev/null/x", "--cert-dir=/dev/null/x: Not a directory"),
     ],
 )
-def test_what_is_not_served_is_told_at_the_start(
+def test_unsupported_settings_are_reported_at_startup(
     folder: Path, tmp_path: Path, flag: str, told: str
 ) -> None:
     flags = ["--etcd-servers=http://127.0.0.1:1", f"--cert-dir={tmp_path}", flag]
@@ -166,7 +166,7 @@ def test_what_is_not_served_is_told_at_the_start(
     assert "Traceback" not in refused.stderr
 
 
-def test_a_folder_that_cannot_be_written_is_named() -> None:
+def test_an_unwritable_directory_is_reported() -> None:
     refused = subprocess.run(
         [*_ASSETS, "--dir", "/dev/null/x"], capture_output=True, text=True, check=False
     )
@@ -176,7 +176,7 @@ def test_a_folder_that_cannot_be_written_is_named() -> None:
     )
 
 
-def test_kubectl_is_the_installed_one_or_says_that_there_is_none(tmp_path: Path) -> None:
+def test_kubectl_runs_the_installed_binary_or_reports_that_it_is_missing(tmp_path: Path) -> None:
     installed = tmp_path / "installed" / "kubectl"
     installed.parent.mkdir()
     installed.write_text('#!/bin/sh\necho "kubectl was called: $*"\n')
@@ -184,7 +184,7 @@ def test_kubectl_is_the_installed_one_or_says_that_there_is_none(tmp_path: Path)
     assets = tmp_path / "assets"
 
     def kubectl(path: Path) -> subprocess.CompletedProcess[str]:
-        environment = {"PATH": f"{assets}:{path}"}  # with the folder itself, as some users have it
+        environment = {"PATH": f"{assets}:{path}"}  # some users put the assets on their PATH
         subprocess.run([*_ASSETS, "--dir", str(assets)], env=environment, check=True)
         return _called(assets / "kubectl", "get", "pods")
 

@@ -1,4 +1,4 @@
-"""Requests that make no sense: they are told so, and nothing breaks."""
+"""Malformed requests are rejected and have no effect."""
 
 from typing import Any
 
@@ -26,13 +26,11 @@ def deployment(name: str) -> dict[str, Any]:
 
 
 def without_kind(obj: dict[str, Any]) -> dict[str, Any]:
-    """Return an object as it stands in a list."""
+    """Return an object as it appears in a list."""
     return {name: one for name, one in obj.items() if name not in ("apiVersion", "kind")}
 
 
-def test_options_of_a_delete_have_the_types_of_their_fields(
-    kube: KubeClient, namespace: str
-) -> None:
+def test_delete_options_are_type_checked(kube: KubeClient, namespace: str) -> None:
     pods = f"/api/v1/namespaces/{namespace}/pods"
     kube.create(pods, scheduled_pod("a"))
     for options in ({"dryRun": 5}, {"gracePeriodSeconds": "soon"}, {"preconditions": []}):
@@ -54,10 +52,10 @@ def test_options_of_a_delete_have_the_types_of_their_fields(
         ("json-patch", [{"op": "replace", "path": "", "value": {}}]),
     ],
 )
-def test_a_patch_cannot_leave_an_object_without_its_name(
+def test_a_patch_cannot_remove_the_name(
     kube: KubeClient, namespace: str, kind: str, patch: Any
 ) -> None:
-    """All of its data would go with it."""
+    """Such a patch would also remove all of the object's data."""
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     made = kube.create(path, {"metadata": {"name": "a"}, "data": {"x": "1"}})
     headers = {"Content-Type": f"application/{kind}+json"}
@@ -77,7 +75,7 @@ APPLY, MERGE = "application/apply-patch+yaml", "application/merge-patch+json"
 def test_a_body_that_names_another_object_changes_nothing(
     kube: KubeClient, namespace: str, path: str, verb: str, form: str | None
 ) -> None:
-    """The right to change one object is none to change, or to make, another one."""
+    """Permission to update one object does not allow updating or creating another."""
     deployments = f"/apis/apps/v1/namespaces/{namespace}/deployments"
     made = kube.create(deployments, deployment("a"))
     kind = {"apiVersion": "autoscaling/v1", "kind": "Scale"}
@@ -104,9 +102,7 @@ def test_a_scale_is_applied_without_a_name(kube: KubeClient, namespace: str) -> 
     assert (answer.code, answer.json["spec"]) == (200, {"replicas": 7})
 
 
-def test_a_patch_that_makes_another_kind_of_thing_is_invalid(
-    kube: KubeClient, namespace: str
-) -> None:
+def test_a_patch_that_changes_the_kind_is_invalid(kube: KubeClient, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     kube.create(path, {"metadata": {"name": "a"}})
     headers = {"Content-Type": "application/strategic-merge-patch+json"}

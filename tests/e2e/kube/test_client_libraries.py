@@ -1,4 +1,4 @@
-"""The Python clients of Kubernetes, as their users use them, against a cluster of the fixture."""
+"""The Python Kubernetes clients work against the fixture's cluster."""
 
 import json
 import os
@@ -15,7 +15,7 @@ TIMEOUT_S = 120
 
 
 def run(script: str, kubeconfig: Path) -> str:
-    """Run a program of its own, which knows nothing of us but the kubeconfig; return its output."""
+    """Run a script in a separate process with only the kubeconfig; return its output."""
     environment = {
         "PATH": os.environ["PATH"],
         "HOME": str(kubeconfig.parent),
@@ -211,7 +211,7 @@ DEFINITION = {
 DEFINITION_JSON = json.dumps(DEFINITION)
 
 
-def test_an_operator_of_kopf_handles_an_object_from_its_creation_to_its_end(
+def test_a_kopf_operator_handles_an_object_from_creation_to_deletion(
     kubeconfig: Path, kube_namespace: str, tmp_path: Path
 ) -> None:
     file = tmp_path / "operator.py"

@@ -1,4 +1,4 @@
-"""Custom resources in two versions, which a webhook of their author converts."""
+"""Custom resources in two versions, with a conversion webhook."""
 
 import base64
 import json
@@ -21,7 +21,7 @@ ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 
 
 def converted(path: str, review: dict[str, Any]) -> dict[str, Any]:
-    """Convert between `host` and `port` of v1 and the `address` of v2; at `/loud` in capitals."""
+    """Convert between v1's `host` and `port` and v2's `address`; in uppercase at `/loud`."""
     asked = review["request"]
     objects = []
     for obj in asked["objects"]:
@@ -106,13 +106,13 @@ def test_each_version_is_written_read_selected_and_watched(
             what="what another webhook makes of the same object",
         )
 
-    kube.patch(f"{v1}/a", {"spec": {"port": 82}})  # what is stored needs no webhook
+    kube.patch(f"{v1}/a", {"spec": {"port": 82}})  # the storage version needs no webhook
     answer = kube.request("GET", f"{v2}/a")
     assert answer.code == HTTPStatus.INTERNAL_SERVER_ERROR
     assert f"conversion webhook for {GROUP}/v1, Kind=Service failed" in answer.json["message"]
 
 
-def test_objects_go_with_their_definition_though_no_version_is_served(
+def test_deleting_a_crd_deletes_its_objects_even_if_no_version_is_served(
     kube: KubeClient, namespace: str
 ) -> None:
     group = f"{namespace}.example.com"
@@ -136,14 +136,14 @@ def test_objects_go_with_their_definition_though_no_version_is_served(
 
 
 def in_protobuf(obj: dict[str, Any]) -> bytes:
-    """Return a definition as clients send it that prefer protobuf."""
+    """Encode a CRD as protobuf, as some clients send it."""
     resource = BY_PLURAL["apiextensions.k8s.io", "v1", "customresourcedefinitions"]
     raw = protobuf.encode(obj, schema_named(resource.definition))
     return protobuf.sealed(protobuf.Envelope(resource.api_version, resource.kind, raw))
 
 
 def answered(path: str, review: dict[str, Any]) -> dict[str, Any]:
-    """Convert, or set the port of what is shown in v1."""
+    """Respond to a conversion review, or as a mutating webhook that sets the v1 port."""
     if path == "/convert":
         return converted(path, review)
     asked = review["request"]
@@ -153,7 +153,7 @@ def answered(path: str, review: dict[str, Any]) -> dict[str, Any]:
     return {"uid": asked["uid"], "allowed": True, "patchType": "JSONPatch", "patch": encoded}
 
 
-def test_a_version_that_is_not_served_is_stored_and_shown_to_admission(
+def test_an_unserved_version_can_be_stored_and_sent_to_admission(
     kube: KubeClient, namespace: str, tmp_path: Path
 ) -> None:
     group = f"{namespace}.example.com"
@@ -198,7 +198,7 @@ def test_a_version_that_is_not_served_is_stored_and_shown_to_admission(
     body["spec"]["versions"][0]["served"] = True
     kube.patch(f"{DEFINITIONS}/services.{group}", {"spec": {"versions": body["spec"]["versions"]}})
     wait_until(lambda: kube.request("GET", v1).code == HTTPStatus.OK, what="the other version")
-    assert kube.get(f"{v1}/a")["spec"] == {"host": "x", "port": 81}  # as stored: nobody converts
+    assert kube.get(f"{v1}/a")["spec"] == {"host": "x", "port": 81}  # as stored, without conversion
     assert kube.request("DELETE", f"{DEFINITIONS}/services.{group}").code == HTTPStatus.OK
     wait_until(lambda: kube.request("GET", v1).code == HTTPStatus.NOT_FOUND, what="its end")
 
@@ -214,7 +214,7 @@ def named(name: str, **fields: Any) -> dict[str, Any]:
         ({"strategy": "Magic"}, 'Unsupported value: "Magic"'),
     ],
 )
-def test_a_conversion_that_cannot_be_is_refused(
+def test_an_invalid_conversion_setting_is_rejected(
     kube: KubeClient, conversion: dict[str, str], problem: str
 ) -> None:
     body = definition("", "")

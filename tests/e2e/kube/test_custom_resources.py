@@ -1,4 +1,4 @@
-"""Custom resources, by requests: what is kept of their objects, and what clients learn of them."""
+"""Custom resources over HTTP: validation, pruning, OpenAPI and CRD deletion."""
 
 import time
 from pathlib import Path
@@ -24,7 +24,7 @@ def versions(properties: dict[str, Any], **version: Any) -> list[dict[str, Any]]
 def define(
     kube: KubeClient, namespace: str, properties: dict[str, Any], **version: Any
 ) -> tuple[str, str]:
-    """Make a kind `Gadget` in a group of its own; return its API version and its path."""
+    """Define a `Gadget` kind in a unique group; return its API version and path."""
     group = f"{namespace}.example.com"
     spec = {
         "group": group,
@@ -40,7 +40,7 @@ def define(
     return f"{group}/v1", path
 
 
-def test_a_stricter_schema_keeps_nobody_from_letting_an_object_go(
+def test_a_stricter_schema_does_not_block_deleting_an_object(
     kube: KubeClient, namespace: str
 ) -> None:
     api_version, path = define(kube, namespace, {"size": WHOLE})
@@ -77,7 +77,7 @@ def test_what_a_webhook_adds_to_a_custom_object_is_pruned_and_defaulted(
 
 
 @pytest.mark.parametrize("version", ["v2", "v3"])
-def test_a_definition_is_told_to_who_reads_openapi_and_goes_again(
+def test_a_crd_appears_in_openapi_until_it_is_deleted(
     kube: KubeClient, namespace: str, version: str
 ) -> None:
     about = TEXT | {"description": "How large it is."}
@@ -94,7 +94,7 @@ def test_a_definition_is_told_to_who_reads_openapi_and_goes_again(
         assert time.monotonic() < deadline
 
 
-def test_nothing_is_made_of_a_definition_that_goes(kube: KubeClient, namespace: str) -> None:
+def test_a_terminating_crd_rejects_new_objects(kube: KubeClient, namespace: str) -> None:
     api_version, path = define(kube, namespace, {"size": WHOLE})
     metadata = {"name": "a", "finalizers": ["example.com/hold"]}
     kube.create(path, {"apiVersion": api_version, "kind": "Gadget", "metadata": metadata})

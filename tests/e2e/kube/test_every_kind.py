@@ -1,4 +1,4 @@
-"""A life from create to delete, which Kubernetes' conformance specs ask for kind by kind."""
+"""The lifecycle from create to delete for every kind, as Kubernetes' conformance specs test it."""
 
 import base64
 import itertools
@@ -201,7 +201,7 @@ def body(resource: Resource, namespace: str, label: str) -> dict[str, Any]:
 
 
 def has(found: Any, wanted: Any) -> bool:
-    """Whether everything wanted is found; other members may stand beside it."""
+    """Whether `found` contains all of `wanted`; extra fields are allowed."""
     match wanted:
         case dict():
             return all(name in found and has(found[name], one) for name, one in wanted.items())
@@ -211,7 +211,7 @@ def has(found: Any, wanted: Any) -> bool:
 
 
 @pytest.mark.parametrize("resource", KINDS, ids=lambda one: f"{one.plural}.{one.api_version}")
-def test_an_object_is_made_found_changed_and_taken_away(
+def test_an_object_is_created_read_updated_and_deleted(
     kube: KubeClient, namespace: str, resource: Resource
 ) -> None:
     root = f"/apis/{resource.api_version}" if resource.group else "/api/v1"
@@ -254,7 +254,7 @@ def test_an_object_is_made_found_changed_and_taken_away(
     assert all(left["metadata"]["finalizers"] for left in kube.get(here, **ours)["items"])
 
 
-def test_an_event_is_found_by_who_sent_it_in_both_its_versions(
+def test_an_event_is_selected_by_its_source_in_both_versions(
     kube: KubeClient, namespace: str
 ) -> None:
     path = f"/apis/events.k8s.io/v1/namespaces/{namespace}/events"
@@ -269,7 +269,7 @@ def test_an_event_is_found_by_who_sent_it_in_both_its_versions(
     assert found == made | series | {"metadata": found["metadata"]}
 
 
-def test_a_certificate_request_keeps_what_each_of_its_parts_is_told(kube: KubeClient) -> None:
+def test_each_csr_subresource_writes_its_own_fields(kube: KubeClient) -> None:
     path = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "somebody")])
@@ -306,7 +306,7 @@ def test_a_certificate_request_keeps_what_each_of_its_parts_is_told(kube: KubeCl
     assert kube.request("GET", one).code == 404
 
 
-def test_a_question_has_no_table(kube: KubeClient) -> None:
+def test_a_review_has_no_table(kube: KubeClient) -> None:
     question = {"spec": {"nonResourceAttributes": {"path": "/", "verb": "get"}}}
     headers = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
     path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"

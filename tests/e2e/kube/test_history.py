@@ -36,7 +36,7 @@ def store() -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def api(store: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeClient]:
-    """An API server over it."""
+    """An API server on that store."""
     with api_server(store, tmp_path_factory.mktemp("api") / "log") as url:
         yield KubeClient(url)
 
@@ -52,7 +52,7 @@ def revisions(text: str) -> list[tuple[int, str]]:
     return [(int(line[0]), line[-1]) for line in lines]
 
 
-def test_the_profile_of_a_local_cluster_says_where_the_store_is(
+def test_endpoints_default_to_the_local_clusters_profile(
     store: str, api: KubeClient, tmp_path: Path
 ) -> None:
     api.create(MAPS, {"metadata": {"name": "found"}})
@@ -65,7 +65,7 @@ def test_the_profile_of_a_local_cluster_says_where_the_store_is(
     assert len(revisions(result.output)) == 1
 
 
-def test_a_deleted_object_shows_what_it_was(store: str, api: KubeClient) -> None:
+def test_a_deleted_object_keeps_its_history(store: str, api: KubeClient) -> None:
     body = {"metadata": {"name": "a"}, "data": {"x": "1"}}
     first = api.create(MAPS, body, fieldManager="author")
     second = api.patch(f"{MAPS}/a", {"data": {"x": "2"}}, fieldManager="an editor")
@@ -103,7 +103,7 @@ def test_custom_objects_without_a_namespace_are_found(store: str, api: KubeClien
     assert told == [(int(made["metadata"]["resourceVersion"]), "author")]
 
 
-def test_a_store_with_tls_is_asked_with_a_certificate(tmp_path: Path) -> None:
+def test_a_tls_store_is_read_with_a_client_certificate(tmp_path: Path) -> None:
     files, (port, peer) = TlsFiles(tmp_path), free_ports(2)
     place = Place(name="m", directory=tmp_path / "m", client_port=port, peer_port=peer)
     certificate, key = files.pair("member")
@@ -129,7 +129,7 @@ def test_a_store_with_tls_is_asked_with_a_certificate(tmp_path: Path) -> None:
         member.stop()
 
 
-def test_what_was_never_there_is_an_error(store: str) -> None:
+def test_an_unknown_object_or_resource_is_an_error(store: str) -> None:
     assert "no history found for pod x" in said(store, "history", "pod", "x", code=1)
     assert "unknown resource moons.example.com" in said(
         store, "diff", "moons.example.com", "x", code=1

@@ -1,4 +1,4 @@
-"""Who asks, and what they may: of a server that tells its users apart, by the official client."""
+"""Authentication and authorization, tested with the official Python client."""
 
 import base64
 import json
@@ -38,19 +38,19 @@ class Person:
         self._api = api
 
     def ask(self, method: str, path: str, body: Any = None, *, kind: str = "") -> Any:
-        """Return the answer to what the user may do."""
+        """Send a request that must succeed, and return the response."""
         code, answered = self._send(method, path, body, kind)
         assert code < HTTPStatus.BAD_REQUEST, answered
         return answered
 
     def refused(self, method: str, path: str, body: Any = None, *, kind: str = "") -> str:
-        """Return why the user may not do it."""
+        """Send a request that must be forbidden, and return the message."""
         return self.failed(HTTPStatus.FORBIDDEN, method, path, body, kind=kind)
 
     def failed(
         self, wanted: HTTPStatus, method: str, path: str, body: Any = None, *, kind: str = ""
     ) -> str:
-        """Return what is said with an error of the wanted code."""
+        """Send a request that must fail with the given code, and return the message."""
         code, answered = self._send(method, path, body, kind)
         assert code == wanted, answered
         return str(answered["message"])
@@ -70,7 +70,7 @@ NewPerson = Callable[[str, Sequence[dict[str, Any]]], Person]
 
 @pytest.fixture
 def person(kube_cluster: KubeCluster) -> Iterator[NewPerson]:
-    """Makes a user of a name, who may do what the rules say."""
+    """A factory for users who have the given RBAC rules."""
     with ExitStack() as clients:
 
         def make(name: str, rules: Sequence[dict[str, Any]]) -> Person:
@@ -90,7 +90,7 @@ def person(kube_cluster: KubeCluster) -> Iterator[NewPerson]:
         yield make
 
 
-def test_who_may_change_objects_may_not_create_them_by_changing_what_is_not_there(
+def test_update_permission_does_not_allow_create_on_update(
     kube_cluster: KubeCluster, kube_namespace: str, person: NewPerson
 ) -> None:
     rule = {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"]}
@@ -142,7 +142,7 @@ def test_an_editor_of_roles_does_not_become_an_administrator(
     kube_cluster.request("POST", f"{RBAC}/clusterrolebindings", binding)  # an administrator may
 
 
-def test_a_controller_may_do_its_own_work_by_its_account(kube_cluster: KubeCluster) -> None:
+def test_a_controllers_service_account_has_its_permissions(kube_cluster: KubeCluster) -> None:
     def may(account: str, verb: str, group: str, resource: str) -> bool:
         attributes = {"verb": verb, "group": group, "resource": resource, "namespace": "default"}
         user = f"system:serviceaccount:kube-system:{account}"
@@ -155,7 +155,9 @@ def test_a_controller_may_do_its_own_work_by_its_account(kube_cluster: KubeClust
     assert not may(deployments, "create", "", "pods")
 
 
-def test_a_role_gets_back_what_it_lacks_unless_it_is_to_stay_so(kube_cluster: KubeCluster) -> None:
+def test_bootstrap_restores_missing_rules_unless_autoupdate_is_off(
+    kube_cluster: KubeCluster,
+) -> None:
     own = {"apiGroups": ["example.com"], "resources": ["widgets"], "verbs": ["get"]}
     paths = [f"{RBAC}/clusterroles/system:{name}" for name in ("kube-dns", "kube-aggregator")]
     before = [kube_cluster.request("GET", path) for path in paths]
@@ -171,7 +173,7 @@ def test_a_role_gets_back_what_it_lacks_unless_it_is_to_stay_so(kube_cluster: Ku
 
 
 def request(name: str, *, group: str = "staff", signer: str = CLIENT_SIGNER) -> dict[str, Any]:
-    """Return a CertificateSigningRequest whose author says to be somebody else."""
+    """Return a CertificateSigningRequest that claims a false requester."""
     subject = [(NameOID.COMMON_NAME, "robot"), (NameOID.ORGANIZATION_NAME, group)]
     builder = x509.CertificateSigningRequestBuilder(
         x509.Name([x509.NameAttribute(kind, value) for kind, value in subject])
@@ -191,14 +193,14 @@ def request(name: str, *, group: str = "staff", signer: str = CLIENT_SIGNER) -> 
 
 
 def signers(verb: str, name: str) -> dict[str, Any]:
-    """Return the rule that lets somebody decide for a signer."""
+    """Return the rule that grants a verb on a signer."""
     group = "certificates.k8s.io"
     return {
         "apiGroups": [group], "resources": ["signers"], "verbs": [verb], "resourceNames": [name],
     }  # fmt: skip
 
 
-def test_a_certificate_is_asked_for_approved_and_signed_by_who_may(person: NewPerson) -> None:
+def test_csr_creation_approval_and_signing_are_authorized(person: NewPerson) -> None:
     group, plural = "certificates.k8s.io", "certificatesigningrequests"
     resources = [plural, f"{plural}/approval", f"{plural}/status"]
     everything = {"apiGroups": [group], "resources": resources, "verbs": ["*"]}
@@ -234,7 +236,7 @@ def test_a_certificate_is_asked_for_approved_and_signed_by_who_may(person: NewPe
     assert "updates may not modify existing certificate content" in replaced
 
 
-def test_no_certificate_is_asked_for_administrators_or_by_what_is_no_request(
+def test_a_csr_for_system_masters_or_with_invalid_pem_is_rejected(
     person: NewPerson,
 ) -> None:
     group, plural = "certificates.k8s.io", "certificatesigningrequests"
@@ -249,7 +251,7 @@ def test_no_certificate_is_asked_for_administrators_or_by_what_is_no_request(
     assert "spec.request: Invalid value" in climber.failed(code, "POST", CERTIFICATES, broken)
 
 
-def test_others_verify_the_token_of_a_service_account_by_what_its_issuer_publishes(
+def test_a_service_account_token_is_verifiable_through_oidc_discovery(
     kube_cluster: KubeCluster, kube_namespace: str, person: NewPerson
 ) -> None:
     account = f"/api/v1/namespaces/{kube_namespace}/serviceaccounts/default"
@@ -265,15 +267,15 @@ def test_others_verify_the_token_of_a_service_account_by_what_its_issuer_publish
     assert "cannot get path" in person("stranger", []).refused("GET", path)
 
 
-def test_a_token_that_is_no_text_is_nobodys(kube_cluster: KubeCluster) -> None:
+def test_a_token_that_is_not_utf8_is_unauthorized(kube_cluster: KubeCluster) -> None:
     config = yaml.safe_load(kube_cluster.kubeconfig().read_text())
-    config["users"][0]["user"] = {"token": "\u00ff"}  # sent as one byte, which is no UTF-8
+    config["users"][0]["user"] = {"token": "\u00ff"}  # sent as one byte, which is invalid UTF-8
     with new_client_from_config_dict(config) as api, pytest.raises(ApiException) as caught:
         client.CoreV1Api(api).list_namespace()
     assert caught.value.status == HTTPStatus.UNAUTHORIZED
 
 
-def test_a_token_of_the_file_makes_its_user_and_any_other_is_refused(tmp_path: Path) -> None:
+def test_a_static_token_authenticates_its_user_and_others_are_rejected(tmp_path: Path) -> None:
     tokens = tmp_path / "tokens.csv"
     tokens.write_text('secret,ann,7,"staff,system:masters"\nother,bob,8\n')
     with KubeCluster(flags=[f"--token-auth-file={tokens}"]) as cluster, ExitStack() as clients:

@@ -1,6 +1,6 @@
-"""Informers while servers die under them and history goes: they miss nothing and see nothing twice.
+"""Informers miss no event and see none twice across server restarts, failover and compaction.
 
-`KVSTORE_FULL=1` does the same for many rounds.
+`KVSTORE_FULL=1` runs many more rounds.
 """
 
 import contextlib
@@ -46,12 +46,12 @@ class Writer(threading.Thread):
         self.written: list[tuple[str, int]] = []
 
     def finish(self) -> None:
-        """End after the write under way."""
+        """Stop after the current write."""
         self._finishing.set()
         self.join()
 
     def run(self) -> None:
-        """Write until `finish`; what fails is not tried again."""
+        """Write until `finish` is called; failed writes are not retried."""
         count = 0
         while not self._finishing.is_set():
             count += 1
@@ -74,7 +74,7 @@ class Writer(threading.Thread):
 
 
 class World:
-    """Three members, one API server that stays and one that comes and goes."""
+    """A three-member store, one stable API server, and one that the test restarts."""
 
     def __init__(self, store: ClusterProcess, steady: str, directory: Path) -> None:
         self.store = store
@@ -86,17 +86,17 @@ class World:
         self.client = Client(store.endpoints)
 
     def start_server(self) -> None:
-        """Start the one that comes and goes, where it was before."""
+        """Start the second API server on its previous port."""
         log_file = self._directory / "fickle.log"
         flags = ("--insecure", f"--port={self._port}")
         self._running.enter_context(api_server(",".join(self.store.endpoints), log_file, *flags))
 
     def stop_server(self) -> None:
-        """Stop it; its watches end."""
+        """Stop the second API server, which closes its watches."""
         self._running.close()
 
     def fail_over(self) -> None:
-        """Kill the leader of the store; start it again when there is another one."""
+        """Kill the store's leader, and restart it once a new leader is elected."""
         leader = self._leader()
         leader.kill()
         wait_until(lambda: self._leads_again(leader), DEADLINE_S, "no new leader")
@@ -104,7 +104,7 @@ class World:
         leader.wait_for_log(READY_LINE)
 
     def compact(self) -> None:
-        """Forget all history before now."""
+        """Compact to the current revision."""
         self.client.compact(self.client.range(prefix(KEYS), limit=1).header.revision)
 
     def _leader(self) -> MemberProcess:
@@ -150,7 +150,7 @@ def test_informers_equal_the_store_under_restart_failover_and_compaction(world: 
         more_is_written(writers)
         world.stop_server()
         more_is_written(writers[:1])
-        world.compact()  # what the informers have not seen is gone: they have to list again
+        world.compact()  # compacts events that the informers missed, so they must relist
         world.start_server()
         more_is_written(writers)
     for writer in writers:
@@ -186,7 +186,7 @@ def more_is_written(writers: Sequence[Writer]) -> None:
 
 
 def equal_pictures(client: Client, informers: Sequence[Informer]) -> int:
-    """Compare what informers held with the store's past, where it has one; return how often."""
+    """Compare informer snapshots with the store's uncompacted history; return how many."""
     compared = 0
     for informer in informers:
         taken, informer.pictures = informer.pictures, []
@@ -198,7 +198,7 @@ def equal_pictures(client: Client, informers: Sequence[Informer]) -> int:
 
 
 def held_by(client: Client, picture: Picture) -> dict[str, int]:
-    """Return what the store held at the picture's revision."""
+    """Return the store's objects at the snapshot's revision."""
     deadline = time.monotonic() + DEADLINE_S
     while True:
         try:
@@ -212,7 +212,7 @@ def held_by(client: Client, picture: Picture) -> dict[str, int]:
 
 
 def missed(informer: Informer, written: Sequence[tuple[str, int]]) -> list[tuple[str, int]]:
-    """Return the acknowledged writes that fall into a chain and were not told there."""
+    """Return the acknowledged writes within a chain's revisions that it did not deliver."""
     return [
         (name, revision)
         for chain in informer.chains

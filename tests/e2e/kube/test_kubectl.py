@@ -1,4 +1,4 @@
-"""The real kubectl tells its stories with us as with a real kube-apiserver, word for word."""
+"""The real kubectl prints the same with our server as with a real kube-apiserver."""
 
 import difflib
 import json
@@ -24,7 +24,7 @@ DIFFERENCES = {
 
 @pytest.fixture(scope="module")
 def program() -> str:
-    """A kubectl of the version whose words were written down; others have other words."""
+    """A kubectl of the recorded version; other versions print different output."""
     found = kubectl_program()
     if found is None:
         pytest.skip("no kubectl on PATH; KVSTORE_KUBECTL may name one")

@@ -1,4 +1,4 @@
-"""What kubectl asked in its stories, asked again without it: answers are those of a real server."""
+"""Replays the requests of the kubectl stories, and compares with a real server's responses."""
 
 from contextlib import closing
 
@@ -18,11 +18,11 @@ DIFFERENCES = {
     "GET v1.other.example.com .answer.rows[0].object.metadata.managedFields": "as above",
     "GET daemon .answer.rows[0].object.metadata.annotations": "tables leave out one of Go's own",
 }
-"""By method, last part of the path, and place."""
+"""Known differences, by method, last path segment and field path."""
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_recorded_requests_are_answered_as_by_a_real_server(new_kube: str, name: str) -> None:
+def test_recorded_requests_get_a_real_servers_responses(new_kube: str, name: str) -> None:
     prepare(new_kube, name)
     with closing(Replay(new_kube)) as replay:
         wrong = [

@@ -22,7 +22,7 @@ class Page(NamedTuple):
     fixture: str
     alone: str
     operator: str = ""
-    """Later than the first release."""
+    """Added after version 0.1.0."""
 
 
 @pytest.fixture(params=editions("docs/kubernetes.md"))
@@ -30,7 +30,7 @@ def page(request: pytest.FixtureRequest) -> Page:
     return Page(*(block.text for block in request.param if block.language == "python"))
 
 
-def test_the_page_needs_no_pytest(page: Page) -> None:
+def test_the_standalone_example_needs_no_pytest(page: Page) -> None:
     done = subprocess.run(
         [sys.executable, "-c", page.alone], capture_output=True, text=True, check=False, timeout=240
     )
@@ -38,14 +38,14 @@ def test_the_page_needs_no_pytest(page: Page) -> None:
     assert done.stdout == "['default']\n"
 
 
-def test_the_pages_test_passes(page: Page, pytester: pytest.Pytester) -> None:
+def test_the_documented_test_passes(page: Page, pytester: pytest.Pytester) -> None:
     pytester.makepyfile(test_page=page.fixture)
     pytester.runpytest_subprocess("-p", "no:cacheprovider", timeout=240).assert_outcomes(passed=1)
 
 
 @pytest.mark.skipif(kubectl_program() is None, reason="there is no kubectl")
-def test_the_pages_commands_run(tmp_path: Path) -> None:
-    """Those that start real parts of Kubernetes are run by `make interop`."""
+def test_the_documented_commands_run(tmp_path: Path) -> None:
+    """Commands that start upstream Kubernetes components are covered by `make interop`."""
     start, use, *_, looking_back = (
         text
         for text in (
@@ -112,7 +112,7 @@ def test_a_config_map_is_greeted(operator, kubeconfig, kube_namespace):
 """
 
 
-def test_the_pages_fixture_runs_an_operator(pytester: pytest.Pytester) -> None:
+def test_the_documented_fixture_runs_an_operator(pytester: pytest.Pytester) -> None:
     page = blocks(ROOT / "docs/kubernetes.md")
     operator = Page(*(block.text for block in page if block.language == "python")).operator
     pytester.makepyfile(handlers=HANDLERS, test_page=operator + GREETED)

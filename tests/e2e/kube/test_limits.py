@@ -1,4 +1,4 @@
-"""What a server does when too much is asked of it at once."""
+"""API Priority and Fairness under overload."""
 
 import http.client
 import json
@@ -24,7 +24,7 @@ LEVELS = "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations"
 HEADERS = ("X-Kubernetes-PF-FlowSchema-UID", "X-Kubernetes-PF-PriorityLevel-UID")
 
 
-def test_a_level_serves_so_many_at_once_and_lets_others_wait_or_come_again(tmp_path: Path) -> None:
+def test_a_priority_level_queues_or_rejects_requests_over_its_limit(tmp_path: Path) -> None:
     flags = [f"--token-auth-file={write_tokens(tmp_path)}", "--max-requests-inflight=1"]
     with KubeCluster(flags=[*flags, "--max-mutating-requests-inflight=0"]) as cluster:
 

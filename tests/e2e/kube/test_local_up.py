@@ -1,4 +1,4 @@
-"""`kvstore local up --kube`, as a newcomer does it: TLS, an administrator's kubeconfig, users."""
+"""`kvstore local up --kube`: TLS, the admin kubeconfig, and RBAC for other users."""
 
 import json
 import os
@@ -20,8 +20,8 @@ from tests.support.ports import free_base_port
 
 pytestmark = [
     pytest.mark.slow,
-    # Python leaves a socket open that a dying server resets before the TLS handshake, and urllib3
-    # keeps that failure in a circle, which only the garbage collector ends.
+    # Python leaks a socket that a dying server resets before the TLS handshake: urllib3 keeps the
+    # error in a reference cycle until the garbage collector runs.
     pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning"),
     pytest.mark.usefixtures("forgotten_sockets"),
 ]
@@ -48,8 +48,8 @@ def test_a_cluster_with_an_api_server_comes_up_stops_and_comes_up_again(director
     _users_have_what_roles_give(kubectl)
 
 
-def test_what_is_killed_is_started_again_with_its_port_and_its_data(directory: Path) -> None:
-    """The launcher that was left in the background keeps the store's member and the API server."""
+def test_killed_processes_are_restarted_with_their_port_and_data(directory: Path) -> None:
+    """The background launcher supervises both the store's member and the API server."""
     port = str(free_base_port(1))
     local("up", "-n", "1", "--kube", "-d", "--base-port", port, directory=directory)
     kube = new_client_from_config(str(directory / "kube" / "kubeconfig"))

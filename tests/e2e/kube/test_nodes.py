@@ -1,4 +1,4 @@
-"""`kvstore local up --kube --nodes 2`: what a user makes runs, is reached, and heals."""
+"""`kvstore local up --kube --nodes 2`: workloads run, are reachable, and recover from faults."""
 
 import base64
 import os
@@ -60,7 +60,7 @@ pytestmark = [
 
 
 def test_pods_are_reached_replaced_and_updated_though_components_die(tmp_path: Path) -> None:
-    """One cluster for the whole story: to start it takes as long as the rest."""
+    """All scenarios share one cluster, because starting it takes as long as they do."""
     members = 3 if FULL else 1
     with nodes_cluster(tmp_path / "cluster", nodes=2, members=members) as cluster:
         the_pages_controller_counts(cluster)
@@ -70,12 +70,12 @@ def test_pods_are_reached_replaced_and_updated_though_components_die(tmp_path: P
         a_claim_keeps_what_a_pod_wrote(cluster)
         pods_run_are_reached_by_their_service_and_replaced(cluster)
         a_rolling_update_under_load_fails_no_request_though_components_die(cluster, VICTIMS)
-        if FULL:  # a node is given 50 s
+        if FULL:  # the node grace period is 50 s
             _a_lost_node_is_left_by_its_pods_and_ends_them_when_it_is_back(cluster)
 
 
 def _a_certificate_is_signed_once_it_is_approved(cluster: NodesCluster) -> None:
-    """With it somebody is known to the API server."""
+    """The issued certificate authenticates its user to the API server."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "newcomer")])
     asked = x509.CertificateSigningRequestBuilder(name).sign(key, hashes.SHA256())
@@ -113,7 +113,7 @@ def _a_certificate_is_signed_once_it_is_approved(cluster: NodesCluster) -> None:
 
 
 def _a_file_becomes_a_pod_that_nobody_deletes(cluster: NodesCluster) -> None:
-    """A static pod: the API shows a mirror, by which its output can be read."""
+    """A static pod has a mirror pod in the API, through which its log can be read."""
     file = cluster.directory / "kube" / "n1" / "manifests" / "greeter.yaml"
     file.parent.mkdir(exist_ok=True)
     file.write_text(GREETER.replace("GREETING", str(cluster.directory / "greeting")))
@@ -137,7 +137,7 @@ def _a_file_becomes_a_pod_that_nobody_deletes(cluster: NodesCluster) -> None:
 
 
 def _a_lost_node_is_left_by_its_pods_and_ends_them_when_it_is_back(cluster: NodesCluster) -> None:
-    """Its kubelet stands still: the processes of its pods run on until it goes on."""
+    """While a kubelet is paused, the processes of its pods keep running."""
     owner = replication_controller("far", 4)
     wait = {"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 1}
     owner["spec"]["template"]["spec"]["tolerations"] = [wait]

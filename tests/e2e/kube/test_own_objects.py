@@ -1,4 +1,4 @@
-"""What the API says of itself: components that lead, and who may do what."""
+"""Component statuses and reviews, which the API server computes instead of storing."""
 
 import time
 from datetime import UTC, datetime
@@ -10,8 +10,8 @@ from tests.support.kube_process import KubeClient
 pytestmark = pytest.mark.slow
 
 
-def test_a_component_is_well_while_it_renews_its_lease(kube: KubeClient) -> None:
-    """Wherever it runs; kube-apiserver looks on its own machine only."""
+def test_a_component_is_healthy_while_it_renews_its_lease(kube: KubeClient) -> None:
+    """This works for remote components too; kube-apiserver only probes localhost."""
     now = datetime.fromtimestamp(time.time(), UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     spec = {"holderIdentity": "a", "leaseDurationSeconds": 3600, "renewTime": now}
     leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
@@ -21,7 +21,7 @@ def test_a_component_is_well_while_it_renews_its_lease(kube: KubeClient) -> None
     assert found["conditions"] == [{"type": "Healthy", "status": "True", "message": "ok"}]
 
 
-def test_a_review_notes_who_asked_but_not_that_of_all_rules(kube: KubeClient) -> None:
+def test_a_review_records_its_field_manager_except_for_rules_reviews(kube: KubeClient) -> None:
     path = "/apis/authorization.k8s.io/v1"
     question = {"spec": {"nonResourceAttributes": {"verb": "get", "path": "/"}}}
     owned = kube.create(f"{path}/selfsubjectaccessreviews", question)["metadata"]["managedFields"]

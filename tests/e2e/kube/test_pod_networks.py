@@ -1,4 +1,4 @@
-"""`--network namespaces`: every pod has all ports of an address of its own, as in any cluster."""
+"""`--network namespaces`: every pod has its own IP address with all ports."""
 
 from pathlib import Path
 from typing import Any
@@ -33,7 +33,7 @@ async def _permitted() -> None:
     await need_pod_networks()
 
 
-def test_pods_listen_at_any_address_and_meet_only_by_their_own(tmp_path: Path) -> None:
+def test_pods_bind_the_wildcard_address_and_are_reached_by_pod_ip(tmp_path: Path) -> None:
     with nodes_cluster(tmp_path / "cluster", nodes=2, network="namespaces") as cluster:
         cluster.core.create_namespaced_replication_controller(NAMESPACE, _controller())
         ports = [{"port": 80, "targetPort": 8080}]
@@ -49,7 +49,7 @@ def test_pods_listen_at_any_address_and_meet_only_by_their_own(tmp_path: Path) -
         for url in cluster.urls("web"):
             until("the proxy leads there", lambda url=url: answers_at_all(url))  # type: ignore[misc]
             assert set(answers(url, 60)) == names
-        for name in sorted(names):  # a pod may be led to itself, too
+        for name in sorted(names):  # a service may route a pod to itself
             for _ in range(6):
                 said, code = cluster.run(name, "python3", "-c", ASK, "http://web")
                 assert (said.strip() in names, code) == (True, 0)
@@ -63,7 +63,7 @@ def test_pods_listen_at_any_address_and_meet_only_by_their_own(tmp_path: Path) -
 
 
 def _quiet(url: str) -> str:
-    """Ask a server whose certificate is not known: that it has one shows that it was reached."""
+    """Connect to a server with an untrusted certificate; a TLS error proves that it was reached."""
     return f'python3 -c "{ASK}" {url} 2>&1 | tail -1'
 
 

@@ -20,7 +20,7 @@ PAGE = """<!-- <a href="/no"> --><a class=x href="/there?a=1&amp;b=2">grüße</a
 
 
 class Mirror(BaseHTTPRequestHandler):
-    """Says what it was asked; `/away` leads to `/there`."""
+    """Echoes each request; `/away` redirects to `/there`."""
 
     def _answer(self) -> None:
         length = int(self.headers.get("Content-Length") or 0)
@@ -68,8 +68,8 @@ def port() -> Iterator[int]:
 
 @pytest.fixture
 def there(kube: KubeClient, namespace: str, port: int) -> str:
-    """A namespace with a pod and a service, both of which lead to the mirror."""
-    namespace = f"proxy-{namespace}"  # the word stands twice in the path
+    """A namespace with a pod and a service that both point to the echo server."""
+    namespace = f"proxy-{namespace}"  # "proxy" then occurs twice in the path
     kube.create("/api/v1/namespaces", {"metadata": {"name": namespace}})
     base = f"/api/v1/namespaces/{namespace}"
     containers = [{"name": "c", "image": "i", "ports": [{"name": "main", "containerPort": port}]}]
@@ -87,14 +87,14 @@ def test_a_service_is_reached_by_each_of_its_names(kube: KubeClient, there: str,
     assert kube.get(f"{there}/{name}/proxy/a%20b/", x="1") == ["GET", "/a%20b/?x=1", "", None]
 
 
-def test_a_pod_hears_every_method_and_no_secret(kube: KubeClient, there: str) -> None:
+def test_every_method_is_forwarded_without_credentials(kube: KubeClient, there: str) -> None:
     for method in ("POST", "PUT", "PATCH", "DELETE"):
         headers = {"Authorization": "Bearer secret"}
         answer = kube.request(method, f"{there}/pods/web/proxy/x", b"said", headers=headers)
         assert answer.json == [method, "/x", "said", None]
 
 
-def test_a_server_hears_no_header_that_the_client_did_not_send(
+def test_the_backend_gets_no_header_that_the_client_did_not_send(
     kube: KubeClient, there: str
 ) -> None:
     heard = kube.request("GET", f"{there}/pods/web/proxy/heard", b"said").json
@@ -102,7 +102,7 @@ def test_a_server_hears_no_header_that_the_client_did_not_send(
     assert set(heard) <= by_the_proxy | {"accept-encoding"}, "which http.client sends"
 
 
-def test_redirects_lead_through_the_proxy_again(kube: KubeClient, there: str) -> None:
+def test_redirects_are_rewritten_to_use_the_proxy(kube: KubeClient, there: str) -> None:
     away = kube.request("GET", f"{there}/pods/web/proxy/away")
     assert (away.code, away.headers["Location"]) == (302, f"{there}/pods/web/proxy/there")
     bare = kube.request("GET", f"{there}/pods/web/proxy")
@@ -118,7 +118,7 @@ def test_redirects_lead_through_the_proxy_again(kube: KubeClient, there: str) ->
         ("pods/a:b:c:d/proxy/", 400, "SCHEME:NAME:PORT"),
     ],
 )
-def test_who_cannot_be_reached_is_named(
+def test_an_unreachable_backend_is_reported(
     kube: KubeClient, there: str, path: str, code: int, why: str
 ) -> None:
     refused = kube.request("GET", f"{there}/{path}")
@@ -126,7 +126,7 @@ def test_who_cannot_be_reached_is_named(
     assert why in refused.json["message"]
 
 
-def test_the_links_of_a_page_lead_through_the_proxy_again(kube: KubeClient, there: str) -> None:
+def test_html_links_are_rewritten_to_use_the_proxy(kube: KubeClient, there: str) -> None:
     proxy = f"{there}/pods/web/proxy"
     answer = kube.request("GET", f"{proxy}/page")
     changed = PAGE.replace('"/there', f'"{proxy}/there').replace("'/s.js'", f'"{proxy}/s.js"')
@@ -134,7 +134,7 @@ def test_the_links_of_a_page_lead_through_the_proxy_again(kube: KubeClient, ther
     assert "Content-Encoding" not in answer.headers
 
 
-def test_a_port_of_a_pod_is_known_by_its_name(kube: KubeClient, there: str) -> None:
+def test_a_pod_port_can_be_given_by_name(kube: KubeClient, there: str) -> None:
     assert kube.get(f"{there}/pods/http:web:main/proxy/x")[1] == "/x"
     unknown = kube.request("GET", f"{there}/pods/http:web:nobody/proxy/")
     assert (unknown.code, unknown.json["message"]) == (
@@ -143,13 +143,13 @@ def test_a_port_of_a_pod_is_known_by_its_name(kube: KubeClient, there: str) -> N
     )
 
 
-def test_only_reads_are_sent_on_to_a_path(kube: KubeClient, there: str) -> None:
+def test_only_reads_are_redirected_to_a_trailing_slash(kube: KubeClient, there: str) -> None:
     assert kube.request("GET", f"{there}/pods/web/proxy").code == 301
     for method in ("POST", "OPTIONS"):
         assert kube.request(method, f"{there}/pods/web/proxy").json[:2] == [method, "/"]
 
 
-async def test_a_web_socket_leads_through_the_proxy(kube: KubeClient, namespace: str) -> None:
+async def test_a_web_socket_is_proxied(kube: KubeClient, namespace: str) -> None:
     async def echo(request: web.Request) -> web.WebSocketResponse:
         socket = web.WebSocketResponse(protocols=["chat"])
         await socket.prepare(request)

@@ -1,4 +1,4 @@
-"""Services that change their type, and the node ports that they have."""
+"""Service type changes and node port allocation."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ def service(name: str, kind: str, *ports: Any, **spec: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("first", ["NodePort", "LoadBalancer"])
-def test_a_service_becomes_one_of_every_type(kube: KubeClient, namespace: str, first: str) -> None:
+def test_a_service_can_change_to_every_type(kube: KubeClient, namespace: str, first: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/services"
     made = kube.create(path, service("web", first, externalTrafficPolicy="Local"))
     assert ("healthCheckNodePort" in made["spec"]) == (first == "LoadBalancer")
@@ -40,7 +40,7 @@ def test_a_port_keeps_its_node_port_and_shares_it_with_the_other_protocol(
     assert changed["spec"]["ports"][0]["nodePort"] == tcp["nodePort"]
 
 
-def test_a_load_balancer_may_do_without_node_ports(kube: KubeClient, namespace: str) -> None:
+def test_a_load_balancer_may_opt_out_of_node_ports(kube: KubeClient, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/services"
     body = service("web", "LoadBalancer", allocateLoadBalancerNodePorts=False)
     assert "nodePort" not in kube.create(path, body)["spec"]["ports"][0]

@@ -1,4 +1,4 @@
-"""Several API servers over one store, and what the store has forgotten."""
+"""Several API servers on one store, and compaction."""
 
 import json
 import time
@@ -105,7 +105,7 @@ def test_a_custom_object_is_stored_in_one_version_and_served_in_each(
     assert json.loads(stored.value)["apiVersion"] == "example.com/v1"
 
 
-def test_what_was_compacted_away_is_said_to_have_expired(
+def test_a_compacted_revision_is_reported_as_expired(
     servers: tuple[KubeClient, KubeClient], endpoints: str, tmp_path: Path
 ) -> None:
     one, _ = servers
@@ -124,7 +124,7 @@ def test_what_was_compacted_away_is_said_to_have_expired(
     assert {item["metadata"]["name"] for item in page["items"] + rest["items"]} >= {"old", "oldest"}
     exact = one.request("GET", MAPS, resourceVersion=old, resourceVersionMatch="Exact")
     assert exact.json["message"] == "The resourceVersion for the provided list is too old."
-    # A server that has just started has only what came since in its window.
+    # A new server's watch window only has the changes since it started.
     with (
         api_server(endpoints, tmp_path / "new.log") as url,
         KubeClient(url).watch(MAPS, resourceVersion=old) as events,

@@ -1,4 +1,4 @@
-"""Parts of objects that change under URLs of their own."""
+"""Subresources: resize, ephemeral containers, scale, eviction and status."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from tests.support.kube_process import Answer, KubeClient
 pytestmark = pytest.mark.slow
 
 
-def test_a_pod_is_resized_and_debugged_and_stays_what_it_is(
+def test_resize_and_ephemeral_containers_change_only_their_own_fields(
     kube: KubeClient, namespace: str
 ) -> None:
     pods = f"/api/v1/namespaces/{namespace}/pods"
@@ -34,7 +34,7 @@ def test_a_pod_is_resized_and_debugged_and_stays_what_it_is(
     assert "image: Required value" in refused.json["message"]
 
 
-def test_a_scale_that_others_own_is_applied_by_force_alone(
+def test_applying_a_scale_that_another_manager_owns_requires_force(
     kube: KubeClient, namespace: str
 ) -> None:
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
@@ -78,8 +78,10 @@ def test_a_scale_that_others_own_is_applied_by_force_alone(
     assert unchanged == web["metadata"]["resourceVersion"]
 
 
-def test_an_evicted_pod_says_that_it_was_disrupted(kube: KubeClient, namespace: str) -> None:
-    """Jobs tell by it what has failed by itself."""
+def test_an_evicted_pod_gets_the_disruption_target_condition(
+    kube: KubeClient, namespace: str
+) -> None:
+    """Jobs use the condition to distinguish evictions from failures."""
     pods = f"/api/v1/namespaces/{namespace}/pods"
     spec = {"containers": [{"name": "main", "image": "app:1"}]}
     metadata = {"name": "a", "finalizers": ["example.com/hold"]}
@@ -105,7 +107,7 @@ def test_an_evicted_pod_says_that_it_was_disrupted(kube: KubeClient, namespace: 
 def test_metadata_is_written_through_the_status_of_built_in_kinds(
     kube: KubeClient, namespace: str
 ) -> None:
-    """Cloud providers set finalizers so. A Deployment keeps its labels, a pod its owners."""
+    """Cloud providers set finalizers this way. Deployment labels and pod owners are preserved."""
     path = f"/api/v1/namespaces/{namespace}"
     kube.create(f"{path}/services", {"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}})
     metadata = {"finalizers": ["service.kubernetes.io/load-balancer-cleanup"], "labels": {"a": "b"}}
@@ -130,7 +132,7 @@ def test_metadata_is_written_through_the_status_of_built_in_kinds(
 
 
 @pytest.mark.parametrize("version", ["v1", "v1beta1"])
-def test_a_pod_is_evicted_in_words_of_either_version(
+def test_eviction_is_accepted_in_both_policy_versions(
     kube: KubeClient, namespace: str, version: str
 ) -> None:
     path = f"/api/v1/namespaces/{namespace}/pods"

@@ -18,7 +18,7 @@ def maps(namespace: str, name: str = "") -> str:
     return f"/api/v1/namespaces/{namespace}/configmaps" + (f"/{name}" if name else "")
 
 
-def test_what_is_created_is_read_listed_and_gone_after_its_deletion(
+def test_an_object_is_created_read_listed_and_deleted(
     kube_on_both: KubeClient, namespace_on_both: str
 ) -> None:
     kube, path = kube_on_both, maps(namespace_on_both)
@@ -56,7 +56,7 @@ def test_an_update_of_an_older_version_is_a_conflict(
     )
 
 
-def test_a_write_that_changes_nothing_makes_no_new_version(
+def test_a_no_op_write_keeps_the_resource_version(
     kube_on_both: KubeClient, namespace_on_both: str
 ) -> None:
     kube, path = kube_on_both, maps(namespace_on_both)
@@ -91,7 +91,7 @@ def test_a_watch_sees_an_object_come_and_go_as_its_labels_change(
     kube.create(path, config_map("a"))
     start = kube.get(path)["metadata"]["resourceVersion"]
     wanted = {"resourceVersion": start, "labelSelector": "wanted=yes"}
-    with kube.watch(path, **wanted, timeoutSeconds="0") as events:  # 0 is the default time
+    with kube.watch(path, **wanted, timeoutSeconds="0") as events:  # 0 means the default timeout
         kube.patch(f"{path}/a", {"metadata": {"labels": {"wanted": "yes"}}})
         kube.patch(f"{path}/a", {"data": {"x": "1"}})
         kube.patch(f"{path}/a", {"metadata": {"labels": {"wanted": "no"}}})
@@ -99,7 +99,7 @@ def test_a_watch_sees_an_object_come_and_go_as_its_labels_change(
     assert seen == [("ADDED", None), ("MODIFIED", {"x": "1"}), ("DELETED", {"x": "1"})]
 
 
-def test_pages_of_a_list_are_of_one_moment(
+def test_pages_of_a_list_come_from_one_revision(
     kube_on_both: KubeClient, namespace_on_both: str
 ) -> None:
     kube, path = kube_on_both, maps(namespace_on_both)
@@ -115,7 +115,7 @@ def test_pages_of_a_list_are_of_one_moment(
     assert names == list("abcde")
 
 
-def test_a_streaming_list_ends_with_a_bookmark_and_goes_on(
+def test_a_streaming_list_ends_with_a_bookmark_and_continues_as_a_watch(
     kube: KubeClient, namespace: str
 ) -> None:
     path = maps(namespace)
@@ -146,13 +146,13 @@ def test_a_table_names_its_columns_and_holds_metadata(kube: KubeClient, namespac
     assert row["object"]["metadata"]["name"] == "a"
 
 
-def test_nothing_is_created_where_there_is_no_namespace(kube: KubeClient) -> None:
+def test_creating_in_a_missing_namespace_fails(kube: KubeClient) -> None:
     refused = kube.request("POST", maps("nowhere"), config_map("a"))
     assert refused.code == 404
     assert refused.json["message"] == 'namespaces "nowhere" not found'
 
 
-def test_an_object_with_a_finalizer_is_marked_and_goes_with_the_finalizer(
+def test_an_object_with_a_finalizer_is_removed_when_the_finalizer_is(
     kube: KubeClient, namespace: str
 ) -> None:
     path = maps(namespace)
@@ -167,7 +167,7 @@ def test_an_object_with_a_finalizer_is_marked_and_goes_with_the_finalizer(
 
 
 def test_an_object_that_was_read_is_created_in_a_dry_run(kube: KubeClient, namespace: str) -> None:
-    """As `kubectl diff` does with what it read elsewhere; it cannot be created in earnest."""
+    """`kubectl diff` sends objects with a resourceVersion, which a real create would reject."""
     body = config_map("a") | {"metadata": {"name": "a", "resourceVersion": "5"}}
     assert kube.request("POST", maps(namespace), body, dryRun="All").code == 201
     assert kube.request("POST", maps(namespace), body).code == 500
@@ -184,9 +184,7 @@ data:
 """
 
 
-def test_a_key_of_yaml_that_stands_twice_is_told_as_for_json(
-    kube: KubeClient, namespace: str
-) -> None:
+def test_a_duplicate_yaml_key_is_reported_as_for_json(kube: KubeClient, namespace: str) -> None:
     why = 'yaml: unmarshal errors:\n  line 7: key "key" already set in map'
     headers = {"Content-Type": "application/yaml"}
 

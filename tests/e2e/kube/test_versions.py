@@ -1,4 +1,4 @@
-"""One object under two group versions, by requests."""
+"""Objects that are served in two group versions."""
 
 from tests.support.kube_process import KubeClient
 
@@ -50,10 +50,10 @@ def test_an_autoscaler_is_seen_by_clients_of_both_versions(
     assert old["spec"]["targetCPUUtilizationPercentage"] == 50
 
 
-def test_who_writes_the_older_autoscaler_loses_nothing_of_the_newer_one(
+def test_updating_an_autoscaler_as_v1_preserves_its_v2_fields(
     kube: KubeClient, namespace: str
 ) -> None:
-    """What it has no fields for travels in annotations, as kube-apiserver writes them."""
+    """Fields that v1 lacks round-trip in annotations, in kube-apiserver's format."""
     path = f"namespaces/{namespace}/horizontalpodautoscalers"
     old, new = f"/apis/autoscaling/v1/{path}", f"/apis/autoscaling/v2/{path}"
     utilization = {"type": "Utilization", "averageUtilization": 60}

@@ -15,7 +15,7 @@ from tests.support.kube_process import KubeClient
 LOG = "grüße\nand no end of line".encode()
 
 
-async def test_a_watch_is_a_message_an_event(kube: KubeClient, namespace: str) -> None:
+async def test_a_watch_sends_one_message_per_event(kube: KubeClient, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     kube.create(path, {"metadata": {"name": "a"}, "data": {"text": "one\u2028two"}})
     wanted = {"watch": "true", "resourceVersion": "0"}
@@ -31,7 +31,7 @@ async def test_a_watch_is_a_message_an_event(kube: KubeClient, namespace: str) -
         assert (await socket.receive_json())["type"] == "DELETED"
 
 
-async def test_a_watch_ends_with_its_time(kube: KubeClient, namespace: str) -> None:
+async def test_a_watch_ends_at_its_timeout(kube: KubeClient, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     wanted = {"watch": "true", "timeoutSeconds": "1"}
     async with (
@@ -43,7 +43,7 @@ async def test_a_watch_ends_with_its_time(kube: KubeClient, namespace: str) -> N
 
 @pytest.fixture
 def pod(kube: KubeClient, namespace: str) -> Iterator[str]:
-    """The path of a pod on a node whose kubelet knows nothing but its log."""
+    """The path of a pod on a node whose fake kubelet only serves its log."""
 
     class Kubelet(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -53,7 +53,7 @@ def pod(kube: KubeClient, namespace: str) -> Iterator[str]:
             self.wfile.write(LOG)
 
         def log_message(self, *_: object) -> None:
-            """Say nothing."""
+            """Suppress request logging."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Kubelet)
     thread = threading.Thread(target=server.serve_forever)

@@ -14,9 +14,9 @@ def names(*disabled: str) -> list[str]:
 
 
 @pytest.mark.parametrize("name", sorted(PLUGINS))
-def test_a_plugin_that_can_be_disabled_is_not_asked(name: str) -> None:
+def test_a_disabled_plugin_is_not_in_the_chain(name: str) -> None:
     assert len(names(name)) < len(names())
 
 
-def test_what_guards_roles_and_certificates_cannot_be_disabled() -> None:
+def test_the_rbac_and_certificate_plugins_cannot_be_disabled() -> None:
     assert names(*PLUGINS, *ALWAYS_ON, *NEVER_ON) == ["CertificateRequests", "RbacEscalation"]

@@ -1,4 +1,4 @@
-"""Whose tokens are still believed when objects go."""
+"""Token validity while bound objects are deleted, and anonymous authentication."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -35,7 +35,7 @@ def key() -> bytes:
     ("going", "bound"),
     [("serviceaccount", "pod"), ("pod", "pod"), ("secret", "secret"), ("node", "node")],
 )
-def test_a_token_ends_soon_after_what_it_needs_was_deleted_whoever_holds_that(
+def test_a_token_expires_soon_after_its_object_is_deleted_despite_finalizers(
     key: bytes, going: str, bound: str
 ) -> None:
     rights, clock = Rights(), SettableClock()
@@ -66,7 +66,7 @@ def test_a_token_ends_soon_after_what_it_needs_was_deleted_whoever_holds_that(
         authenticator.user_of_token(token, ())
 
 
-def test_nobody_stays_anonymous_where_clients_have_to_show_something() -> None:
+def test_requests_without_credentials_are_rejected_if_anonymous_auth_is_off() -> None:
     rights = Rights()
     context: Any = None
     request: Any = SimpleNamespace(transport=None, headers={})

@@ -22,7 +22,7 @@ def pods(verb: str, namespace: str = "", **more: str) -> Action:
     return Action(verb=verb, resource="pods", namespace=namespace, **more)
 
 
-def test_a_cluster_role_binding_holds_everywhere(rights: Rights) -> None:
+def test_a_cluster_role_binding_applies_in_all_namespaces(rights: Rights) -> None:
     rights.role("r", READ_PODS)
     rights.bind("r", {"kind": "Group", "name": "devs"})
     assert rights.rbac.allows(BOB, pods("list"))
@@ -31,7 +31,7 @@ def test_a_cluster_role_binding_holds_everywhere(rights: Rights) -> None:
     assert not rights.rbac.allows(User("eve"), pods("list"))
 
 
-def test_a_role_binding_holds_in_its_namespace_alone(rights: Rights) -> None:
+def test_a_role_binding_applies_only_in_its_namespace(rights: Rights) -> None:
     rights.role("r", READ_PODS)
     rights.bind("r", {"kind": "User", "name": "bob"}, "here")
     assert rights.rbac.allows(BOB, pods("get", "here"))
@@ -39,7 +39,7 @@ def test_a_role_binding_holds_in_its_namespace_alone(rights: Rights) -> None:
     assert not rights.rbac.allows(BOB, pods("list"))
 
 
-def test_what_is_changed_counts_at_once(rights: Rights) -> None:
+def test_changes_take_effect_immediately(rights: Rights) -> None:
     rights.role("r", READ_PODS)
     rights.bind("r", {"kind": "User", "name": "bob"})
     assert rights.rbac.allows(BOB, pods("list"))
@@ -61,7 +61,7 @@ def test_an_aggregated_role_has_the_rules_of_those_it_selects(rights: Rights) ->
     assert rights.rbac.allows(BOB, pods("list"))
 
 
-def test_a_role_that_cannot_be_read_takes_no_other_binding_out_of_force(rights: Rights) -> None:
+def test_a_malformed_role_does_not_affect_other_bindings(rights: Rights) -> None:
     unknown = {"matchExpressions": [{"key": "to", "operator": "Maybe"}]}
     rights.aggregate("a", [unknown], READ_PODS)
     rights.bind("a", {"kind": "User", "name": "eve"})
@@ -85,7 +85,9 @@ def test_a_role_that_cannot_be_read_takes_no_other_binding_out_of_force(rights: 
         (Rule(("get",), paths=("/x/*",)), Action(verb="get", path="/z"), False),
     ],
 )
-def test_a_rule_permits_what_its_lists_say(rule: Rule, action: Action, allowed: bool) -> None:
+def test_a_rule_permits_the_combinations_of_its_lists(
+    rule: Rule, action: Action, allowed: bool
+) -> None:
     assert rule.allows(action) is allowed
 
 
@@ -109,7 +111,7 @@ def test_a_rule_for_one_name_permits_to_list_and_watch_that_object_alone(
     assert rule.allows(action_of(info)) is allowed
 
 
-def test_nobody_hands_out_what_they_do_not_have(rights: Rights) -> None:
+def test_granting_permissions_that_the_user_lacks_is_escalation(rights: Rights) -> None:
     rights.role("a", READ_PODS)
     rights.bind("a", {"kind": "User", "name": "bob"})
     rights.role("b", {"verbs": ["get"], "apiGroups": ["apps"], "resources": ["*/scale"]})
@@ -125,7 +127,7 @@ def test_nobody_hands_out_what_they_do_not_have(rights: Rights) -> None:
     assert escalation(rights.rbac, User("root", ("system:masters",)), [wider], "") == []
 
 
-def test_where_everything_is_allowed_roles_do_not_count(rights: Rights) -> None:
+def test_always_allow_ignores_roles(rights: Rights) -> None:
     rights.rbac.allows_all = True
     assert rights.rbac.allows(User("eve"), pods("delete", "anywhere"))
     assert rights.rbac.allows(User("eve"), Action(verb="get", path="/metrics"))

@@ -1,4 +1,4 @@
-"""Numbers that JSON cannot print: stored, they would be null."""
+"""Non-finite numbers are rejected, because JSON would store them as null."""
 
 import pytest
 
@@ -20,13 +20,15 @@ WIDGET = Kind("example.com", "v1", "Widget")
         (YAML, b"a: .inf", "unsupported value: inf"),
     ],
 )
-def test_a_body_with_such_a_number_is_refused(media_type: str, body: bytes, problem: str) -> None:
+def test_a_body_with_a_non_finite_number_is_rejected(
+    media_type: str, body: bytes, problem: str
+) -> None:
     with pytest.raises(ApiError, match=problem) as refused:
         parse(body, media_type, WIDGET)
     assert refused.value.code == 400
 
 
-def test_a_patch_with_such_a_number_is_refused() -> None:
+def test_a_patch_with_a_non_finite_number_is_rejected() -> None:
     body = b'[{"op": "add", "path": "/a", "value": Infinity}]'
     with pytest.raises(ApiError, match="invalid character 'I'"):
         patching.read(body, JSON_PATCH, kind="Widget", is_custom=True)

@@ -1,4 +1,4 @@
-"""Which certificates may be asked for."""
+"""Validation of CertificateSigningRequests."""
 
 import base64
 from typing import Any
@@ -13,7 +13,7 @@ from kvstore_kube.kube_api.field_errors import aggregate
 
 
 def request(*, signature_change: int = 0) -> str:
-    """Return a request, with a bit of its signature changed if wanted."""
+    """Return a CSR, optionally with a corrupted signature."""
     builder = x509.CertificateSigningRequestBuilder(x509.Name([]))
     made = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     der = bytearray(made.public_bytes(serialization.Encoding.DER))
@@ -28,7 +28,7 @@ SIGNER = "spec.signerName: Invalid value"
 
 
 async def problems(**changed: Any) -> str:
-    call: Any = None  # not looked at
+    call: Any = None  # unused
     errors = await CertificateRequestStrategy().create_errors(call, {"spec": SPEC | changed})
     return aggregate(errors) if errors else ""
 
@@ -67,8 +67,6 @@ async def problems(**changed: Any) -> str:
         ({"request": request(signature_change=1)}, "x509: ECDSA verification failure"),
     ],
 )
-async def test_a_request_that_no_signer_could_follow_is_refused(
-    changed: dict[str, Any], problem: str
-) -> None:
+async def test_an_invalid_csr_is_rejected(changed: dict[str, Any], problem: str) -> None:
     told = await problems(**changed)
     assert problem in told if problem else not told

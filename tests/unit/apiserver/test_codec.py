@@ -38,7 +38,7 @@ def test_splicing_a_version_in_is_the_same_as_setting_it(
 
 
 @given(_objects)
-def test_what_another_server_stored_is_served_alike(obj: dict[str, Any]) -> None:
+def test_objects_stored_by_kube_apiserver_are_served_the_same(obj: dict[str, Any]) -> None:
     other = json.dumps(obj, separators=(",", ":"), ensure_ascii=False).encode()
     assert json.loads(object_bytes(other, 7)) == object_of(other, 7)
 

@@ -18,8 +18,8 @@ def definition(plural: str, **version: Any) -> dict[str, Any]:
     return established(made, [], "2001-01-01T00:00:00Z")
 
 
-def test_a_changed_definition_leaves_the_schemas_of_the_others_as_they_are() -> None:
-    """With 60 large ones installed, making all anew took 150 ms for each change."""
+def test_changing_one_crd_does_not_rebuild_the_schemas_of_others() -> None:
+    """Rebuilding all schemas on every change is slow when many large CRDs are installed."""
     rights = Rights()
     context = rights.context()
     custom = CustomResources(context)

@@ -1,4 +1,4 @@
-"""Whose turn it is when more is asked than can be served at once."""
+"""The order in which queued requests get a seat."""
 
 import asyncio
 
@@ -13,7 +13,7 @@ async def settled() -> None:
 
 
 class Client:
-    """Requests that each are served until `finish`."""
+    """Sends requests that each hold their seat until `finish`."""
 
     def __init__(self, queue: FairQueue) -> None:
         self.queue = queue
@@ -37,7 +37,7 @@ class Client:
             self.refused.append(flow)
 
     async def finish(self) -> None:
-        """Let the oldest request that is served end."""
+        """Complete the oldest running request."""
         self._running.pop(0).set()
         await settled()
 
@@ -47,7 +47,7 @@ class Client:
         await asyncio.gather(*self.tasks)
 
 
-async def test_who_asks_little_does_not_wait_behind_who_asks_much() -> None:
+async def test_a_light_flow_does_not_wait_behind_a_heavy_flow() -> None:
     client = Client(FairQueue(2, waiting_max=100))
     await client.ask("noisy", times=50)
     await client.ask("a")
@@ -60,7 +60,7 @@ async def test_who_asks_little_does_not_wait_behind_who_asks_much() -> None:
     assert len(client.served) == 53
 
 
-async def test_only_the_flow_that_has_too_many_waiting_is_refused() -> None:
+async def test_only_the_flow_with_a_full_queue_is_rejected() -> None:
     client = Client(FairQueue(1, waiting_max=3))
     await client.ask("noisy", times=6)
     await client.ask("a")
@@ -69,7 +69,7 @@ async def test_only_the_flow_that_has_too_many_waiting_is_refused() -> None:
     assert client.served.count("a") == 1
 
 
-async def test_without_a_place_to_wait_at_the_next_one_is_refused_at_once() -> None:
+async def test_without_a_queue_excess_requests_are_rejected_immediately() -> None:
     client = Client(FairQueue(1, waiting_max=0))
     await client.ask("a", times=2)
     assert client.refused == ["a"]
@@ -80,14 +80,14 @@ async def test_without_a_place_to_wait_at_the_next_one_is_refused_at_once() -> N
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])
-async def test_who_gives_up_leaves_its_turn_to_the_next(*, is_cancelled: bool) -> None:
+async def test_an_abandoned_request_leaves_its_seat_to_the_next(*, is_cancelled: bool) -> None:
     client = Client(FairQueue(1, waiting_max=9))
     await client.ask("a")
     await client.ask("impatient", timeout_s=30 if is_cancelled else 0.001)
     await client.ask("b")
     if is_cancelled:
         client.tasks.pop(1).cancel()
-        await client.finish()  # in the same turn of the loop
+        await client.finish()  # in the same loop iteration
     else:
         await client.tasks[1]
         assert client.refused == ["impatient"]

@@ -1,11 +1,11 @@
-"""How a job knows its pods."""
+"""The generated selector of a job."""
 
 from typing import Any
 
 from kvstore_kube.apiserver.registry.strategies.workloads import select_own_pods
 
 
-def test_a_job_knows_its_pods_by_its_uid() -> None:
+def test_a_job_selects_its_pods_by_its_uid() -> None:
     job: dict[str, Any] = {
         "metadata": {"name": "j", "uid": "u"},
         "spec": {"manualSelector": False, "template": {"spec": {}}},
@@ -20,7 +20,7 @@ def test_a_job_knows_its_pods_by_its_uid() -> None:
     assert job["spec"]["selector"] == {"matchLabels": {"batch.kubernetes.io/controller-uid": "u"}}
 
 
-def test_a_job_whose_author_selects_is_left_alone() -> None:
+def test_a_job_with_a_manual_selector_is_unchanged() -> None:
     selector = {"matchLabels": {"app": "a"}}
     job = {"metadata": {}, "spec": {"manualSelector": True, "selector": selector}}
     select_own_pods(job)

@@ -25,17 +25,17 @@ TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
         ("application/json;stream=watch", Form()),
     ],
 )
-def test_the_first_form_that_can_be_made_is_taken(accept: str, wanted: Form) -> None:
+def test_the_first_supported_form_is_chosen(accept: str, wanted: Form) -> None:
     assert form_of(accept) == wanted
 
 
-def test_what_cannot_be_made_is_not_acceptable() -> None:
+def test_an_unsupported_form_is_not_acceptable() -> None:
     with pytest.raises(ApiError) as refused:
         form_of("text/html")
     assert refused.value.code == 406
 
 
-def test_what_is_not_stored_has_no_table() -> None:
+def test_a_review_has_no_table() -> None:
     table = "application/json;as=Table;v=v1;g=meta.k8s.io"
     with pytest.raises(ApiError) as refused:
         form_of(table, has_rows=False)

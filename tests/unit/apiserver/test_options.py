@@ -1,4 +1,4 @@
-"""What the query of a request, and its places to go on from, may say."""
+"""Parsing of query parameters and continue tokens."""
 
 import base64
 import json
@@ -11,7 +11,7 @@ from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.times import timestamp
 
 
-def test_a_negative_limit_is_none() -> None:
+def test_a_negative_limit_means_no_limit() -> None:
     assert list_options({"limit": "-1"}, is_watch=False).limit == 0
 
 
@@ -25,19 +25,19 @@ def test_a_negative_limit_is_none() -> None:
         ("resourceVersion", "-1", "invalid syntax"),
     ],
 )
-def test_a_number_that_is_none_of_64_bits_is_refused(name: str, text: str, problem: str) -> None:
+def test_a_number_that_is_not_an_int64_is_rejected(name: str, text: str, problem: str) -> None:
     with pytest.raises(ApiError, match=problem) as refused:
         list_options({name: text}, is_watch=False)
     assert refused.value.code == 400
 
 
-def test_a_grace_in_the_query_is_a_number_of_64_bits() -> None:
+def test_a_grace_period_in_the_query_is_an_int64() -> None:
     assert delete_options({"gracePeriodSeconds": "-1"}, [], {}).grace_s == -1
     with pytest.raises(ApiError, match="value out of range"):
         delete_options({"gracePeriodSeconds": "9" * 30}, [], {})
 
 
-def test_a_place_to_go_on_from_has_a_revision_of_64_bits() -> None:
+def test_the_revision_in_a_continue_token_is_an_int64() -> None:
     def token(revision: int) -> str:
         text = json.dumps({"v": FORMAT, "rv": revision, "start": "a\0"})
         return base64.urlsafe_b64encode(text.encode()).decode()
@@ -47,6 +47,6 @@ def test_a_place_to_go_on_from_has_a_revision_of_64_bits() -> None:
         read_token(token(1 << 63))
 
 
-def test_an_instant_beyond_the_year_9999_is_its_last() -> None:
+def test_a_time_beyond_the_year_9999_is_clamped() -> None:
     assert timestamp(0) == "1970-01-01T00:00:00Z"
     assert timestamp(float(1 << 62)) == "9999-12-31T23:59:59Z"

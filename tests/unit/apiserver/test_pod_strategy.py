@@ -1,4 +1,4 @@
-"""What a new pod is given."""
+"""The fields that the server sets on a new pod."""
 
 from kvstore_kube.apiserver.registry.strategies.pods import compare_label_keys
 from kvstore_kube.kube_api.objects import JsonObject
@@ -9,8 +9,8 @@ def term(**more: object) -> JsonObject:
     return {"topologyKey": "zone", "labelSelector": {"matchLabels": {"app": "web"}}, **more}
 
 
-def test_selectors_of_affinities_compare_the_labels_that_are_named() -> None:
-    """Schedulers look at the selectors alone."""
+def test_match_label_keys_are_merged_into_affinity_selectors() -> None:
+    """Schedulers only read the selectors."""
     wish = {"weight": 1, "podAffinityTerm": term(mismatchLabelKeys=["release"])}
     silent = {"topologyKey": "zone", "matchLabelKeys": ["release"]}
     one = pod(

@@ -1,4 +1,4 @@
-"""Editors of roles do not give themselves, or anybody else, more than they have."""
+"""Users who may edit roles cannot grant permissions that they do not hold."""
 
 from typing import Any
 
@@ -40,7 +40,7 @@ def rights() -> Rights:
 async def refusal(
     rights: Rights, plural: str, new: JsonObject, old: JsonObject | None = None
 ) -> str:
-    """Return why Eve may not write an object; empty, if she may."""
+    """Return why Eve may not write an object, or "" if she may."""
     context: Any = rights
     attributes = Attributes(
         operation=Operation.CREATE if old is None else Operation.UPDATE,
@@ -71,18 +71,18 @@ def binding(name: str) -> JsonObject:
     }
 
 
-async def test_a_role_holds_only_what_its_author_has(rights: Rights) -> None:
+async def test_a_role_may_only_have_permissions_that_its_author_holds(rights: Rights) -> None:
     assert await refusal(rights, "clusterroles", role("a", ROLES)) == ""
     told = await refusal(rights, "clusterroles", role("a", SECRETS))
     assert told == f'403: clusterroles.{GROUP} "a" {NOT_HELD}'
 
 
-async def test_a_stronger_role_cannot_be_labelled_into_an_aggregate(rights: Rights) -> None:
+async def test_a_stronger_role_cannot_be_labeled_into_an_aggregate(rights: Rights) -> None:
     new = role("strong", SECRETS, labels={"to": "mine"})
     assert NOT_HELD in await refusal(rights, "clusterroles", new, role("strong", SECRETS))
 
 
-async def test_only_administrators_say_what_a_role_aggregates(rights: Rights) -> None:
+async def test_only_administrators_may_set_an_aggregation_rule(rights: Rights) -> None:
     plain, whole = role("mine", ROLES), role("mine", ROLES) | {"aggregationRule": AGGREGATES}
     for new, old in ((whole, None), (whole, plain), (plain, whole)):
         assert ONLY_ADMINISTRATORS in await refusal(rights, "clusterroles", new, old)
@@ -100,7 +100,7 @@ async def test_a_role_that_does_not_exist_yet_cannot_be_bound(rights: Rights) ->
     assert await refusal(rights, "clusterrolebindings", binding("later")) == ""
 
 
-async def test_a_binding_is_judged_at_every_change(rights: Rights) -> None:
+async def test_a_binding_is_checked_on_every_update(rights: Rights) -> None:
     rights.role("strong", SECRETS)
     old = binding("strong")
     new = old | {"metadata": {"name": "strong", "labels": {"a": "b"}}}
@@ -117,7 +117,9 @@ async def test_the_garbage_collector_needs_none_of_the_rights_in_a_role(rights: 
         assert await refusal(rights, plural, new, old) == ""
 
 
-async def test_who_may_escalate_one_role_cannot_make_another(rights: Rights) -> None:
+async def test_escalate_permission_on_one_role_does_not_allow_creating_another(
+    rights: Rights,
+) -> None:
     escalate = {"verbs": ["escalate"], "apiGroups": [GROUP], "resources": ["clusterroles"]}
     rights.role("escalator", escalate | {"resourceNames": ["a"]})
     rights.bind("escalator", {"kind": "User", "name": "eve"})

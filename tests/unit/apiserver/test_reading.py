@@ -1,4 +1,4 @@
-"""Lists of a cache that lags behind the store."""
+"""Lists while the watch cache lags behind the store."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -16,7 +16,7 @@ POD = b'{"apiVersion":"v1","kind":"Pod","metadata":{"name":"web","namespace":"de
 
 
 class StoreAhead:
-    """Has a pod that its watch has not told of yet."""
+    """A store with a pod that its watch has not delivered yet."""
 
     async def revision(self) -> int:
         return 7
@@ -26,7 +26,7 @@ class StoreAhead:
         return Page((Stored("/r/pods/default/web", POD, 6),), 7, 0)
 
 
-async def test_the_store_answers_for_a_cache_that_does_not_get_there(
+async def test_a_list_falls_back_to_the_store_if_the_cache_does_not_catch_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(reading, "READ_TIMEOUT_S", 0.01)

@@ -36,7 +36,7 @@ def said(method: str, path: str, **query: str) -> tuple[str, str, str, str, str,
          ("create", "rbac.authorization.k8s.io", "clusterroles", "", "", "")),
     ],
 )  # fmt: skip
-def test_a_path_says_verb_resource_and_place(
+def test_a_path_is_parsed_into_verb_resource_namespace_and_name(
     method: str, path: str, query: dict[str, str], wanted: tuple[str, ...]
 ) -> None:
     assert said(method, path, **query) == wanted
@@ -49,7 +49,7 @@ def test_an_escaped_slash_is_part_of_a_name() -> None:
 @pytest.mark.parametrize(
     "path", ["/", "/version", "/api", "/api/v1", "/apis/apps/v1", "/healthz/x"]
 )
-def test_what_is_no_resource_is_a_path(path: str) -> None:
+def test_a_non_resource_request_has_only_a_path(path: str) -> None:
     assert read("GET", path, {}) == RequestInfo(verb="get", path=path)
 
 

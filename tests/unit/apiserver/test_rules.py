@@ -1,4 +1,4 @@
-"""Who judges custom objects, and where."""
+"""Large custom objects are validated off the event loop."""
 
 import threading
 from typing import Any
@@ -32,10 +32,10 @@ WIDGETS: dict[str, Any] = {
 
 
 @pytest.mark.parametrize(("length", "is_aside"), [(10, False), (100_000, True)])
-async def test_a_large_object_is_searched_beside_the_loop(
+async def test_a_large_object_is_validated_in_a_thread(
     monkeypatch: pytest.MonkeyPatch, length: int, *, is_aside: bool
 ) -> None:
-    """A pattern of its definition may take seconds, in which others want to be served."""
+    """A CRD's pattern may take seconds to match, which must not block other requests."""
     (widgets,) = custom_resources(WIDGETS)
     assert isinstance(widgets, CustomResource)
     threads = []

@@ -1,4 +1,4 @@
-"""What who stores a secret is told."""
+"""Warnings for secrets."""
 
 import base64
 
@@ -18,7 +18,7 @@ PEM = "-----BEGIN CERTIFICATE-----"
         ("Opaque", "x", "x", ""),
     ],
 )
-def test_a_certificate_that_is_none_is_told_of(
+def test_a_tls_secret_without_pem_data_gets_a_warning(
     kind: str, certificate: str, key: str, problem: str
 ) -> None:
     parts = {"tls.crt": certificate, "tls.key": key}

@@ -1,4 +1,4 @@
-"""What the API server needs to start, which is most of the time until its first answer."""
+"""The API server's startup avoids unnecessary imports and work."""
 
 import os
 import subprocess
@@ -35,8 +35,8 @@ def test_flags_are_read_before_the_server_is_loaded() -> None:
     assert printed(script) == "set()\n"
 
 
-def test_nobody_reads_the_authorities_of_the_system_for_contexts_that_are_not_used() -> None:
-    """Each time takes as long as a tenth of the start."""
+def test_the_system_ca_bundle_is_not_loaded_for_unused_tls_contexts() -> None:
+    """Loading the bundle would add noticeably to the startup time."""
     noted = """
 import gc, os
 files = []

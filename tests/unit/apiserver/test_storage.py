@@ -1,4 +1,4 @@
-"""What the API server believes of the store behind it."""
+"""Detection of the store's guarantees from its version."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -20,11 +20,11 @@ from kvstore_kube.apiserver.storage.store import Store
         ("unknown", False),
     ],
 )
-async def test_progress_is_believed_where_it_follows_events(
+async def test_progress_is_trusted_only_in_versions_that_order_it_after_events(
     version: str, *, is_ordered: bool
 ) -> None:
     async def status() -> SimpleNamespace:
         return SimpleNamespace(version=version)
 
     client: Any = SimpleNamespace(status=status)
-    assert await Store(client, clock=None).has_ordered_progress() is is_ordered  # type: ignore[arg-type]  # not asked
+    assert await Store(client, clock=None).has_ordered_progress() is is_ordered  # type: ignore[arg-type]  # unused

@@ -27,7 +27,7 @@ def test_a_line_is_a_token_and_its_user(tmp_path: Path) -> None:
         ('secret,ann,7,"staff', "unexpected end"),
     ],
 )
-def test_a_wrong_line_is_named_and_its_token_is_not(tmp_path: Path, line: str, why: str) -> None:
+def test_an_error_names_the_line_but_not_the_token(tmp_path: Path, line: str, why: str) -> None:
     path = tmp_path / "tokens.csv"
     path.write_text(f"first,ann,7\n{line}\n", encoding="utf-8")
     with pytest.raises(ValueError, match=f"line 2: .*{why}") as caught:
@@ -41,21 +41,21 @@ def test_a_file_is_read_as_spreadsheets_save_it(tmp_path: Path) -> None:
     assert read(path) == {"a": User("ann", ("staff", "dev", "system:authenticated"), "7")}
 
 
-def test_the_titles_of_columns_are_no_user(tmp_path: Path) -> None:
+def test_a_header_row_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "tokens.csv"
     path.write_text("Token,User,UID,Groups\nsecret,ann,7\n")
     with pytest.raises(ValueError, match="line 1: this line is a header row"):
         read(path)
 
 
-def test_empty_columns_behind_the_last_are_none(tmp_path: Path) -> None:
+def test_trailing_empty_columns_are_ignored(tmp_path: Path) -> None:
     path = tmp_path / "tokens.csv"
     path.write_text("a,ann,7,staff,,\n")
     assert read(path)["a"].groups == ("staff", "system:authenticated")
 
 
 @pytest.mark.parametrize(("separator", "name"), [(";", "semicolons"), ("\t", "tabs")])
-def test_another_separator_is_named(tmp_path: Path, separator: str, name: str) -> None:
+def test_a_wrong_separator_is_reported(tmp_path: Path, separator: str, name: str) -> None:
     path = tmp_path / "tokens.csv"
     path.write_text(separator.join(("secret", "ann", "7", '"staff,dev"')))
     with pytest.raises(

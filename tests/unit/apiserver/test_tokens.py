@@ -1,4 +1,4 @@
-"""Tokens of service accounts: whose they are, and whose are believed."""
+"""Service account tokens: issuers, signing keys and verification keys."""
 
 import jwt
 import pytest
@@ -14,7 +14,7 @@ OLD, NEW = "https://old.example.com", "https://new.example.com"
 ACCOUNT = Account("default", "robot", "u-1", "t-1", {})
 
 
-def test_tokens_of_a_former_issuer_are_believed_as_long_as_it_is_named() -> None:
+def test_tokens_of_a_former_issuer_are_accepted_while_it_is_listed() -> None:
     key, clock = signing_key(), SystemClock()
     former = TokenSigner(key, issuers=[OLD], clock=clock)
     token, _ = former.sign(ACCOUNT, audiences=[NEW], lifetime_s=600)
@@ -44,7 +44,7 @@ def pem(key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey) -> bytes:
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_others_check_tokens_by_the_key_set(key: bytes, algorithm: str) -> None:
+def test_third_parties_can_verify_tokens_with_the_jwks(key: bytes, algorithm: str) -> None:
     signer = TokenSigner(key, issuers=[NEW], clock=SystemClock())
     token, _ = signer.sign(ACCOUNT, audiences=[], lifetime_s=600)
     assert signer.verify(token) == (ACCOUNT, [NEW])
@@ -54,7 +54,7 @@ def test_others_check_tokens_by_the_key_set(key: bytes, algorithm: str) -> None:
     assert signer.configuration()["id_token_signing_alg_values_supported"] == [algorithm]
 
 
-def test_tokens_of_further_keys_are_believed_by_their_certificates() -> None:
+def test_certificates_can_serve_as_additional_verification_keys() -> None:
     clock, former, stranger = SystemClock(), Authority.make(), Authority.make()
     signer = TokenSigner(
         signing_key(),
@@ -74,7 +74,7 @@ def test_tokens_of_further_keys_are_believed_by_their_certificates() -> None:
         signer.verify(foreign)
 
 
-def test_keys_that_sign_no_tokens_are_refused() -> None:
+def test_unsupported_keys_are_rejected() -> None:
     with pytest.raises(ValueError, match="RSA or ECDSA"):
         private_key(pem(ed25519.Ed25519PrivateKey.generate()))
     with pytest.raises(ValueError, match="P-256"):

@@ -1,4 +1,4 @@
-"""The cache against the simplest model of it: a dictionary, and a list of all changes."""
+"""The watch cache, compared with a model: a dictionary and a list of all changes."""
 
 import asyncio
 
@@ -24,7 +24,7 @@ _steps = st.lists(st.tuples(_keys, st.booleans()), max_size=30)
 
 
 class NoStore:
-    """Is not asked: the changes are given to the cache directly."""
+    """A placeholder store; the tests feed changes to the cache directly."""
 
 
 def batch(revision: int, *events: Event) -> WatchBatch:
@@ -39,8 +39,8 @@ def change(revision: int, key: str, *, is_delete: bool) -> Event:
 def filled(
     steps: list[tuple[str, bool]],
 ) -> tuple[WatchCache, dict[str, int], list[tuple[int, str]]]:
-    """Return a cache after some changes, what it should hold, and what happened."""
-    cache = WatchCache(NoStore(), root=ROOT)  # type: ignore[arg-type]  # never asked
+    """Return a cache after some changes, its expected contents, and the list of changes."""
+    cache = WatchCache(NoStore(), root=ROOT)  # type: ignore[arg-type]  # the store is unused
     model: dict[str, int] = {}
     happened = []
     for number, (key, is_delete) in enumerate(steps, 2):
@@ -56,7 +56,9 @@ def filled(
 
 
 @given(_steps, st.sampled_from(["/r/a/", "/r/a/x/", "/r/b/", "/r/b/1", "/r/c/"]))
-def test_a_range_is_what_is_there_in_order(steps: list[tuple[str, bool]], prefix: str) -> None:
+def test_a_range_yields_the_existing_keys_in_order(
+    steps: list[tuple[str, bool]], prefix: str
+) -> None:
     cache, model, _ = filled(steps)
     wanted = sorted((key, at) for key, at in model.items() if key.startswith(prefix))
     assert [(one.key, one.revision) for one in cache.range(prefix)] == wanted
@@ -64,7 +66,7 @@ def test_a_range_is_what_is_there_in_order(steps: list[tuple[str, bool]], prefix
 
 
 @given(_steps, st.sampled_from(["/r/a/", "/r/a/x/", "/r/b/"]), st.integers(0, 31))
-def test_a_watch_in_the_window_is_told_every_later_change_once(
+def test_a_watch_in_the_window_receives_every_later_change_once(
     steps: list[tuple[str, bool]], prefix: str, after: int
 ) -> None:
     cache, _, happened = filled(steps)
@@ -85,7 +87,7 @@ def test_a_watch_from_before_the_window_is_refused(monkeypatch: pytest.MonkeyPat
     assert [one.revision for one in asyncio.run(watcher.take(0))] == [5, 6, 7]
 
 
-def test_a_watcher_that_cannot_keep_up_is_cut_off_and_forgotten(
+def test_a_slow_watcher_is_terminated_and_removed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(watch_cache, "WATCHER_CHANGES_MAX", 2)
@@ -98,7 +100,7 @@ def test_a_watcher_that_cannot_keep_up_is_cut_off_and_forgotten(
     assert asyncio.run(watcher.take(0)) == []
 
 
-def test_a_deletion_is_told_with_the_last_value_at_its_own_revision() -> None:
+def test_a_deletion_carries_the_last_value_at_its_own_revision() -> None:
     cache, _, _ = filled([("/r/a/1", False)])
     watcher = cache.watch("/r/a/", after=None)
     assert watcher is not None
@@ -109,7 +111,7 @@ def test_a_deletion_is_told_with_the_last_value_at_its_own_revision() -> None:
     assert gone.entry.decoded()["metadata"]["name"] == "2"
 
 
-async def test_who_waits_for_a_revision_goes_on_when_the_store_has_it() -> None:
+async def test_waiting_for_a_revision_ends_when_the_cache_reaches_it() -> None:
     cache, _, _ = filled([])
     waiting = asyncio.ensure_future(cache.wait_until(5, timeout_s=30))
     await asyncio.sleep(0)
@@ -118,7 +120,7 @@ async def test_who_waits_for_a_revision_goes_on_when_the_store_has_it() -> None:
     assert not await cache.wait_until(6, timeout_s=0.01)
 
 
-async def test_many_who_wait_ask_for_progress_as_one() -> None:
+async def test_concurrent_waiters_share_one_progress_request() -> None:
     cache, _, _ = filled([])
     asked = []
     cache._request_progress = lambda: asked.append(cache.revision)
@@ -127,7 +129,7 @@ async def test_many_who_wait_ask_for_progress_as_one() -> None:
     assert 0 < len(asked) <= 4
 
 
-def test_large_objects_are_cut_off_by_their_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_windows_and_queues_are_also_limited_in_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     size = len(change(2, "/r/a/x/1", is_delete=False).kv.value)
     monkeypatch.setattr(watch_cache, "WINDOW_BYTES_MAX", 3 * size)
     monkeypatch.setattr(watch_cache, "WATCHER_BYTES_MAX", 2 * size)
@@ -147,7 +149,7 @@ def test_large_objects_are_cut_off_by_their_bytes(monkeypatch: pytest.MonkeyPatc
     st.lists(st.tuples(st.sampled_from("xyz"), st.sampled_from(["", "n1", "n2", "no JSON"]))),
     st.sampled_from(["", "n1", "n3"]),
 )
-def test_who_wants_one_value_is_told_of_what_has_or_had_it(
+def test_an_indexed_watcher_receives_changes_that_have_or_had_its_value(
     steps: list[tuple[str, str]], value: str
 ) -> None:
     def value_of(entry: Entry) -> str:
@@ -173,8 +175,8 @@ def one_change(revision: int) -> Change:
     return Change(Entry("/r/a/1", b"{}", revision), None, is_delete=False)
 
 
-async def test_changes_go_straight_to_who_waits_until_one_is_not_taken() -> None:
-    """Then all later ones wait behind it."""
+async def test_changes_are_sent_directly_until_one_has_to_be_queued() -> None:
+    """All later changes are then queued behind it, to preserve the order."""
     watcher = Watcher("/r/a/", [])
     sent: list[int] = []
 
@@ -190,23 +192,23 @@ async def test_changes_go_straight_to_who_waits_until_one_is_not_taken() -> None
         watcher.offer(one_change(revision))
     assert [one.revision for one in await taking] == [4, 5, 6]
     assert sent == [2, 3]
-    watcher.offer(one_change(7))  # nobody waits: it is kept
+    watcher.offer(one_change(7))  # no reader is waiting, so it is queued
     assert [one.revision for one in await watcher.take(0, send)] == [7]
 
 
-async def test_a_change_that_comes_as_the_time_is_up_is_taken() -> None:
-    """A bookmark that followed would have told of it, and a client that resumed there missed it."""
+async def test_a_change_that_arrives_at_the_timeout_is_returned() -> None:
+    """Otherwise the next bookmark would cover it, and a client that resumed there would miss it."""
     watcher = Watcher("/r/a/", [])
     taking = asyncio.ensure_future(watcher.take(0))
-    await asyncio.sleep(0)  # it waits
-    await asyncio.sleep(0)  # its time is up, and it has not been woken yet
+    await asyncio.sleep(0)  # the reader starts waiting
+    await asyncio.sleep(0)  # its timeout has fired, but it has not resumed yet
     assert not taking.done()
     watcher.offer(one_change(2))
     assert [one.revision for one in await taking] == [2]
 
 
-async def test_progress_is_asked_for_later_where_it_may_overtake_events() -> None:
-    """A list that believed it lacked what its client had just made."""
+async def test_progress_is_requested_later_if_it_may_overtake_events() -> None:
+    """A list that trusted early progress could lack the client's own last write."""
     is_loading = asyncio.Event()
 
     class EarlyEtcd:
@@ -217,7 +219,7 @@ async def test_progress_is_asked_for_later_where_it_may_overtake_events() -> Non
             is_loading.set()
             await asyncio.Event().wait()
 
-    cache = WatchCache(EarlyEtcd(), root=ROOT)  # type: ignore[arg-type]  # asked for no more
+    cache = WatchCache(EarlyEtcd(), root=ROOT)  # type: ignore[arg-type]  # only these methods are used
     running = asyncio.ensure_future(cache.run())
     await is_loading.wait()
     running.cancel()

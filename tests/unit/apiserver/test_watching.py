@@ -1,4 +1,4 @@
-"""Many watches of one change: what each is told, and how often it is made."""
+"""Fan-out of one change to many watches: what each receives, and how often it is encoded."""
 
 import asyncio
 from collections.abc import Sequence
@@ -23,7 +23,7 @@ NOTHING: Any = None
 
 
 class Client:
-    """One watch, and what its connection was given."""
+    """One watch, and the bytes written to its connection."""
 
     def __init__(self, cache: WatchCache, form: Form, labels: str) -> None:
         world = World(seed=1)
@@ -59,7 +59,7 @@ def pod(revision: int, app: str) -> WatchBatch:
 
 
 async def told(cache: WatchCache, clients: Sequence[Client], *batches: WatchBatch) -> None:
-    """Let all of them watch, and then make changes."""
+    """Start all clients' watches, then apply the changes."""
     reading = [asyncio.ensure_future(client.read()) for client in clients]
     for _ in range(3):
         await asyncio.sleep(0)
@@ -70,7 +70,7 @@ async def told(cache: WatchCache, clients: Sequence[Client], *batches: WatchBatc
     await asyncio.gather(*reading, return_exceptions=True)
 
 
-async def test_a_change_is_encoded_once_for_all_who_are_shown_the_same(
+async def test_a_change_is_encoded_once_for_all_equivalent_watches(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     encoded = []
@@ -87,7 +87,7 @@ async def test_a_change_is_encoded_once_for_all_who_are_shown_the_same(
     assert [b'"MODIFIED"' in chunk and chunk.endswith(b"\n\r\n") for chunk in first] == [True] * 2
 
 
-async def test_watches_that_differ_in_selector_or_form_are_told_different_things() -> None:
+async def test_watches_that_differ_in_selector_or_form_receive_different_events() -> None:
     cache = WatchCache(NOTHING, root="/r/")
     cache._apply(pod(1, "old"))
     clients = [

@@ -15,13 +15,13 @@ from kvstore_kube.apiserver.webhook_client import WebhookClient, url_of
         ({"service": {"namespace": "n", "name": "s", "port": 9443}}, "https://s.n.svc:9443/"),
     ],
 )
-def test_a_webhook_has_one_url_without_slashes_too_many(client: dict[str, Any], url: str) -> None:
+def test_a_webhook_url_has_no_duplicate_slashes(client: dict[str, Any], url: str) -> None:
     assert str(url_of(client)) == url
 
 
 @pytest.mark.parametrize(("tells", "path"), [(True, "/a?timeout=10s"), (False, "/a")])
-async def test_a_webhook_may_be_told_how_long_it_has(tells: bool, path: str) -> None:
-    """Those of admission are told, and those that convert are not."""
+async def test_the_timeout_is_optionally_sent_in_the_query(tells: bool, path: str) -> None:
+    """Admission webhooks receive the timeout; conversion webhooks do not."""
     asked: list[str] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

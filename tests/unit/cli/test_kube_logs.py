@@ -1,4 +1,4 @@
-"""Logs of the Kubernetes side say what was given with a message, in one line each."""
+"""The Kubernetes components log each record on one line, with its extra fields."""
 
 import logging
 
@@ -18,7 +18,7 @@ from kvstore_kube.cli.logs import LineWithFields
         ("two\nlines\x1b[31m", r'"two\nlines\x1b[31m"'),
     ],
 )
-def test_the_cause_stands_behind_the_message(value: object, printed: str) -> None:
+def test_fields_follow_the_message(value: object, printed: str) -> None:
     record = logging.makeLogRecord(
         {"name": "kubelet", "levelname": "WARNING", "msg": "a pod failed", "reason": value}
     )

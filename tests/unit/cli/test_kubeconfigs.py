@@ -1,4 +1,4 @@
-"""`kvstore kube kubeconfig`: into one's own file, and out of it again."""
+"""`kvstore kube kubeconfig`: merging into the user's kubeconfig, and removing again."""
 
 from pathlib import Path
 
@@ -31,7 +31,7 @@ current-context: work
 
 
 def local_cluster(directory: Path, port: int = 1) -> Path:
-    """The directory of a local cluster, as far as this command looks into it."""
+    """A local cluster's directory, with only the files that this command reads."""
     access = Access(name="kvstore", server=f"https://127.0.0.1:{port}", ca=b"an authority")
     write(kubeconfig_of(directory), access.document())
     return directory
@@ -56,14 +56,14 @@ def names(path: Path, section: str) -> list[str]:
     return [one["name"] for one in yaml.safe_load(path.read_bytes())[section]]
 
 
-def test_what_was_merged_is_removed_and_the_file_is_as_it_was(own: Path, tmp_path: Path) -> None:
+def test_merge_then_remove_restores_the_file(own: Path, tmp_path: Path) -> None:
     directory = local_cluster(tmp_path / "a")
     for _ in range(2):  # the second time it is replaced
         assert "added kvstore to" in said(directory, "--merge")
     assert names(own, "clusters") == names(own, "contexts") == ["work", "kvstore"]
     assert names(own, "users") == ["ada", "kvstore-admin"]
     assert own.stat().st_mode & 0o777 == 0o600
-    # Every line of the user's stands as it was, but for the current context.
+    # All of the user's lines are unchanged, except for the current context.
     added = own.read_text().splitlines()
     assert [line for line in WRITTEN_BY_HAND.splitlines() if line not in added] == [
         "current-context: work"
@@ -83,7 +83,7 @@ def test_a_second_cluster_gets_a_name_of_its_own(own: Path, tmp_path: Path) -> N
     assert names(own, "users") == ["ada", "kvstore-2-admin"]
 
 
-def test_the_file_as_it_was_is_kept_and_a_link_stays_a_link(own: Path, tmp_path: Path) -> None:
+def test_a_backup_is_kept_and_a_symlink_is_preserved(own: Path, tmp_path: Path) -> None:
     target = own.rename(tmp_path / "target")
     own.symlink_to(target)
     said(local_cluster(tmp_path / "a"), "--merge")
@@ -114,7 +114,7 @@ def test_a_file_keeps_the_encoding_that_an_editor_gave_it(
     assert own.read_text(encoding=encoding) == WRITTEN_BY_HAND.replace("text: work\n", "text: ''\n")
 
 
-def test_where_there_is_no_file_one_is_made(own: Path, tmp_path: Path) -> None:
+def test_a_missing_kubeconfig_is_created(own: Path, tmp_path: Path) -> None:
     own.unlink()
     said(local_cluster(tmp_path / "a"), "--merge")
     assert names(own, "contexts") == ["kvstore"]
@@ -127,7 +127,7 @@ def test_without_a_flag_it_is_printed_and_nothing_changes(own: Path, tmp_path: P
 
 
 @pytest.mark.parametrize("content", ["[1, 2]", "kind: Pod", "clusters: 5", "a: b: c", "\udcff"])
-def test_what_is_no_kubeconfig_is_left_alone(own: Path, tmp_path: Path, content: str) -> None:
+def test_an_invalid_kubeconfig_is_left_unchanged(own: Path, tmp_path: Path, content: str) -> None:
     own.write_text(content, errors="surrogateescape")
     before = own.read_bytes()
     assert str(own) in said(local_cluster(tmp_path / "a"), "--merge", code=1)

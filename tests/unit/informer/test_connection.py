@@ -1,4 +1,4 @@
-"""Kubeconfigs say what people meant, however they are saved."""
+"""Kubeconfigs are read correctly in any encoding and quoting style."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A controller goes on with what fails."""
+"""A controller keeps retrying failed keys."""
 
 from kvstore_kube.informer.api import Unreachable
 from kvstore_kube.informer.controller import Controller
@@ -12,7 +12,7 @@ class Failing(Controller):
         raise Unreachable(key)
 
 
-def test_an_object_that_fails_for_long_is_looked_at_again_all_the_same() -> None:
+def test_a_key_that_keeps_failing_is_still_retried() -> None:
     clock = SettableClock()
     controller = Failing(clock)
     controller.enqueue("a")

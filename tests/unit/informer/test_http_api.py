@@ -1,4 +1,4 @@
-"""A client whose watches and requests do not stand in each other's way."""
+"""Watches, leases and other requests do not block each other."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -18,7 +18,7 @@ PATIENCE_S = 30
 
 
 class Server:
-    """Answers for leases and for the config map `there`; everything else it keeps waiting."""
+    """Responds for leases and the config map `there`; all other requests hang."""
 
     def __init__(self) -> None:
         self.waiting = 0
@@ -50,7 +50,7 @@ async def server() -> AsyncIterator[tuple[Server, str]]:
     await runner.cleanup()
 
 
-async def test_any_number_of_watches_leaves_room_for_requests(server: tuple[Server, str]) -> None:
+async def test_any_number_of_watches_does_not_block_requests(server: tuple[Server, str]) -> None:
     waits, url = server
     async with HttpApi(Connection(url), field_manager="test") as api, asyncio.timeout(PATIENCE_S):
 

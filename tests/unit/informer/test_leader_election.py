@@ -1,4 +1,4 @@
-"""A lease counts by the looker's own clock, and never has two holders."""
+"""A lease expires by the observer's own clock, and never has two holders."""
 
 import asyncio
 
@@ -21,14 +21,14 @@ from tests.support.kube_api_twin import ApiTwin, SettableClock
 TIMES = ElectionTimes(lease_s=15, renew_within_s=10, retry_s=2)
 
 
-def test_a_lease_that_nobody_holds_is_taken() -> None:
+def test_a_free_lease_is_acquired() -> None:
     spec = Election("me", TIMES).next_spec(now=0, unix=0)
     assert spec is not None
     assert spec["holderIdentity"] == "me"
     assert spec["leaseTransitions"] == 0
 
 
-def test_a_lease_of_another_is_left_alone_until_it_was_not_renewed_for_its_duration() -> None:
+def test_a_held_lease_is_acquired_only_after_it_expires() -> None:
     me, other = Election("me", TIMES), Election("other", TIMES)
     held = other.next_spec(now=0, unix=0)
     assert held is not None
@@ -39,7 +39,7 @@ def test_a_lease_of_another_is_left_alone_until_it_was_not_renewed_for_its_durat
     assert (taken["holderIdentity"], taken["leaseTransitions"]) == ("me", 1)
 
 
-def test_a_renewal_restarts_the_wait_whatever_instants_it_names() -> None:
+def test_a_renewal_restarts_the_wait_regardless_of_its_timestamps() -> None:
     me, other = Election("me", TIMES), Election("other", TIMES)
     held = other.next_spec(now=0, unix=0)
     assert held is not None
@@ -51,7 +51,7 @@ def test_a_renewal_restarts_the_wait_whatever_instants_it_names() -> None:
     assert me.next_spec(now=124, unix=1e9) is None
 
 
-def test_the_lease_of_a_process_that_has_ended_is_taken_at_once() -> None:
+def test_the_lease_of_an_exited_process_is_acquired_immediately() -> None:
     other = Election("other", TIMES)
     held = other.next_spec(now=0, unix=0)
     assert held is not None
@@ -62,7 +62,7 @@ def test_the_lease_of_a_process_that_has_ended_is_taken_at_once() -> None:
     assert (taken["holderIdentity"], taken["leaseTransitions"]) == ("me", 1)
 
 
-async def test_a_leader_works_and_gives_the_lease_back() -> None:
+async def test_a_leader_works_and_releases_the_lease() -> None:
     clock = SettableClock()
     candidate = Candidate(ApiTwin(clock), clock, "me", "controller", times=TIMES)
     holders = []
@@ -101,7 +101,7 @@ async def test_a_leader_that_cannot_renew_stops_working() -> None:
 
 
 class _HangingApi(ApiTwin):
-    """Refuses the first renewal, and does not answer the others."""
+    """Rejects the first renewal, and hangs on later ones."""
 
     renewals = 0
 
@@ -115,7 +115,7 @@ class _HangingApi(ApiTwin):
 
 
 @pytest.mark.slow
-async def test_a_renewal_without_an_answer_is_not_waited_for_beyond_the_deadline() -> None:
+async def test_a_hanging_renewal_is_abandoned_at_the_deadline() -> None:
     clock = SystemClock()
     times = ElectionTimes(lease_s=2, renew_within_s=0.5, retry_s=0.45)
     candidate = Candidate(_HangingApi(SettableClock()), clock, "me", "controller", times=times)
@@ -126,7 +126,7 @@ async def test_a_renewal_without_an_answer_is_not_waited_for_beyond_the_deadline
     assert clock.monotonic() - began < 0.45 + 0.45 + 0.3
 
 
-async def test_the_lease_is_given_back_though_a_renewal_came_between() -> None:
+async def test_the_lease_is_released_despite_a_concurrent_renewal() -> None:
     clock = SettableClock()
     candidate = Candidate(ApiTwin(clock), clock, "me", "controller", times=TIMES)
     update = candidate.api.update

@@ -1,4 +1,4 @@
-"""A process is known to have ended only where that can be seen."""
+"""A process is reported as exited only when that is certain."""
 
 import subprocess
 import sys
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.skipif(
 
 
 @pytest.mark.slow
-def test_a_process_that_was_killed_has_ended_and_one_that_runs_has_not() -> None:
+def test_a_killed_process_has_ended_and_a_running_one_has_not() -> None:
     code = (
         "from kvstore_kube.informer.process_identity import own_identity;"
         "print(own_identity(), flush=True); input()"
@@ -30,7 +30,7 @@ def test_a_process_that_was_killed_has_ended_and_one_that_runs_has_not() -> None
         assert has_ended(identity)
 
 
-def test_others_may_live() -> None:
+def test_an_unknown_process_is_assumed_to_be_alive() -> None:
     assert not has_ended(own_identity())
     host, _, life = own_identity().rpartition("_")
     boot, namespace, pid, start = life.split(".")

@@ -20,7 +20,7 @@ def pod(name: str, version: int) -> JsonObject:
 
 
 class ScriptedApi(ApiTwin):
-    """Answers lists and watches from a script, then waits for ever."""
+    """Serves scripted lists and watches, then blocks forever."""
 
     def __init__(self, lists: list[ObjectList | Exception], watches: list[list[object]]) -> None:
         super().__init__(SettableClock())
@@ -73,7 +73,7 @@ _no_delay: Callable[[], float] = lambda: 0.0  # noqa: E731
 ADDED, DELETED, BOOKMARK = WatchEventType.ADDED, WatchEventType.DELETED, WatchEventType.BOOKMARK
 
 
-async def test_a_watch_goes_on_where_the_last_one_ended() -> None:
+async def test_a_watch_resumes_where_the_last_one_ended() -> None:
     api = ScriptedApi(
         [ObjectList([pod("a", 3)], "5")],
         [
@@ -87,7 +87,7 @@ async def test_a_watch_goes_on_where_the_last_one_ended() -> None:
     assert len(told) == 3
 
 
-async def test_an_expired_watch_lists_again_and_tells_what_was_missed() -> None:
+async def test_an_expired_watch_relists_and_reports_missed_changes() -> None:
     expired: ApiError = errors.expired("too old resource version: 5 (7)")
     api = ScriptedApi(
         [ObjectList([pod("a", 3), pod("b", 4)], "5"), ObjectList([pod("b", 8)], "9")],
@@ -100,7 +100,7 @@ async def test_an_expired_watch_lists_again_and_tells_what_was_missed() -> None:
     assert [change.object["metadata"]["name"] for change in gone] == ["a"]
 
 
-async def test_a_broken_watch_is_resumed_and_a_failed_list_is_tried_again() -> None:
+async def test_a_broken_watch_is_resumed_and_a_failed_list_is_retried() -> None:
     api = ScriptedApi(
         [Unreachable("no server yet"), ObjectList([], "2")],
         [[WatchEvent(ADDED, pod("a", 3)), Unreachable("cut")]],

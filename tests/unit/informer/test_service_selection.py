@@ -1,4 +1,4 @@
-"""Services and their pods find each other."""
+"""Indexed matching of services and pods."""
 
 from typing import Any
 
@@ -25,7 +25,7 @@ def _object(kind: str, number: int, namespace: str, labels: dict[str, str]) -> d
 
 
 @given(OBJECTS, OBJECTS)
-def test_they_are_those_that_a_look_at_all_would_find(
+def test_indexed_lookups_equal_a_full_scan(
     services: list[tuple[str, dict[str, str]]], pods: list[tuple[str, dict[str, str]]]
 ) -> None:
     all_services, all_pods = Store(), Store()

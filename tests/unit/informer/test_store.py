@@ -1,4 +1,4 @@
-"""A store and its indexes always say the same."""
+"""A store's indexes stay consistent with its objects."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -43,7 +43,7 @@ def test_an_index_equals_a_search_of_all_objects(operations: list[tuple[str, str
         assert store.by_index("color", color) == expected
 
 
-def test_replacing_tells_what_is_new_what_changed_and_what_went() -> None:
+def test_replace_reports_added_changed_and_removed_objects() -> None:
     store = Store()
     store.replace([thing("same", 1), thing("changed", 2), thing("gone", 3)])
     changes = store.replace([thing("same", 1), thing("changed", 4), thing("new", 5)])

@@ -1,4 +1,4 @@
-"""Keys wait once, belong to one worker, and come back later after failures."""
+"""Keys are deduplicated, processed by one worker at a time, and retried with backoff."""
 
 from kvstore_kube.informer.work_queue import WorkQueue
 
@@ -33,7 +33,7 @@ def test_the_earlier_of_two_times_counts() -> None:
     assert queue.next_due() is None
 
 
-def test_each_failure_in_a_row_waits_twice_as_long_until_it_is_forgotten() -> None:
+def test_backoff_doubles_with_each_failure_until_the_key_is_forgotten() -> None:
     queue = WorkQueue()
     delays = []
     for _ in range(4):
@@ -49,7 +49,7 @@ def test_each_failure_in_a_row_waits_twice_as_long_until_it_is_forgotten() -> No
     assert queue.next_due() == 0.005
 
 
-def test_many_failing_keys_together_come_back_at_ten_a_second() -> None:
+def test_retries_are_limited_to_ten_per_second_overall() -> None:
     queue = WorkQueue()
     for number in range(150):
         queue.retry(f"key {number}", 0)

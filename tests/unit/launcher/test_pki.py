@@ -3,10 +3,10 @@ from pathlib import Path
 from kvstore_kube.launcher.pki import Authority, kept_rsa_key, signing_key
 
 
-def test_keys_say_what_kind_they_are_and_people_have_those_that_every_client_reads(
+def test_keys_use_traditional_pem_labels_and_user_keys_are_rsa(
     tmp_path: Path,
 ) -> None:
-    """As kubeadm writes them: Java's clients go by the title, and fabric8 reads RSA by itself."""
+    """As in kubeadm: Java clients rely on the PEM label, and fabric8 reads only RSA natively."""
     authority, of_rsa = Authority.make(), b"-----BEGIN RSA PRIVATE KEY-----\n"
     key = kept_rsa_key(tmp_path / "keys" / "users.key")
     assert authority.user("a", key=key).key.startswith(of_rsa)

@@ -1,4 +1,4 @@
-"""SPDY: what a client sends is what the session says, however cut; garbage is an error."""
+"""The SPDY session decodes frames however they are fragmented, and rejects garbage."""
 
 import struct
 from collections.abc import Sequence
@@ -32,7 +32,7 @@ def data(stream: int, content: bytes, flags: int = 0) -> bytes:
 
 
 class Client:
-    """Makes frames as a client does."""
+    """Builds client frames."""
 
     def __init__(self) -> None:
         self.blocks = HeaderBlocks()
@@ -43,7 +43,7 @@ class Client:
 
 
 def joined(events: Sequence[Event]) -> list[Event]:
-    """Put pieces of one stream that follow each other together."""
+    """Merge consecutive data events of the same stream."""
     found: list[Event] = []
     for event in events:
         last = found[-1] if found else None
@@ -70,9 +70,7 @@ def frames(sent: bytes) -> list[tuple[int, bytes]]:
 
 
 @given(cuts=st.lists(st.integers(1, 40)), contents=st.lists(st.binary(max_size=60), max_size=6))
-def test_streams_say_the_same_however_their_bytes_are_cut(
-    cuts: list[int], contents: list[bytes]
-) -> None:
+def test_events_do_not_depend_on_fragmentation(cuts: list[int], contents: list[bytes]) -> None:
     client = Client()
     sent = client.open(1, {"streamtype": "data", "port": "80"}) + client.open(3, {"a": "b"}, FIN)
     sent += b"".join(data(1, content) for content in contents) + data(1, b"", FIN)
@@ -91,14 +89,14 @@ def test_streams_say_the_same_however_their_bytes_are_cut(
     ]
 
 
-def test_an_opened_stream_is_answered_and_a_ping_too() -> None:
+def test_new_streams_and_pings_are_acknowledged() -> None:
     session = ServerSession()
     session.receive(Client().open(1, {}) + control(PING, struct.pack(">I", 7)))
     kinds = [word & 0xFFFF for word, _ in frames(session.data_to_send())]
     assert kinds == [SYN_REPLY, PING]
 
 
-def test_a_stream_that_was_reset_takes_and_gives_nothing_more() -> None:
+def test_a_reset_stream_neither_receives_nor_sends() -> None:
     session = ServerSession()
     session.receive(Client().open(1, {}))
     assert session.receive(control(RST_STREAM, struct.pack(">II", 1, 5))) == [Reset(1)]
@@ -108,7 +106,7 @@ def test_a_stream_that_was_reset_takes_and_gives_nothing_more() -> None:
     assert session.receive(data(1, b"late")) == []
 
 
-def test_large_output_goes_in_frames_and_ends_once() -> None:
+def test_large_output_is_split_into_frames_with_one_fin() -> None:
     session = ServerSession()
     session.receive(Client().open(1, {}))
     session.data_to_send()
@@ -119,7 +117,7 @@ def test_large_output_goes_in_frames_and_ends_once() -> None:
     assert [content for _, content in sent if not content] == [b""]
 
 
-def test_too_many_open_streams_are_refused_and_the_others_go_on() -> None:
+def test_streams_over_the_limit_are_refused_and_others_continue() -> None:
     session, client = ServerSession(), Client()
     for number in range(STREAMS_MAX + 1):
         session.receive(client.open(2 * number + 1, {}))
@@ -128,14 +126,14 @@ def test_too_many_open_streams_are_refused_and_the_others_go_on() -> None:
     assert session.receive(data(1, b"x")) == [Received(1, b"x")]
 
 
-def test_a_header_block_that_unfolds_without_end_is_an_error() -> None:
+def test_a_header_block_that_decompresses_too_large_is_an_error() -> None:
     with pytest.raises(SpdyError, match="more than"):
         ServerSession().receive(Client().open(1, {"a": "x" * 2 * HEADER_BLOCK_BYTES_MAX}))
 
 
 @settings(max_examples=300)
 @given(st.binary(max_size=200), st.booleans())
-def test_garbage_is_an_error_or_nothing(garbage: bytes, looks_like_control: bool) -> None:
+def test_garbage_is_rejected_or_ignored(garbage: bytes, looks_like_control: bool) -> None:
     head = b"\x80\x03\x00\x01" if looks_like_control else b""
     try:
         ServerSession().receive(head + garbage)
