@@ -100,11 +100,11 @@ def answers(
         body = json.dumps(case.body)
         connection.request("POST", case.path, body, {"Content-Type": "application/json", **headers})
         response = connection.getresponse()
-        answered = json.loads(response.read())
+        payload = json.loads(response.read())
         if response.status < http.client.BAD_REQUEST:
-            yield case, masked(answered)
+            yield case, masked(payload)
         else:
-            yield case, masked({"code": response.status, "message": answered["message"]})
+            yield case, masked({"code": response.status, "message": payload["message"]})
 
 
 def default_roles(

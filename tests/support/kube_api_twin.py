@@ -122,7 +122,7 @@ class ApiTwin:
             "creationTimestamp": timestamp(self.clock.unix()),
             "generation": 1,
         }
-        return self._answer(self._write("create", resource, body), is_lost=is_lost)
+        return self._respond(self._write("create", resource, body), is_lost=is_lost)
 
     async def post(self, ref: Ref, subresource: str, body: JsonObject) -> JsonObject:
         if (ref.resource.plural, subresource) == ("pods", "binding"):
@@ -143,7 +143,7 @@ class ApiTwin:
         is_lost = self._meet_fault("update", resource)
         old = self._found(ref)
         self._check_version(ref, old, body)
-        return self._answer(self._change(ref, old, body, subresource), is_lost=is_lost)
+        return self._respond(self._change(ref, old, body, subresource), is_lost=is_lost)
 
     async def patch(
         self,
@@ -163,7 +163,7 @@ class ApiTwin:
                 new = strategic_merge_patch(old, patch, definition(ref.resource.definition))
             else:
                 new = patches.merge_patch(old, patch)
-        return self._answer(self._change(ref, old, new, subresource), is_lost=is_lost)
+        return self._respond(self._change(ref, old, new, subresource), is_lost=is_lost)
 
     async def delete(self, ref: Ref, options: DeleteOptions = ANYHOW) -> None:
         is_lost = self._meet_fault("delete", ref.resource)
@@ -171,7 +171,7 @@ class ApiTwin:
         if options.uid and options.uid != string_at(old, "metadata", "uid"):
             raise errors.conflict(ref.resource.plural, ref.resource.group, ref.name, "another uid")
         self._begin_end(ref, old, options)
-        self._answer({}, is_lost=is_lost)
+        self._respond({}, is_lost=is_lost)
 
     async def delete_collection(self, resource: Resource, namespace: str) -> None:
         for one in self.objects(resource):
@@ -218,7 +218,7 @@ class ApiTwin:
             raise errors.internal("injected fault")
         return fault == "lose"
 
-    def _answer(self, value: JsonObject, *, is_lost: bool) -> JsonObject:
+    def _respond(self, value: JsonObject, *, is_lost: bool) -> JsonObject:
         if is_lost:
             raise Unreachable("injected fault")
         return copy.deepcopy(value)
@@ -289,7 +289,7 @@ class ApiTwin:
         if string_at(old, "spec", "nodeName"):
             raise errors.conflict("pods/binding", "", ref.name, "it is assigned already")
         spec = {**old["spec"], "nodeName": string_at(body, "target", "name")}
-        return self._answer(
+        return self._respond(
             self._write("bind", ref.resource, {**old, "spec": spec}), is_lost=is_lost
         )
 

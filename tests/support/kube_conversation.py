@@ -29,20 +29,20 @@ def conversation(connection: http.client.HTTPConnection) -> Iterator[tuple[str, 
     kept: dict[str, str] = {}
     for step in yaml.safe_load(STEPS.read_text()):
         deadline = time.monotonic() + WAIT_S
-        code, answered = _ask(connection, step, kept)
-        while "until" in step and not _at(answered, step["until"]):
+        code, payload = _send(connection, step, kept)
+        while "until" in step and not _at(payload, step["until"]):
             assert time.monotonic() < deadline, f"not in time: {step['what']}"
             time.sleep(0.05)
-            code, answered = _ask(connection, step, kept)
+            code, payload = _send(connection, step, kept)
         for name, path in step.get("keep", {}).items():
-            kept[name] = _at(answered, path)
+            kept[name] = _at(payload, path)
         if "what" in step:
-            yield step["what"], _shown({"code": code, "body": answered}, kept)
+            yield step["what"], _shown({"code": code, "body": payload}, kept)
         else:
-            assert code < http.client.BAD_REQUEST or code == step.get("or"), answered
+            assert code < http.client.BAD_REQUEST or code == step.get("or"), payload
 
 
-def _ask(
+def _send(
     connection: http.client.HTTPConnection, step: dict[str, Any], kept: dict[str, str]
 ) -> tuple[int, Any]:
     method, _, path = Template(step["do"]).substitute(kept).partition(" ")
@@ -67,18 +67,18 @@ def _at(value: Any, path: str) -> Any:
     return value
 
 
-def _shown(answer: Any, kept: dict[str, str]) -> Any:
+def _shown(result: Any, kept: dict[str, str]) -> Any:
     """Return a response without the parts that differ between servers or runs."""
-    if isinstance(answer, dict):
-        named = {name: one for name, one in masked(answer).items() if name != "managedFields"}
+    if isinstance(result, dict):
+        named = {name: one for name, one in masked(result).items() if name != "managedFields"}
         return {name: _shown(one, kept) for name, one in named.items()}
-    if isinstance(answer, list):
-        return [_shown(one, kept) for one in answer]
-    if isinstance(answer, str):
+    if isinstance(result, list):
+        return [_shown(one, kept) for one in result]
+    if isinstance(result, str):
         for name, value in kept.items():
-            answer = answer.replace(value, f"${name}")
-        return _GO_DIFFERENCE.split(_TIME.sub("TIME", answer))[0]
-    return answer
+            result = result.replace(value, f"${name}")
+        return _GO_DIFFERENCE.split(_TIME.sub("TIME", result))[0]
+    return result
 
 
 def write_tokens(directory: Path) -> Path:

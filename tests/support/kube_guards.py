@@ -63,8 +63,8 @@ class Guards:
             yield what, [user for user in self._listed["holders"] if self._may(user, attributes)]
 
     def _may(self, user: str, attributes: dict[str, Any]) -> bool:
-        _, answer, _ = self._ask("POST", REVIEWS, {"spec": {"user": user, **attributes}})
-        return bool(answer["status"]["allowed"])
+        _, result, _ = self._send("POST", REVIEWS, {"spec": {"user": user, **attributes}})
+        return bool(result["status"]["allowed"])
 
     def _grants(self) -> Iterator[tuple[str, Any]]:
         """Let each user try to grant each other user's permissions, by a role and by a binding."""
@@ -107,8 +107,8 @@ class Guards:
             made = self._made(REQUESTS, _request(str(number), signer, ["client auth"], subject))
             approved = made | {"status": {"conditions": [approval]}}
             for user in self._listed["holders"]:
-                answer = self._tried("PUT", f"{path}/approval", approved, user)
-                yield f"{user} approves for {signer}", answer
+                result = self._tried("PUT", f"{path}/approval", approved, user)
+                yield f"{user} approves for {signer}", result
 
     def _make_holders(self) -> None:
         holders = {**self._listed["holders"], WRITERS: self._listed[WRITERS]}
@@ -129,23 +129,23 @@ class Guards:
             self._made("/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
             path = f"/api/v1/namespaces/{name}"
             account = {"metadata": {"name": "default"}}
-            self._ask("POST", f"{path}/serviceaccounts", account)  # it may exist already
+            self._send("POST", f"{path}/serviceaccounts", account)  # it may exist already
             if hard := has.get("quota"):
                 spec = {"hard": hard, "scopes": has.get("scopes", [])}
                 quotas = f"{path}/resourcequotas"
                 made = self._made(quotas, {"metadata": {"name": "quota"}, "spec": spec})
                 # No quota controller runs, so set the usage by hand.
                 made["status"] = {"hard": hard, "used": dict.fromkeys(hard, "0")}
-                self._ask("PUT", f"{quotas}/quota/status", made)
+                self._send("PUT", f"{quotas}/quota/status", made)
             if limits := has.get("limits"):
                 limit_range = {"metadata": {"name": "limits"}, "spec": {"limits": limits}}
                 self._made(f"{path}/limitranges", limit_range)
         # Wait for admission to see the limit ranges and quotas.
-        plain = {"metadata": {"name": "a"}, "spec": self._listed["pod"]}
+        minimal = {"metadata": {"name": "a"}, "spec": self._listed["pod"]}
         huge = {"cpu": "9", "memory": "9Gi"}
         container = self._listed["pod"]["containers"][0] | {"resources": {"limits": huge}}
-        large = plain | {"spec": self._listed["pod"] | {"containers": [container]}}
-        for name, pod in (("quota", large), ("full", plain), ("limits", large)):
+        large = minimal | {"spec": self._listed["pod"] | {"containers": [container]}}
+        for name, pod in (("quota", large), ("full", minimal), ("limits", large)):
             path = f"/api/v1/namespaces/{name}/pods"
             self._wait(name, lambda path=path, pod=pod: self._tried("POST", path, pod) != "allowed")
 
@@ -156,17 +156,17 @@ class Guards:
             time.sleep(0.05)
 
     def _made(self, path: str, body: dict[str, Any]) -> Any:
-        code, answer, _ = self._ask("POST", path, body)
-        assert code == http.client.CREATED, answer
-        return answer
+        code, result, _ = self._send("POST", path, body)
+        assert code == http.client.CREATED, result
+        return result
 
     def _tried(self, method: str, path: str, body: dict[str, Any], user: str = "") -> Any:
         """Make a dry-run request; return `allowed` or the error, with any warnings."""
-        code, answer, warnings = self._ask(method, f"{path}?dryRun=All", body, user)
-        said = "allowed" if code in CREATED else masked(f"{code} {answer['message']}")
-        return [said, *warnings] if warnings else said
+        code, result, warnings = self._send(method, f"{path}?dryRun=All", body, user)
+        outcome = "allowed" if code in CREATED else masked(f"{code} {result['message']}")
+        return [outcome, *warnings] if warnings else outcome
 
-    def _ask(
+    def _send(
         self, method: str, path: str, body: dict[str, Any], user: str = ""
     ) -> tuple[int, Any, list[str]]:
         headers = {"Authorization": f"Bearer {ADMIN}", "Content-Type": "application/json"}

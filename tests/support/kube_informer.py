@@ -11,7 +11,7 @@ from urllib.parse import urlencode, urlsplit
 
 LOST = (OSError, http.client.HTTPException)
 RETRY_PAUSE_S = 0.05
-EVENTS_PER_PICTURE = 10
+EVENTS_PER_SNAPSHOT = 10
 _INITIAL_END = "k8s.io/initial-events-end"
 
 
@@ -21,12 +21,12 @@ class Chain:
 
     start: int
     end: int
-    told: set[tuple[str, int]] = field(default_factory=set)
+    delivered: set[tuple[str, int]] = field(default_factory=set)
     """Name and revision of each event."""
 
 
 @dataclass(frozen=True, slots=True)
-class Picture:
+class Snapshot:
     """The whole cache at one revision."""
 
     revision: int
@@ -40,8 +40,8 @@ class WatchEnded(Exception):
 class Informer(threading.Thread):
     """Lists and watches `path` on the server at `url` until `finish` is called.
 
-    With `streams`, it uses a streaming list (WatchList), as client-go 1.35 does. `complaints`
-    collects contract violations; `pictures` holds snapshots to compare with the store's history.
+    With `streams`, it uses a streaming list (WatchList), as client-go 1.35 does. `violations`
+    collects contract violations; `snapshots` holds snapshots to compare with the store's history.
     """
 
     def __init__(self, url: str, path: str, *, streams: bool) -> None:
@@ -52,8 +52,8 @@ class Informer(threading.Thread):
         self._finishing = threading.Event()
         self._objects: dict[str, int] = {}
         self.chains: list[Chain] = []
-        self.complaints: list[str] = []
-        self.pictures: list[Picture] = []
+        self.violations: list[str] = []
+        self.snapshots: list[Snapshot] = []
         self.reconnects = 0
 
     @property
@@ -62,9 +62,9 @@ class Informer(threading.Thread):
         return self.chains[-1].end if self.chains else 0
 
     @property
-    def picture(self) -> Picture:
+    def snapshot(self) -> Snapshot:
         """A snapshot of the cache. Other threads may only read it after this one has exited."""
-        return Picture(self.revision, dict(self._objects))
+        return Snapshot(self.revision, dict(self._objects))
 
     def finish(self) -> None:
         """Ask the thread to exit at its next watch event."""
@@ -90,7 +90,7 @@ class Informer(threading.Thread):
         if self._streams:
             self._begin(*self._streamed())
             return
-        listed = self._answer({})
+        listed = self._get({})
         items = {name_of(item): version_of(item) for item in listed["items"]}
         self._begin(items, version_of(listed))
 
@@ -119,7 +119,7 @@ class Informer(threading.Thread):
             self._complain(f"a list of {revision} holds {newer}")
         self._objects = objects
         self.chains.append(Chain(revision, revision))
-        self.pictures.append(self.picture)
+        self.snapshots.append(self.snapshot)
 
     def _watch(self) -> None:
         query = {"resourceVersion": str(self.revision), "allowWatchBookmarks": "true"}
@@ -144,22 +144,22 @@ class Informer(threading.Thread):
             self._objects.pop(name, None)
         else:
             self._objects[name] = revision
-        chain.told.add((name, revision))
+        chain.delivered.add((name, revision))
         chain.end = revision
-        if len(chain.told) % EVENTS_PER_PICTURE == 0:
-            self.pictures.append(self.picture)
+        if len(chain.delivered) % EVENTS_PER_SNAPSHOT == 0:
+            self.snapshots.append(self.snapshot)
 
-    def _answer(self, query: dict[str, str]) -> Any:
+    def _get(self, query: dict[str, str]) -> Any:
         connection = http.client.HTTPConnection(self._address, timeout=30)
         try:
             connection.request("GET", f"{self._path}?{urlencode(query)}")
             response = connection.getresponse()
-            answered = json.loads(response.read())
+            payload = json.loads(response.read())
         finally:
             connection.close()
         if response.status != HTTPStatus.OK:
-            raise ConnectionResetError(f"{response.status}: {answered}")
-        return answered
+            raise ConnectionResetError(f"{response.status}: {payload}")
+        return payload
 
     def _events(self, query: dict[str, str]) -> Iterator[Any]:
         connection = http.client.HTTPConnection(self._address, timeout=30)
@@ -181,7 +181,7 @@ class Informer(threading.Thread):
             connection.close()
 
     def _complain(self, what: str) -> None:
-        self.complaints.append(f"{self.name}: {what}")
+        self.violations.append(f"{self.name}: {what}")
 
 
 def name_of(obj: Any) -> str:

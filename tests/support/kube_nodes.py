@@ -192,22 +192,22 @@ class NodesCluster:
         finally:
             session.close()
 
-    def said_at(self, pod: str, port: int, question: bytes = b"") -> bytes:
+    def port_forward(self, pod: str, port: int, question: bytes = b"") -> bytes:
         """Send bytes to a pod's port by port-forward, and return everything received."""
         forwarded = portforward(
             self.core.connect_get_namespaced_pod_portforward, pod, NAMESPACE, ports=str(port)
         )
-        said = b""
+        output = b""
         with contextlib.closing(forwarded.socket(port)) as connection:
             connection.setblocking(True)
             connection.sendall(question)
             while chunk := connection.recv(4096):
-                said += chunk
+                output += chunk
         for thread in threading.enumerate():  # the client's thread still uses the connection
             if thread.name.startswith("Kubernetes port forward"):
                 thread.join(TIMEOUT_S)
         forwarded.websocket.close()
-        return said
+        return output
 
     def component(self, name: str) -> set[int]:
         """Return the pids of a component: `kube scheduler`, `kvstore.cli.server` ..."""
@@ -241,8 +241,8 @@ def answers(url: str, count: int) -> Counter[str]:
     """Send `count` requests, and count the responses by pod name."""
     found: Counter[str] = Counter()
     for _ in range(count):
-        with urllib.request.urlopen(url, timeout=30) as answer:
-            found[answer.read().decode()] += 1
+        with urllib.request.urlopen(url, timeout=30) as response:
+            found[response.read().decode()] += 1
     return found
 
 
@@ -260,17 +260,17 @@ def load(url: str) -> Iterator[Counter[str]]:
     found: Counter[str] = Counter()
     stopping = threading.Event()
 
-    def ask() -> None:
+    def send_requests() -> None:
         while not stopping.wait(0.02):
             try:
                 found.update(answers(url, 1))
             except OSError as error:
                 found[f"failed: {error}"] += 1
 
-    asking = threading.Thread(target=ask)
-    asking.start()
+    sender = threading.Thread(target=send_requests)
+    sender.start()
     try:
         yield found
     finally:
         stopping.set()
-        asking.join()
+        sender.join()

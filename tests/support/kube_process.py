@@ -102,9 +102,9 @@ def _with_query(path: str, query: Mapping[str, str]) -> str:
     return f"{path}?{urlencode(query)}" if query else path
 
 
-def _succeeded(answer: Answer) -> Any:
-    assert answer.code < 300, answer.body.decode()
-    return answer.json
+def _succeeded(response: Answer) -> Any:
+    assert response.code < 300, response.body.decode()
+    return response.json
 
 
 class ApiServerDidNotStart(Exception):

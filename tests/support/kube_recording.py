@@ -26,7 +26,7 @@ _HOP = {"connection", "transfer-encoding", "content-length", "keep-alive", "acce
 _AUTHORIZATION = {"Authorization": f"Bearer {TOKEN}"}
 _TIMEOUT_S = 30.0
 _PAUSE_S = 0.05
-_PATIENCE_S = 10.0
+_RETRY_BUDGET_S = 10.0
 """The total time that one replay may spend on retries."""
 _DOCUMENTS = re.compile(r"/openapi/|/(version|api|apis)(\?|$)|/api/v1(\?|$)|/apis/[^/]+/[^/]+$")
 """Discovery and OpenAPI paths, which have their own tests."""
@@ -76,11 +76,11 @@ class _Handler(BaseHTTPRequestHandler):
             if "watch=true" in self.path:
                 self._stream(response)
             else:
-                answered = response.read()
-                self.send_header("Content-Length", str(len(answered)))
+                payload = response.read()
+                self.send_header("Content-Length", str(len(payload)))
                 self.end_headers()
-                self.server.note(self, body, response, answered)
-                self.wfile.write(answered)
+                self.server.note(self, body, response, payload)
+                self.wfile.write(payload)
 
     def _stream(self, response: http.client.HTTPResponse) -> None:
         self.send_header("Connection", "close")
@@ -114,7 +114,7 @@ class Proxy(ThreadingHTTPServer):
         return headers | _AUTHORIZATION, body
 
     def note(
-        self, handler: _Handler, body: bytes, response: http.client.HTTPResponse, answered: bytes
+        self, handler: _Handler, body: bytes, response: http.client.HTTPResponse, payload: bytes
     ) -> None:
         """Record a request, unless it only revalidates the client's cache."""
         code = response.status
@@ -122,15 +122,15 @@ class Proxy(ThreadingHTTPServer):
             return
         kept = {name: handler.headers[name] for name in _KEPT_HEADERS if name in handler.headers}
         sent = base64.b64encode(body).decode()
-        answer = None if _DOCUMENTS.match(handler.path) else _object(answered)
+        result = None if _DOCUMENTS.match(handler.path) else _object(payload)
         self.recorded.append(
-            Recorded(self.command, handler.command, handler.path, kept, sent, code, answer)
+            Recorded(self.command, handler.command, handler.path, kept, sent, code, result)
         )
 
 
-def _object(answered: bytes) -> Any:
+def _object(payload: bytes) -> Any:
     try:
-        value = json.loads(answered)
+        value = json.loads(payload)
     except ValueError:
         return None
     return value if isinstance(value, dict) else None
@@ -174,7 +174,7 @@ class Replay:
 
     def __init__(self, address: str) -> None:
         self._connection = connection_to(address)
-        self._patience_s = _PATIENCE_S
+        self._retry_budget_s = _RETRY_BUDGET_S
         self._uids: dict[bytes, bytes] = {}
         self._versions: dict[bytes, bytes] = {}
 
@@ -188,8 +188,8 @@ class Replay:
         A GET is retried for a while, since the client may have waited for that state with a watch.
         """
         found = self._differences(one, known)
-        while found and one.method == "GET" and self._patience_s > 0:
-            self._patience_s -= _PAUSE_S
+        while found and one.method == "GET" and self._retry_budget_s > 0:
+            self._retry_budget_s -= _PAUSE_S
             time.sleep(_PAUSE_S)
             found = self._differences(one, known)
         return found
@@ -199,14 +199,16 @@ class Replay:
         body = self._of_now(base64.b64decode(one.body))
         self._connection.request(one.method, path, body or None, one.headers | _AUTHORIZATION)
         response = self._connection.getresponse()
-        answered = response.read()
-        found = _object(answered) if one.answer is not None else None
+        payload = response.read()
+        found = _object(payload) if one.answer is not None else None
         self._learn(one.answer, found)
-        then = {"code": one.code, "answer": _plain(one.answer)}
+        then = {"code": one.code, "answer": _normalized(one.answer)}
         last = path.partition("?")[0].rpartition("/")[2]
         return [
             difference
-            for difference in differences(then, {"code": response.status, "answer": _plain(found)})
+            for difference in differences(
+                then, {"code": response.status, "answer": _normalized(found)}
+            )
             if f"{one.method} {last} {difference.partition(':')[0]}" not in known
         ]
 
@@ -228,16 +230,18 @@ class Replay:
                 self._learn(one, other)
 
 
-def _plain(value: Any) -> Any:
+def _normalized(value: Any) -> Any:
     """Return a response without server-assigned or time-dependent values."""
     if isinstance(value, dict):
-        shown = {masked(k): _plain(masked(one)) for k, one in value.items() if k not in _CHOSEN}
+        shown = {
+            masked(k): _normalized(masked(one)) for k, one in value.items() if k not in _CHOSEN
+        }
         for name, arranged in _ARRANGED.items():
             if shown.get(name):
                 shown[name] = arranged(shown[name])
         return shown
     if isinstance(value, list):
-        return [_plain(one) for one in value]
+        return [_normalized(one) for one in value]
     return _CELLS.sub("x", value) if isinstance(value, str) else value
 
 

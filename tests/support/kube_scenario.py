@@ -52,9 +52,9 @@ def a_claim_keeps_what_a_pod_wrote(cluster: NodesCluster) -> None:
         one["spec"]["containers"][0]["volumeMounts"] = [{"name": "notes", "mountPath": there}]
         core.create_namespaced_pod(NAMESPACE, one)
         until(f"{name} is done", lambda name=name: _phase(cluster, name) == "Succeeded")  # type: ignore[misc]
-        said = core.read_namespaced_pod_log(name, NAMESPACE)
+        output = core.read_namespaced_pod_log(name, NAMESPACE)
         core.delete_namespaced_pod(name, NAMESPACE)
-    assert said == "kept\n"
+    assert output == "kept\n"
     core.delete_namespaced_persistent_volume_claim("notes", NAMESPACE)
     until("the volume goes, too", lambda: not core.list_persistent_volume().items)
     assert not list((cluster.directory / "kube" / "volumes").iterdir())
@@ -78,9 +78,9 @@ def pods_run_are_reached_by_their_service_and_replaced(cluster: NodesCluster) ->
         assert set(spread) == cluster.ready("web")
         assert min(spread.values()) >= REQUESTS // 12, spread
 
-    _its_name_leads_to_it(cluster, pods[0].metadata.name)
-    _what_a_container_says_can_be_read(cluster)
-    _containers_are_talked_with(cluster, pods[0].metadata.name)
+    _dns_resolves_the_service(cluster, pods[0].metadata.name)
+    _logs_can_be_read(cluster)
+    _exec_and_port_forward_work(cluster, pods[0].metadata.name)
     _a_killed_container_runs_again(cluster, pods[0])
     _a_killed_kubelet_finds_its_pods(cluster)
     gone = min(cluster.ready("web"))
@@ -112,7 +112,7 @@ def a_rolling_update_under_load_fails_no_request_though_components_die(
     cluster.until_ready("app", 0)
 
 
-def _its_name_leads_to_it(cluster: NodesCluster, pod: str) -> None:
+def _dns_resolves_the_service(cluster: NodesCluster, pod: str) -> None:
     """Cluster DNS resolves the service, also from inside a pod where that can be configured."""
     address = cluster.core.read_namespaced_service("web", NAMESPACE).spec.cluster_ip
     question = dns.message.make_query("web.default.svc.cluster.local.", "A")
@@ -152,7 +152,7 @@ def _roll_out(cluster: NodesCluster, version: str, victim: str) -> None:
     assert values == {version}
 
 
-def _what_a_container_says_can_be_read(cluster: NodesCluster) -> None:
+def _logs_can_be_read(cluster: NodesCluster) -> None:
     core = cluster.core
     command = ["sh", "-c", "for i in 1 2 3; do echo line $i; sleep 0.3; done"]
     core.create_namespaced_pod(NAMESPACE, _pod("talker", command))
@@ -169,15 +169,15 @@ def _what_a_container_says_can_be_read(cluster: NodesCluster) -> None:
     core.delete_namespaced_pod("talker", NAMESPACE)
 
 
-def _containers_are_talked_with(cluster: NodesCluster, pod: str) -> None:
-    said, code = cluster.run(pod, "sh", "-c", "read it; echo heard $it; exit 5", text="this\n")
-    assert (said, code) == ("heard this\n", 5)
+def _exec_and_port_forward_work(cluster: NodesCluster, pod: str) -> None:
+    output, code = cluster.run(pod, "sh", "-c", "read it; echo heard $it; exit 5", text="this\n")
+    assert (output, code) == ("heard this\n", 5)
     with pytest.raises(ApiException, match="nope is not valid for pod"):
         cluster.core.connect_get_namespaced_pod_attach(
             pod, NAMESPACE, container="nope", stdout=True
         )
-    answered = cluster.said_at(pod, 8080, b"GET / HTTP/1.0\r\n\r\n")
-    assert answered.endswith(pod.encode())
+    payload = cluster.port_forward(pod, 8080, b"GET / HTTP/1.0\r\n\r\n")
+    assert payload.endswith(pod.encode())
     for log in (cluster.directory / "kube").glob("*.log"):
         assert "Traceback" not in log.read_text()
 

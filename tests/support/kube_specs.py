@@ -42,7 +42,7 @@ _WORD = re.compile(r"%[0-9A-F]{2}|[\w.-]+")
 _CHANGING = ("resourceVersion", "lastPhaseTransitionTime", "lastTransitionTime")
 """Like `_CHOSEN`, but with a new value after each change."""
 _REPEATED = re.compile(rf"""(({"|".join(_CHANGING)})(?:"\s*:\s*"|=))([\w:-]+)""")
-_ASKED = re.compile(r"(\w+) /apis?/(?:[\w.-]+/)?v\w+/(?:namespaces/[^/]+/)?(\w+)")
+_REQUEST_LINE = re.compile(r"(\w+) /apis?/(?:[\w.-]+/)?v\w+/(?:namespaces/[^/]+/)?(\w+)")
 """Method and resource of a request."""
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 
@@ -87,21 +87,21 @@ class Replay:
     def prepare(self) -> None:
         """Wait until the server has finished bootstrapping, then create the nodes."""
         deadline = time.monotonic() + _WAIT_S
-        while self._ask({"do": f"GET {_MADE_LATE}"})[0] != HTTPStatus.OK:
+        while self._send({"do": f"GET {_MADE_LATE}"})[0] != HTTPStatus.OK:
             assert time.monotonic() < deadline, _MADE_LATE
             time.sleep(_PAUSE_S)
-        room = {"cpu": "4", "memory": "8Gi", "pods": "110"}
+        capacity = {"cpu": "4", "memory": "8Gi", "pods": "110"}
         status = {
             "conditions": [{"type": "Ready", "status": "True"}],
             "addresses": [{"type": "InternalIP", "address": "10.1.1.1"}],
-            "allocatable": room,
-            "capacity": room,
+            "allocatable": capacity,
+            "capacity": capacity,
         }
         for name in NODES:
             metadata = {"name": name, "labels": {"kubernetes.io/os": "linux"}}
             body = json.dumps({"metadata": metadata, "status": status})
-            code, _, answer = self._ask({"do": "POST /api/v1/nodes", "body": body})
-            assert code == HTTPStatus.CREATED, answer
+            code, _, result = self._send({"do": "POST /api/v1/nodes", "body": body})
+            assert code == HTTPStatus.CREATED, result
 
     def differences(self, steps: Sequence[Step], known: Container[str] = ()) -> Iterator[str]:
         """Yield a line for each response field that differs from the recording.
@@ -111,7 +111,7 @@ class Replay:
         deadline = time.monotonic() + _WAIT_S
         for step in steps:
             found = self._differences(step, known)
-            while found and time.monotonic() < deadline and self._may_ask_again(step):
+            while found and time.monotonic() < deadline and self._may_retry(step):
                 time.sleep(_PAUSE_S)
                 found = self._differences(step, known)
             yield from found
@@ -122,10 +122,10 @@ class Replay:
         """Create a namespace's default service account, as a controller would."""
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts"
         body = json.dumps({"metadata": {"name": "default"}})
-        code, _, answer = self._ask({"do": f"POST {path}", "body": body})
-        assert code in (HTTPStatus.CREATED, HTTPStatus.CONFLICT), answer
+        code, _, result = self._send({"do": f"POST {path}", "body": body})
+        assert code in (HTTPStatus.CREATED, HTTPStatus.CONFLICT), result
 
-    def _may_ask_again(self, step: Step) -> bool:
+    def _may_retry(self, step: Step) -> bool:
         """Whether a retry may yet match the recording. Deletes an object that was wrongly admitted.
 
         A new admission policy takes a moment to become effective.
@@ -136,28 +136,28 @@ class Replay:
             HTTPStatus.UNPROCESSABLE_ENTITY,
         ):
             name = json.loads(step["body"])["metadata"].get("name")
-            return self._ask({"do": f"DELETE {path}/{name}"})[0] == HTTPStatus.OK
+            return self._send({"do": f"DELETE {path}/{name}"})[0] == HTTPStatus.OK
         return method == "GET"
 
     def _differences(self, step: Step, known: Container[str]) -> list[str]:
-        code, warnings, answer = self._ask(step)
+        code, warnings, result = self._send(step)
         in_order = self._in_order(step["answer"])
-        self._learn(in_order, answer)
+        self._learn(in_order, result)
         recorded = json.loads(self._ours(json.dumps(in_order)))
         expected = {"code": step["code"], "warnings": step.get("warnings", [])}
         got = {"code": code, "warnings": warnings}
         lines = differences(
-            expected | {"answer": _plain(recorded)}, got | {"answer": _plain(answer)}
+            expected | {"answer": _normalized(recorded)}, got | {"answer": _normalized(result)}
         )
-        asked = _ASKED.match(step["do"])
-        what = " ".join(asked.groups()) if asked else ""
+        matched = _REQUEST_LINE.match(step["do"])
+        what = " ".join(matched.groups()) if matched else ""
         return [
             f"{step['do']}{line}"
             for line in lines
             if f"{what} {line.partition(': expected')[0]}" not in known
         ]
 
-    def _ask(self, step: Any) -> tuple[int, list[str], Any]:
+    def _send(self, step: Any) -> tuple[int, list[str], Any]:
         method, _, path = self._ours(step["do"]).partition(" ")
         headers = {name: self._ours(one) for name, one in step.get("headers", {}).items()}
         headers = self._headers | {"Content-Type": "application/json"} | headers
@@ -168,19 +168,19 @@ class Replay:
         warnings = response.headers.get_all("Warning", [])
         return response.status, warnings, value_of(text)
 
-    def _in_order(self, answer: Any) -> Any:
+    def _in_order(self, result: Any) -> Any:
         """Sort a recorded list by the names that its items have on our server."""
-        if not isinstance(answer, dict) or "resourceVersion" not in answer.get("metadata", {}):
-            return answer
-        if not isinstance(answer.get("items"), list):
-            return answer
+        if not isinstance(result, dict) or "resourceVersion" not in result.get("metadata", {}):
+            return result
+        if not isinstance(result.get("items"), list):
+            return result
 
         def place(item: dict[str, Any]) -> tuple[str, str]:
             metadata = item["metadata"]
             name = metadata.get("name", "")
             return metadata.get("namespace", ""), self._words.get(name, name)
 
-        return answer | {"items": sorted(answer["items"], key=place)}
+        return result | {"items": sorted(result["items"], key=place)}
 
     def _learn(self, theirs: Any, ours: Any) -> None:
         """Record how the recording's names, UIDs and versions map to ours."""
@@ -214,19 +214,19 @@ def value_of(text: str) -> Any:
         return text
 
 
-def _plain(value: Any) -> Any:
+def _normalized(value: Any) -> Any:
     """Return a response without the parts that differ between any two servers."""
     if isinstance(value, dict):
         kept = {name: one for name, one in value.items() if name not in _UNLIKE}
-        shown = {name: _plain(one) for name, one in masked(kept).items()}
+        shown = {name: _normalized(one) for name, one in masked(kept).items()}
         if managed := shown.get("managedFields"):
             shown["managedFields"] = of_clients(managed)
         if shown.get("kind") == "APIResourceList":  # custom resources are listed in any order
             shown["resources"] = sorted(shown["resources"], key=itemgetter("name"))
         return shown
     if isinstance(value, list):
-        return [_plain(one) for one in value]
+        return [_normalized(one) for one in value]
     if isinstance(value, str):
-        head, errors, told = _TIME.sub("TIME", value).partition("errors:\n")
-        return head + errors + "\n".join(sorted(told.split("\n")))  # Go lists them in any order
+        head, errors, details = _TIME.sub("TIME", value).partition("errors:\n")
+        return head + errors + "\n".join(sorted(details.split("\n")))  # Go lists them in any order
     return value

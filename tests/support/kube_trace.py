@@ -30,7 +30,7 @@ DEPLOYMENT: dict[str, Any] = {
 }
 
 
-def the_page_tells_what_happens(cluster: NodesCluster) -> None:
+def the_documented_trace_matches(cluster: NodesCluster) -> None:
     """Create a Deployment, and compare the documented trace with the store's history."""
     cluster.apps.create_namespaced_deployment(NAMESPACE, DEPLOYMENT, field_manager="user")
     until("it is available", lambda: _available(cluster) == 1)
@@ -60,11 +60,11 @@ def _trace(cluster: NodesCluster) -> list[str]:
         ("ReplicaSet", cluster.apps.list_namespaced_replica_set),
         ("Pod", cluster.core.list_namespaced_pod),
     ):
-        said: set[str] = set()
+        seen: set[str] = set()
         for kind, value in _history(listing):
             line = _line(what, kind, value)
-            if line and line not in said:
-                said.add(line)
+            if line and line not in seen:
+                seen.add(line)
                 steps[int(value.metadata.resource_version)] = line
     return [steps[revision] for revision in sorted(steps)]
 
@@ -96,7 +96,7 @@ def _writer(value: Any) -> str:
     return str(managers[-1]).removeprefix("kube-")
 
 
-def the_pages_controller_counts(cluster: NodesCluster) -> None:
+def the_documented_controller_counts_pods(cluster: NodesCluster) -> None:
     """Run the documented controller, and check that it counts a namespace's pods."""
     process = subprocess.Popen([sys.executable, "-c", CONTROLLER, str(cluster.kubeconfig)])
     try:

@@ -79,7 +79,7 @@ class LateInformers:
         for one in self._followed.values():
             changes = one.store.replace(self._api.objects(one.resource))
             one.seen = len(self._api.collection(one.resource).log)
-            self._tell(one, changes)
+            self._notify(one, changes)
 
     def behind(self) -> list[_Followed]:
         """Return the resources that have undelivered events."""
@@ -98,9 +98,9 @@ class LateInformers:
         else:
             change = one.store.put(event.object)
         if change is not None:
-            self._tell(one, [change])
+            self._notify(one, [change])
 
-    def _tell(self, one: _Followed, changes: Sequence[Change]) -> None:
+    def _notify(self, one: _Followed, changes: Sequence[Change]) -> None:
         for change in changes:
             for handler in one.handlers:
                 handler(change)

@@ -34,7 +34,7 @@ NAMES = sorted(path.stem for path in STORIES.glob("*.txt"))
 _EDITOR = {"KUBE_EDITOR": "sed -i s/one/two/"}
 _TIMEOUT_S = 120
 _PROMPT = "$ kubectl "
-_ANSWERS = (">", "!", "=")
+_OUTPUT_MARKS = (">", "!", "=")
 _MASKS = (
     (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z", "TIME"),
     (r"(?<=Version: v1\.33\.)\d+(\+\w+)?$", "x"),
@@ -71,18 +71,18 @@ def told_again(
     with recording(address) as (url, proxy):
         kubectl = Kubectl(program, _config(url, directory, name), environment=_EDITOR)
         for line in (STORIES / f"{name}.txt").read_text().splitlines():
-            if not line.startswith(_ANSWERS):
+            if not line.startswith(_OUTPUT_MARKS):
                 lines.append(line)
             if line.startswith(_PROMPT):
                 proxy.command = line.removeprefix(_PROMPT)
-                lines += _said(kubectl, shlex.split(proxy.command))
+                lines += _output(kubectl, shlex.split(proxy.command))
         return "\n".join([*lines, ""]), proxy.recorded
 
 
 def steps(story: str) -> list[tuple[str, str]]:
     """Return the commands of a story, each with its output and any comments that follow."""
     parts = (part.partition("\n") for part in story.split(_PROMPT)[1:])
-    return [(command, answer) for command, _, answer in parts]
+    return [(command, output) for command, _, output in parts]
 
 
 def prepare(address: str, namespace: str) -> None:
@@ -94,8 +94,8 @@ def prepare(address: str, namespace: str) -> None:
             headers = {"Content-Type": "application/json", "Authorization": f"Bearer {TOKEN}"}
             connection.request("POST", path, body, headers)
             response = connection.getresponse()
-            answered = response.read()
-            assert response.status in {HTTPStatus.CREATED, HTTPStatus.CONFLICT}, answered
+            payload = response.read()
+            assert response.status in {HTTPStatus.CREATED, HTTPStatus.CONFLICT}, payload
 
 
 def _config(url: str, directory: Path, namespace: str) -> Path:
@@ -113,7 +113,7 @@ def _config(url: str, directory: Path, namespace: str) -> Path:
     return path
 
 
-def _said(kubectl: Kubectl, arguments: list[str]) -> Iterator[str]:
+def _output(kubectl: Kubectl, arguments: list[str]) -> Iterator[str]:
     argv, environment = kubectl.command(*arguments)
     done = subprocess.run(
         argv,
@@ -125,7 +125,7 @@ def _said(kubectl: Kubectl, arguments: list[str]) -> Iterator[str]:
         timeout=_TIMEOUT_S,
         check=False,
     )
-    for mark, text in zip(_ANSWERS, (done.stdout, done.stderr), strict=False):
+    for mark, text in zip(_OUTPUT_MARKS, (done.stdout, done.stderr), strict=False):
         yield from (f"{mark} {line}".rstrip() for line in _masked(text).splitlines())
     if done.returncode:
         yield f"= {done.returncode}"

@@ -15,9 +15,9 @@ def create_and_see(kube: KubeClient, path: str, body: dict[str, Any]) -> None:
     kube.get(path)
 
 
-def refusal(answer: Answer) -> str:
-    assert answer.code == 403, answer.body
-    return str(answer.json["message"])
+def refusal(response: Answer) -> str:
+    assert response.code == 403, response.body
+    return str(response.json["message"])
 
 
 def pod(name: str, **container: Any) -> dict[str, Any]:
@@ -35,8 +35,8 @@ def test_a_limit_range_sets_defaults_and_is_enforced(kube: KubeClient, namespace
         "limits": {"cpu": "1"},
         "requests": {"cpu": "1"},
     }
-    answer = kube.request("POST", f"{path}/pods", pod("b", resources={"limits": {"cpu": "2"}}))
-    assert refusal(answer) == (
+    response = kube.request("POST", f"{path}/pods", pod("b", resources={"limits": {"cpu": "2"}}))
+    assert refusal(response) == (
         'pods "b" is forbidden: maximum cpu usage per Container is 1, but limit is 2'
     )
 
@@ -47,8 +47,8 @@ def test_a_quota_counts_objects_and_rejects_the_excess(kube: KubeClient, namespa
     create_and_see(kube, f"{path}/resourcequotas", quota)
     for name in ("a", "b"):
         kube.create(f"{path}/configmaps", {"metadata": {"name": name}})
-    answer = kube.request("POST", f"{path}/configmaps", {"metadata": {"name": "c"}})
-    assert refusal(answer) == (
+    response = kube.request("POST", f"{path}/configmaps", {"metadata": {"name": "c"}})
+    assert refusal(response) == (
         'configmaps "c" is forbidden: exceeded quota: q, requested: configmaps=1, used:'
         " configmaps=2, limited: configmaps=2"
     )
@@ -121,15 +121,15 @@ def test_pod_security_rejects_pods_with_host_access(kube: KubeClient, namespace:
     assert "would violate PodSecurity" in made.warnings[0]
 
 
-def answered(path: str, review: dict[str, Any]) -> dict[str, Any]:
+def webhook_response(path: str, review: dict[str, Any]) -> dict[str, Any]:
     """Respond as a webhook that adds a label when mutating, and rejects objects named `bad`."""
-    asked = review["request"]
-    response: dict[str, Any] = {"uid": asked["uid"], "allowed": True}
+    request = review["request"]
+    response: dict[str, Any] = {"uid": request["uid"], "allowed": True}
     if path == "/patch":
         patch = [{"op": "add", "path": "/metadata/labels", "value": {"seen": "yes"}}]
         encoded = base64.b64encode(json.dumps(patch).encode()).decode()
         response |= {"patchType": "JSONPatch", "patch": encoded, "warnings": ["looked"]}
-    elif asked["name"] == "bad":
+    elif request["name"] == "bad":
         response |= {"allowed": False, "status": {"message": "bad is bad", "code": 403}}
     return response
 
@@ -164,21 +164,21 @@ def test_webhooks_patch_warn_reject_and_may_fail(
     kube: KubeClient, namespace: str, tmp_path: Path
 ) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
-    with webhook(tmp_path, answered) as (url, bundle):
+    with webhook(tmp_path, webhook_response) as (url, bundle):
         mutating = configuration(namespace, f"{url}/patch", bundle)
         create_and_see(kube, f"{HOOKS}/mutatingwebhookconfigurations", mutating)
         validating = configuration(namespace, f"{url}/check", bundle)
         create_and_see(kube, f"{HOOKS}/validatingwebhookconfigurations", validating)
-        answer = kube.request("POST", path, {"metadata": {"name": "good"}})
-        assert answer.json["metadata"]["labels"] == {"seen": "yes"}
-        assert answer.warnings == ['299 - "looked"']
-        answer = kube.request("POST", path, {"metadata": {"name": "bad"}})
-        assert refusal(answer) == (
+        response = kube.request("POST", path, {"metadata": {"name": "good"}})
+        assert response.json["metadata"]["labels"] == {"seen": "yes"}
+        assert response.warnings == ['299 - "looked"']
+        response = kube.request("POST", path, {"metadata": {"name": "bad"}})
+        assert refusal(response) == (
             'admission webhook "hook.example.com" denied the request: bad is bad'
         )
-    answer = kube.request("POST", path, {"metadata": {"name": "late"}})
-    assert answer.code == 500
-    assert 'failed calling webhook "hook.example.com"' in answer.json["message"]
+    response = kube.request("POST", path, {"metadata": {"name": "late"}})
+    assert response.code == 500
+    assert 'failed calling webhook "hook.example.com"' in response.json["message"]
     for kind in ("mutatingwebhookconfigurations", "validatingwebhookconfigurations"):
         ignoring = {
             "webhooks": configuration(namespace, url, bundle, failurePolicy="Ignore")["webhooks"]
@@ -197,10 +197,10 @@ def test_subresource_actions_go_through_webhooks(
     seen: list[tuple[str, Any]] = []
 
     def remembered(url: str, review: dict[str, Any]) -> dict[str, Any]:
-        asked = review["request"]
-        seen.append((f"{asked['operation']} {asked.get('subResource')}", asked["object"]))
-        assert asked["kind"]["kind"] == asked["object"]["kind"]
-        return answered(url, review)
+        request = review["request"]
+        seen.append((f"{request['operation']} {request.get('subResource')}", request["object"]))
+        assert request["kind"]["kind"] == request["object"]["kind"]
+        return webhook_response(url, review)
 
     rule = {
         "operations": ["CONNECT", "CREATE"],
@@ -222,8 +222,8 @@ def test_subresource_actions_go_through_webhooks(
         validating = configuration(namespace, f"{url}/check", bundle, rules=[rule])
         create_and_see(kube, f"{HOOKS}/validatingwebhookconfigurations", validating)
         for method, deed, body in deeds:
-            told = refusal(kube.request(method, f"{path}/{deed}", body))
-            assert told == 'admission webhook "hook.example.com" denied the request: bad is bad'
+            message = refusal(kube.request(method, f"{path}/{deed}", body))
+            assert message == 'admission webhook "hook.example.com" denied the request: bad is bad'
         ignoring = {"webhooks": [validating["webhooks"][0] | {"rules": []}]}
         kube.patch(f"{HOOKS}/validatingwebhookconfigurations/{namespace}-hooks", ignoring)
     assert "nodeName" not in kube.get(f"{path}/pods/bad")["spec"]
@@ -257,7 +257,7 @@ def test_a_webhook_sees_the_version_that_its_rules_name(
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     spec = {"scaleTargetRef": target, "minReplicas": 1, "maxReplicas": 3, "metrics": metrics}
     path = f"/apis/autoscaling/v2/namespaces/{namespace}/horizontalpodautoscalers"
-    with webhook(tmp_path, answered) as (url, bundle):
+    with webhook(tmp_path, webhook_response) as (url, bundle):
         mutating = configuration(namespace, f"{url}/patch", bundle, rules=[rule])
         create_and_see(kube, f"{HOOKS}/mutatingwebhookconfigurations", mutating)
         made = kube.create(path, {"metadata": {"name": "a"}, "spec": spec})
@@ -329,12 +329,12 @@ def test_a_webhook_with_reinvocation_sees_the_changes_of_later_webhooks(
     seen: list[list[str]] = []
 
     def labelled(path: str, review: dict[str, Any]) -> dict[str, Any]:
-        asked = review["request"]
-        labels = asked["object"]["metadata"].get("labels", {})
+        request = review["request"]
+        labels = request["object"]["metadata"].get("labels", {})
         seen.append([path, *labels])
         patch = [{"op": "add", "path": "/metadata/labels", "value": labels | {path[1:]: "x"}}]
         encoded = base64.b64encode(json.dumps(patch).encode()).decode()
-        return {"uid": asked["uid"], "allowed": True, "patchType": "JSONPatch", "patch": encoded}
+        return {"uid": request["uid"], "allowed": True, "patchType": "JSONPatch", "patch": encoded}
 
     with webhook(tmp_path, labelled) as (url, bundle):
         hook = configuration(namespace, f"{url}/a", bundle, reinvocationPolicy="IfNeeded")
@@ -353,8 +353,8 @@ def test_a_name_is_generated_only_if_no_webhook_has_given_one(
     give = patching({"op": "add", "path": "/metadata/name", "value": "given"})
 
     def named(path: str, review: dict[str, Any]) -> dict[str, Any]:
-        asked = review["request"]
-        seen.append((asked.get("name"), asked["object"]["metadata"].get("name")))
+        request = review["request"]
+        seen.append((request.get("name"), request["object"]["metadata"].get("name")))
         return give(path, review)
 
     with webhook(tmp_path, named) as (url, bundle):

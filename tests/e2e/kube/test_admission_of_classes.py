@@ -136,10 +136,10 @@ def test_webhooks_receive_the_requested_scale(
     seen = []
 
     def at_most_five(_: str, review: dict[str, Any]) -> dict[str, Any]:
-        asked = review["request"]
-        seen.append([asked["kind"]["kind"], asked["subResource"], asked["oldObject"]["kind"]])
-        response = {"uid": asked["uid"], "allowed": True}
-        if asked["object"]["spec"]["replicas"] > 5:
+        request = review["request"]
+        seen.append([request["kind"]["kind"], request["subResource"], request["oldObject"]["kind"]])
+        response = {"uid": request["uid"], "allowed": True}
+        if request["object"]["spec"]["replicas"] > 5:
             patch = [{"op": "replace", "path": "/spec/replicas", "value": 5}]
             encoded = base64.b64encode(json.dumps(patch).encode()).decode()
             response |= {"patchType": "JSONPatch", "patch": encoded}

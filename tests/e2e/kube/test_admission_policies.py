@@ -103,9 +103,9 @@ def test_a_policy_denies_or_warns_where_it_is_bound(
     policy.patch_validating_admission_policy_binding(namespace, warning)
     policy.list_validating_admission_policy_binding()
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
-    answer = kube.request("POST", path, api.sanitize_for_serialization(deployment("large", 3)))
-    assert answer.code == HTTPStatus.CREATED
-    assert answer.warnings == [
+    response = kube.request("POST", path, api.sanitize_for_serialization(deployment("large", 3)))
+    assert response.code == HTTPStatus.CREATED
+    assert response.warnings == [
         f"299 - \"Validation failed for ValidatingAdmissionPolicy '{NAME}' with binding"
         f" '{namespace}': at most 2 replicas\""
     ]

@@ -148,9 +148,9 @@ def test_a_group_version_is_served_by_the_server_that_its_api_service_names(
         "Impersonate-Group": "system:masters",
         "X-Remote-User": "root",
     }
-    answer = kube.request("GET", f"{TULIPS}/red?pretty=1", headers=sent).json
-    assert answer["path"] == f"{TULIPS}/red?pretty=1"
-    seen = answer["seen"]
+    response = kube.request("GET", f"{TULIPS}/red?pretty=1", headers=sent).json
+    assert response["path"] == f"{TULIPS}/red?pretty=1"
+    seen = response["seen"]
     assert seen["certificate"] == "front-proxy-client"
     assert seen["X-Remote-User"] == ["ann"], "nobody but the server says who asks"
     assert seen["X-Remote-Group"] == ["system:masters", "system:authenticated"]

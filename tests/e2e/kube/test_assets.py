@@ -27,10 +27,10 @@ STOP_S = 20  # envtest kills a process that takes longer
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     wanted = tmp_path_factory.mktemp("some folder") / "bin"
-    told = subprocess.run(
+    result = subprocess.run(
         [*_ASSETS, "--dir", str(wanted)], capture_output=True, text=True, check=True
     )
-    assert told.stdout == f"{wanted}\n"
+    assert result.stdout == f"{wanted}\n"
     return wanted
 
 
@@ -122,10 +122,10 @@ def test_envtest_gets_an_api_server_for_its_flags(folder: Path, tmp_path: Path) 
         claims = jwt.decode(token, signer_key, ["ES256"], audience=f"{url}/")
         assert claims["iss"] == f"{url}/"
         whoami = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
-        answer = KubeClient(url, tls=trusting).request(
+        response = KubeClient(url, tls=trusting).request(
             "POST", whoami, {}, headers={"Authorization": f"Bearer {token}"}
         )
-        named = answer.json["status"]["userInfo"]["username"]
+        named = response.json["status"]["userInfo"]["username"]
         assert named == "system:serviceaccount:default:default"
 
         second = _called(folder / "kube-apiserver", *flags)
@@ -146,7 +146,7 @@ def test_unknown_flags_are_rejected_with_kube_apiservers_message(folder: Path) -
 
 
 @pytest.mark.parametrize(
-    ("flag", "told"),
+    ("flag", "message"),
     [
         ("--authorization-mode=Webhook", "Webhook is not supported"),
         ("--disable-admission-plugins=Nobody", 'plugin "Nobody" is unknown'),
@@ -156,13 +156,13 @@ def test_unknown_flags_are_rejected_with_kube_apiservers_message(folder: Path) -
     ],
 )
 def test_unsupported_settings_are_reported_at_startup(
-    folder: Path, tmp_path: Path, flag: str, told: str
+    folder: Path, tmp_path: Path, flag: str, message: str
 ) -> None:
     flags = ["--etcd-servers=http://127.0.0.1:1", f"--cert-dir={tmp_path}", flag]
     refused = _called(folder / "kube-apiserver", *flags)
     assert refused.returncode == 1
     assert refused.stderr.startswith("Error: ")
-    assert told in refused.stderr
+    assert message in refused.stderr
     assert "Traceback" not in refused.stderr
 
 

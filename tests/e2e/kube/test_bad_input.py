@@ -82,14 +82,14 @@ def test_a_body_that_names_another_object_changes_nothing(
     body = {"spec": {"replicas": 7}, **kind} if path == "/scale" else deployment("a")
     headers = {"Content-Type": form} if form else {}
     url = f"{deployments}/a{path}?fieldManager=x" + ("&force=true" if form == APPLY else "")
-    for metadata, told in {
+    for metadata, message in {
         ("b", namespace): "the name of the object (b) does not match the name on the URL (a)",
         ("a", "other"): "the namespace of the provided object does not match the namespace sent on"
         " the request",
     }.items():
         sent = body | {"metadata": dict(zip(("name", "namespace"), metadata, strict=True))}
         refused = kube.request(verb, url, sent, headers=headers)
-        assert (refused.code, refused.json["message"]) == (400, told)
+        assert (refused.code, refused.json["message"]) == (400, message)
     assert kube.get(deployments)["items"] == [without_kind(made)]
 
 
@@ -98,8 +98,8 @@ def test_a_scale_is_applied_without_a_name(kube: KubeClient, namespace: str) -> 
     kube.create(deployments, deployment("a"))
     scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": 7}}
     url = f"{deployments}/a/scale?fieldManager=x&force=true"
-    answer = kube.request("PATCH", url, scale, headers={"Content-Type": APPLY})
-    assert (answer.code, answer.json["spec"]) == (200, {"replicas": 7})
+    response = kube.request("PATCH", url, scale, headers={"Content-Type": APPLY})
+    assert (response.code, response.json["spec"]) == (200, {"replicas": 7})
 
 
 def test_a_patch_that_changes_the_kind_is_invalid(kube: KubeClient, namespace: str) -> None:

@@ -22,18 +22,18 @@ ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 
 def converted(path: str, review: dict[str, Any]) -> dict[str, Any]:
     """Convert between v1's `host` and `port` and v2's `address`; in uppercase at `/loud`."""
-    asked = review["request"]
+    request = review["request"]
     objects = []
-    for obj in asked["objects"]:
-        if asked["desiredAPIVersion"].endswith("/v2"):
+    for obj in request["objects"]:
+        if request["desiredAPIVersion"].endswith("/v2"):
             host = obj["spec"]["host"]
             host = host.upper() if path == "/loud" else host
             spec = {"address": f"{host}:{obj['spec']['port']}"}
         else:
             host, _, port = obj["spec"]["address"].partition(":")
             spec = {"host": host, "port": int(port)}
-        objects.append(obj | {"apiVersion": asked["desiredAPIVersion"], "spec": spec})
-    return {"uid": asked["uid"], "convertedObjects": objects, "result": {"status": "Success"}}
+        objects.append(obj | {"apiVersion": request["desiredAPIVersion"], "spec": spec})
+    return {"uid": request["uid"], "convertedObjects": objects, "result": {"status": "Success"}}
 
 
 def version(name: str, *, is_stored: bool, **fields: str) -> dict[str, Any]:
@@ -107,9 +107,9 @@ def test_each_version_is_written_read_selected_and_watched(
         )
 
     kube.patch(f"{v1}/a", {"spec": {"port": 82}})  # the storage version needs no webhook
-    answer = kube.request("GET", f"{v2}/a")
-    assert answer.code == HTTPStatus.INTERNAL_SERVER_ERROR
-    assert f"conversion webhook for {GROUP}/v1, Kind=Service failed" in answer.json["message"]
+    response = kube.request("GET", f"{v2}/a")
+    assert response.code == HTTPStatus.INTERNAL_SERVER_ERROR
+    assert f"conversion webhook for {GROUP}/v1, Kind=Service failed" in response.json["message"]
 
 
 def test_deleting_a_crd_deletes_its_objects_even_if_no_version_is_served(
@@ -142,15 +142,17 @@ def in_protobuf(obj: dict[str, Any]) -> bytes:
     return protobuf.sealed(protobuf.Envelope(resource.api_version, resource.kind, raw))
 
 
-def answered(path: str, review: dict[str, Any]) -> dict[str, Any]:
+def webhook_response(path: str, review: dict[str, Any]) -> dict[str, Any]:
     """Respond to a conversion review, or as a mutating webhook that sets the v1 port."""
     if path == "/convert":
         return converted(path, review)
-    asked = review["request"]
-    assert (asked["kind"]["version"], asked["requestKind"]["version"]) == ("v1", "v2")
-    patch = [{"op": "replace", "path": "/spec/port", "value": asked["object"]["spec"]["port"] + 1}]
+    request = review["request"]
+    assert (request["kind"]["version"], request["requestKind"]["version"]) == ("v1", "v2")
+    patch = [
+        {"op": "replace", "path": "/spec/port", "value": request["object"]["spec"]["port"] + 1}
+    ]
     encoded = base64.b64encode(json.dumps(patch).encode()).decode()
-    return {"uid": asked["uid"], "allowed": True, "patchType": "JSONPatch", "patch": encoded}
+    return {"uid": request["uid"], "allowed": True, "patchType": "JSONPatch", "patch": encoded}
 
 
 def test_an_unserved_version_can_be_stored_and_sent_to_admission(
@@ -163,7 +165,7 @@ def test_an_unserved_version_can_be_stored_and_sent_to_admission(
         "apiVersions": ["v1"],
         "resources": ["services"],
     }
-    with webhook(tmp_path, answered) as (url, bundle):
+    with webhook(tmp_path, webhook_response) as (url, bundle):
         body = json.loads(json.dumps(definition(f"{url}/convert", bundle)).replace(GROUP, group))
         body["spec"]["versions"][0]["served"] = False
         media_type = {"Content-Type": protobuf.MEDIA_TYPE}
@@ -219,6 +221,6 @@ def test_an_invalid_conversion_setting_is_rejected(
 ) -> None:
     body = definition("", "")
     body["spec"]["conversion"] = conversion
-    answer = kube.request("POST", DEFINITIONS, body, dryRun="All")
-    assert answer.code == HTTPStatus.UNPROCESSABLE_ENTITY
-    assert problem in answer.json["message"]
+    response = kube.request("POST", DEFINITIONS, body, dryRun="All")
+    assert response.code == HTTPStatus.UNPROCESSABLE_ENTITY
+    assert problem in response.json["message"]

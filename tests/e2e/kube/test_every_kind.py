@@ -242,8 +242,8 @@ def test_an_object_is_created_read_updated_and_deleted(
         wanted = STATUSES.get(resource.plural, {"conditions": [CONDITION]})
         change = {"metadata": {"annotations": {"status": "patched"}}, "status": wanted}
         found = kube.patch(f"{one}/status", change)
-        is_noted = "status" in found["metadata"]["annotations"]
-        assert is_noted is (resource.plural not in STATUS_ALONE)
+        is_annotated = "status" in found["metadata"]["annotations"]
+        assert is_annotated is (resource.plural not in STATUS_ALONE)
         assert has(found["status"], wanted), found["status"]
         replaced = kube.request("PUT", f"{one}/status", found)
         assert replaced.code == 200, replaced.body
@@ -273,9 +273,9 @@ def test_each_csr_subresource_writes_its_own_fields(kube: KubeClient) -> None:
     path = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "somebody")])
-    asked = x509.CertificateSigningRequestBuilder(name).sign(key, hashes.SHA256())
+    csr = x509.CertificateSigningRequestBuilder(name).sign(key, hashes.SHA256())
     spec = {
-        "request": base64.b64encode(asked.public_bytes(serialization.Encoding.PEM)).decode(),
+        "request": base64.b64encode(csr.public_bytes(serialization.Encoding.PEM)).decode(),
         "signerName": "example.com/nobody",
         "usages": ["digital signature", "server auth"],
     }
@@ -285,10 +285,10 @@ def test_each_csr_subresource_writes_its_own_fields(kube: KubeClient) -> None:
         for kind in kinds:
             found = kube.get(f"{one}/{part}")
             found["metadata"].setdefault("annotations", {})[kind] = part
-            told = found.setdefault("status", {}).setdefault("conditions", [])
-            told.append({"type": kind, "status": "True", "reason": "Test"})
-            answer = kube.request("PUT", f"{one}/{part}", found)
-            assert answer.code == 200, answer.body
+            conditions = found.setdefault("status", {}).setdefault("conditions", [])
+            conditions.append({"type": kind, "status": "True", "reason": "Test"})
+            response = kube.request("PUT", f"{one}/{part}", found)
+            assert response.code == 200, response.body
     found = kube.get(one)
     assert [each["type"] for each in found["status"]["conditions"]] == [
         "Seen",

@@ -41,7 +41,7 @@ def api(store: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeCl
         yield KubeClient(url)
 
 
-def said(store: str, *words: str, code: int = 0) -> str:
+def run_command(store: str, *words: str, code: int = 0) -> str:
     result = CliRunner().invoke(command, [*words, "--endpoints", store])
     assert result.exit_code == code, result.output
     return result.output
@@ -74,18 +74,18 @@ def test_a_deleted_object_keeps_its_history(store: str, api: KubeClient) -> None
     api.create(MAPS, {"metadata": {"name": "ab"}})
 
     versions = [int(one["metadata"]["resourceVersion"]) for one in (first, second, again)]
-    told = revisions(said(store, "history", "cm", "a"))
-    deleted = told[1][0]
+    listed = revisions(run_command(store, "history", "cm", "a"))
+    deleted = listed[1][0]
     assert versions[1] < deleted < versions[2]
     written = [(versions[2], "author"), (deleted, "deleted"), (versions[1], "an editor")]
-    assert told == [*written, (versions[0], "author")]
-    assert revisions(said(store, "history", "cm", "a", "--limit", "2")) == written[:2]
-    changed = said(store, "diff", "configmap", "a", "--revision", str(versions[1]))
+    assert listed == [*written, (versions[0], "author")]
+    assert revisions(run_command(store, "history", "cm", "a", "--limit", "2")) == written[:2]
+    changed = run_command(store, "diff", "configmap", "a", "--revision", str(versions[1]))
     assert "-  x: '1'\n+  x: '2'\n" in changed
 
     with Client(store) as client:
         client.compact(versions[1])
-    assert revisions(said(store, "history", "cm", "a")) == written
+    assert revisions(run_command(store, "history", "cm", "a")) == written
 
 
 def test_custom_objects_without_a_namespace_are_found(store: str, api: KubeClient) -> None:
@@ -99,8 +99,8 @@ def test_custom_objects_without_a_namespace_are_found(store: str, api: KubeClien
     made = api.create(
         planets, {"metadata": {"name": "mars", "labels": {"moons": "2"}}}, fieldManager="author"
     )
-    told = revisions(said(store, "history", "planets.example.com", "mars"))
-    assert told == [(int(made["metadata"]["resourceVersion"]), "author")]
+    listed = revisions(run_command(store, "history", "planets.example.com", "mars"))
+    assert listed == [(int(made["metadata"]["resourceVersion"]), "author")]
 
 
 def test_a_tls_store_is_read_with_a_client_certificate(tmp_path: Path) -> None:
@@ -122,7 +122,7 @@ def test_a_tls_store_is_read_with_a_client_certificate(tmp_path: Path) -> None:
         member.wait_for_log(READY_LINE)
         certificate, key = files.pair("client")
         words = ("--cacert", files.path("ca"), "--cert", certificate, "--key", key)
-        assert "no history found for pod x" in said(
+        assert "no history found for pod x" in run_command(
             member.endpoint, "history", "pod", "x", *words, code=1
         )
     finally:
@@ -130,7 +130,7 @@ def test_a_tls_store_is_read_with_a_client_certificate(tmp_path: Path) -> None:
 
 
 def test_an_unknown_object_or_resource_is_an_error(store: str) -> None:
-    assert "no history found for pod x" in said(store, "history", "pod", "x", code=1)
-    assert "unknown resource moons.example.com" in said(
+    assert "no history found for pod x" in run_command(store, "history", "pod", "x", code=1)
+    assert "unknown resource moons.example.com" in run_command(
         store, "diff", "moons.example.com", "x", code=1
     )

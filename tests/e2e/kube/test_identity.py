@@ -37,11 +37,11 @@ class Person:
     def __init__(self, api: Any) -> None:
         self._api = api
 
-    def ask(self, method: str, path: str, body: Any = None, *, kind: str = "") -> Any:
+    def succeeded(self, method: str, path: str, body: Any = None, *, kind: str = "") -> Any:
         """Send a request that must succeed, and return the response."""
-        code, answered = self._send(method, path, body, kind)
-        assert code < HTTPStatus.BAD_REQUEST, answered
-        return answered
+        code, payload = self._send(method, path, body, kind)
+        assert code < HTTPStatus.BAD_REQUEST, payload
+        return payload
 
     def refused(self, method: str, path: str, body: Any = None, *, kind: str = "") -> str:
         """Send a request that must be forbidden, and return the message."""
@@ -51,9 +51,9 @@ class Person:
         self, wanted: HTTPStatus, method: str, path: str, body: Any = None, *, kind: str = ""
     ) -> str:
         """Send a request that must fail with the given code, and return the message."""
-        code, answered = self._send(method, path, body, kind)
-        assert code == wanted, answered
-        return str(answered["message"])
+        code, payload = self._send(method, path, body, kind)
+        assert code == wanted, payload
+        return str(payload["message"])
 
     def _send(self, method: str, path: str, body: Any, kind: str) -> tuple[int, Any]:
         response = self._api.call_api(
@@ -108,11 +108,11 @@ def test_update_permission_does_not_allow_create_on_update(
     assert cannot in changer.refused("PUT", f"{path}/one", lease)
     assert kube_cluster.request("GET", path)["items"] == []
     kube_cluster.request("POST", path, {"metadata": {"name": "one"}})
-    made = changer.ask("PATCH", applied, lease, kind=APPLY)
+    made = changer.succeeded("PATCH", applied, lease, kind=APPLY)
     assert made["spec"] == {"holderIdentity": "changer"}
     creator = person("creator", [rule | {"verbs": ["patch", "create"]}])
     lease["metadata"] = {"name": "two"}
-    creator.ask("PATCH", f"{path}/two?fieldManager=test", lease, kind=APPLY)
+    creator.succeeded("PATCH", f"{path}/two?fieldManager=test", lease, kind=APPLY)
 
 
 def test_an_editor_of_roles_does_not_become_an_administrator(
@@ -131,7 +131,7 @@ def test_an_editor_of_roles_does_not_become_an_administrator(
     )
     labelled = {"metadata": {"labels": {"to": "mine"}}}
     assert "permissions not currently held" in editor.refused("PATCH", edit, labelled, kind=merge)
-    editor.ask("PATCH", own, labelled, kind=merge)
+    editor.succeeded("PATCH", own, labelled, kind=merge)
     binding = {
         "metadata": {"name": "early"},
         "roleRef": {"apiGroup": rule["apiGroups"][0], "kind": "ClusterRole", "name": "early"},
@@ -204,24 +204,28 @@ def test_csr_creation_approval_and_signing_are_authorized(person: NewPerson) -> 
     group, plural = "certificates.k8s.io", "certificatesigningrequests"
     resources = [plural, f"{plural}/approval", f"{plural}/status"]
     everything = {"apiGroups": [group], "resources": resources, "verbs": ["*"]}
-    asker = person("asker", [everything])
-    asked = asker.ask("POST", CERTIFICATES, request("one"))
-    assert (asked["spec"]["username"], asked["spec"]["groups"]) == (
+    requester = person("asker", [everything])
+    csr = requester.succeeded("POST", CERTIFICATES, request("one"))
+    assert (csr["spec"]["username"], csr["spec"]["groups"]) == (
         "asker", ["staff", "system:authenticated"],
     )  # fmt: skip
-    assert not asked.get("status")
-    changed = asker.ask("PUT", f"{CERTIFICATES}/one", request("one", signer="example.com/other"))
-    assert changed["spec"] == asked["spec"]
+    assert not csr.get("status")
+    changed = requester.succeeded(
+        "PUT", f"{CERTIFICATES}/one", request("one", signer="example.com/other")
+    )
+    assert changed["spec"] == csr["spec"]
 
     approved = changed | {"status": {"conditions": [{"type": "Approved", "status": "True"}]}}
     one, why = f"{CERTIFICATES}/one", f'requests with signerName "{CLIENT_SIGNER}"'
-    assert f"not permitted to approve {why}" in asker.refused("PUT", f"{one}/approval", approved)
+    assert f"not permitted to approve {why}" in requester.refused(
+        "PUT", f"{one}/approval", approved
+    )
     signer = person("signer", [everything, signers("sign", CLIENT_SIGNER)])
     unprocessable = HTTPStatus.UNPROCESSABLE_ENTITY
     added = signer.failed(unprocessable, "PUT", f"{one}/status", approved)
     assert 'updates may not add a condition of type "Approved"' in added
     approver = person("approver", [everything, signers("approve", "kubernetes.io/*")])
-    approved = approver.ask("PUT", f"{one}/approval", approved)
+    approved = approver.succeeded("PUT", f"{one}/approval", approved)
     assert approved["status"]["conditions"][0]["lastUpdateTime"]
 
     approved["status"]["certificate"] = base64.b64encode(b"a certificate").decode()
@@ -229,7 +233,7 @@ def test_csr_creation_approval_and_signing_are_authorized(person: NewPerson) -> 
     assert "must contain at least one CERTIFICATE PEM block" in no_certificate
     approved["status"]["certificate"] = base64.b64encode(Authority.make().pair.certificate).decode()
     assert f"not permitted to sign {why}" in approver.refused("PUT", f"{one}/status", approved)
-    signed = signer.ask("PUT", f"{one}/status", approved)
+    signed = signer.succeeded("PUT", f"{one}/status", approved)
     assert signed["status"] == approved["status"]
     signed["status"]["certificate"] = base64.b64encode(b"another").decode()
     replaced = signer.failed(unprocessable, "PUT", f"{one}/status", signed)
@@ -325,6 +329,6 @@ def test_rights_in_a_namespace_do_not_reach_cluster_wide_resources(
         tenant.failed(HTTPStatus.NOT_FOUND, method, path, body)
 
     assert kube_cluster.request("GET", f"/api/v1/namespaces/{other}")["status"]["phase"] == "Active"
-    assert tenant.ask("GET", f"/api/v1/{inside}")["metadata"]["name"] == kube_namespace
-    assert tenant.ask("GET", f"/api/v1/{inside}/pods")["items"] == []
+    assert tenant.succeeded("GET", f"/api/v1/{inside}")["metadata"]["name"] == kube_namespace
+    assert tenant.succeeded("GET", f"/api/v1/{inside}/pods")["items"] == []
     tenant.refused("GET", "/api/v1/nodes")

@@ -21,7 +21,7 @@ from tests.support.cluster_process import (
     MemberProcess,
     wait_until,
 )
-from tests.support.kube_informer import LOST, Informer, Picture, version_of
+from tests.support.kube_informer import LOST, Informer, Snapshot, version_of
 from tests.support.kube_process import KubeClient, api_server
 from tests.support.ports import free_ports
 
@@ -64,12 +64,12 @@ class Writer(threading.Thread):
             return
         body = {"metadata": {"name": name}, "data": {"x": value}}
         media_type = {"Content-Type": "application/merge-patch+json"}
-        answer = self._client.request("PATCH", f"{MAPS}/{name}", body, headers=media_type)
-        if answer.code == 404:
-            answer = self._client.request("POST", MAPS, body)
-        if answer.code < 300:
-            self.written.append((name, version_of(answer.json)))
-        elif answer.code >= 500:
+        response = self._client.request("PATCH", f"{MAPS}/{name}", body, headers=media_type)
+        if response.code == 404:
+            response = self._client.request("POST", MAPS, body)
+        if response.code < 300:
+            self.written.append((name, version_of(response.json)))
+        elif response.code >= 500:
             self._finishing.wait(0.05)  # the store elects a leader
 
 
@@ -145,7 +145,7 @@ def test_informers_equal_the_store_under_restart_failover_and_compaction(world: 
         more_is_written(writers)
         world.fail_over()
         more_is_written(writers)
-        compared += equal_pictures(world.client, informers)
+        compared += compare_snapshots(world.client, informers)
         world.compact()
         more_is_written(writers)
         world.stop_server()
@@ -161,15 +161,15 @@ def test_informers_equal_the_store_under_restart_failover_and_compaction(world: 
         DEADLINE_S,
         "the informers did not reach the last write",
     )
-    compared += equal_pictures(world.client, informers)
+    compared += compare_snapshots(world.client, informers)
     for informer in informers:
         informer.finish()
     KubeClient(world.steady).patch(f"{MAPS}/end", {"data": {"x": "1"}})
     for informer in informers:
         informer.join(DEADLINE_S)
-        assert informer.complaints == []
+        assert informer.violations == []
         assert len(informer.chains) > ROUNDS, "they were to list again after each compaction"
-        assert held_by(world.client, informer.picture) == informer.picture.objects
+        assert held_by(world.client, informer.snapshot) == informer.snapshot.objects
         assert missed(informer, [pair for writer in writers for pair in writer.written]) == []
     assert compared >= ROUNDS, "nothing was compared"
 
@@ -185,24 +185,24 @@ def more_is_written(writers: Sequence[Writer]) -> None:
     wait_until(have_gone_on, DEADLINE_S, "the writers do not go on")
 
 
-def equal_pictures(client: Client, informers: Sequence[Informer]) -> int:
+def compare_snapshots(client: Client, informers: Sequence[Informer]) -> int:
     """Compare informer snapshots with the store's uncompacted history; return how many."""
     compared = 0
     for informer in informers:
-        taken, informer.pictures = informer.pictures, []
-        for picture in taken[-20:]:
+        taken, informer.snapshots = informer.snapshots, []
+        for snapshot in taken[-20:]:
             with contextlib.suppress(Compacted):
-                assert held_by(client, picture) == picture.objects, picture.revision
+                assert held_by(client, snapshot) == snapshot.objects, snapshot.revision
                 compared += 1
     return compared
 
 
-def held_by(client: Client, picture: Picture) -> dict[str, int]:
+def held_by(client: Client, snapshot: Snapshot) -> dict[str, int]:
     """Return the store's objects at the snapshot's revision."""
     deadline = time.monotonic() + DEADLINE_S
     while True:
         try:
-            found = client.range(prefix(KEYS), revision=picture.revision)
+            found = client.range(prefix(KEYS), revision=snapshot.revision)
         except Compacted:
             raise
         except RpcError:
@@ -217,5 +217,5 @@ def missed(informer: Informer, written: Sequence[tuple[str, int]]) -> list[tuple
         (name, revision)
         for chain in informer.chains
         for name, revision in written
-        if chain.start < revision <= chain.end and (name, revision) not in chain.told
+        if chain.start < revision <= chain.end and (name, revision) not in chain.delivered
     ]

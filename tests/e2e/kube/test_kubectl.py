@@ -28,10 +28,10 @@ def program() -> str:
     found = kubectl_program()
     if found is None:
         pytest.skip("no kubectl on PATH; KVSTORE_KUBECTL may name one")
-    told = subprocess.run(
+    result = subprocess.run(
         [found, "version", "--client", "-o", "json"], capture_output=True, text=True, check=True
     )
-    version = json.loads(told.stdout)["clientVersion"]["gitVersion"]
+    version = json.loads(result.stdout)["clientVersion"]["gitVersion"]
     if not version.startswith(VERSION):
         pytest.skip(f"kubectl is {version}, the stories are of {VERSION}")
     return found

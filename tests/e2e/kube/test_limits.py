@@ -32,7 +32,7 @@ def test_a_priority_level_queues_or_rejects_requests_over_its_limit(tmp_path: Pa
             address = urlsplit(cluster.url).netloc
             return http.client.HTTPSConnection(address, context=unverified(), timeout=60)
 
-        def answer(token: str) -> http.client.HTTPResponse:
+        def send(token: str) -> http.client.HTTPResponse:
             with closing(connection()) as one:
                 one.request("POST", REVIEWS, "{}", {"Authorization": f"Bearer {token}"})
                 response = one.getresponse()
@@ -44,7 +44,7 @@ def test_a_priority_level_queues_or_rejects_requests_over_its_limit(tmp_path: Pa
             assert isinstance(uid, str)
             return uid
 
-        until("the levels to be there", lambda: answer("bob").headers[HEADERS[1]])
+        until("the levels to be there", lambda: send("bob").headers[HEADERS[1]])
         with closing(connection()) as unfinished, ThreadPoolExecutor() as pool:
             unfinished.putrequest("POST", REVIEWS)
             unfinished.putheader("Authorization", "Bearer bob")
@@ -52,12 +52,12 @@ def test_a_priority_level_queues_or_rejects_requests_over_its_limit(tmp_path: Pa
             unfinished.endheaders()
             waiting = pool.submit(answer, "bob")
             assert wait([waiting], timeout=0.5).not_done
-            assert answer(ADMIN).headers[HEADERS[1]] == level("exempt"), "who may mend it"
+            assert send(ADMIN).headers[HEADERS[1]] == level("exempt"), "who may mend it"
             crowded = cluster.request("GET", f"{LEVELS}/global-default")
             crowded["spec"]["limited"]["limitResponse"] = {"type": "Reject"}
             cluster.request("PUT", f"{LEVELS}/global-default", crowded)
-            until("refusals", lambda: answer("bob").status == HTTPStatus.TOO_MANY_REQUESTS)
-            assert answer("bob").headers["Retry-After"] == "1"
+            until("refusals", lambda: send("bob").status == HTTPStatus.TOO_MANY_REQUESTS)
+            assert send("bob").headers["Retry-After"] == "1"
             unfinished.send(b"{}")
             served = unfinished.getresponse()
             assert json.loads(served.read())["status"]["userInfo"]["username"] == "bob"

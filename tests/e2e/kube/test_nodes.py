@@ -31,7 +31,10 @@ from tests.support.kube_scenario import (
     pods_run_are_reached_by_their_service_and_replaced,
     processes_of,
 )
-from tests.support.kube_trace import the_page_tells_what_happens, the_pages_controller_counts
+from tests.support.kube_trace import (
+    the_documented_controller_counts_pods,
+    the_documented_trace_matches,
+)
 
 FULL = bool(os.environ.get("KVSTORE_FULL"))
 VICTIMS = ["kube controller-manager"]
@@ -63,10 +66,10 @@ def test_pods_are_reached_replaced_and_updated_though_components_die(tmp_path: P
     """All scenarios share one cluster, because starting it takes as long as they do."""
     members = 3 if FULL else 1
     with nodes_cluster(tmp_path / "cluster", nodes=2, members=members) as cluster:
-        the_pages_controller_counts(cluster)
-        the_page_tells_what_happens(cluster)
+        the_documented_controller_counts_pods(cluster)
+        the_documented_trace_matches(cluster)
         _a_certificate_is_signed_once_it_is_approved(cluster)
-        _a_file_becomes_a_pod_that_nobody_deletes(cluster)
+        _a_manifest_becomes_a_static_pod(cluster)
         a_claim_keeps_what_a_pod_wrote(cluster)
         pods_run_are_reached_by_their_service_and_replaced(cluster)
         a_rolling_update_under_load_fails_no_request_though_components_die(cluster, VICTIMS)
@@ -78,8 +81,8 @@ def _a_certificate_is_signed_once_it_is_approved(cluster: NodesCluster) -> None:
     """The issued certificate authenticates its user to the API server."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "newcomer")])
-    asked = x509.CertificateSigningRequestBuilder(name).sign(key, hashes.SHA256())
-    pem = base64.b64encode(asked.public_bytes(serialization.Encoding.PEM)).decode()
+    csr = x509.CertificateSigningRequestBuilder(name).sign(key, hashes.SHA256())
+    pem = base64.b64encode(csr.public_bytes(serialization.Encoding.PEM)).decode()
     signer = "kubernetes.io/kube-apiserver-client"
     spec = {"request": pem, "signerName": signer, "usages": ["client auth"]}
     api = client.CertificatesV1Api(cluster.core.api_client)
@@ -112,7 +115,7 @@ def _a_certificate_is_signed_once_it_is_approved(cluster: NodesCluster) -> None:
     close_client(newcomer)
 
 
-def _a_file_becomes_a_pod_that_nobody_deletes(cluster: NodesCluster) -> None:
+def _a_manifest_becomes_a_static_pod(cluster: NodesCluster) -> None:
     """A static pod has a mirror pod in the API, through which its log can be read."""
     file = cluster.directory / "kube" / "n1" / "manifests" / "greeter.yaml"
     file.parent.mkdir(exist_ok=True)

@@ -16,7 +16,7 @@ WHO = (
     " s.wfile.write(socket.gethostname().encode())), 'log_message': lambda s, *a: None});"
     "http.server.ThreadingHTTPServer(('', 8080), H).serve_forever()"
 )
-ASK = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1], timeout=20).read().decode())"
+FETCH = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1], timeout=20).read().decode())"
 LOCAL = "import socket; s = socket.create_server(('127.0.0.1', 99)); s.accept()[0].send(b'inside')"
 
 pytestmark = [
@@ -51,7 +51,7 @@ def test_pods_bind_the_wildcard_address_and_are_reached_by_pod_ip(tmp_path: Path
             assert set(answers(url, 60)) == names
         for name in sorted(names):  # a service may route a pod to itself
             for _ in range(6):
-                said, code = cluster.run(name, "python3", "-c", ASK, "http://web")
+                said, code = cluster.run(name, "python3", "-c", FETCH, "http://web")
                 assert (said.strip() in names, code) == (True, 0)
         first = min(names)
         host = "https://kubernetes.default.svc/healthz"
@@ -64,7 +64,7 @@ def test_pods_bind_the_wildcard_address_and_are_reached_by_pod_ip(tmp_path: Path
 
 def _quiet(url: str) -> str:
     """Connect to a server with an untrusted certificate; a TLS error proves that it was reached."""
-    return f'python3 -c "{ASK}" {url} 2>&1 | tail -1'
+    return f'python3 -c "{FETCH}" {url} 2>&1 | tail -1'
 
 
 def _controller() -> dict[str, Any]:
@@ -85,4 +85,4 @@ def _controller() -> dict[str, Any]:
 
 def _what_listens_at_the_loopback_of_a_pod_is_forwarded(cluster: Any, pod: str) -> None:
     cluster.run(pod, "sh", "-c", f'python3 -c "{LOCAL}" >/dev/null 2>&1 & sleep 1')
-    assert cluster.said_at(pod, 99) == b"inside"
+    assert cluster.port_forward(pod, 99) == b"inside"

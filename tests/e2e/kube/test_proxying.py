@@ -22,7 +22,7 @@ PAGE = """<!-- <a href="/no"> --><a class=x href="/there?a=1&amp;b=2">grüße</a
 class Mirror(BaseHTTPRequestHandler):
     """Echoes each request; `/away` redirects to `/there`."""
 
-    def _answer(self) -> None:
+    def _respond(self) -> None:
         length = int(self.headers.get("Content-Length") or 0)
         body = self.rfile.read(length).decode()
         self.send_response(302 if self.path == "/away" else 200)
@@ -39,7 +39,7 @@ class Mirror(BaseHTTPRequestHandler):
             self.wfile.write(json.dumps(sorted(map(str.lower, self.headers))).encode())
             return
         if self.path != "/page":
-            self._answer()
+            self._respond()
             return
         body = gzip.compress(PAGE.encode())
         self.send_response(200)
@@ -49,7 +49,7 @@ class Mirror(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    do_POST = do_PUT = do_DELETE = do_PATCH = do_OPTIONS = _answer  # noqa: N815
+    do_POST = do_PUT = do_DELETE = do_PATCH = do_OPTIONS = _respond  # noqa: N815
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002  http.server's name
         return
@@ -90,16 +90,16 @@ def test_a_service_is_reached_by_each_of_its_names(kube: KubeClient, there: str,
 def test_every_method_is_forwarded_without_credentials(kube: KubeClient, there: str) -> None:
     for method in ("POST", "PUT", "PATCH", "DELETE"):
         headers = {"Authorization": "Bearer secret"}
-        answer = kube.request(method, f"{there}/pods/web/proxy/x", b"said", headers=headers)
-        assert answer.json == [method, "/x", "said", None]
+        response = kube.request(method, f"{there}/pods/web/proxy/x", b"said", headers=headers)
+        assert response.json == [method, "/x", "said", None]
 
 
 def test_the_backend_gets_no_header_that_the_client_did_not_send(
     kube: KubeClient, there: str
 ) -> None:
-    heard = kube.request("GET", f"{there}/pods/web/proxy/heard", b"said").json
+    received = kube.request("GET", f"{there}/pods/web/proxy/heard", b"said").json
     by_the_proxy = {"host", "connection", "content-length", "transfer-encoding", "x-forwarded-uri"}
-    assert set(heard) <= by_the_proxy | {"accept-encoding"}, "which http.client sends"
+    assert set(received) <= by_the_proxy | {"accept-encoding"}, "which http.client sends"
 
 
 def test_redirects_are_rewritten_to_use_the_proxy(kube: KubeClient, there: str) -> None:
@@ -128,10 +128,10 @@ def test_an_unreachable_backend_is_reported(
 
 def test_html_links_are_rewritten_to_use_the_proxy(kube: KubeClient, there: str) -> None:
     proxy = f"{there}/pods/web/proxy"
-    answer = kube.request("GET", f"{proxy}/page")
+    response = kube.request("GET", f"{proxy}/page")
     changed = PAGE.replace('"/there', f'"{proxy}/there').replace("'/s.js'", f'"{proxy}/s.js"')
-    assert answer.body.decode() == changed
-    assert "Content-Encoding" not in answer.headers
+    assert response.body.decode() == changed
+    assert "Content-Encoding" not in response.headers
 
 
 def test_a_pod_port_can_be_given_by_name(kube: KubeClient, there: str) -> None:

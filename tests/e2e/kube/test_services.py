@@ -56,10 +56,10 @@ def test_a_load_balancer_without_node_ports_keeps_the_port_of_its_health_check(
     found = kube.request("PUT", f"{path}/web", body).json["spec"]
     assert found["healthCheckNodePort"] == port
     assert "nodePort" not in found["ports"][0]
-    asked = kube.patch(f"{path}/web", {"spec": {"allocateLoadBalancerNodePorts": True}})["spec"]
-    assert asked["ports"][0]["nodePort"]
+    patched = kube.patch(f"{path}/web", {"spec": {"allocateLoadBalancerNodePorts": True}})["spec"]
+    assert patched["ports"][0]["nodePort"]
     kept = kube.patch(f"{path}/web", {"spec": {"allocateLoadBalancerNodePorts": False}})["spec"]
-    assert kept["ports"] == asked["ports"]
+    assert kept["ports"] == patched["ports"]
 
 
 def test_only_load_balancers_choose_whether_they_have_node_ports(
@@ -67,6 +67,6 @@ def test_only_load_balancers_choose_whether_they_have_node_ports(
 ) -> None:
     path = f"/api/v1/namespaces/{namespace}/services"
     body = service("web", "NodePort", allocateLoadBalancerNodePorts=False)
-    answer = kube.request("POST", path, body)
-    assert answer.code == 422
-    assert "may only be used when `type` is 'LoadBalancer'" in answer.json["message"]
+    response = kube.request("POST", path, body)
+    assert response.code == 422
+    assert "may only be used when `type` is 'LoadBalancer'" in response.json["message"]

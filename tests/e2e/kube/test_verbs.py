@@ -198,9 +198,9 @@ def test_a_duplicate_yaml_key_is_reported_as_for_json(kube: KubeClient, namespac
         400,
         why,
     )
-    told = create("Warn")
-    assert (told.code, len(told.warnings)) == (201, 1)
-    assert told.json["data"] == {"key": "three", "other": "two"}
+    result = create("Warn")
+    assert (result.code, len(result.warnings)) == (201, 1)
+    assert result.json["data"] == {"key": "three", "other": "two"}
     applied = kube.request(
         "PATCH",
         f"{maps(namespace)}/a",
@@ -210,5 +210,5 @@ def test_a_duplicate_yaml_key_is_reported_as_for_json(kube: KubeClient, namespac
         fieldValidation="Strict",
         force="true",
     )
-    told_as = "error strict decoding YAML: error converting YAML to JSON: "
-    assert applied.json["message"] == told_as + why.replace("7", "8")
+    prefix = "error strict decoding YAML: error converting YAML to JSON: "
+    assert applied.json["message"] == prefix + why.replace("7", "8")

@@ -68,5 +68,5 @@ async def problems(**changed: Any) -> str:
     ],
 )
 async def test_an_invalid_csr_is_rejected(changed: dict[str, Any], problem: str) -> None:
-    told = await problems(**changed)
-    assert problem in told if problem else not told
+    message = await problems(**changed)
+    assert problem in message if problem else not message

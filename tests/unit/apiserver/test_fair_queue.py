@@ -22,11 +22,11 @@ class Client:
         self._running: list[asyncio.Event] = []
         self.tasks: list[asyncio.Task[None]] = []
 
-    async def ask(self, flow: str, *, times: int = 1, timeout_s: float = 30) -> None:
-        self.tasks += [asyncio.ensure_future(self._ask(flow, timeout_s)) for _ in range(times)]
+    async def send(self, flow: str, *, times: int = 1, timeout_s: float = 30) -> None:
+        self.tasks += [asyncio.ensure_future(self._send(flow, timeout_s)) for _ in range(times)]
         await settled()
 
-    async def _ask(self, flow: str, timeout_s: float) -> None:
+    async def _send(self, flow: str, timeout_s: float) -> None:
         done = asyncio.Event()
         try:
             async with self.queue.seat(flow, timeout_s=timeout_s):
@@ -49,9 +49,9 @@ class Client:
 
 async def test_a_light_flow_does_not_wait_behind_a_heavy_flow() -> None:
     client = Client(FairQueue(2, waiting_max=100))
-    await client.ask("noisy", times=50)
-    await client.ask("a")
-    await client.ask("b", times=2)
+    await client.send("noisy", times=50)
+    await client.send("a")
+    await client.send("b", times=2)
     assert client.served == ["noisy"] * 2
     for _ in range(6):
         await client.finish()
@@ -62,8 +62,8 @@ async def test_a_light_flow_does_not_wait_behind_a_heavy_flow() -> None:
 
 async def test_only_the_flow_with_a_full_queue_is_rejected() -> None:
     client = Client(FairQueue(1, waiting_max=3))
-    await client.ask("noisy", times=6)
-    await client.ask("a")
+    await client.send("noisy", times=6)
+    await client.send("a")
     assert client.refused == ["noisy"] * 2
     await client.end()
     assert client.served.count("a") == 1
@@ -71,10 +71,10 @@ async def test_only_the_flow_with_a_full_queue_is_rejected() -> None:
 
 async def test_without_a_queue_excess_requests_are_rejected_immediately() -> None:
     client = Client(FairQueue(1, waiting_max=0))
-    await client.ask("a", times=2)
+    await client.send("a", times=2)
     assert client.refused == ["a"]
     await client.finish()
-    await client.ask("a")
+    await client.send("a")
     assert client.served == ["a", "a"]
     await client.end()
 
@@ -82,9 +82,9 @@ async def test_without_a_queue_excess_requests_are_rejected_immediately() -> Non
 @pytest.mark.parametrize("is_cancelled", [False, True])
 async def test_an_abandoned_request_leaves_its_seat_to_the_next(*, is_cancelled: bool) -> None:
     client = Client(FairQueue(1, waiting_max=9))
-    await client.ask("a")
-    await client.ask("impatient", timeout_s=30 if is_cancelled else 0.001)
-    await client.ask("b")
+    await client.send("a")
+    await client.send("impatient", timeout_s=30 if is_cancelled else 0.001)
+    await client.send("b")
     if is_cancelled:
         client.tasks.pop(1).cancel()
         await client.finish()  # in the same loop iteration
@@ -94,6 +94,6 @@ async def test_an_abandoned_request_leaves_its_seat_to_the_next(*, is_cancelled:
         await client.finish()
     assert client.served == ["a", "b"]
     await client.end()
-    await client.ask("c")
+    await client.send("c")
     assert client.served == ["a", "b", "c"]
     await client.end()

@@ -73,8 +73,8 @@ def binding(name: str) -> JsonObject:
 
 async def test_a_role_may_only_have_permissions_that_its_author_holds(rights: Rights) -> None:
     assert await refusal(rights, "clusterroles", role("a", ROLES)) == ""
-    told = await refusal(rights, "clusterroles", role("a", SECRETS))
-    assert told == f'403: clusterroles.{GROUP} "a" {NOT_HELD}'
+    message = await refusal(rights, "clusterroles", role("a", SECRETS))
+    assert message == f'403: clusterroles.{GROUP} "a" {NOT_HELD}'
 
 
 async def test_a_stronger_role_cannot_be_labeled_into_an_aggregate(rights: Rights) -> None:
@@ -92,8 +92,8 @@ async def test_only_administrators_may_set_an_aggregation_rule(rights: Rights) -
 
 
 async def test_a_role_that_does_not_exist_yet_cannot_be_bound(rights: Rights) -> None:
-    told = await refusal(rights, "clusterrolebindings", binding("later"))
-    assert told == f'404: clusterroles.{GROUP} "later" not found'
+    message = await refusal(rights, "clusterrolebindings", binding("later"))
+    assert message == f'404: clusterroles.{GROUP} "later" not found'
     may_bind = {"verbs": ["bind"], "apiGroups": [GROUP], "resources": ["clusterroles"]}
     rights.role("binder", may_bind | {"resourceNames": ["later"]})
     rights.bind("binder", {"kind": "User", "name": "eve"})

@@ -5,7 +5,7 @@ from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError
 
 
-def said(method: str, path: str, **query: str) -> tuple[str, str, str, str, str, str]:
+def parsed(method: str, path: str, **query: str) -> tuple[str, str, str, str, str, str]:
     info = read(method, path, query)
     return (
         info.verb,
@@ -39,7 +39,7 @@ def said(method: str, path: str, **query: str) -> tuple[str, str, str, str, str,
 def test_a_path_is_parsed_into_verb_resource_namespace_and_name(
     method: str, path: str, query: dict[str, str], wanted: tuple[str, ...]
 ) -> None:
-    assert said(method, path, **query) == wanted
+    assert parsed(method, path, **query) == wanted
 
 
 def test_an_escaped_slash_is_part_of_a_name() -> None:

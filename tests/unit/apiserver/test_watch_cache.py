@@ -73,9 +73,9 @@ def test_a_watch_in_the_window_receives_every_later_change_once(
     watcher = cache.watch(prefix, after=after)
     assert watcher is not None
     cache._apply(batch(99, change(99, f"{prefix}new", is_delete=False)))
-    told = [(one.revision, one.entry.key) for one in asyncio.run(watcher.take(0))]
+    received = [(one.revision, one.entry.key) for one in asyncio.run(watcher.take(0))]
     wanted = [(at, key) for at, key in happened if key.startswith(prefix) and at > after]
-    assert told == [*wanted, (99, f"{prefix}new")]
+    assert received == [*wanted, (99, f"{prefix}new")]
 
 
 def test_a_watch_from_before_the_window_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -122,11 +122,11 @@ async def test_waiting_for_a_revision_ends_when_the_cache_reaches_it() -> None:
 
 async def test_concurrent_waiters_share_one_progress_request() -> None:
     cache, _, _ = filled([])
-    asked = []
-    cache._request_progress = lambda: asked.append(cache.revision)
+    requests = []
+    cache._request_progress = lambda: requests.append(cache.revision)
     waiting = [cache.wait_until(5, timeout_s=3 * watch_cache.PROGRESS_PAUSE_S) for _ in range(50)]
     assert await asyncio.gather(*waiting) == [False] * 50
-    assert 0 < len(asked) <= 4
+    assert 0 < len(requests) <= 4
 
 
 def test_windows_and_queues_are_also_limited_in_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -223,7 +223,7 @@ async def test_progress_is_requested_later_if_it_may_overtake_events() -> None:
     running = asyncio.ensure_future(cache.run())
     await is_loading.wait()
     running.cancel()
-    asked: list[None] = []
-    cache._request_progress = lambda: asked.append(None)
+    requests: list[None] = []
+    cache._request_progress = lambda: requests.append(None)
     assert not await cache.wait_until(5, timeout_s=5 * watch_cache.PROGRESS_DELAY_S)
-    assert not asked
+    assert not requests

@@ -58,7 +58,7 @@ def pod(revision: int, app: str) -> WatchBatch:
     return WatchBatch(Header(1, 1, revision, 1), revision, (Event(False, written, None),))
 
 
-async def told(cache: WatchCache, clients: Sequence[Client], *batches: WatchBatch) -> None:
+async def watch_changes(cache: WatchCache, clients: Sequence[Client], *batches: WatchBatch) -> None:
     """Start all clients' watches, then apply the changes."""
     reading = [asyncio.ensure_future(client.read()) for client in clients]
     for _ in range(3):
@@ -81,7 +81,7 @@ async def test_a_change_is_encoded_once_for_all_equivalent_watches(
     cache = WatchCache(NOTHING, root="/r/")
     cache._apply(pod(1, "old"))
     clients = [Client(cache, Form(), "") for _ in range(100)]
-    await told(cache, clients, pod(2, "web"), pod(3, "db"))
+    await watch_changes(cache, clients, pod(2, "web"), pod(3, "db"))
     assert len(encoded) == 2
     (first,) = {tuple(client.written) for client in clients}
     assert [b'"MODIFIED"' in chunk and chunk.endswith(b"\n\r\n") for chunk in first] == [True] * 2
@@ -97,7 +97,7 @@ async def test_watches_that_differ_in_selector_or_form_receive_different_events(
         Client(cache, Form(Shape.TABLE), "app=web"),
         Client(cache, Form(Shape.TABLE), "app=web"),
     ]
-    await told(cache, clients, pod(2, "web"), pod(3, "db"))
+    await watch_changes(cache, clients, pod(2, "web"), pod(3, "db"))
     web, db, partial, *tables = (client.written for client in clients)
     assert [b'"ADDED"' in web[0], b'"DELETED"' in web[1]] == [True, True]
     assert [b'"ADDED"' in chunk for chunk in db] == [True]

@@ -19,18 +19,21 @@ def test_a_webhook_url_has_no_duplicate_slashes(client: dict[str, Any], url: str
     assert str(url_of(client)) == url
 
 
-@pytest.mark.parametrize(("tells", "path"), [(True, "/a?timeout=10s"), (False, "/a")])
-async def test_the_timeout_is_optionally_sent_in_the_query(tells: bool, path: str) -> None:
+@pytest.mark.parametrize(("sends_timeout", "path"), [(True, "/a?timeout=10s"), (False, "/a")])
+async def test_the_timeout_is_optionally_sent_in_the_query(sends_timeout: bool, path: str) -> None:
     """Admission webhooks receive the timeout; conversion webhooks do not."""
-    asked: list[str] = []
+    requests: list[str] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        asked.append((await reader.readuntil(b"\r\n\r\n")).split()[1].decode())
+        requests.append((await reader.readuntil(b"\r\n\r\n")).split()[1].decode())
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}")
         writer.close()
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/a"
         client = WebhookClient(lambda *_: None)
-        assert await client.post({"url": url}, b"{}", timeout_s=10, sends_timeout=tells) == b"{}"
-    assert asked == [path]
+        assert (
+            await client.post({"url": url}, b"{}", timeout_s=10, sends_timeout=sends_timeout)
+            == b"{}"
+        )
+    assert requests == [path]

@@ -46,7 +46,7 @@ def own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return path
 
 
-def said(directory: Path, *flags: str, code: int = 0) -> str:
+def run_command(directory: Path, *flags: str, code: int = 0) -> str:
     result = CliRunner().invoke(kubeconfig, ["--dir", str(directory), *flags])
     assert result.exit_code == code, result.output
     return result.output
@@ -59,7 +59,7 @@ def names(path: Path, section: str) -> list[str]:
 def test_merge_then_remove_restores_the_file(own: Path, tmp_path: Path) -> None:
     directory = local_cluster(tmp_path / "a")
     for _ in range(2):  # the second time it is replaced
-        assert "added kvstore to" in said(directory, "--merge")
+        assert "added kvstore to" in run_command(directory, "--merge")
     assert names(own, "clusters") == names(own, "contexts") == ["work", "kvstore"]
     assert names(own, "users") == ["ada", "kvstore-admin"]
     assert own.stat().st_mode & 0o777 == 0o600
@@ -69,24 +69,24 @@ def test_merge_then_remove_restores_the_file(own: Path, tmp_path: Path) -> None:
         "current-context: work"
     ]
 
-    assert "removed kvstore from" in said(directory, "--remove")
+    assert "removed kvstore from" in run_command(directory, "--remove")
     assert own.read_text() == WRITTEN_BY_HAND.replace("context: work\n", "context: ''\n")
-    assert "does not have this cluster" in said(directory, "--remove")
+    assert "does not have this cluster" in run_command(directory, "--remove")
 
 
 def test_a_second_cluster_gets_a_name_of_its_own(own: Path, tmp_path: Path) -> None:
     first, second = local_cluster(tmp_path / "a"), local_cluster(tmp_path / "b", port=2)
-    said(first, "--merge")
-    assert "added kvstore-2 to" in said(second, "--merge")
+    run_command(first, "--merge")
+    assert "added kvstore-2 to" in run_command(second, "--merge")
     assert names(own, "contexts") == ["work", "kvstore", "kvstore-2"]
-    assert "removed kvstore from" in said(first, "--remove")
+    assert "removed kvstore from" in run_command(first, "--remove")
     assert names(own, "users") == ["ada", "kvstore-2-admin"]
 
 
 def test_a_backup_is_kept_and_a_symlink_is_preserved(own: Path, tmp_path: Path) -> None:
     target = own.rename(tmp_path / "target")
     own.symlink_to(target)
-    said(local_cluster(tmp_path / "a"), "--merge")
+    run_command(local_cluster(tmp_path / "a"), "--merge")
     assert own.is_symlink()
     assert (tmp_path / "target.before-kvstore").read_text() == WRITTEN_BY_HAND
 
@@ -99,7 +99,7 @@ def test_the_clusters_own_file_is_not_merged_into_itself(
     before = path.read_bytes()
     monkeypatch.setenv("KUBECONFIG", str(path))
     for flag in ("--merge", "--remove"):
-        assert "`unset KUBECONFIG` and retry" in said(directory, flag, code=1)
+        assert "`unset KUBECONFIG` and retry" in run_command(directory, flag, code=1)
     assert path.read_bytes() == before
 
 
@@ -109,20 +109,20 @@ def test_a_file_keeps_the_encoding_that_an_editor_gave_it(
 ) -> None:
     own.write_text(WRITTEN_BY_HAND, encoding=encoding)
     directory = local_cluster(tmp_path / "a")
-    said(directory, "--merge")
-    said(directory, "--remove")
+    run_command(directory, "--merge")
+    run_command(directory, "--remove")
     assert own.read_text(encoding=encoding) == WRITTEN_BY_HAND.replace("text: work\n", "text: ''\n")
 
 
 def test_a_missing_kubeconfig_is_created(own: Path, tmp_path: Path) -> None:
     own.unlink()
-    said(local_cluster(tmp_path / "a"), "--merge")
+    run_command(local_cluster(tmp_path / "a"), "--merge")
     assert names(own, "contexts") == ["kvstore"]
 
 
 def test_without_a_flag_it_is_printed_and_nothing_changes(own: Path, tmp_path: Path) -> None:
     directory = local_cluster(tmp_path / "a")
-    assert said(directory) == kubeconfig_of(directory).read_text()
+    assert run_command(directory) == kubeconfig_of(directory).read_text()
     assert own.read_text() == WRITTEN_BY_HAND
 
 
@@ -130,6 +130,6 @@ def test_without_a_flag_it_is_printed_and_nothing_changes(own: Path, tmp_path: P
 def test_an_invalid_kubeconfig_is_left_unchanged(own: Path, tmp_path: Path, content: str) -> None:
     own.write_text(content, errors="surrogateescape")
     before = own.read_bytes()
-    assert str(own) in said(local_cluster(tmp_path / "a"), "--merge", code=1)
+    assert str(own) in run_command(local_cluster(tmp_path / "a"), "--merge", code=1)
     assert own.read_bytes() == before
-    assert "does not exist" in said(own.parent / "nowhere", code=1)
+    assert "does not exist" in run_command(own.parent / "nowhere", code=1)

@@ -24,7 +24,7 @@ class Server:
         self.waiting = 0
         self.is_full = asyncio.Event()
 
-    async def answer(self, request: web.Request) -> web.StreamResponse:
+    async def handle(self, request: web.Request) -> web.StreamResponse:
         if "leases" in request.path or request.path.endswith("there"):
             return web.json_response({"kind": "Answer"})
         response = web.StreamResponse()
@@ -41,7 +41,7 @@ class Server:
 async def server() -> AsyncIterator[tuple[Server, str]]:
     waits = Server()
     application = web.Application()
-    application.router.add_route("*", "/{path:.*}", waits.answer)
+    application.router.add_route("*", "/{path:.*}", waits.handle)
     runner = web.AppRunner(application, shutdown_timeout=0.1)
     await runner.setup()
     site = web.TCPSite(runner, "127.0.0.1", 0)

@@ -32,8 +32,8 @@ def test_a_killed_process_has_ended_and_a_running_one_has_not() -> None:
 
 def test_an_unknown_process_is_assumed_to_be_alive() -> None:
     assert not has_ended(own_identity())
-    host, _, life = own_identity().rpartition("_")
-    boot, namespace, pid, start = life.split(".")
+    host, _, process = own_identity().rpartition("_")
+    boot, namespace, pid, start = process.split(".")
     assert has_ended(f"{host}_{boot}.{namespace}.{pid}.{int(start) + 1}"), "the pid is ours now"
     for other in (
         f"{host}_another-boot.{namespace}.{pid}.1",

@@ -26,13 +26,13 @@ class ScriptedApi(ApiTwin):
         super().__init__(SettableClock())
         self._lists = lists
         self._watches = watches
-        self.asked: list[str] = []
+        self.calls: list[str] = []
         self.finished = asyncio.Event()
 
     async def list(
         self, resource: Resource, *, namespace: str = "", labels: str = "", fields: str = ""
     ) -> ObjectList:
-        self.asked.append("list")
+        self.calls.append("list")
         answer = self._lists.pop(0)
         if isinstance(answer, Exception):
             raise answer
@@ -41,7 +41,7 @@ class ScriptedApi(ApiTwin):
     async def watch(
         self, resource: Resource, *, resource_version: str, labels: str = "", fields: str = ""
     ) -> AsyncIterator[WatchEvent]:
-        self.asked.append(f"watch {resource_version}")
+        self.calls.append(f"watch {resource_version}")
         if not self._watches:
             self.finished.set()
             await asyncio.Event().wait()
@@ -53,10 +53,10 @@ class ScriptedApi(ApiTwin):
 
 
 async def follow(api: ScriptedApi) -> tuple[Store, list[Change]]:
-    store, told = Store(), []
+    store, received = Store(), []
 
     def notify(changes: Sequence[Change]) -> None:
-        told.extend(changes)
+        received.extend(changes)
 
     entropy = CountingEntropy()
     reflector = Reflector(api, PODS, store, notify, entropy)
@@ -66,7 +66,7 @@ async def follow(api: ScriptedApi) -> tuple[Store, list[Change]]:
     assert reflector.synced.is_set()
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
-    return store, told
+    return store, received
 
 
 _no_delay: Callable[[], float] = lambda: 0.0  # noqa: E731
@@ -81,10 +81,10 @@ async def test_a_watch_resumes_where_the_last_one_ended() -> None:
             [WatchEvent(DELETED, pod("a", 10))],
         ],
     )
-    store, told = await follow(api)
-    assert api.asked == ["list", "watch 5", "watch 9", "watch 10"]
+    store, received = await follow(api)
+    assert api.calls == ["list", "watch 5", "watch 9", "watch 10"]
     assert [one["metadata"]["name"] for one in store.all()] == ["b"]
-    assert len(told) == 3
+    assert len(received) == 3
 
 
 async def test_an_expired_watch_relists_and_reports_missed_changes() -> None:
@@ -93,10 +93,10 @@ async def test_an_expired_watch_relists_and_reports_missed_changes() -> None:
         [ObjectList([pod("a", 3), pod("b", 4)], "5"), ObjectList([pod("b", 8)], "9")],
         [[expired]],
     )
-    store, told = await follow(api)
-    assert api.asked == ["list", "watch 5", "list", "watch 9"]
+    store, received = await follow(api)
+    assert api.calls == ["list", "watch 5", "list", "watch 9"]
     assert [one["metadata"]["name"] for one in store.all()] == ["b"]
-    gone = [change for change in told if change.new is None]
+    gone = [change for change in received if change.new is None]
     assert [change.object["metadata"]["name"] for change in gone] == ["a"]
 
 
@@ -106,5 +106,5 @@ async def test_a_broken_watch_is_resumed_and_a_failed_list_is_retried() -> None:
         [[WatchEvent(ADDED, pod("a", 3)), Unreachable("cut")]],
     )
     store, _ = await follow(api)
-    assert api.asked == ["list", "list", "watch 2", "watch 3"]
+    assert api.calls == ["list", "list", "watch 2", "watch 3"]
     assert len(store) == 1

@@ -47,8 +47,8 @@ def test_replace_reports_added_changed_and_removed_objects() -> None:
     store = Store()
     store.replace([thing("same", 1), thing("changed", 2), thing("gone", 3)])
     changes = store.replace([thing("same", 1), thing("changed", 4), thing("new", 5)])
-    told = {
+    received = {
         change.object["metadata"]["name"]: (change.old is not None, change.new is not None)
         for change in changes
     }
-    assert told == {"changed": (True, True), "gone": (True, False), "new": (False, True)}
+    assert received == {"changed": (True, True), "gone": (True, False), "new": (False, True)}
