@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 
 from kvstore.wire.http import Body, BodyEvents
-from kvstore.wire.http import HttpHandler as HttpHandler  # noqa: PLC0414
 
 
 class UnaryCall(Protocol):

@@ -35,7 +35,7 @@ from kvstore.member.node import Node
 from kvstore.raft.consensus import Membership
 from kvstore.raft.raft import Raft
 from kvstore.raft.timing import RaftTiming
-from kvstore.rpc.call import HttpHandler, Method
+from kvstore.rpc.call import Method
 from kvstore.rpc.gateway.handler import Gateway
 from kvstore.rpc.header import ResponseHeaders
 from kvstore.rpc.http.cors import CrossOrigin
@@ -62,6 +62,7 @@ from kvstore.transport.discovery import ClusterDescription
 from kvstore.transport.session import Channel, PeerIdentity, Refusal
 from kvstore.transport.transport import PeerTransport
 from kvstore.wal import RealDisk
+from kvstore.wire.http import HttpHandler
 from kvstore.wire.pb import raft_pb2
 
 logger = logging.getLogger(__name__)
