@@ -237,7 +237,7 @@ def nodes_cluster(
     assert processes(str(directory)) == set(), "processes are left behind"
 
 
-def answers(url: str, count: int) -> Counter[str]:
+def responses(url: str, count: int) -> Counter[str]:
     """Send `count` requests, and count the responses by pod name."""
     found: Counter[str] = Counter()
     for _ in range(count):
@@ -246,10 +246,10 @@ def answers(url: str, count: int) -> Counter[str]:
     return found
 
 
-def answers_at_all(url: str) -> bool:
+def is_serving(url: str) -> bool:
     """Whether a request to the URL succeeds."""
     try:
-        return bool(answers(url, 1))
+        return bool(responses(url, 1))
     except OSError:
         return False
 
@@ -263,7 +263,7 @@ def load(url: str) -> Iterator[Counter[str]]:
     def send_requests() -> None:
         while not stopping.wait(0.02):
             try:
-                found.update(answers(url, 1))
+                found.update(responses(url, 1))
             except OSError as error:
                 found[f"failed: {error}"] += 1
 

@@ -17,12 +17,12 @@ from kvstore_kube.launcher.nodes import DNS_PORT, dns_port
 from tests.support.kube_nodes import (
     NAMESPACE,
     NodesCluster,
-    answers,
-    answers_at_all,
     deployment,
+    is_serving,
     load,
     processes,
     replication_controller,
+    responses,
     service,
     until,
 )
@@ -73,8 +73,8 @@ def pods_run_are_reached_by_their_service_and_replaced(cluster: NodesCluster) ->
     assert {pod.spec.node_name for pod in pods} == {"n1", "n2"}
     urls = cluster.urls("web")
     for url in urls:
-        until("the proxy listens", lambda url=url: answers_at_all(url))  # type: ignore[misc]
-        spread = answers(url, REQUESTS)
+        until("the proxy listens", lambda url=url: is_serving(url))  # type: ignore[misc]
+        spread = responses(url, REQUESTS)
         assert set(spread) == cluster.ready("web")
         assert min(spread.values()) >= REQUESTS // 12, spread
 
@@ -86,7 +86,7 @@ def pods_run_are_reached_by_their_service_and_replaced(cluster: NodesCluster) ->
     gone = min(cluster.ready("web"))
     core.delete_namespaced_pod(gone, NAMESPACE)
     until("it is replaced", lambda: len(cluster.ready("web") - {gone}) == 3)
-    assert sum(answers(urls[0], 30).values()) == 30
+    assert sum(responses(urls[0], 30).values()) == 30
     for replicas in (10 if FULL else 6, 0):
         core.patch_namespaced_replication_controller_scale(
             "web", NAMESPACE, {"spec": {"replicas": replicas}}
@@ -102,7 +102,7 @@ def a_rolling_update_under_load_fails_no_request_though_components_die(
     cluster.core.create_namespaced_service(NAMESPACE, service("app"))
     cluster.until_ready("app", 3)
     url = cluster.urls("app")[0]
-    until("the proxy listens", lambda: answers_at_all(url))
+    until("the proxy listens", lambda: is_serving(url))
     with load(url) as found:
         for version, victim in enumerate(["", *victims], 2):
             _roll_out(cluster, str(version), victim)

@@ -244,7 +244,7 @@ async def _replace(context: ServerContext, wanted: JsonObject) -> None:
 
 
 def api_services() -> Iterator[JsonObject]:
-    """Return an available APIService for each built-in group version; priorities are of 1.33."""
+    """Yield an APIService for each built-in group version, with Kubernetes 1.33's priorities."""
     for group, priority in _GROUP_PRIORITIES.items():
         yield _api_service(group, "v1", priority)
     yield _api_service("autoscaling", "v2", _GROUP_PRIORITIES["autoscaling"])

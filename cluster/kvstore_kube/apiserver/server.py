@@ -69,7 +69,7 @@ from kvstore_kube.kube_api.errors import (
 logger = logging.getLogger(__name__)
 
 LINE_BYTES_MAX = 64 * 1024
-"""The longest request line: selectors can be long."""
+"""The maximum length of a request line, which may contain long selectors."""
 SHUTDOWN_S = 2.0
 _serve_subresource = partial(
     subresources.serve, handlers={**subresources.HANDLERS, **proxied.HANDLERS}

@@ -55,7 +55,7 @@ def backend(find: Find, namespace: str, name: str, port: int) -> tuple[str, int]
 
 
 class OneAddress(AbstractResolver):
-    """Resolves every name to one address, so that certificates are checked for the name."""
+    """Resolves every name to one address, so that TLS still verifies the service's DNS name."""
 
     def __init__(self, host: str, port: int) -> None:
         self._host = host

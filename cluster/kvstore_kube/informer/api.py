@@ -99,7 +99,7 @@ ANYHOW = DeleteOptions()
 
 
 class Api(Protocol):
-    """An API server, as its client sees it."""
+    """The client interface to an API server."""
 
     async def get(self, ref: Ref, subresource: str = "") -> JsonObject:
         """Return one object, or one of its subresources."""

@@ -57,7 +57,7 @@ class Store:
         return [self._objects[key] for key in sorted(self._objects)]
 
     def in_namespace(self, namespace: str) -> list[JsonObject]:
-        """Return the objects of one namespace, in the order of names. Cost: one index look-up."""
+        """Return the objects of one namespace, sorted by name, using an index."""
         self.add_index("namespace", lambda value: [string_at(value, "metadata", "namespace")])
         return self.by_index("namespace", namespace)
 
@@ -88,7 +88,7 @@ class Store:
         return Change(old, value)
 
     def remove(self, key: str) -> Change | None:
-        """Remove an object; None if it was not here."""
+        """Remove an object; return None if it was not in the store."""
         old = self._objects.pop(key, None)
         if old is None:
             return None

@@ -18,7 +18,7 @@ class Network(StrEnum):
     LOOPBACK = "loopback"
     """Each pod listens at its own loopback address of this machine."""
     NAMESPACES = "namespaces"
-    """Each pod has its own network namespace, with all ports."""
+    """Each pod has its own network namespace, and so can bind any port."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -75,7 +75,7 @@ def plan(place: Place) -> Plan:
         name=f"kube:{place.argument}" if place.argument else "kube",
         command=(
             sys.executable,
-            "-P",  # do not import modules from the user's folder
+            "-P",  # do not import modules from the working directory
             "-m",
             "kvstore_kube.cli.apiserver",
             f"--endpoints={place.profile['endpoints']}",

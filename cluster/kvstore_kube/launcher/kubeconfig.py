@@ -25,7 +25,7 @@ class Access:
     namespace: str = "default"
 
     def document(self) -> Document:
-        """Return a kubeconfig with this access as its current context."""
+        """Return a kubeconfig whose current context is this cluster and user."""
         cluster: Document = {"server": self.server}
         if self.ca is not None:
             cluster["certificate-authority-data"] = _encoded(self.ca)

@@ -50,9 +50,9 @@ def test_a_priority_level_queues_or_rejects_requests_over_its_limit(tmp_path: Pa
             unfinished.putheader("Authorization", "Bearer bob")
             unfinished.putheader("Content-Length", "2")
             unfinished.endheaders()
-            waiting = pool.submit(answer, "bob")
+            waiting = pool.submit(send, "bob")
             assert wait([waiting], timeout=0.5).not_done
-            assert send(ADMIN).headers[HEADERS[1]] == level("exempt"), "who may mend it"
+            assert send(ADMIN).headers[HEADERS[1]] == level("exempt"), "an administrator is exempt"
             crowded = cluster.request("GET", f"{LEVELS}/global-default")
             crowded["spec"]["limited"]["limitResponse"] = {"type": "Reject"}
             cluster.request("PUT", f"{LEVELS}/global-default", crowded)

@@ -16,12 +16,12 @@ from kubernetes import client
 from tests.support.kube_nodes import (
     NAMESPACE,
     NodesCluster,
-    answers,
     close_client,
     is_ready,
     nodes_cluster,
     processes,
     replication_controller,
+    responses,
     service,
     until,
 )
@@ -155,7 +155,7 @@ def _a_lost_node_is_left_by_its_pods_and_ends_them_when_it_is_back(cluster: Node
         until("the pods run elsewhere", lambda: len(_on_n1(cluster)) == 4)
         until(
             "the service follows",
-            lambda: set(answers(cluster.urls("far")[0], 40)) == _on_n1(cluster),
+            lambda: set(responses(cluster.urls("far")[0], 40)) == _on_n1(cluster),
         )
         assert all(map(processes_of, lost))
     finally:

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kubelet.sandbox.pod_networks import addresses_in
-from tests.support.kube_nodes import NAMESPACE, answers, answers_at_all, nodes_cluster, until
+from tests.support.kube_nodes import NAMESPACE, is_serving, nodes_cluster, responses, until
 from tests.support.pod_networks import need_pod_networks
 
 WHO = (
@@ -47,8 +47,8 @@ def test_pods_bind_the_wildcard_address_and_are_reached_by_pod_ip(tmp_path: Path
         cluster.until_ready("web", 3)
         names = cluster.ready("web")
         for url in cluster.urls("web"):
-            until("the proxy leads there", lambda url=url: answers_at_all(url))  # type: ignore[misc]
-            assert set(answers(url, 60)) == names
+            until("the proxy leads there", lambda url=url: is_serving(url))  # type: ignore[misc]
+            assert set(responses(url, 60)) == names
         for name in sorted(names):  # a service may route a pod to itself
             for _ in range(6):
                 said, code = cluster.run(name, "python3", "-c", FETCH, "http://web")

@@ -61,11 +61,11 @@ def test_writers_on_two_servers_never_overwrite_each_other(
     servers: tuple[KubeClient, KubeClient],
 ) -> None:
     made = servers[0].create(MAPS, {"metadata": {"name": "shared"}, "data": {}})
-    answers = [
+    responses = [
         server.request("PUT", f"{MAPS}/shared", made | {"data": {"by": str(number)}}).code
         for number, server in enumerate(servers)
     ]
-    assert answers == [200, 409]
+    assert responses == [200, 409]
 
 
 def test_a_custom_resource_is_served_by_both_within_a_second_or_so(

@@ -19,7 +19,7 @@ _GC_FIELDS = ("finalizers", "ownerReferences", "managedFields")
 
 
 class RbacEscalation(Plugin):
-    """Checks every write of rbac.authorization.k8s.io."""
+    """Checks every write to a role or binding for privilege escalation."""
 
     def __init__(self, context: ServerContext, rbac: Rbac) -> None:
         self._context = context

@@ -118,7 +118,7 @@ class Grant:
     """The namespace that the grant applies to; None means cluster-wide."""
     rules: Sequence[Rule]
     reason: str
-    """Names binding, role and subject, as kube-apiserver does."""
+    """The authorization reason, which names the binding, role and subject."""
 
 
 class Rbac:
@@ -139,7 +139,7 @@ class Rbac:
         return any(rule.allows(action) for rule in self.rules(user, action.namespace))
 
     def reason(self, user: User, action: Action) -> str:
-        """Return which binding allows the action; empty if none does, or none is needed."""
+        """Return the reason why an action is allowed; empty if it is denied or needs no binding."""
         if MASTERS in user.groups:
             return ""
         for grant in self._held(user, action.namespace):

@@ -23,7 +23,7 @@ HOP_BY_HOP = frozenset(
     }
 )
 CREDENTIALS = frozenset({"authorization", "cookie"})
-"""Never forward the caller's credentials."""
+"""Headers with the client's credentials, which are never forwarded."""
 _ADDED_BY_AIOHTTP = ("accept", "accept-encoding", "content-type", "user-agent")
 """Headers that aiohttp must not add when the client did not send them."""
 

@@ -55,7 +55,7 @@ def rewrite_links(prefix: str, page: str, hosts: frozenset[str]) -> str:
 
 
 class _Tags(HTMLParser):
-    """Finds start tags, but none inside scripts and comments."""
+    """Finds the start tags of a page, ignoring scripts and comments."""
 
     def __init__(self, page: str) -> None:
         super().__init__()

@@ -11,7 +11,7 @@ PODS = BY_PLURAL["", "v1", "pods"]
 
 
 async def bind(call: RegistryCall, name: str, wanted: JsonObject) -> None:
-    """Assign the pod to the node that `wanted`, a Binding, names.
+    """Assign a pod to the target node of the Binding `wanted`.
 
     Raises:
         ApiError: 404, 409, 422.

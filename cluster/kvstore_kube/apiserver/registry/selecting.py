@@ -38,12 +38,12 @@ class Selection:
 
     @property
     def name(self) -> str | None:
-        """The selected name, if only one is possible."""
+        """The name that the field selector requires, if any."""
         return self.fields.required(METADATA_NAME)
 
     @property
     def namespace(self) -> str | None:
-        """The selected namespace, if only one is possible."""
+        """The namespace that the field selector requires, if any."""
         return self.fields.required(METADATA_NAMESPACE)
 
     def selects(self, entry: Entry) -> bool:

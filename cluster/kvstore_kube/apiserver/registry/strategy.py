@@ -16,7 +16,7 @@ class Strategy:
     default_propagation = "Background"
     """The default propagation policy of a delete."""
     deletion_warnings: Sequence[str] = ()
-    """Warnings for a delete that relies on that default."""
+    """Warnings for a delete that relies on the default propagation policy."""
     is_deleted_as_marked = False
     """Whether a delete's response has a deletionTimestamp even if the object was removed."""
     ttl_s = 0

@@ -33,7 +33,7 @@ class Account:
     uid: str
     token_id: str = ""
     bound: Mapping[str, Mapping[str, str]] | None = None
-    """`pod`, `secret` and `node`, each with name and uid."""
+    """The name and UID of each bound object, keyed by `pod`, `secret` or `node`."""
 
 
 class TokenSigner:

@@ -78,7 +78,7 @@ class Stored:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """Some keys of a prefix in byte order, all as of `revision`."""
+    """One page of a range read at `revision`, in key order."""
 
     items: tuple[Stored, ...]
     revision: int
@@ -104,7 +104,7 @@ def connect(endpoints: str, *, tls: Tls | None = None) -> AsyncClient:
 
 
 class Store:
-    """The API server's operations on the store. Errors of the client pass unchanged."""
+    """The API server's operations on the store. Client errors propagate unchanged."""
 
     def __init__(self, client: AsyncClient, *, clock: Clock) -> None:
         self._client = client
@@ -200,7 +200,7 @@ class Store:
             yield StoreWatch(watch)
 
     async def compact_to(self, revision: int) -> None:
-        """Compact the history before `revision`; an earlier compaction is no error."""
+        """Compact the history before `revision`, unless it is already compacted."""
         try:
             await self._client.compact(revision)
         except Compacted:

@@ -99,7 +99,7 @@ class Change:
         self.lines: dict[object, bytes] = {}
         """The encoded event by form, so that all watchers share one encoding."""
         self.chunks: dict[str, bytes] = {}
-        """The chunk to send, by `Presenter.view`; empty: nothing is sent."""
+        """The HTTP chunk to send, by `Presenter.view`; empty if the event is filtered out."""
 
     @property
     def revision(self) -> int:
@@ -326,7 +326,7 @@ class WatchCache:
         return partition.changed if partition else 0
 
     async def wait_until(self, revision: int, *, timeout_s: float) -> bool:
-        """Return whether the cache reached `revision` within the time."""
+        """Wait for the cache to reach `revision`; return False on timeout."""
         if self.revision >= revision:
             return True
         self._waiters_made += 1

@@ -51,7 +51,7 @@ class FlowSchemaStrategy(Strategy):
         obj["status"] = object_at(obj, "status") | {"conditions": conditions}
 
     async def prepare_update(self, call: RegistryCall, new: JsonObject, old: JsonObject) -> None:
-        """Restore the condition if it is gone, or if the schema names another level."""
+        """Recompute the Dangling condition."""
         await self.prepare_create(call, new)
 
 

@@ -47,7 +47,7 @@ class NamespaceStrategy(Strategy):
 
 
 class NodeStrategy(Strategy):
-    """A kubelet creates its node together with its status."""
+    """Keeps the status on create, since a kubelet registers its node with a status."""
 
     keeps_status_on_create = True
 
