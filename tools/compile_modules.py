@@ -38,7 +38,7 @@ MODULES = {
     " proposer publisher reads ready syncer",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",
     "mvcc/fast": "batch plan read_cache",
-    "raft": "consensus following journal leading messages pre_vote raft read_index state transfer",
+    "raft": "consensus follower journal leader messages pre_vote raft read_index state transfer",
     "rpc": "access header kv_checks list_reply pipeline quota step_queue streams txn_overlaps",
     "rpc/fast": "gathered kv requests",
     "rpc/services": "kv lease member_leases watch",
