@@ -217,7 +217,7 @@ def test_certificates_and_revocations_change_without_a_restart(tmp_path: Path) -
         assert member.response("client", "client").startswith(b"HTTP/1.1 200")
 
         Path(files.path("member")).write_text("no certificate")
-        member.process.wait_for_log("the former ones stay in use")
+        member.process.wait_for_log("keeping the previous ones")
         assert member.response("client", "client").startswith(b"HTTP/1.1 200")
     finally:
         member.close()

@@ -184,7 +184,7 @@ def test_an_invalid_rotation_config_is_refused(text: str) -> None:
 )
 def test_an_unsupported_flag_is_refused_by_name(argument: str) -> None:
     (found,) = problems(argument)
-    assert found.startswith(f"{argument.partition('=')[0]} is not supported yet")
+    assert found.startswith(f"{argument.partition('=')[0]} is not supported")
 
 
 def test_an_unsupported_flag_may_be_set_to_its_default() -> None:

@@ -520,7 +520,7 @@ def test_a_file_overrides_flags_and_variables_with_a_warning(tmp_path: Path) -> 
 
 
 def test_allowed_cn_and_allowed_hostname_are_mutually_exclusive(tmp_path: Path) -> None:
-    with pytest.raises(ConfigurationRefused, match="exclude each other"):
+    with pytest.raises(ConfigurationRefused, match="mutually exclusive"):
         loaded(tmp_path, "client-transport-security: {allowed-cn: [a], allowed-hostname: [b]}")
 
 
@@ -529,7 +529,7 @@ def test_allowed_cn_and_allowed_hostname_are_mutually_exclusive(tmp_path: Path) 
     [
         (
             "proxy: 'on'",
-            "invalid value .on. for proxy: the proxy of etcd's version 2 does not exist here",
+            "invalid value .on. for proxy: the etcd v2 proxy is not supported",
         ),
         ("no-such-flag: 1", "unknown setting 'no-such-flag'$"),
         ("no-such-flag:", "unknown setting 'no-such-flag'$"),
@@ -538,13 +538,13 @@ def test_allowed_cn_and_allowed_hostname_are_mutually_exclusive(tmp_path: Path) 
         ("discovery-config: {tokens: a}", "did you mean 'discovery-config.token'"),
         ("peer-transport-security: true", "peer-transport-security is a group of settings"),
         ("name: {a: b}", "name is one value"),
-        ("heartbeat-interval: fast", '"fast" for heartbeat-interval: a whole number is expected'),
+        ("heartbeat-interval: fast", '"fast" for heartbeat-interval: an integer is expected'),
         ("heartbeat-interval: 1.5", '"1.5" for heartbeat-interval: a whole number'),
         ("heartbeat-interval: -1", '"-1" for heartbeat-interval: a whole number'),
         ("auto-tls: maybe", '"maybe" for auto-tls: true or false is expected'),
         ("grpc-keepalive-timeout: 1:30", "nanoseconds, or a duration such as 10s"),
         ("listen-client-urls: foo", "URL scheme must be http"),
-        ("- a\n- b", "it holds no settings"),
+        ("- a\n- b", "not a YAML mapping"),
         ("name: a\ndata-dir:\u00a0/var/lib/etcd", "line 2 has a no-break space"),
         ("name: a\u00a0", "line 1 has a no-break space"),
         ("a: [", "error loading config file"),

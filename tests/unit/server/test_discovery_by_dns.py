@@ -55,7 +55,7 @@ async def test_a_member_that_the_domain_does_not_name_is_refused() -> None:
 
 def test_a_service_name_chooses_among_the_clusters_of_a_domain() -> None:
     assert urls_by_dns("server", "kv.test", "blue") == ["https://blue.kv.test:2380"]
-    with pytest.raises(DiscoveryRefused, match="DNS names no members"):
+    with pytest.raises(DiscoveryRefused, match="no SRV records found"):
         urls_by_dns("client", "kv.test", "blue")
 
 

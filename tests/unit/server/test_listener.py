@@ -477,7 +477,7 @@ async def test_clients_are_refused_before_file_descriptors_run_out(
     with contextlib.ExitStack() as files:
         for _ in range(30):
             files.enter_context(socket.socket())
-    assert caplog.text.count("refuses connections on client endpoint") == 1
+    assert caplog.text.count("refusing connections on client endpoint") == 1
 
     for client in clients:
         await client.close()

@@ -128,7 +128,7 @@ def test_a_rotated_log_file_gets_its_folder(tmp_path: Path) -> None:
 def test_an_unwritable_output_is_reported_before_startup(tmp_path: Path) -> None:
     missing = tmp_path / "missing"
     for output, why in (
-        (tmp_path, "it is a directory, a file is needed"),
+        (tmp_path, "is a directory"),
         (missing / "kv.log", f"there is no directory {missing}"),
         (Path("/proc/version/kv.log"), "there is no directory /proc/version"),
     ):

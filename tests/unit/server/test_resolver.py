@@ -91,7 +91,7 @@ async def test_concurrent_lookups_are_bounded() -> None:
     may_answer = threading.Event()
     asked = [asyncio.ensure_future(run_in_thread(may_answer.wait)) for _ in range(64)]
     await asyncio.sleep(0)
-    with pytest.raises(OSError, match="too many names"):
+    with pytest.raises(OSError, match="too many DNS lookups"):
         await run_in_thread(may_answer.wait)
     may_answer.set()
     assert all(await asyncio.gather(*asked))

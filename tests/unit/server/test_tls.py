@@ -155,13 +155,13 @@ def test_an_expired_revocation_list_still_applies_with_a_warning(
     later = made.now + datetime.timedelta(days=30)
     found = revoked_serials(made.path("crl"), made.path("ca"), now=later)
     assert found == {made.revoked.certificate.serial_number}
-    assert "out of date" in caplog.text
+    assert "has expired" in caplog.text
 
 
 def test_a_revocation_list_from_an_untrusted_ca_is_refused(tmp_path: Path) -> None:
     made = Made(tmp_path)
     for authority in ("foreign-ca", "client"):
-        with pytest.raises(ValueError, match="has signed it"):
+        with pytest.raises(ValueError, match="not signed by any CA"):
             revoked_serials(made.path("crl"), made.path(authority), now=made.now)
 
 
