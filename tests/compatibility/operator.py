@@ -33,23 +33,25 @@ class Operator:
             auth.UserGrantRole(rpc_pb2.AuthUserGrantRoleRequest(user=ROOT[0], role="root"))
             auth.AuthEnable(rpc_pb2.AuthEnableRequest())
 
-    def ask(self, member: Member, stub: Any, method: str, request: Any) -> Any:
+    def call(self, member: Member, stub: Any, method: str, request: Any) -> Any:
         """Call an RPC on `member`, retrying while the cluster is not ready."""
-        answers: list[Any] = []
+        responses: list[Any] = []
 
-        def is_answered() -> bool:
+        def has_responded() -> bool:
             try:
                 with opened(member.endpoint) as channel:
                     user = login(channel, *ROOT)
-                    answers.append(getattr(stub(channel), method)(request, metadata=user))
+                    responses.append(getattr(stub(channel), method)(request, metadata=user))
             except grpc.RpcError as refusal:
                 if not any(words in str(refusal.details()) for words in _NOT_YET):
                     raise
                 return False
             return True
 
-        wait_until(is_answered, timeout_s=_TIMEOUT_S, what=f"{method} by {member.name}", poll_s=0.3)
-        return answers[0]
+        wait_until(
+            has_responded, timeout_s=_TIMEOUT_S, what=f"{method} by {member.name}", poll_s=0.3
+        )
+        return responses[0]
 
     def move_leader(self, to: Member) -> None:
         """Transfer leadership to `to`."""
@@ -60,15 +62,17 @@ class Operator:
                 return True
             request = rpc_pb2.MoveLeaderRequest(targetID=self.member_id(to))
             with contextlib.suppress(grpc.RpcError):  # an election interfered
-                self.ask(leader, rpc_pb2_grpc.MaintenanceStub, "MoveLeader", request)
+                self.call(leader, rpc_pb2_grpc.MaintenanceStub, "MoveLeader", request)
             return False
 
         wait_until(leads, timeout_s=_TIMEOUT_S, what=f"{to.name} to lead")
 
     def member_id(self, member: Member) -> int:
         """Return the ID that `member` reports for itself."""
-        answer = self.ask(member, rpc_pb2_grpc.MaintenanceStub, "Status", rpc_pb2.StatusRequest())
-        return int(answer.header.member_id)
+        response = self.call(
+            member, rpc_pb2_grpc.MaintenanceStub, "Status", rpc_pb2.StatusRequest()
+        )
+        return int(response.header.member_id)
 
     # --- membership
 
@@ -80,8 +84,8 @@ class Operator:
         urls = [f"http://127.0.0.1:{port}" for port in peer_ports]
         members = rpc_pb2_grpc.ClusterStub
         request = rpc_pb2.MemberAddRequest(peerURLs=urls[:1], isLearner=True)
-        answer = self.ask(through, members, "MemberAdd", request)
-        known = {each.name: each.peerURLs[0] for each in answer.members if each.name}
+        response = self.call(through, members, "MemberAdd", request)
+        known = {each.name: each.peerURLs[0] for each in response.members if each.name}
         everybody = [f"{name}={url}" for name, url in {**known, "joined": urls[0]}.items()]
         plan = MemberPlan(
             name="joined",
@@ -97,18 +101,18 @@ class Operator:
             ),
         )
         member = Member(program, plan)
-        own = answer.member.ID
+        own = response.member.ID
         try:
             member.start()
             member.wait_until_ready()
-            self.ask(through, members, "MemberPromote", rpc_pb2.MemberPromoteRequest(ID=own))
+            self.call(through, members, "MemberPromote", rpc_pb2.MemberPromoteRequest(ID=own))
             member.wait_until_healthy()
             for there in (urls[1:], urls[:1]):  # to an unused address, and back
                 update = rpc_pb2.MemberUpdateRequest(ID=own, peerURLs=there)
-                self.ask(through, members, "MemberUpdate", update)
+                self.call(through, members, "MemberUpdate", update)
             member.wait_until_healthy()
             yield member
-            self.ask(through, members, "MemberRemove", rpc_pb2.MemberRemoveRequest(ID=own))
+            self.call(through, members, "MemberRemove", rpc_pb2.MemberRemoveRequest(ID=own))
             wait_until(lambda: not member.is_running, what="the removed member to end")
         finally:
             member.close()
@@ -130,7 +134,7 @@ class Operator:
             ("UserAdd", rpc_pb2.AuthUserAddRequest(name="ada", password="of ada")),
             ("UserGrantRole", rpc_pb2.AuthUserGrantRoleRequest(user="ada", role="reader")),
         ):
-            self.ask(through, auth, method, request)
+            self.call(through, auth, method, request)
         for member in others:
             with opened(member.endpoint) as channel:
                 user = login(channel, "ada", "of ada")
@@ -139,5 +143,5 @@ class Operator:
                 put = rpc_pb2.PutRequest(key=b"k/1")
                 with pytest.raises(grpc.RpcError, match="permission denied"):
                     kv.Put(put, metadata=user)
-        self.ask(through, auth, "UserDelete", rpc_pb2.AuthUserDeleteRequest(name="ada"))
-        self.ask(through, auth, "RoleDelete", rpc_pb2.AuthRoleDeleteRequest(role="reader"))
+        self.call(through, auth, "UserDelete", rpc_pb2.AuthUserDeleteRequest(name="ada"))
+        self.call(through, auth, "RoleDelete", rpc_pb2.AuthRoleDeleteRequest(role="reader"))

@@ -287,8 +287,8 @@ def _taken(parameter: click.Parameter) -> Described:
 
 def _default_of(option: click.Option, context: click.Context) -> Described:
     value = option.get_default(context, call=False)
-    plain = isinstance(value, int | float | str) and not isinstance(value, Enum)
-    return {"default": str(value) if plain and value is not False else ""}
+    is_scalar = isinstance(value, int | float | str) and not isinstance(value, Enum)
+    return {"default": str(value) if is_scalar and value is not False else ""}
 
 
 # --- HTTP
@@ -300,8 +300,8 @@ def http_responses() -> dict[str, Described]:
     paths = ["/health", "/livez", "/readyz", *checks, "/version", "/metrics", "/debug/vars"]
     with Cluster() as cluster:
         address = f"http://{cluster.endpoints[0]}"
-        answers = {f"GET {path}": _response(address + path) for path in paths}
-    return answers | {f"POST {path}": {"is": route.method} for path, route in ROUTES.items()}
+        responses = {f"GET {path}": _response(address + path) for path in paths}
+    return responses | {f"POST {path}": {"is": route.method} for path, route in ROUTES.items()}
 
 
 def _response(url: str) -> Described:

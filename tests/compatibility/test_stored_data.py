@@ -173,8 +173,8 @@ def check_logins(member: Member) -> None:
             ada.put("app/3", "from ada")
     for user in (("ada", "wrong"), ("bob", "")):
         refusal = pytest.raises(RequestRefused, match="authentication failed")
-        with as_user(member, user) as nobody, refusal:
-            nobody.get("app/3")
+        with as_user(member, user) as anonymous, refusal:
+            anonymous.get("app/3")
 
 
 def check_writes(member: Member, user: tuple[str, str] | None = None) -> None:

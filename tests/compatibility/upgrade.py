@@ -51,7 +51,7 @@ _MISSED_ENTRIES = 300
 _SETTLED = {f"settled/{number}": f"{number} was there before" for number in range(100)}
 _INSTALLED = "installed a snapshot"
 _KEY_LENGTHS = range(1, 600)
-_AT_ONCE = 64
+_CONCURRENCY = 64
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -73,12 +73,12 @@ def main(arguments: Sequence[str]) -> int:
         load.run(_Upgrade(cluster, operator, load, release).run)
         silence_s = longest_silence_s(load.recorder.history())
         if silence_s > SILENCE_MAX_S:
-            load.problems.append(f"no write was answered for {silence_s:.1f} s")
+            load.problems.append(f"no write was acknowledged for {silence_s:.1f} s")
         result = load.judged(DIRECTORY)
         print(result.report.text, end="")
         for problem in result.problems:
             print(f"violated  {problem}")
-        print(f"longest time without an answered write: {silence_s:.2f} s")
+        print(f"longest time without an acknowledged write: {silence_s:.2f} s")
         print(f"history: {result.history_file}\ntimeline: {result.timeline_file}")
         if result.verdict is not Verdict.HOLDS:
             raise SystemExit(f"upgrade: {result.verdict.value}")
@@ -103,7 +103,7 @@ def follow_many_puts(release: Release, *, leading: Program, following: Program) 
             call_of(rpc_pb2.PutRequest(key=b"k" * length, value=b"v" * length))
             for length in _KEY_LENGTHS
         ]
-        own_client.send_all(Endpoint(leader.endpoint), chain(puts, puts), _AT_ONCE)
+        own_client.send_all(Endpoint(leader.endpoint), chain(puts, puts), _CONCURRENCY)
         hashes = set()
         for member in cluster.members:
             with member.client() as client:

@@ -28,8 +28,8 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[ClusterProcess]:
 def listed(channel: grpc.Channel, _: Path) -> int:
     """Return the key's revision according to Range."""
     request = rpc_pb2.RangeRequest(key=KEY, range_end=KEY + b"z", limit=5000)
-    answer = rpc_pb2_grpc.KVStub(channel).Range(request, timeout=TIMEOUT_S)
-    return int(answer.kvs[0].mod_revision)
+    response = rpc_pb2_grpc.KVStub(channel).Range(request, timeout=TIMEOUT_S)
+    return int(response.kvs[0].mod_revision)
 
 
 def streamed(channel: grpc.Channel, _: Path) -> int:
@@ -56,22 +56,22 @@ def backed_up(channel: grpc.Channel, place: Path) -> int:
     return summary(path, lambda _: None).revision
 
 
-LOOKS: tuple[Callable[[grpc.Channel, Path], int], ...] = (listed, streamed, hashed, backed_up)
+READERS: tuple[Callable[[grpc.Channel, Path], int], ...] = (listed, streamed, hashed, backed_up)
 
 
 def test_a_request_after_an_acknowledged_put_sees_it(
     cluster: ClusterProcess, tmp_path: Path
 ) -> None:
-    missed = dict.fromkeys((look.__name__ for look in LOOKS), 0)
+    missed = dict.fromkeys((read.__name__ for read in READERS), 0)
     channels = [grpc.insecure_channel(endpoint) for endpoint in cluster.endpoints]
     try:
         for number in range(ROUNDS):
             for member, channel in enumerate(channels):
                 writer = rpc_pb2_grpc.KVStub(channels[(member + number) % len(channels)])
-                for look in LOOKS:
+                for read in READERS:
                     put = rpc_pb2.PutRequest(key=KEY, value=b"%d" % number)
                     revision = writer.Put(put, timeout=TIMEOUT_S).header.revision
-                    missed[look.__name__] += look(channel, tmp_path) < revision
+                    missed[read.__name__] += read(channel, tmp_path) < revision
     finally:
         for channel in channels:
             channel.close()

@@ -55,10 +55,10 @@ def test_members_with_automatic_tls_find_each_other_and_serve(tmp_path: Path) ->
             context = ssl.create_default_context(cafile=str(certificate))
             with urllib.request.urlopen(
                 f"https://{member.endpoint}/health", context=context, timeout=10
-            ) as answer:
-                assert b'"health":"true"' in answer.read()
+            ) as response:
+                assert b'"health":"true"' in response.read()
         assert _put(members[0].endpoint, "--insecure-skip-tls-verify") == "OK\n"
-        assert "context deadline exceeded" in _put(members[0].endpoint), "nobody signed it"
+        assert "context deadline exceeded" in _put(members[0].endpoint), "no trusted CA signed it"
     finally:
         for member in members:
             if member.is_running:

@@ -111,17 +111,17 @@ def test_a_damaged_backup_replaces_nothing(cluster: ClusterProcess, tmp_path: Pa
     content = bytearray(backup.read_bytes())
     content[60] ^= 1
     backup.write_bytes(content)
-    said = ctl("snapshot", "restore", str(backup), "--data-dir", str(target), code=1)
-    assert "expected sha256" in said
-    said = ctl(
+    output = ctl("snapshot", "restore", str(backup), "--data-dir", str(target), code=1)
+    assert "expected sha256" in output
+    output = ctl(
         "snapshot", "restore", str(backup), "--data-dir", str(target), "--skip-hash-check", code=1
     )
-    assert "checksum" in said
+    assert "checksum" in output
     assert list(tmp_path.iterdir()) == [backup]
     target.mkdir()
     (target / "something").touch()
-    said = ctl("snapshot", "restore", str(backup), "--data-dir", str(target), code=1)
-    assert "not empty" in said
+    output = ctl("snapshot", "restore", str(backup), "--data-dir", str(target), code=1)
+    assert "not empty" in output
 
 
 def test_etcdctl_saves_our_backups(cluster: ClusterProcess, tmp_path: Path) -> None:

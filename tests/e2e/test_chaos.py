@@ -63,7 +63,7 @@ def test_a_missing_etcd_is_a_usage_error(tmp_path: Path) -> None:
 
 
 SCRIPT = """
-# the leader, cut off, still answers, but not for long
+# the leader, cut off, still responds, but not for long
 partition leader
 status
 heal

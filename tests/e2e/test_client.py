@@ -42,7 +42,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.etcd,
 ]
-PATIENT = Timing(timeout_s=20)
+LONG_TIMEOUT = Timing(timeout_s=20)
 
 
 class Driven:
@@ -76,12 +76,12 @@ def etcd() -> Iterator[ClusterProcess]:
 @pytest.fixture(params=["Client", "AsyncClient"])
 def client(request: pytest.FixtureRequest, etcd: ClusterProcess) -> Iterator[Client]:
     if request.param == "Client":
-        with Client(etcd.endpoints, timing=PATIENT) as blocking:
+        with Client(etcd.endpoints, timing=LONG_TIMEOUT) as blocking:
             blocking.delete(EVERYTHING)
             yield blocking
         return
     with asyncio.Runner() as runner:
-        driven: Any = Driven(AsyncClient(etcd.endpoints, timing=PATIENT), runner)
+        driven: Any = Driven(AsyncClient(etcd.endpoints, timing=LONG_TIMEOUT), runner)
         driven.delete(EVERYTHING)
         yield driven
         driven.close()
@@ -89,7 +89,7 @@ def client(request: pytest.FixtureRequest, etcd: ClusterProcess) -> Iterator[Cli
 
 @pytest.fixture
 async def async_client(etcd: ClusterProcess) -> AsyncIterator[AsyncClient]:
-    async with AsyncClient(etcd.endpoints, timing=PATIENT) as client:
+    async with AsyncClient(etcd.endpoints, timing=LONG_TIMEOUT) as client:
         await client.delete(EVERYTHING)
         yield client
 
@@ -127,8 +127,8 @@ def test_ranges_are_prefixes_halves_and_limits(client: Client) -> None:
     for key in ("a", "a/1", "a/2", "b"):
         client.put(key, key.upper())
 
-    def keys(**asked: Any) -> list[bytes]:
-        return [kv.key for kv in client.range(**asked).kvs]
+    def keys(**options: Any) -> list[bytes]:
+        return [kv.key for kv in client.range(**options).kvs]
 
     assert keys(keys=prefix("a/")) == [b"a/1", b"a/2"]
     assert keys(keys=between("a", "a/2")) == [b"a", b"a/1"]
@@ -204,7 +204,7 @@ def test_the_cluster_describes_itself(client: Client, etcd: ClusterProcess) -> N
 
 
 def test_a_watch_sees_everything_after_it_was_entered(etcd: ClusterProcess) -> None:
-    with Client(etcd.endpoints, timing=PATIENT) as client:
+    with Client(etcd.endpoints, timing=LONG_TIMEOUT) as client:
         with client.watch(prefix("w/"), previous=True) as watch:
             client.put("w/1", "a")
             client.put("other", "")
@@ -222,7 +222,7 @@ def test_a_watch_sees_everything_after_it_was_entered(etcd: ClusterProcess) -> N
 
 
 def test_a_loop_over_a_watch_continues_where_the_last_one_stopped(etcd: ClusterProcess) -> None:
-    with Client(etcd.endpoints, timing=PATIENT) as client, client.watch(prefix("j/")) as watch:
+    with Client(etcd.endpoints, timing=LONG_TIMEOUT) as client, client.watch(prefix("j/")) as watch:
         revision = client.txn(success=[Put(f"j/{n}", "") for n in range(4)]).header.revision
         for key in ("j/4", "j/5", "j/6"):
             client.put(key, "")
@@ -251,7 +251,7 @@ async def test_a_loop_over_an_async_watch_continues_where_the_last_one_stopped(
 def test_a_watch_from_compacted_history_reports_the_compact_revision(
     etcd: ClusterProcess,
 ) -> None:
-    with Client(etcd.endpoints, timing=PATIENT) as client:
+    with Client(etcd.endpoints, timing=LONG_TIMEOUT) as client:
         client.put("k", "v")
         now = client.put("k", "v").header.revision
         client.compact(now)
@@ -261,7 +261,7 @@ def test_a_watch_from_compacted_history_reports_the_compact_revision(
 
 
 def test_a_progress_request_yields_an_empty_batch(etcd: ClusterProcess) -> None:
-    with Client(etcd.endpoints, timing=PATIENT) as client, client.watch("quiet") as watch:
+    with Client(etcd.endpoints, timing=LONG_TIMEOUT) as client, client.watch("quiet") as watch:
         revision = client.put("loud", "v").header.revision
         watch.request_progress()
         batch = next(watch.batches())
@@ -302,7 +302,7 @@ async def test_an_async_lease_lives_as_long_as_its_block(async_client: AsyncClie
 def test_a_lease_lives_as_long_as_its_block_and_knows_when_it_is_lost(
     etcd: ClusterProcess,
 ) -> None:
-    with Client(etcd.endpoints, timing=PATIENT) as client:
+    with Client(etcd.endpoints, timing=LONG_TIMEOUT) as client:
         with client.lease(2) as lease:
             client.put("here", "me", lease=lease.lease_id)
             assert 1 < lease.remaining_s <= 2

@@ -42,7 +42,7 @@ def assert_named_by_an_alarm(corrupt: MemberProcess, others: list[MemberProcess]
         own = next(one.member_id for one in client.member_list() if one.name == corrupt.name)
         deadline = time.monotonic() + 60
         while not (found := client.alarms()):
-            assert time.monotonic() < deadline, "nobody noticed"
+            assert time.monotonic() < deadline, "no alarm was raised"
             time.sleep(0.1)
     assert [(alarm.member_id, alarm.kind) for alarm in found] == [(own, "CORRUPT")]
 

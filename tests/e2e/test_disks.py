@@ -27,7 +27,7 @@ pytestmark = [
 ]
 
 LOST_VOLUMES = int(os.environ.get("KVSTORE_LOST_VOLUMES", "50"))
-AT_ONCE = 5
+CONCURRENCY = 5
 DISK_MIB = 1024
 VALUE = bytes(range(256)) * 1024
 """256 KiB."""
@@ -79,7 +79,7 @@ def test_members_keep_all_acknowledged_writes_after_losing_their_volume(
     candidate: Program, tmp_path: Path
 ) -> None:
     require("ext4")
-    with ThreadPoolExecutor(AT_ONCE) as pool:
+    with ThreadPoolExecutor(CONCURRENCY) as pool:
         found = pool.map(
             lambda seed: lose_a_volume(candidate, tmp_path / str(seed), seed), range(LOST_VOLUMES)
         )
@@ -122,7 +122,7 @@ def test_a_disk_that_others_fill_refuses_writes_and_nothing_else(
                 outcome = put(target, number)
                 number += 1
                 assert member.is_running, member.log()[-3000:]
-                assert number < 2000, "the disk is full, and puts go on"
+                assert number < 2000, "the disk is full, but puts still succeed"
                 if not outcome.is_ok:
                     assert (outcome.code, outcome.text) == ("RESOURCE_EXHAUSTED", FULL)
                     refused += 1

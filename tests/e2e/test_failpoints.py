@@ -65,7 +65,7 @@ def assert_nothing_shows(target: Target, put: Pending, watches: list[Stream]) ->
         for member in range(len(target.endpoints)):
             assert values(target, member, serializable=True) == [b"before"]
             assert values(target, member, serializable=False) in (None, [b"before"])
-        assert not put.is_done, "answered before its sync"
+        assert not put.is_done, "acknowledged before its sync"
         assert all(len(stream.responses) == 1 for stream in watches), "watched before its sync"
 
 
@@ -135,7 +135,7 @@ def test_a_failed_sync_stops_the_member_and_the_others_continue(
             request = rpc_pb2.PutRequest(key=KEY, value=b"unsynced")
             outcome = target.start("Put", request, leader, timeout_s=5).outcome()
             assert member.wait_for_exit() != 0
-            assert members > 1 or not outcome.is_ok, "answered without a sync"
+            assert members > 1 or not outcome.is_ok, "acknowledged without a sync"
         if members > 1:
             alive = (leader + 1) % members
             wait_until(

@@ -79,7 +79,7 @@ def test_a_full_disk_refuses_writes_and_loses_nothing(candidate: Program, small_
         number = DISK_MIB
         while refusals < MORE_REFUSALS:
             number += 1
-            assert number < 2 * DISK_MIB, "the disk is full, and puts go on"
+            assert number < 2 * DISK_MIB, "the disk is full, but puts still succeed"
             outcome = put(target, number)
             if outcome.is_ok:
                 acknowledged.add(b"%d" % number)

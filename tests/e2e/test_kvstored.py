@@ -105,7 +105,7 @@ def test_a_client_that_connects_during_startup_waits_and_is_served(tmp_path: Pat
     with process:
         try:
             connection = connected(base_port)
-            assert READY not in log.read_text(), "it was ready before anybody could connect"
+            assert READY not in log.read_text(), "it was ready before a client could connect"
             with connection:
                 connection.sendall(b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n")
                 assert connection.recv(100).startswith(b"HTTP/1.1 200")
@@ -129,7 +129,7 @@ def connected(port: int) -> socket.socket:
         try:
             return socket.create_connection(("127.0.0.1", port), timeout=30)
         except ConnectionRefusedError:
-            assert time.monotonic() < deadline, "nobody listens"
+            assert time.monotonic() < deadline, "the port is not open"
             time.sleep(0.002)
 
 

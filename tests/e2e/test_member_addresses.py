@@ -12,10 +12,10 @@ from tests.support.writing_load import WritingLoad, check_members_agree
 pytestmark = [pytest.mark.slow]
 
 
-def move(cluster: ClusterProcess, member: int, url: str, asked: int = 0) -> None:
+def move(cluster: ClusterProcess, member: int, url: str, via: int = 0) -> None:
     """Update a member's peer URL to `url`."""
     request = rpc_pb2.MemberUpdateRequest(ID=member, peerURLs=[url])
-    outcome = until_healthy(cluster, "MemberUpdate", request, asked)
+    outcome = until_healthy(cluster, "MemberUpdate", request, via)
     assert outcome.is_ok, outcome
 
 
@@ -31,9 +31,9 @@ def test_no_write_fails_while_each_member_gets_a_wrong_address_and_its_own_back(
         target = Target("candidate", cluster.endpoints)
         number_of = ids(cluster)
         with WritingLoad(target, writers=2) as load:
-            for asked, member in enumerate(cluster.members):
+            for via, member in enumerate(cluster.members):
                 for url in (wrong_url(), wrong_url(), member.peer_url):
-                    move(cluster, number_of[member.name], url, asked)
+                    move(cluster, number_of[member.name], url, via)
                     load.wait_for_progress(puts=20, timeout_s=STEP_S)
         assert not load.answers.unknown, load.answers.failures
         check_members_agree(target, load.answers)

@@ -47,13 +47,13 @@ def add(cluster: ClusterProcess, newcomer: MemberProcess, *, is_learner: bool = 
     return outcome.response.member.ID
 
 
-def until_healthy(cluster: ClusterProcess, rpc: str, request: Message, asked: int = 0) -> Outcome:
+def until_healthy(cluster: ClusterProcess, rpc: str, request: Message, via: int = 0) -> Outcome:
     """Retry an RPC while it fails with `unhealthy cluster`, as it does in the first 5 s."""
     calls = target(cluster)
     outcomes: list[Outcome] = []
 
     def is_healthy() -> bool:
-        outcomes.append(calls.call(rpc, request, asked))
+        outcomes.append(calls.call(rpc, request, via))
         return not any(word in outcomes[-1].text for word in ("unhealthy", "leader changed"))
 
     wait_until(is_healthy, STEP_S, f"{rpc}: the cluster stays unhealthy", poll_s=0.2)
@@ -61,9 +61,9 @@ def until_healthy(cluster: ClusterProcess, rpc: str, request: Message, asked: in
     return outcomes[-1]
 
 
-def remove(cluster: ClusterProcess, member_id: int, asked: int = 0) -> None:
+def remove(cluster: ClusterProcess, member_id: int, via: int = 0) -> None:
     request = rpc_pb2.MemberRemoveRequest(ID=member_id)
-    outcome = until_healthy(cluster, "MemberRemove", request, asked)
+    outcome = until_healthy(cluster, "MemberRemove", request, via)
     assert outcome.is_ok, outcome
 
 
@@ -93,8 +93,8 @@ def value(cluster: ClusterProcess, member: int, key: bytes) -> bytes:
 
 
 def metrics(cluster: ClusterProcess) -> str:
-    with urllib.request.urlopen(f"http://{cluster.endpoints[0]}/metrics", timeout=20) as answer:
-        return str(answer.read().decode())
+    with urllib.request.urlopen(f"http://{cluster.endpoints[0]}/metrics", timeout=20) as response:
+        return str(response.read().decode())
 
 
 def test_one_member_grows_to_three_and_each_serves(alone: ClusterProcess) -> None:
@@ -117,7 +117,7 @@ def test_one_member_grows_to_three_and_each_serves(alone: ClusterProcess) -> Non
         )
     # Now the initial member can be removed.
     alone.members[0].kill()
-    wait_until(alone.members[1].is_healthy, STEP_S, "no quorum without the founder")
+    wait_until(alone.members[1].is_healthy, STEP_S, "no quorum without the initial member")
 
 
 def test_a_learner_serves_only_learner_rpcs_and_is_promoted(alone: ClusterProcess) -> None:
@@ -161,7 +161,7 @@ def test_a_leader_that_removes_itself_transfers_leadership_first_and_stays_down(
     three: ClusterProcess,
 ) -> None:
     leader = target(three).leader()
-    remove(three, ids(three)[f"m{leader}"], asked=leader)
+    remove(three, ids(three)[f"m{leader}"], via=leader)
     gone = three.members[leader]
     check_that_it_ends_in_one_line(three, gone)
     gone.start()

@@ -26,7 +26,7 @@ class _Watched:
         self._load = load
         self.steps: list[tuple[str, float]] = []
 
-    def note(self, what: str) -> None:
+    def record(self, what: str) -> None:
         started = time.monotonic()
         self._load.wait_for_progress(puts=20, timeout_s=STEP_S)
         self.steps.append((what, time.monotonic() - started))
@@ -35,16 +35,16 @@ class _Watched:
         newcomer = self._cluster.newcomer(name)
         add(self._cluster, newcomer)
         self._cluster.join(newcomer)
-        self.note(f"{name} joins")
+        self.record(f"{name} joins")
 
     def shrink(self, name: str) -> None:
         index = next(n for n, each in enumerate(self._cluster.members) if each.name == name)
-        asked = (index + 1) % len(self._cluster.members)
-        remove(self._cluster, ids(self._cluster)[name], asked)
+        via = (index + 1) % len(self._cluster.members)
+        remove(self._cluster, ids(self._cluster)[name], via)
         gone = self._cluster.members.pop(index)
         assert gone.wait_for_exit(STEP_S) == 0
         shutil.rmtree(gone.data_dir)
-        self.note(f"{name} is removed")
+        self.record(f"{name} is removed")
 
 
 def test_no_acknowledged_write_is_lost_while_the_members_change(

@@ -18,7 +18,7 @@ from tests.support.ports import free_ports
 from tests.support.readme import ROOT, Block
 
 BIN = Path(sys.executable).parent
-SOMEBODY = 61_234
+SERVICE_UID = 61_234
 """An unprivileged user and group, which stand for the guide's `kvstore` account."""
 PASSWORD = "correct-horse"
 AGAIN = 'again() { for _ in {1..60}; do "$@" && return; sleep 0.5; done; return 1; }\n'
@@ -30,7 +30,7 @@ def may_run_this_python() -> bool:
         return False
     command = [sys.executable, "-c", "import kvstore"]
     try:
-        tried = subprocess.run(command, user=SOMEBODY, capture_output=True, check=False, cwd="/")
+        tried = subprocess.run(command, user=SERVICE_UID, capture_output=True, check=False, cwd="/")
     except PermissionError:
         return False
     return tried.returncode == 0
@@ -65,8 +65,8 @@ class Machines:
             "db1.new.lan:2380": f"127.0.0.1:{self._ports[1]}",
             "/etc/kvstore": f"{self.directory}/etc",
             "/var/lib/kvstore": f"{self.directory}/db{machine}",
-            "chgrp kvstore": f"chgrp {SOMEBODY}",
-            "chown -R kvstore:": f"chown -R {SOMEBODY}:{SOMEBODY}",
+            "chgrp kvstore": f"chgrp {SERVICE_UID}",
+            "chown -R kvstore:": f"chown -R {SERVICE_UID}:{SERVICE_UID}",
             "$(date +%F)": "2026-01-31",
         }.items():
             text = text.replace(there, here)
@@ -92,7 +92,7 @@ class Machines:
         (command,) = re.findall(r"^ExecStart=((?:.*\\\n)*.*)$", unit, re.MULTILINE)
         state = self.directory / f"db{machine}"
         state.mkdir(exist_ok=True)
-        os.chown(state, SOMEBODY, SOMEBODY)
+        os.chown(state, SERVICE_UID, SERVICE_UID)
         words = shlex.split(self.text(command, machine).replace("\\\n", ""))
         with (self.directory / f"db{machine}.log").open("wb") as log:
             return subprocess.Popen(
@@ -100,8 +100,8 @@ class Machines:
                 cwd="/",
                 stdout=log,
                 stderr=log,
-                user=SOMEBODY,
-                group=SOMEBODY,
+                user=SERVICE_UID,
+                group=SERVICE_UID,
                 extra_groups=[],
             )
 
@@ -163,8 +163,8 @@ def test_a_cluster_is_set_up_used_and_restored_as_documented(machines: Machines)
         # The doctor's exit code depends on this machine's disk and clock.
         well = re.sub(r"(kvstore doctor .*)", r"\1 || test $? = 1", shell("Is it well?"))
         assert machines.run(variables + well).count("│ https://localhost:") == 3
-        answers = f"<<< $'{PASSWORD}\\n{PASSWORD}'"
-        users = re.sub(r"(user add \w+)", rf"\1 {answers}", shell("Users"))
+        responses = f"<<< $'{PASSWORD}\\n{PASSWORD}'"
+        users = re.sub(r"(user add \w+)", rf"\1 {responses}", shell("Users"))
         assert "Authentication Enabled" in machines.run(variables + users)
         variables += f"export ETCDCTL_USER=root:{PASSWORD}\n"
         machines.run(variables + "kvstorectl put /app/colour blue\n" + shell("Backups"))

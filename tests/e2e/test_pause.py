@@ -36,7 +36,7 @@ class Keeper:
         ]
         self.renewals = 0
         self.acknowledged = 0
-        self.expired_answers = 0
+        self.expired_responses = 0
         for thread in self._threads:
             thread.start()
 
@@ -62,7 +62,7 @@ class Keeper:
             if response.TTL > 0:
                 self.renewals += 1
             else:
-                self.expired_answers += 1
+                self.expired_responses += 1
 
     def _count(self) -> None:
         number = 0
@@ -115,7 +115,7 @@ def test_a_paused_leader_serves_no_stale_read_and_revokes_no_live_lease(
                 if isinstance(response, rpc_pb2.RangeResponse):
                     assert response.kvs[0].mod_revision >= at_least, "stale linearizable read"
             until = time.monotonic() + TTL_S + 2
-            answered = 0
+            served = 0
             while time.monotonic() < until:
                 at_least = keeper.acknowledged
                 for member in range(3):
@@ -123,13 +123,13 @@ def test_a_paused_leader_serves_no_stale_read_and_revokes_no_live_lease(
                     assert revision is None or revision >= at_least, (
                         f"stale read from member {member}"
                     )
-                    answered += revision is not None
+                    served += revision is not None
         finally:
             keeper.stop()
-        assert answered > 10
+        assert served > 10
         assert renewals_before > TTL_S, "too few keep-alives got through for this to mean anything"
         assert keeper.renewals > renewals_before
-        assert not keeper.expired_answers, "a live lease was reported as expired"
+        assert not keeper.expired_responses, "a live lease was reported as expired"
         leased = target.call("Range", rpc_pb2.RangeRequest(key=LEASED))
         assert isinstance(leased.response, rpc_pb2.RangeResponse)
         assert [kv.version for kv in leased.response.kvs] == [1], "a live lease was revoked"

@@ -61,6 +61,6 @@ def test_joining_an_etcd_cluster_fails_with_advice_to_restore_a_snapshot(
     reference_etcd: Program,
 ) -> None:
     with ClusterProcess(reference_etcd, 1) as cluster:
-        asking = describe_cluster([cluster.members[0].peer_url], lambda _: None, timeout_s=STEP_S)
+        request = describe_cluster([cluster.members[0].peer_url], lambda _: None, timeout_s=STEP_S)
         with pytest.raises(CannotDescribe, match=r"cannot join an etcd cluster.*snapshot restore"):
-            asyncio.run(asking)
+            asyncio.run(request)

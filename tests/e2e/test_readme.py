@@ -117,15 +117,15 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
             check=False,
         )
         assert shell.returncode == 0, shell.stdout + shell.stderr
-        for said in ("blue\n", "SUCCESS\n", "jobs/1\nwaiting\n", "one at a time\n"):
-            assert said in shell.stdout
+        for expected in ("blue\n", "SUCCESS\n", "jobs/1\nwaiting\n", "one at a time\n"):
+            assert expected in shell.stdout
 
         # Run the page as one script, since later blocks depend on earlier ones.
         page = blocks(ROOT / "docs/python.md")
         examples = [one.text for one in page if one.language == "python"]
         printed = python(on_ports("\n".join(examples), base_port), tmp_path)
-        for said in ("created: True\nchanged: True", "jobs/1 is waiting", "watched: python"):
-            assert said in printed
+        for expected in ("created: True\nchanged: True", "jobs/1 is waiting", "watched: python"):
+            assert expected in printed
 
 
 def python(program: str, directory: Path) -> str:

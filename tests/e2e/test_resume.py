@@ -27,7 +27,7 @@ pytestmark = pytest.mark.slow
 
 KVSTORECTL = (sys.executable, "-m", "kvstore.cli.control")
 TIMING = Timing(timeout_s=30, connect_timeout_s=1)
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 TOKEN_S = 2
 LEASE_S = 30
 SERVERS = [
@@ -58,7 +58,7 @@ class Lines:
     def wait_for(self, *wanted: str) -> None:
         """Wait for `len(wanted)` lines, and assert that they are exactly these."""
         with self._changed:
-            self._changed.wait_for(lambda: len(self._lines) >= len(wanted), PATIENCE_S)
+            self._changed.wait_for(lambda: len(self._lines) >= len(wanted), TIMEOUT_S)
             assert self._lines == list(wanted)
 
 
@@ -115,7 +115,7 @@ class Scene:
 
     def wait_for_keys(self, under: str, count: int) -> None:
         wait_until(
-            lambda: self.client.range(prefix(under)).count == count, PATIENCE_S, f"{under} {count}"
+            lambda: self.client.range(prefix(under)).count == count, TIMEOUT_S, f"{under} {count}"
         )
 
     def restart(self) -> None:
@@ -166,7 +166,7 @@ def played(server: Program, flags: Sequence[str]) -> Iterator[Scene]:
         scene.watch.printed.wait_for("PUT", "k/before", "1")
         scene.leaders.printed.wait_for("leader/1", "anna")
         # A mirror that starts later finds both keys, and copies them in key order.
-        wait_until(lambda: scene.copy.range(prefix("k/")).count == 1, PATIENCE_S, "the first copy")
+        wait_until(lambda: scene.copy.range(prefix("k/")).count == 1, TIMEOUT_S, "the first copy")
         scene.restart()
         scene.client.put("k/after", "2")
         yield scene
@@ -226,11 +226,11 @@ def test_a_lock_waiter_keeps_its_queue_position(scene: Scene) -> None:
     assert scene.waiter.process.poll() is None
     scene.holder.process.terminate()
     scene.waiter.printed.wait_for("mine")
-    assert scene.waiter.process.wait(PATIENCE_S) == 0
+    assert scene.waiter.process.wait(TIMEOUT_S) == 0
 
 
 def test_a_lease_is_kept_alive(scene: Scene) -> None:
     before = scene.keeper.printed.count
-    wait_until(lambda: scene.keeper.printed.count > before, PATIENCE_S, "no renewal")
+    wait_until(lambda: scene.keeper.printed.count > before, TIMEOUT_S, "no renewal")
     scene.client.revoke(scene.lease_id)
-    assert scene.keeper.process.wait(PATIENCE_S) == 0
+    assert scene.keeper.process.wait(TIMEOUT_S) == 0

@@ -36,7 +36,7 @@ class TimedWrites:
         self._thread = threading.Thread(target=self._write)
         self._is_over = False
         self.begun: list[int] = []
-        self.answered: list[int] = []
+        self.acknowledged: list[int] = []
         self.revisions: list[int] = []
 
     def __enter__(self) -> Self:
@@ -63,7 +63,7 @@ class TimedWrites:
         """Assert that `revision` was current at `moment`, or shortly before."""
         newest = bisect_right(self.begun, moment)  # later puts had not been sent yet
         assert newest == len(self.revisions) or revision < self.revisions[newest]
-        oldest = bisect_right(self.answered, moment - SLACK_MS) - 1
+        oldest = bisect_right(self.acknowledged, moment - SLACK_MS) - 1
         assert oldest < 0 or revision >= self.revisions[oldest]
 
     def _write(self) -> None:
@@ -75,7 +75,7 @@ class TimedWrites:
                 except RpcError:
                     continue  # no leader at the moment
                 self.begun.append(begun)
-                self.answered.append(int(1000 * time.time()))
+                self.acknowledged.append(int(1000 * time.time()))
                 self.revisions.append(revision)
                 time.sleep(0.1)
 
@@ -83,8 +83,8 @@ class TimedWrites:
 def times(member: MemberProcess, **request: list[int]) -> Any:
     """Query one member through the JSON gateway."""
     url = f"http://{member.endpoint}/v3/kvstore/times"
-    with urllib.request.urlopen(url, json.dumps(request).encode(), timeout=30) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(url, json.dumps(request).encode(), timeout=30) as response:
+        return json.load(response)
 
 
 def leader_of(cluster: ClusterProcess) -> MemberProcess:
@@ -99,7 +99,7 @@ def leader_of(cluster: ClusterProcess) -> MemberProcess:
 
 
 def check_all(member: MemberProcess, writes: TimedWrites, rng: random.Random) -> None:
-    first, last = writes.answered[0] + SLACK_MS, writes.answered[-1]
+    first, last = writes.acknowledged[0] + SLACK_MS, writes.acknowledged[-1]
     moments = [rng.randint(first, last) for _ in range(MOMENTS)]
     for moment, found in zip(moments, times(member, moments=moments)["moments"], strict=True):
         writes.check(moment, int(found["revision"]))
@@ -108,7 +108,7 @@ def check_all(member: MemberProcess, writes: TimedWrites, rng: random.Random) ->
 def check_get_at(member: MemberProcess, writes: TimedWrites, rng: random.Random) -> None:
     """Look up revisions as `get --at` does, starting at the oldest available time."""
     running = Session(settings_from({"endpoints": member.endpoint}, {}))
-    first, last = int(times(member)["oldest"]["unix_ms"]), writes.answered[-1]
+    first, last = int(times(member)["oldest"]["unix_ms"]), writes.acknowledged[-1]
     for _ in range(MOMENTS):
         moment = rng.randint(first, last)
         text = datetime.fromtimestamp(moment / 1000, UTC).isoformat()
@@ -167,7 +167,7 @@ def test_a_revision_maps_to_its_time() -> None:
         for index, found in zip(known, made, strict=True):
             assert int(found["revision"]) == writes.revisions[index]
             noted = int(found["unix_ms"])
-            assert writes.begun[index] <= noted <= writes.answered[index] + SLACK_MS
+            assert writes.begun[index] <= noted <= writes.acknowledged[index] + SLACK_MS
 
 
 def test_too_many_lookups_are_refused_with_the_limit() -> None:

@@ -228,8 +228,8 @@ def test_a_cluster_with_authentication_logs_its_clients_in() -> None:
         assert cluster.leader() is cluster.members[0]
         with cluster.client() as client:
             client.put("k", "v")
-        with Client(cluster.endpoints) as nobody, pytest.raises(RpcError, match="user"):
-            nobody.put("k", "v")
+        with Client(cluster.endpoints) as anonymous, pytest.raises(RpcError, match="user"):
+            anonymous.put("k", "v")
 
 
 async def test_an_async_cluster_lets_other_tasks_run() -> None:

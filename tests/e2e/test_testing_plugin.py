@@ -29,7 +29,7 @@ def test_shared_and_healed(session_cluster, key_prefix):
         assert client.get("test_suite.py::test_shared/k").value == b"v"
 
 def test_that_fails(session_cluster):
-    session_cluster.members[0].wait_until_ready()  # healed, it answers before it says so
+    session_cluster.members[0].wait_until_ready()  # once healed, it responds before it is ready
     assert False, "on purpose"
 
 def test_directories():

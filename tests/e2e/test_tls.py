@@ -59,8 +59,8 @@ class Member:
             context.load_cert_chain(*self.files.pair(name))
         try:
             with (
-                socket.create_connection(("127.0.0.1", self.ports[port]), timeout=10) as plain,
-                context.wrap_socket(plain, server_hostname="127.0.0.1") as secured,
+                socket.create_connection(("127.0.0.1", self.ports[port]), timeout=10) as raw,
+                context.wrap_socket(raw, server_hostname="127.0.0.1") as secured,
             ):
                 secured.sendall(HTTP_REQUEST)
                 return secured.recv(1000)
@@ -69,10 +69,10 @@ class Member:
 
     def cleartext_response(self, port: str) -> bytes:
         """Send a request in cleartext; return the response."""
-        with socket.create_connection(("127.0.0.1", self.ports[port]), timeout=10) as plain:
-            plain.sendall(HTTP_REQUEST)
+        with socket.create_connection(("127.0.0.1", self.ports[port]), timeout=10) as raw:
+            raw.sendall(HTTP_REQUEST)
             with contextlib.suppress(ConnectionError):
-                return plain.recv(1000)
+                return raw.recv(1000)
         return b""
 
     def rpc(self, name: str = "client") -> AnyRpc:
@@ -151,11 +151,11 @@ async def test_the_asyncio_client_speaks_mutual_tls(store: Member) -> None:
         async for event in watch:
             assert len(event.kv.value) == 100_000
             break
-    nobody = Tls.from_files(ca=ca)
+    anonymous = Tls.from_files(ca=ca)
     other_name = Tls.from_files(
         ca=ca, certificate=certificate, key=key, server_name="other.example"
     )
-    for stranger in (nobody, other_name):
+    for stranger in (anonymous, other_name):
         quick = Timing(timeout_s=1)
         async with AsyncClient(endpoint, tls=stranger, timing=quick) as client:
             with pytest.raises(Unavailable):
@@ -192,8 +192,8 @@ def served_serial(member: Member) -> int:
     context = client_context(file=member.files.path("ca"))
     context.load_cert_chain(*member.files.pair("client"))
     with (
-        socket.create_connection(("127.0.0.1", member.ports["client"]), timeout=10) as plain,
-        context.wrap_socket(plain, server_hostname="127.0.0.1") as secured,
+        socket.create_connection(("127.0.0.1", member.ports["client"]), timeout=10) as raw,
+        context.wrap_socket(raw, server_hostname="127.0.0.1") as secured,
     ):
         certificate = secured.getpeercert()
         assert certificate is not None

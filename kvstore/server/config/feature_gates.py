@@ -72,15 +72,15 @@ def features_of(values: FlagValues) -> tuple[Mapping[str, bool], list[str], list
                     "please just use --feature-gates"
                 )
             wanted[name] = values.boolean(feature.older_flag)
-    asked = [name for name, is_on in wanted.items() if is_on != DEFAULTS[name]]
+    changed = [name for name, is_on in wanted.items() if is_on != DEFAULTS[name]]
     problems += [
         f"feature {name} is not supported: {FEATURES[name].refusal}"
-        for name in asked
+        for name in changed
         if FEATURES[name].refusal and not given.get("AllAlpha")
     ]
     warnings = [
         f"feature {name}={str(wanted[name]).lower()} has no effect on this server"
-        for name in asked
+        for name in changed
         if not FEATURES[name].effect
     ]
     return wanted, problems, warnings

@@ -73,15 +73,15 @@ def test_an_unusable_file_is_named_with_the_fix(files: tuple[Path, Path], pair: 
     certificate, key = files
     good = {path: path.read_bytes() for path in files}
     other = authority("another", now=datetime.now(UTC), days=2)
-    for path, content, said in (
+    for path, content, expected in (
         (key, _key(pair, phrase=b"secret"), f"{key}: the key is encrypted.*openssl pkey -in"),
         (key, _key(pair, Encoding.DER), f"{key}: it is in DER form: openssl pkey -inform der"),
         (key, _key(other), f"{key} is not the key of {certificate}"),
-        (certificate, good[certificate][:-40], f"{certificate}: it is cut off"),
+        (certificate, good[certificate][:-40], f"{certificate}: the file is truncated"),
         (certificate, good[key], f"{certificate}: it holds no certificate in PEM form"),
         (certificate, b"", f"{certificate}: it holds no certificate in PEM form"),
     ):
         path.write_bytes(content)
-        with pytest.raises(ssl.SSLError, match=said):
+        with pytest.raises(ssl.SSLError, match=expected):
             identify_by_files(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
         path.write_bytes(good[path])

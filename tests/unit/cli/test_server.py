@@ -61,4 +61,4 @@ def test_settings_that_cannot_be_obeyed_exit_with_1_and_a_line_for_each(
     assert kvstored(["--logger=x", "--discovery=a.com"], {}) == 1
     lines = [json.loads(line) for line in capsys.readouterr().err.splitlines()]
     assert [line["msg"] for line in lines] == ["failed to verify flags"] * 2
-    assert any("--discovery is not supported yet" in line["error"] for line in lines)
+    assert any("--discovery is not supported" in line["error"] for line in lines)

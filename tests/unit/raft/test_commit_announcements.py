@@ -62,8 +62,8 @@ def test_a_reading_follower_gets_the_commit_index_with_its_read_index() -> None:
     """Otherwise its read would wait for the next heartbeat."""
     lab = committed_by_two()
     lab[1].turn(announces_commit=False)
-    answers: list[object] = []
-    lab[2].engine.read_index(answers.append)
+    responses: list[object] = []
+    lab[2].engine.read_index(responses.append)
     lab.turn(2)
     for _ in range(3):
         for sender, receiver in ((2, 1), (1, 2), (1, 3), (3, 1)):
@@ -72,6 +72,6 @@ def test_a_reading_follower_gets_the_commit_index_with_its_read_index() -> None:
                 lab[receiver].engine.receive(lab.ids[sender - 1], queue.popleft())
             lab[receiver].turn(announces_commit=False)
 
-    assert answers == [lab[1].engine.commit_index]
+    assert responses == [lab[1].engine.commit_index]
     assert lab[2].applied[-1].kind is EntryKind.COMMAND
     assert lab[2].commands == [b"x"]

@@ -52,8 +52,8 @@ def test_f01_a_term_survives_a_power_cut_right_after_its_campaign() -> None:
     lab.turn(1)
     lab.flow(1, 2)
     lab.flow(2, 1)
-    asked = [wire.decode(message) for message in lab.queue(1, 2)]
-    (request,) = [message for message in asked if isinstance(message, wire.VoteRequest)]
+    sent = [wire.decode(message) for message in lab.queue(1, 2)]
+    (request,) = [message for message in sent if isinstance(message, wire.VoteRequest)]
     restarted(lab, 1)
     assert lab[1].engine.term == request.term, "it may have been elected in this term"
     lab.say(3, 1, wire.VoteRequest(request.term, LogIndex(9), Term(4)))
@@ -233,7 +233,9 @@ def test_f23_a_member_whose_removal_is_committed_does_not_campaign() -> None:
         Membership(voters=frozenset({ONE, TWO}), removed=frozenset({THREE}))
     )
     lab.settle()
-    assert lab[3].engine.committed >= lab[3].journal.membership_index, "it has heard of it"
+    assert lab[3].engine.committed >= lab[3].journal.membership_index, (
+        "the removal is known to be committed"
+    )
     sent = len(lab.queue(3, 1))
     lab.pass_time(60)
     lab.turn(3)
@@ -272,11 +274,11 @@ def test_f14_a_stale_leader_is_notified_and_steps_down() -> None:
     lab.elect(2, voters=[3])
     lab.settle([2, 3])
     lab.link(ONE)
-    assert lab[1].leads, "it has heard of nothing"
+    assert lab[1].leads, "it does not know of the new term yet"
     lab.say(1, 3, wire.Append(old, LogIndex(1), 1, LogIndex(1), Term(0), []))
-    answer = lab.queue(3, 1)[-1]
-    assert wire.decode(answer) == wire.StaleTerm(lab[2].engine.term)
-    lab[1].engine.receive(THREE, answer)
+    response = lab.queue(3, 1)[-1]
+    assert wire.decode(response) == wire.StaleTerm(lab[2].engine.term)
+    lab[1].engine.receive(THREE, response)
     assert not lab[1].leads
     assert lab[1].engine.term == lab[2].engine.term
 

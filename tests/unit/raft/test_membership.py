@@ -52,7 +52,7 @@ def test_a_change_of_one_voter_or_of_learners_is_safe(new: Membership) -> None:
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "says"),
+    ("old", "new", "expected"),
     [
         (of("1"), of("", removed="1"), "no voter"),
         (of("123"), of("1", removed="23"), "more than one"),
@@ -64,7 +64,7 @@ def test_a_change_of_one_voter_or_of_learners_is_safe(new: Membership) -> None:
         (of("12", "3"), of("123", "3"), "both"),
     ],
 )
-def test_an_unsafe_change_is_named(old: Membership, new: Membership, says: str) -> None:
+def test_an_unsafe_change_is_named(old: Membership, new: Membership, expected: str) -> None:
     problem = problem_with_change(old, new)
     assert problem is not None
-    assert says in problem
+    assert expected in problem

@@ -70,7 +70,7 @@ def test_every_prefix_of_a_message_is_refused() -> None:
 
 
 @pytest.mark.parametrize(
-    ("entries", "says"),
+    ("entries", "expected"),
     [
         ([Entry(LogIndex(4), Term(1), EntryKind.COMMAND, b"")], "out of order"),
         ([Entry(LogIndex(3), Term(9), EntryKind.COMMAND, b"")], "out of order"),
@@ -79,7 +79,7 @@ def test_every_prefix_of_a_message_is_refused() -> None:
     ],
     ids=["gap", "term of the future", "term going back", "no membership"],
 )
-def test_an_append_that_no_leader_can_send_is_refused(entries: list[Entry], says: str) -> None:
+def test_an_append_that_no_leader_can_send_is_refused(entries: list[Entry], expected: str) -> None:
     append = wire.Append(Term(2), LogIndex(1), 1, LogIndex(2), Term(1), entries)
-    with pytest.raises(ProtocolError, match=says):
+    with pytest.raises(ProtocolError, match=expected):
         wire.decode(wire.encode(append))

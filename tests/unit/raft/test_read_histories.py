@@ -73,14 +73,14 @@ def pinged_in_a_round(lab: Lab, *, confirming: tuple[int, ...], took_s: float = 
     reads = Reads()
     lab[1].engine.read_index(reads)
     lab.turn(1)
-    asked = [voter for voter in lab.ids if read_pings(lab, 1, voter)]
+    pinged = [voter for voter in lab.ids if read_pings(lab, 1, voter)]
     lab.pass_time(took_s)
     for voter in confirming:
         lab.flow(1, voter)
         lab.flow(voter, 1)
     lab.lose(1, *lab.ids)
     assert len(reads.outcomes) == 1
-    return [*asked]
+    return [*pinged]
 
 
 def test_after_a_fast_round_only_the_fastest_majority_is_pinged() -> None:
@@ -205,12 +205,12 @@ def test_f15_a_response_to_an_earlier_round_is_ignored() -> None:
     lab[1].engine.read_index(first)
     lab.turn(1)
     lab.flow(1, 2)
-    answer = lab.queue(2, 1)[-1]
+    response = lab.queue(2, 1)[-1]
     lab.flow(2, 1)
     lab.lose(1, 2, 3)
     lab[1].engine.read_index(second)
     lab.turn(1)
-    lab[1].engine.receive(TWO, answer)
+    lab[1].engine.receive(TWO, response)
     assert (len(first.outcomes), second.outcomes) == (1, [])
 
 

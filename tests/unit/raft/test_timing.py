@@ -6,7 +6,7 @@ from kvstore.raft.timing import RaftTiming
 
 
 @pytest.mark.parametrize(
-    ("heartbeat_s", "election_s", "says"),
+    ("heartbeat_s", "election_s", "expected"),
     [
         (0.0, 1.0, "--heartbeat-interval must be >0"),
         (0.1, 0.0, "--election-timeout must be >0"),
@@ -14,8 +14,8 @@ from kvstore.raft.timing import RaftTiming
         (1.0, 60.0, "too long"),
     ],
 )
-def test_unusable_times_are_refused(heartbeat_s: float, election_s: float, says: str) -> None:
-    with pytest.raises(ValueError, match=says):
+def test_unusable_times_are_refused(heartbeat_s: float, election_s: float, expected: str) -> None:
+    with pytest.raises(ValueError, match=expected):
         RaftTiming(heartbeat_s=heartbeat_s, election_s=election_s)
 
 

@@ -133,10 +133,10 @@ def test_other_spellings_of_a_default_that_etcd_accepts_mean_that_default(argume
 
 
 @pytest.mark.parametrize(
-    ("argument", "note"),
+    ("argument", "warning"),
     [
         ("--logger=capnslog", "capnslog"),
-        ("--bcrypt-cost=99", "10 is used"),
+        ("--bcrypt-cost=99", "using 10"),
         ("--v2-deprecation=write-only-skip-check", "v2-deprecation"),
         ("--peer-election-timeout=1000", "peer-election-timeout"),
         (
@@ -145,10 +145,10 @@ def test_other_spellings_of_a_default_that_etcd_accepts_mean_that_default(argume
         ),
     ],
 )
-def test_an_etcd_setting_without_effect_causes_a_warning(argument: str, note: str) -> None:
+def test_an_etcd_setting_without_effect_causes_a_warning(argument: str, warning: str) -> None:
     config = load([argument], {})
     (found,) = config.notes
-    assert note in found
+    assert warning in found
     assert config.auth.bcrypt_cost == 10
 
 

@@ -525,7 +525,7 @@ def test_allowed_cn_and_allowed_hostname_are_mutually_exclusive(tmp_path: Path) 
 
 
 @pytest.mark.parametrize(
-    ("text", "says"),
+    ("text", "expected"),
     [
         (
             "proxy: 'on'",
@@ -539,8 +539,8 @@ def test_allowed_cn_and_allowed_hostname_are_mutually_exclusive(tmp_path: Path) 
         ("peer-transport-security: true", "peer-transport-security is a group of settings"),
         ("name: {a: b}", "name is one value"),
         ("heartbeat-interval: fast", '"fast" for heartbeat-interval: an integer is expected'),
-        ("heartbeat-interval: 1.5", '"1.5" for heartbeat-interval: a whole number'),
-        ("heartbeat-interval: -1", '"-1" for heartbeat-interval: a whole number'),
+        ("heartbeat-interval: 1.5", '"1.5" for heartbeat-interval: an integer'),
+        ("heartbeat-interval: -1", '"-1" for heartbeat-interval: an integer'),
         ("auto-tls: maybe", '"maybe" for auto-tls: true or false is expected'),
         ("grpc-keepalive-timeout: 1:30", "nanoseconds, or a duration such as 10s"),
         ("listen-client-urls: foo", "URL scheme must be http"),
@@ -552,8 +552,8 @@ def test_allowed_cn_and_allowed_hostname_are_mutually_exclusive(tmp_path: Path) 
         ("a: \0", "error loading config file"),
     ],
 )
-def test_an_invalid_file_is_reported_in_one_line(tmp_path: Path, text: str, says: str) -> None:
-    with pytest.raises(FlagError, match=says) as refused:
+def test_an_invalid_file_is_reported_in_one_line(tmp_path: Path, text: str, expected: str) -> None:
+    with pytest.raises(FlagError, match=expected) as refused:
         settings(tmp_path, text)
     assert "\n" not in str(refused.value)
 

@@ -396,13 +396,13 @@ async def test_the_synchronous_client_works_too(world: World) -> None:
 async def test_http1_is_served_on_the_same_port(world: World) -> None:
     def use() -> list[tuple[int, bytes, str | None]]:
         connection = http.client.HTTPConnection("127.0.0.1", world.port)
-        answers = []
+        responses = []
         for method, target, body in (("GET", "/a?b=c", None), ("POST", "/v3/kv/put", b"x" * 99)):
             connection.request(method, target, body)
             response = connection.getresponse()
-            answers.append((response.status, response.read(), response.getheader("x-test")))
+            responses.append((response.status, response.read(), response.getheader("x-test")))
         connection.close()
-        return answers
+        return responses
 
     assert await asyncio.to_thread(use) == [
         (200, b"GET /a?b=c ", "1"),
@@ -471,9 +471,9 @@ async def test_clients_are_refused_before_file_descriptors_run_out(
     clients = [await RawClient.connect(world) for _ in range(20)]
     for client in clients:
         client.writer.write(PREFACE + settings_frame({}))
-    answers = [await client.reader.read(1) for client in clients]
+    responses = [await client.reader.read(1) for client in clients]
 
-    assert 3 < sum(map(bool, answers)) < 10, "the clients have files, too"
+    assert 3 < sum(map(bool, responses)) < 10, "the clients have files, too"
     with contextlib.ExitStack() as files:
         for _ in range(30):
             files.enter_context(socket.socket())
@@ -605,11 +605,11 @@ async def test_only_calls_above_the_threshold_are_logged_as_slow(
     world = await World(slow_rpc_s=0.3).start()
     async with grpc.aio.insecure_channel(world.address) as channel:
         for number, seconds in enumerate((0.25, 1.5)):
-            answer = asyncio.ensure_future(channel.unary_unary("/t.Echo/Keep")(b""))
+            response = asyncio.ensure_future(channel.unary_unary("/t.Echo/Keep")(b""))
             await until(lambda: len(world.kept) > number)  # noqa: B023  # awaited within this iteration
             world.clock.now += seconds
             world.kept[number].reply(b"")
-            await answer
+            await response
     await world.listener.close(grace_s=0)
     (line,) = (vars(one) for one in caplog.records if one.msg == "request stats")
     assert line["response type"] == "/t.Echo/Keep"

@@ -20,13 +20,13 @@ class Resolver:
 
     def __init__(self, *, known_at: float = 0.0) -> None:
         self.clock = ManualClock()
-        self.asked: list[str] = []
+        self.lookups: list[str] = []
         self._known_at = self.clock.monotonic() + known_at
 
     def look_up(self, host: str) -> frozenset[object]:
         if host not in HOSTS:
             return addresses_of(host)
-        self.asked.append(host)
+        self.lookups.append(host)
         if self.clock.monotonic() < self._known_at:
             raise OSError("Name or service not known")
         return frozenset(map(ip_address, HOSTS[host]))
@@ -62,7 +62,7 @@ def test_no_lookup_is_needed_if_the_urls_or_ports_decide() -> None:
     assert resolver.places().are_same(["http://node0:1"], ["http://node0:1"])
     assert not resolver.places().are_same(["http://node0:1"], ["http://10.0.0.1:2"])
     assert not resolver.places().are_same(["http://node0:1"], ["http://node0:1", "http://node1:1"])
-    assert resolver.asked == []
+    assert resolver.lookups == []
 
 
 def test_a_name_that_does_not_resolve_yet_is_retried() -> None:
@@ -80,21 +80,21 @@ def test_an_unresolvable_name_times_out_after_30_seconds() -> None:
 
 
 async def test_a_lookup_does_not_block_the_event_loop() -> None:
-    may_answer = threading.Event()
-    asked = asyncio.ensure_future(run_in_thread(may_answer.wait))
+    may_finish = threading.Event()
+    lookup = asyncio.ensure_future(run_in_thread(may_finish.wait))
     await asyncio.sleep(0)
-    may_answer.set()
-    assert await asked
+    may_finish.set()
+    assert await lookup
 
 
 async def test_concurrent_lookups_are_bounded() -> None:
-    may_answer = threading.Event()
-    asked = [asyncio.ensure_future(run_in_thread(may_answer.wait)) for _ in range(64)]
+    may_finish = threading.Event()
+    lookup = [asyncio.ensure_future(run_in_thread(may_finish.wait)) for _ in range(64)]
     await asyncio.sleep(0)
     with pytest.raises(OSError, match="too many DNS lookups"):
-        await run_in_thread(may_answer.wait)
-    may_answer.set()
-    assert all(await asyncio.gather(*asked))
+        await run_in_thread(may_finish.wait)
+    may_finish.set()
+    assert all(await asyncio.gather(*lookup))
 
 
 async def test_a_peer_may_have_a_name_below_a_wildcard(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -36,16 +36,16 @@ def _ipv6() -> Iterator[None]:
 @pytest.mark.parametrize("host", ["0.0.0.0", "[::]", "[0:0:0:0:0:0:0:0]"])
 def test_a_wildcard_address_covers_ipv4_and_ipv6(host: str) -> None:
     port = free_base_port(1)
-    told = urls(f"http://{host}:{port}")
-    sockets = ListeningSockets(told, reserved(told))
-    assert families(sockets.at(told[0].host, port)) == {socket.AF_INET, socket.AF_INET6}
+    configured = urls(f"http://{host}:{port}")
+    sockets = ListeningSockets(configured, reserved(configured))
+    assert families(sockets.at(configured[0].host, port)) == {socket.AF_INET, socket.AF_INET6}
 
 
 @pytest.mark.usefixtures("_ipv6")
 def test_both_wildcard_addresses_may_be_given() -> None:
     port = free_base_port(1)
-    told = urls(f"http://0.0.0.0:{port},http://[::]:{port}")
-    sockets = ListeningSockets(told, {})
+    configured = urls(f"http://0.0.0.0:{port},http://[::]:{port}")
+    sockets = ListeningSockets(configured, {})
     four, six = sockets.at("0.0.0.0", port), sockets.at("::", port)
     assert [families(four), families(six)] == [{socket.AF_INET}, {socket.AF_INET6}]
 
@@ -56,8 +56,8 @@ def test_a_family_in_use_by_another_process_is_skipped() -> None:
     with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True) as both:
         port = both.getsockname()[1]
     with socket.create_server(("::", port), family=socket.AF_INET6):
-        told = urls(f"http://0.0.0.0:{port}")
-        assert families(ListeningSockets(told, {}).at("0.0.0.0", port)) == {socket.AF_INET}
+        configured = urls(f"http://0.0.0.0:{port}")
+        assert families(ListeningSockets(configured, {}).at("0.0.0.0", port)) == {socket.AF_INET}
 
 
 def test_an_address_that_the_machine_lacks_is_left_out_if_the_name_has_another(

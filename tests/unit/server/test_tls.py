@@ -19,7 +19,7 @@ from kvstore.server.tls.contexts import (
 from kvstore.server.tls.revocations import revoked_serials
 from kvstore.server.tls_setup import peer_rejection_reason
 from tests.support.handshake import handshake
-from tests.support.tls_files import TlsFiles as Made
+from tests.support.tls_files import TlsFiles as CertificateFiles
 
 CERTIFICATE = {
     "subject": ((("organizationName", "o"),), (("commonName", "alice"),)),
@@ -93,9 +93,9 @@ def test_invalid_tls_rules_are_reported(rules: TlsRules, problem: str) -> None:
 def test_a_cipher_suite_given_by_its_go_name_is_negotiated(
     tmp_path: Path, suites: tuple[str, ...], expected: str
 ) -> None:
-    made = Made(tmp_path)
-    certificate, key = made.pair("member")
-    files = TlsFiles(certificate=certificate, key=key, trusted_ca=made.path("ca"))
+    certs = CertificateFiles(tmp_path)
+    certificate, key = certs.pair("member")
+    files = TlsFiles(certificate=certificate, key=key, trusted_ca=certs.path("ca"))
     rules = TlsRules(cipher_suites=suites, version_max="TLS1.2")
     assert not rules.problems()
 
@@ -107,9 +107,9 @@ def test_a_cipher_suite_given_by_its_go_name_is_negotiated(
 
 @pytest.mark.parametrize("host", ["db.elsewhere", "10.9.9.9"])
 def test_a_member_rejects_a_peer_with_another_host_name(tmp_path: Path, host: str) -> None:
-    made = Made(tmp_path)
-    certificate, key = made.pair("member")
-    files = TlsFiles(certificate=certificate, key=key, trusted_ca=made.path("ca"))
+    certs = CertificateFiles(tmp_path)
+    certificate, key = certs.pair("member")
+    files = TlsFiles(certificate=certificate, key=key, trusted_ca=certs.path("ca"))
 
     with pytest.raises(ssl.SSLCertVerificationError):
         handshake(server_context(files, TlsRules()), client_context(files, TlsRules()), host)
@@ -138,42 +138,42 @@ async def test_a_peer_must_connect_from_an_address_in_its_certificate(
 
 
 def test_a_revocation_list_may_be_der_or_pem(tmp_path: Path) -> None:
-    made = Made(tmp_path)
-    revoked = x509.load_pem_x509_crl(Path(made.path("crl")).read_bytes())
+    certs = CertificateFiles(tmp_path)
+    revoked = x509.load_pem_x509_crl(Path(certs.path("crl")).read_bytes())
     der = tmp_path / "list.crl"
     der.write_bytes(revoked.public_bytes(Encoding.DER))
-    certificate, key = made.pair("member")
-    for file in (made.path("crl"), str(der)):
-        files = TlsFiles(certificate=certificate, key=key, trusted_ca=made.path("ca"), crl=file)
-        assert revocations(files) == {made.revoked.certificate.serial_number}
+    certificate, key = certs.pair("member")
+    for file in (certs.path("crl"), str(der)):
+        files = TlsFiles(certificate=certificate, key=key, trusted_ca=certs.path("ca"), crl=file)
+        assert revocations(files) == {certs.revoked.certificate.serial_number}
 
 
 def test_an_expired_revocation_list_still_applies_with_a_warning(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    made = Made(tmp_path)
-    later = made.now + datetime.timedelta(days=30)
-    found = revoked_serials(made.path("crl"), made.path("ca"), now=later)
-    assert found == {made.revoked.certificate.serial_number}
+    certs = CertificateFiles(tmp_path)
+    later = certs.now + datetime.timedelta(days=30)
+    found = revoked_serials(certs.path("crl"), certs.path("ca"), now=later)
+    assert found == {certs.revoked.certificate.serial_number}
     assert "has expired" in caplog.text
 
 
 def test_a_revocation_list_from_an_untrusted_ca_is_refused(tmp_path: Path) -> None:
-    made = Made(tmp_path)
+    certs = CertificateFiles(tmp_path)
     for authority in ("foreign-ca", "client"):
         with pytest.raises(ValueError, match="not signed by any CA"):
-            revoked_serials(made.path("crl"), made.path(authority), now=made.now)
+            revoked_serials(certs.path("crl"), certs.path(authority), now=certs.now)
 
 
 TLS_1_2 = TlsRules(version_max="TLS1.2")
 
 
 def test_no_session_is_resumed(tmp_path: Path) -> None:
-    made = Made(tmp_path)
-    certificate, key = made.pair("member")
-    files = TlsFiles(certificate=certificate, key=key, trusted_ca=made.path("ca"))
+    certs = CertificateFiles(tmp_path)
+    certificate, key = certs.pair("member")
+    files = TlsFiles(certificate=certificate, key=key, trusted_ca=certs.path("ca"))
     port = ContextReloader(files, TLS_1_2)
-    client = made.client_context()
+    client = certs.client_context()
 
     first = handshake(port.context(), client)
     again = handshake(port.context(), client, session=first.session)
@@ -186,16 +186,16 @@ def test_no_session_is_resumed(tmp_path: Path) -> None:
 def test_a_client_of_a_removed_ca_cannot_resume_its_session(
     tmp_path: Path,
 ) -> None:
-    made = Made(tmp_path)
-    certificate, key = made.pair("member")
+    certs = CertificateFiles(tmp_path)
+    certificate, key = certs.pair("member")
     authorities = tmp_path / "authorities.pem"
-    authorities.write_bytes(Path(made.path("ca")).read_bytes())
+    authorities.write_bytes(Path(certs.path("ca")).read_bytes())
     files = TlsFiles(certificate=certificate, key=key, trusted_ca=str(authorities))
     port = ContextReloader(files, TLS_1_2)
-    client = made.client_context()
+    client = certs.client_context()
     session = handshake(port.context(), client).session
 
-    authorities.write_bytes(Path(made.path("foreign-ca")).read_bytes())
+    authorities.write_bytes(Path(certs.path("foreign-ca")).read_bytes())
     port.reload()
 
     with pytest.raises(ssl.SSLError):
@@ -203,11 +203,11 @@ def test_a_client_of_a_removed_ca_cannot_resume_its_session(
 
 
 def test_a_context_without_sessions_is_reused(tmp_path: Path) -> None:
-    made = Made(tmp_path)
-    certificate, key = made.pair("member")
+    certs = CertificateFiles(tmp_path)
+    certificate, key = certs.pair("member")
     port = ContextReloader(TlsFiles(certificate=certificate, key=key), TlsRules())
     first = port.context()
 
-    handshake(first, made.client_context())
+    handshake(first, certs.client_context())
 
     assert port.context() is first, "making one costs as much as a handshake"

@@ -27,7 +27,7 @@ from kvstore.transport.session import Channel, HelloReceived, PeerIdentity, Refu
 from kvstore.transport.sockets import PeerTls
 from kvstore.transport.transport import PeerTransport
 from tests.support.ports import free_base_port
-from tests.support.tls_files import TlsFiles as Made
+from tests.support.tls_files import TlsFiles as CertificateFiles
 
 ONE, TWO = MemberId(1), MemberId(2)
 
@@ -114,11 +114,11 @@ async def test_a_response_to_a_message_is_written_immediately() -> None:
         assert await two.next() == ("up", ONE)
         taken = two.inbox.peer_message
 
-        def answer(member: MemberId, channel: Channel, payload: bytes) -> None:
+        def respond(member: MemberId, channel: Channel, payload: bytes) -> None:
             two.transport.send(member, channel, b"pong")
             taken(member, channel, payload)
 
-        two.inbox.peer_message = answer  # type: ignore[method-assign]
+        two.inbox.peer_message = respond  # type: ignore[method-assign]
         one.transport.send(TWO, Channel.RAFT, b"ping")
         one.transport.flush()
         assert await two.next() == (ONE, Channel.RAFT, b"ping")
@@ -265,8 +265,8 @@ async def test_a_member_that_cannot_be_dialed_is_linked_by_its_own_connection() 
 async def test_a_peer_without_a_certificate_is_sent_nothing_until_its_birth_id_is_known(
     tmp_path: Path,
 ) -> None:
-    made = Made(tmp_path)
-    certificate, key = made.pair("member")
+    certs = CertificateFiles(tmp_path)
+    certificate, key = certs.pair("member")
     listening = ListenConfig(
         client_urls=(),
         peer_urls=urls("https://127.0.0.1:1"),
@@ -276,7 +276,7 @@ async def test_a_peer_without_a_certificate_is_sent_nothing_until_its_birth_id_i
     )
     tls = (await make_tls(listening, tmp_path, SystemClock())).peers
     assert tls is not None
-    nameless = ssl.create_default_context(cafile=made.path("ca"))
+    nameless = ssl.create_default_context(cafile=certs.path("ca"))
     nameless.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     tls = replace(tls, client=lambda: nameless)
     base = free_base_port(2)
@@ -409,7 +409,7 @@ async def test_a_link_and_its_priority_connections_end_together(*, is_priority: 
 
 async def test_an_outage_is_logged_once_and_its_end_once(caplog: pytest.LogCaptureFixture) -> None:
     one, two = pair()
-    caplog.set_level(logging.INFO, "kvstore.raft")
+    caplog.set_level(logging.INFO, "kvstore.transport")
 
     def lines() -> list[tuple[str, str, str]]:
         about_two = [each for each in caplog.records if vars(each).get("peer") == "2"]
