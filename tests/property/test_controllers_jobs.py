@@ -108,7 +108,7 @@ def test_a_job_completes_and_counts_every_end_once(
         chaos(world, node.rng, 200, kills=False, node_step=lambda _, __: node.step())
         world.settle(between=node.step)
         found = the_job(world)
-        assert job_plan.is_said(found, "Complete")
+        assert job_plan.has_condition(found, "Complete")
         status = found["status"]
         assert status["succeeded"] == len(node.succeeded) >= completions
         assert integer_at(status, "failed") == len(node.failed)
@@ -129,8 +129,8 @@ def test_a_job_whose_pods_fail_too_often_fails_and_leaves_nothing_running(
         chaos(world, node.rng, 150, kills=False, node_step=lambda _, __: node.step())
         world.settle(between=node.step)
         found = the_job(world)
-        assert job_plan.is_said(found, "Failed")
-        assert not job_plan.is_said(found, "Complete")
+        assert job_plan.has_condition(found, "Failed")
+        assert not job_plan.has_condition(found, "Complete")
         assert found["status"]["failed"] > limit
         assert not [pod for pod in world.api.objects(PODS) if is_active(pod)]
         assert not any(map(job_plan.is_tracked, world.api.objects(PODS)))
@@ -146,15 +146,15 @@ def test_a_suspended_job_runs_nothing_and_what_it_ended_did_not_fail(seed: int) 
         live = the_job(world)
         world.api.put(JOBS, {**live, "spec": {**live["spec"], "suspend": True}})
         world.settle(between=node.step)
-        if job_plan.is_said(the_job(world), "Complete"):
+        if job_plan.has_condition(the_job(world), "Complete"):
             return
         assert not [pod for pod in world.api.objects(PODS) if is_active(pod)]
-        assert job_plan.is_said(the_job(world), "Suspended")
+        assert job_plan.has_condition(the_job(world), "Suspended")
         live = the_job(world)
         world.api.put(JOBS, {**live, "spec": {**live["spec"], "suspend": False}})
         world.settle(between=node.step)
         found = the_job(world)
-        assert job_plan.is_said(found, "Complete")
+        assert job_plan.has_condition(found, "Complete")
         assert integer_at(found, "status", "failed") == 0
 
 
@@ -165,7 +165,7 @@ def test_a_job_that_takes_too_long_fails() -> None:
         world.settle(between=lambda: any(map(is_deleting, world.api.objects(PODS))) and node.step())
         found = the_job(world)
         assert string_at(found["status"]["conditions"][-1], "reason") == "DeadlineExceeded"
-        assert job_plan.is_said(found, "Failed")
+        assert job_plan.has_condition(found, "Failed")
 
 
 def test_a_job_that_another_controller_sees_to_is_left_alone() -> None:

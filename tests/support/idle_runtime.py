@@ -7,9 +7,9 @@ from signal import SIGKILL
 from kvstore_kube.kubelet.runtime.interface import (
     ContainerConfig,
     ContainerId,
-    Conversation,
     Phase,
     Run,
+    Session,
 )
 
 
@@ -46,12 +46,12 @@ class IdleRuntime:
         return 0, ""
 
     async def command(
-        self, container: ContainerId, argv: Sequence[str], *, hears: bool, tty: bool
-    ) -> Conversation | None:
+        self, container: ContainerId, argv: Sequence[str], *, stdin: bool, tty: bool
+    ) -> Session | None:
         """There is nobody to talk with."""
         return None
 
-    async def attach(self, container: ContainerId) -> Conversation | None:
+    async def attach(self, container: ContainerId) -> Session | None:
         """There is nobody to talk with."""
         return None
 

@@ -15,8 +15,8 @@ from kvstore_kube.cli.component import (
 )
 from kvstore_kube.controllers.catalogue import CONTROLLERS, Setting, UnknownControllers, selected
 from kvstore_kube.controllers.identity.certificate_authority import (
-    BadAuthority,
     CertificateAuthority,
+    InvalidCa,
 )
 from kvstore_kube.informer.controller import run_controllers
 from kvstore_kube.informer.discovery import discover
@@ -101,5 +101,5 @@ def _signing_ca(certificate: Path | None, key: Path | None) -> CertificateAuthor
         )
     try:
         return CertificateAuthority(certificate.read_bytes(), key.read_bytes())
-    except (BadAuthority, OSError) as error:
+    except (InvalidCa, OSError) as error:
         raise click.ClickException(f"{certificate}, {key}: {error}") from error

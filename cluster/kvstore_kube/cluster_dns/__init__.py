@@ -1,8 +1,9 @@
-"""Cluster DNS: the names of Services and of the pods behind headless ones.
+"""Cluster DNS: records for Services, and for the pods behind headless Services.
 
-    zone     services and slices in, answers out, as Kubernetes' DNS specification 1.1 says; pure
-    server   datagrams and connections in, answers out; dnspython reads and writes the messages
+    zone        builds the records of the Kubernetes DNS specification 1.1 (pure)
+    server      serves them over UDP and TCP; dnspython encodes and decodes the messages
+    forwarding  forwards other queries to upstream servers
 
-It answers questions about the cluster's domain itself. For all other names it asks the machine's
-DNS servers (`forwarding`), and refuses if none of them answers.
+The server is authoritative for the cluster domain. It forwards all other queries to the host's name
+servers, and returns REFUSED if none of them responds.
 """

@@ -1,4 +1,4 @@
-"""Asks other servers about names outside the cluster's domain."""
+"""Forwards queries for names outside the cluster domain to upstream servers."""
 
 import logging
 from collections.abc import Sequence
@@ -10,39 +10,39 @@ import dns.message
 
 logger = logging.getLogger(__name__)
 
-_PATIENCE_S = 2.0
-_QUESTIONS_MAX = 512
-"""Questions that wait for other servers at the same time; further ones are refused."""
+_TIMEOUT_S = 2.0
+_QUERIES_MAX = 512
+"""The limit on concurrent upstream queries; further ones are refused."""
 
 
 class Upstream(NamedTuple):
-    """A DNS server for all other names."""
+    """The address of an upstream DNS server."""
 
     address: str
     port: int = 53
 
 
 class Forwarder:
-    """Asks one server after the other until one answers."""
+    """Tries the upstream servers in order until one responds."""
 
     def __init__(self, servers: Sequence[Upstream]) -> None:
         self._servers = servers
         self._waiting = 0
 
-    async def ask(
-        self, query: dns.message.Message, *, by_connection: bool
+    async def forward(
+        self, query: dns.message.Message, *, over_tcp: bool
     ) -> dns.message.Message | None:
-        """Return another server's answer to a question; None if no server answers."""
-        if self._waiting >= _QUESTIONS_MAX:
+        """Return the first upstream response to a query; None if no server responds."""
+        if self._waiting >= _QUERIES_MAX:
             return None
-        ask = dns.asyncquery.tcp if by_connection else dns.asyncquery.udp
+        send = dns.asyncquery.tcp if over_tcp else dns.asyncquery.udp
         self._waiting += 1
         try:
             for address, port in self._servers:
                 try:
-                    return await ask(query, address, timeout=_PATIENCE_S, port=port)
+                    return await send(query, address, timeout=_TIMEOUT_S, port=port)
                 except (dns.exception.DNSException, OSError, EOFError) as error:
-                    logger.info("%s does not answer: %r", address, error)
+                    logger.info("%s did not respond: %r", address, error)
         finally:
             self._waiting -= 1
         return None

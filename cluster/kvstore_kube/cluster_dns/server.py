@@ -1,4 +1,4 @@
-"""Answers questions about a zone, by datagrams and over connections (RFC 1035, 6891, 7766)."""
+"""An authoritative DNS server for one zone, over UDP and TCP (RFC 1035, 6891, 7766)."""
 
 import asyncio
 import logging
@@ -30,39 +30,39 @@ _MESSAGE_BYTES_MIN = 12
 
 @dataclass(slots=True)
 class Reply:
-    """The answer to a message, with what the zone contains."""
+    """The response to a query, built from the zone's records."""
 
     response: dns.message.Message
     query: dns.message.Message | None = None
-    """None if it could not be read."""
+    """None if the query is malformed."""
     bytes_max: int = 65535
-    """The longest answer allowed; a longer one is cut, and marked as truncated."""
+    """The maximum response size; a larger response is truncated and has the TC flag."""
     target: str = ""
-    """The name behind an alias of the zone, if it is outside the zone."""
+    """The target of a CNAME that points outside the zone, if any."""
 
     @property
     def is_refused(self) -> bool:
-        """Whether the question is about a name that is not the zone's."""
+        """Whether the queried name is outside the zone."""
         return self.response.rcode() == dns.rcode.REFUSED
 
     def wire(self) -> bytes:
-        """Return it as it is sent."""
+        """Encode the response in wire format."""
         try:
             return self.response.to_wire(max_size=self.bytes_max)
         except dns.exception.TooBig:
-            assert self.query is not None, "only what was asked has a long answer"
+            assert self.query is not None, "a FORMERR response is never too big"
             cut = dns.message.make_response(self.query)
             cut.flags |= dns.flags.TC | dns.flags.AA
             return cut.to_wire()
 
-    async def completed(self, forwarder: Forwarder, *, by_connection: bool) -> bytes:
-        """Return the answer with the records that other servers add, if one of them answers."""
-        assert self.query is not None, "others are asked what could be read"
+    async def completed(self, forwarder: Forwarder, *, over_tcp: bool) -> bytes:
+        """Forward the query or its CNAME target upstream, and return the encoded response."""
+        assert self.query is not None, "malformed queries are not forwarded"
         if self.is_refused:
-            found = await forwarder.ask(self.query, by_connection=by_connection)
+            found = await forwarder.forward(self.query, over_tcp=over_tcp)
             return self.wire() if found is None else found.to_wire()
         further = dns.message.make_query(self.target, self.query.question[0].rdtype)
-        found = await forwarder.ask(further, by_connection=by_connection)
+        found = await forwarder.forward(further, over_tcp=over_tcp)
         if found is not None:
             self.response.answer += found.answer
             self.response.set_rcode(found.rcode())
@@ -70,9 +70,9 @@ class Reply:
 
 
 def reply(zone: Zone, data: bytes, *, bytes_max: int = 65535) -> Reply | None:
-    """Return the answer to a message; None if the message must not be answered.
+    """Build the response to a message; None if the message must be dropped.
 
-    `bytes_max`: the longest answer allowed, unless the question names a limit.
+    `bytes_max` is the maximum response size, unless the query advertises one through EDNS.
     """
     try:
         query = dns.message.from_wire(data)
@@ -93,7 +93,7 @@ def reply(zone: Zone, data: bytes, *, bytes_max: int = 65535) -> Reply | None:
 
 
 def _malformed(data: bytes) -> Reply | None:
-    """Return the error for an unreadable message; None if not even its id can be read."""
+    """Build a FORMERR response; None if the message is a response or lacks a full header."""
     if len(data) < _MESSAGE_BYTES_MIN or data[2] & 0x80:
         return None
     response = dns.message.Message(int.from_bytes(data[:2]))
@@ -103,7 +103,7 @@ def _malformed(data: bytes) -> Reply | None:
 
 
 def _resolve(zone: Zone, question: dns.rrset.RRset, response: dns.message.Message) -> str:
-    """Add the zone's records; return the name behind an alias if it is outside the zone."""
+    """Add the zone's records to `response`. Return the CNAME target if it is outside the zone."""
     name = question.name.to_text()
     kind = dns.rdatatype.to_text(question.rdtype)
     if question.rdclass != dns.rdataclass.IN or not zone.covers(name):
@@ -137,7 +137,7 @@ def _put(response: dns.message.Message, name: str, found: list[Record]) -> None:
 
 
 def _add_targets(zone: Zone, response: dns.message.Message) -> None:
-    """Add the addresses of the services in the answer, so that clients need not ask for them."""
+    """Add the addresses of SRV targets to the additional section, saving clients a query."""
     targets = sorted({one.target.to_text() for rrset in response.answer for one in rrset})
     for target in targets:
         for kind in ("A", "AAAA"):
@@ -151,10 +151,10 @@ class _Datagrams(asyncio.DatagramProtocol):
         self._zone = zone
         self._forwarder = forwarder
         self._transport: asyncio.DatagramTransport | None = None
-        self._asking: set[asyncio.Task[None]] = set()
+        self._forwarding: set[asyncio.Task[None]] = set()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # Not every loop's datagram transports say by their class that they are.
+        # Some event loops' datagram transports do not subclass `DatagramTransport`.
         self._transport = cast("asyncio.DatagramTransport", transport)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
@@ -163,23 +163,23 @@ class _Datagrams(asyncio.DatagramProtocol):
             return
         if found.is_refused or found.target:
             task = asyncio.ensure_future(self._complete(found, addr))
-            self._asking.add(task)
-            task.add_done_callback(self._asking.discard)
+            self._forwarding.add(task)
+            task.add_done_callback(self._forwarding.discard)
         else:
             self._send(found.wire(), addr)
 
     async def _complete(self, found: Reply, addr: tuple[str, int]) -> None:
-        self._send(await found.completed(self._forwarder, by_connection=False), addr)
+        self._send(await found.completed(self._forwarder, over_tcp=False), addr)
 
-    def _send(self, answered: bytes, addr: tuple[str, int]) -> None:
+    def _send(self, response: bytes, addr: tuple[str, int]) -> None:
         if self._transport is not None:
-            self._transport.sendto(answered, addr)
+            self._transport.sendto(response, addr)
 
 
 class DnsServer:
-    """Serves the zone that `zone` returns at the time of each question.
+    """Serves the zone that `zone` returns at the time of each query.
 
-    Questions about other names go to `others`, and are refused if none of them answers.
+    Queries for other names are forwarded to `others`, and refused if none of them responds.
     """
 
     def __init__(
@@ -194,16 +194,16 @@ class DnsServer:
         self._forwarder = Forwarder(others)
         self._address = address
         self.port = port
-        """Where it listens; with 0, any free one, known after the start."""
+        """The listening port. Port 0 is replaced by the assigned port in `start`."""
         self._datagrams: asyncio.BaseTransport | None = None
         self._server: asyncio.Server | None = None
         self._connections = 0
 
     async def start(self) -> None:
-        """Listen.
+        """Listen on TCP and UDP.
 
         Raises:
-            OSError: the port is taken, or not allowed for this user.
+            OSError: the port is in use, or this user may not bind it.
         """
         self._server = await asyncio.start_server(self._serve, self._address, self.port)
         self.port = self._server.sockets[0].getsockname()[1]
@@ -218,14 +218,14 @@ class DnsServer:
             raise
 
     async def stop(self) -> None:
-        """Listen no more."""
+        """Stop listening."""
         if self._datagrams is not None:
             self._datagrams.close()
         if self._server is not None:
             self._server.close()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Answer the questions of one connection, until it is silent for too long."""
+        """Serve the queries of one TCP connection until it closes or times out."""
         self._connections += 1
         try:
             if self._connections > _CONNECTIONS_MAX:
@@ -238,10 +238,10 @@ class DnsServer:
                         found = reply(self._zone(), data)
                         if found is None:
                             return
-                        answered = found.wire()
+                        response = found.wire()
                         if found.is_refused or found.target:
-                            answered = await found.completed(self._forwarder, by_connection=True)
-                        writer.write(len(answered).to_bytes(2) + answered)
+                            response = await found.completed(self._forwarder, over_tcp=True)
+                        writer.write(len(response).to_bytes(2) + response)
                         await writer.drain()
         finally:
             self._connections -= 1

@@ -1,4 +1,4 @@
-"""The DNS records of a cluster, from its services and slices. Pure."""
+"""Builds the cluster's DNS records from Services and EndpointSlices. Pure."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -14,14 +14,14 @@ TTL_S = 5
 
 
 class Record(NamedTuple):
-    """One resource record of a name; `data` in the text form of zone files."""
+    """A resource record's type, and its data in zone file syntax."""
 
     kind: str
     data: str
 
 
 class Endpoint(NamedTuple):
-    """One address behind a headless service, and its name below the service's."""
+    """An address behind a headless Service, and its label under the Service's domain."""
 
     address: str
     host: str
@@ -29,15 +29,15 @@ class Endpoint(NamedTuple):
 
 @dataclass(slots=True)
 class Zone:
-    """All records, by name: lower case, absolute."""
+    """All records, keyed by lowercase, fully qualified name."""
 
     domain: str
     records: dict[str, set[Record]] = field(default_factory=dict)
     names: set[str] = field(default_factory=set)
-    """All names that exist, including those that only have names below them."""
+    """All existing names, including empty non-terminals."""
 
     def add(self, name: str, kind: str, data: str) -> None:
-        """Add a record, and the names above it."""
+        """Add a record, and register its name and all parent names."""
         name = name.lower()
         self.records.setdefault(name, set()).add(Record(kind, data))
         while name not in self.names and name:
@@ -45,14 +45,14 @@ class Zone:
             name = name.partition(".")[2]
 
     def find(self, name: str, kind: str) -> list[Record] | None:
-        """Return the records of a name and kind, an alias if it is one; None: no such name."""
+        """Return a name's records of one type, or its CNAME; None means NXDOMAIN."""
         found = self.records.get(name.lower()) or self._pod_records(name.lower())
         if not found and name.lower() not in self.names:
             return None
         return sorted(one for one in found if one.kind in (kind, "CNAME") or kind == "ANY")
 
     def _pod_records(self, name: str) -> set[Record]:
-        """Return the address that a name such as `10-1-0-2.NAMESPACE.pod` contains."""
+        """Synthesize the address record for a name such as `10-1-0-2.NAMESPACE.pod`."""
         host, _, rest = name.partition(".")
         namespace, _, parent = rest.partition(".")
         if parent != f"pod.{self.domain}" or not namespace:
@@ -74,7 +74,7 @@ class Zone:
 
 
 def zone_of(services: Iterable[JsonObject], slices: Iterable[JsonObject], domain: str) -> Zone:
-    """Return the zone; `domain` is absolute: `cluster.local.`."""
+    """Build the zone. `domain` must be fully qualified, such as `cluster.local.`."""
     zone = Zone(domain)
     zone.add(domain, "NS", f"ns.dns.{domain}")
     zone.add(f"dns-version.{domain}", "TXT", f'"{SCHEMA_VERSION}"')
@@ -152,5 +152,5 @@ def _add_srv(zone: Zone, name: str, port: JsonObject, target: str) -> None:
 
 
 def reverse_of(address: str) -> str:
-    """Return the name under which the name of an address is found (PTR)."""
+    """Return the reverse lookup (PTR) name of an address."""
     return f"{ip_address(address).reverse_pointer}."

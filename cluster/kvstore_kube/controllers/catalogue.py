@@ -1,4 +1,4 @@
-"""Every controller by its name, as `--controllers` takes it."""
+"""The registry of controllers, keyed by the names that `--controllers` accepts."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from kvstore_kube.controllers.batch.job import JobController
 from kvstore_kube.controllers.batch.ttl_after_finished import TtlAfterFinishedController
 from kvstore_kube.controllers.garbage_collection.garbage_collector import GarbageCollector
 from kvstore_kube.controllers.garbage_collection.namespaces import NamespaceController
-from kvstore_kube.controllers.garbage_collection.pod_gc import EndedPodsController
+from kvstore_kube.controllers.garbage_collection.pod_gc import PodGcController
 from kvstore_kube.controllers.identity.account_tokens import AccountTokensController
 from kvstore_kube.controllers.identity.certificate_authority import CertificateAuthority
 from kvstore_kube.controllers.identity.certificate_requests import (
@@ -49,13 +49,13 @@ class Setting:
     discover: Callable[[], Awaitable[Sequence[Resource]]]
     root_certificate: str = ""
     volume_directory: str = ""
-    """The folder for volumes that are directories of this machine; empty: none are made."""
+    """The parent directory of provisioned hostPath volumes; empty disables provisioning."""
     authority: CertificateAuthority | None = None
-    """Signs approved certificate requests; None: they are not signed."""
+    """The CA that signs approved CSRs; None disables signing."""
 
 
-Make = Callable[[Environment, Setting], Controller]
-CONTROLLERS: Mapping[str, Make] = {
+Factory = Callable[[Environment, Setting], Controller]
+CONTROLLERS: Mapping[str, Factory] = {
     "cronjob": lambda environment, _: CronJobController(environment),
     "csrcleaner": lambda environment, _: CertificateCleaner(environment),
     "csrsigning": lambda environment, setting: CertificateSigningController(
@@ -74,7 +74,7 @@ CONTROLLERS: Mapping[str, Make] = {
     "job": lambda environment, _: JobController(environment),
     "namespace": lambda environment, setting: NamespaceController(environment, setting.discover),
     "node-lifecycle": lambda environment, _: NodeLifecycleController(environment),
-    "pod-garbage-collector": lambda environment, _: EndedPodsController(environment),
+    "pod-garbage-collector": lambda environment, _: PodGcController(environment),
     "persistentvolume-binder": lambda environment, setting: VolumeClaimsController(
         environment, setting.volume_directory
     ),
@@ -105,14 +105,14 @@ CONTROLLERS: Mapping[str, Make] = {
 
 
 class UnknownControllers(Exception):
-    """There are no controllers with these names."""
+    """`--controllers` names controllers that do not exist."""
 
 
 def selected(wanted: str) -> Sequence[str]:
-    """Read `*,-job`: all but some; or `job,cronjob`: only some.
+    """Parse `--controllers`: `*,-job` enables all but `job`; `job,cronjob` only those two.
 
     Raises:
-        UnknownControllers: there is no such controller.
+        UnknownControllers: a name is not in the registry.
     """
     words = [word.strip() for word in wanted.split(",") if word.strip()]
     named = [word.removeprefix("-") for word in words if word != "*"]

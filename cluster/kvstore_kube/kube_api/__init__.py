@@ -1,14 +1,25 @@
-"""Kubernetes objects: schemas, patches, defaults, validation, tables. All of it is pure.
+"""Kubernetes API machinery: schemas, decoding, patches, defaults, validation and tables. Pure.
 
-Objects are the JSON that clients send: dictionaries, lists, strings, numbers, `None`. There are no
-model classes. The schemas are data (`schema`, `catalogue`), and functions work on them. Nothing
-here has a clock, dice or a socket: `now`, random suffixes and UIDs are arguments.
+Objects are unstructured JSON, as clients send it; there are no model classes. Schemas are data, and
+functions operate on both. Nothing here has a clock, an RNG or a socket: `now`, random suffixes and
+UIDs are arguments.
 
-*Inputs are never changed.* Outputs share structure with them, so copy a result before you change
-it.
+*Inputs are never mutated*, unless a function says "in place". Outputs share structure with their
+inputs, so copy a result before you change it.
 
-Errors: `field_errors.FieldError` says what is wrong at one path of an object. `errors.ApiError` is
-an error answer: a Status object with Kubernetes' code, reason and text.
+    objects, errors, field_errors            JSON accessors; Status errors; per-field errors
+    resource, catalogue, schema, go_fields   the built-in resources and their schemas
+    decoding, protobuf, yaml_text            request bodies
+    openapi, openapi_protobuf                the published OpenAPI documents
+    patches, strategic_patch, apply          patch types, and server-side apply
+    defaults, validation, metadata, names    defaulting and validation
+    crd, cel, admission                      custom resources; CEL; admission control
+    tables                                   the output of `kubectl get`
+    selectors, field_selectors               label and field selectors
+    access_selectors, flow_control           access reviews; API Priority and Fairness
+    quantity, times, cron_schedule           value types
+    patterns, go_syntax                      Go's regular expressions and value formatting
+    node_selection, volume_claims, disruption, apparmor   pod helpers that components share
 
-Reading order: `objects`, `errors`, `catalogue`, `schema`, then what you need.
+Start with `objects`, `errors`, `catalogue` and `schema`.
 """

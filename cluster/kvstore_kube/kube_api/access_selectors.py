@@ -1,7 +1,7 @@
-"""Selectors in access reviews: may somebody list the objects that a selector matches?
+"""Validates the field and label selectors in access reviews.
 
-Roles do not know selectors, so the answer is the same as for all objects. But invalid selectors are
-refused or reported, as Kubernetes does.
+RBAC ignores selectors, so they never change the decision. Invalid ones are still rejected or
+reported, as in Kubernetes.
 """
 
 from collections.abc import Callable
@@ -18,7 +18,7 @@ _OPERATORS = frozenset({"In", "NotIn", "Exists", "DoesNotExist"})
 
 
 def selector_errors(attributes: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with the selectors of `resourceAttributes`."""
+    """Validate the selectors of `resourceAttributes`."""
     errors = []
     for name in (_FIELDS, _LABELS):
         selector = attributes.get(name)
@@ -39,7 +39,7 @@ def selector_errors(attributes: JsonObject, path: str) -> list[FieldError]:
 
 
 def evaluation_error(attributes: JsonObject, path: str) -> str:
-    """Return which selectors could not be read, wholly or in part; empty if all could."""
+    """Return the review's `evaluationError` for unparsable selectors; empty if there are none."""
     problems = []
     for name, is_read in ((_FIELDS, _is_field_selector), (_LABELS, _is_label_selector)):
         selector = attributes.get(name) or {}
@@ -52,7 +52,7 @@ def evaluation_error(attributes: JsonObject, path: str) -> str:
 
 
 def _is_understood(requirement: JsonObject, *, of_labels: bool) -> bool:
-    """Whether this requirement can be read: its operator is known, and a field has one value."""
+    """Whether a requirement is usable: a known operator, and for fields exactly one value."""
     operator = string_at(requirement, "operator")
     if of_labels:
         return operator in _OPERATORS

@@ -1,19 +1,19 @@
-"""AppArmor profiles of a pod's containers: a field, and the older annotation, say the same."""
+"""Keeps the AppArmor profile field and the deprecated annotation of each container in sync."""
 
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
 
 ANNOTATION = "container.apparmor.security.beta.kubernetes.io/"
-"""Before the name of a container."""
+"""The annotation key prefix; the container's name follows."""
 _WORDS = {"unconfined": "Unconfined", "runtime/default": "RuntimeDefault"}
 _ANNOTATED = {profile: word for word, profile in _WORDS.items()}
 _LOCAL = "localhost/"
 _PROFILE_MAX = 4095
 
 
-def agree(pod: JsonObject) -> list[str]:
-    """Add to each container the field or the annotation that is missing; return warnings.
+def sync_profiles(pod: JsonObject) -> list[str]:
+    """Fill in each container's missing field or annotation, in place, and return warnings.
 
-    A profile of the whole pod counts for every container without one of its own.
+    The pod-level profile applies to every container that has none of its own.
     """
     if string_at(pod, "spec", "os", "name") == "windows":
         return []
@@ -43,7 +43,7 @@ def agree(pod: JsonObject) -> list[str]:
 
 
 def _word(profile: object) -> str:
-    """Return the annotation for a field; nothing if the field is missing or invalid."""
+    """Convert a profile field to its annotation value; empty if it is missing or invalid."""
     if not isinstance(profile, dict):
         return ""
     kind, local = string_at(profile, "type"), profile.get("localhostProfile")
@@ -53,7 +53,7 @@ def _word(profile: object) -> str:
 
 
 def _profile(annotation: str) -> JsonObject | None:
-    """Return the field for an annotation; None if there is no valid one."""
+    """Convert an annotation value to a profile field; None if it is invalid."""
     if annotation in _WORDS:
         return {"type": _WORDS[annotation]}
     local = annotation.removeprefix(_LOCAL)

@@ -1,8 +1,8 @@
-"""All built-in resources, in the order of discovery: the first group with a name wins it.
+"""All built-in resources, in discovery order, which decides between groups that share a name.
 
-Columns of tables are in `tables`, schemas in `schema`, defaults and rules in `defaults` and
-`validation`. A resource that is not listed here is not served. It must not be in discovery either,
-since controllers watch everything that discovery lists.
+Table columns are in `tables`, schemas in `schema`, and the rest in `defaults` and `validation`. A
+resource that is not listed here is not served. It must not appear in discovery either, because
+controllers watch everything that discovery lists.
 """
 
 from collections.abc import Iterable, Mapping
@@ -34,7 +34,7 @@ _FOREIGN = {
 
 
 def _subresources(text: str, kind: Kind) -> tuple[Subresource, ...]:
-    """Read a list such as `status scale`. Most subresources have the kind of their resource."""
+    """Parse a list such as `status scale`. Most subresources have the kind of their resource."""
     options = Kind("", "v1", f"{kind.kind}ProxyOptions")
     foreign = {**_FOREIGN, "proxy": ("proxy", _PROXIED, options)}
     return tuple(
@@ -49,7 +49,7 @@ def definition_name(group: str, version: str, kind: str) -> str:
 
 
 def _paths(text: str) -> dict[str, str]:
-    """Read selectable fields: `name` is short for `name=name`; `name=a|b` has two paths."""
+    """Parse selectable fields: `name` is short for `name=name`; `name=a|b` has two paths."""
     pairs = (word.partition("=") for word in text.split())
     return {name: path or name for name, _, path in pairs}
 

@@ -1,9 +1,9 @@
-"""Computes when a schedule is due, by the rules of robfig/cron, as Kubernetes does. Pure.
+"""Parses and evaluates cron schedules by the rules of robfig/cron, as Kubernetes does. Pure.
 
-A schedule has five fields, or is a word: `@hourly`, `@daily` ..., `@every 1h30m`. It is due in each
-minute whose local date and time match the fields. So when the clocks change, a skipped time is not
-made up for, and a repeated one is due twice. If both the day of the month and the day of the week
-are restricted, one match is enough. `*/2` is a restriction, `*` and `*/1` are not.
+A schedule has five fields, or is a descriptor such as `@hourly`, `@daily` or `@every 1h30m`. It is
+due in each minute whose local date and time match the fields. At a daylight saving change, a
+skipped time is therefore missed and a repeated time is due twice. If both the day of the month and
+the day of the week are restricted, either may match. `*/2` is a restriction; `*` and `*/1` are not.
 """
 
 import re
@@ -35,7 +35,7 @@ _WEEKDAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 
 
 class BadSchedule(Exception):
-    """A schedule or its time zone cannot be read; the text says why."""
+    """A schedule or its time zone is invalid."""
 
 
 class _Bounds(NamedTuple):
@@ -63,16 +63,16 @@ class _Field(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """The times at which something is due, in seconds since 1970."""
+    """A parsed cron schedule. All times are Unix seconds."""
 
     zone: tzinfo
     fields: Sequence[_Field] = ()
-    """Minutes, hours, days of the month, months, days of the week; nothing for `@every`."""
+    """Minutes, hours, days of the month, months and days of the week; empty for `@every`."""
     every_s: int = 0
     """For `@every`: the interval in seconds."""
 
     def after(self, unix: float) -> float | None:
-        """Return the first time after an instant; None if it is too far away."""
+        """Return the first scheduled time after `unix`; None if there is none within five years."""
         if self.every_s:
             return float(int(unix) + self.every_s)
         day = self._date(unix)
@@ -84,7 +84,7 @@ class Schedule:
         return None
 
     def latest(self, since: float, now: float, count_max: int) -> tuple[float | None, int]:
-        """Return the last time in (since, now], and how many there were, up to `count_max`."""
+        """Return the last scheduled time in (since, now], and their count, up to `count_max`."""
         if self.every_s:
             count = int((now - int(since)) // self.every_s)
             last = int(since) + count * self.every_s
@@ -106,7 +106,7 @@ class Schedule:
         return datetime.fromtimestamp(unix, UTC).astimezone(self.zone).date()
 
     def _times(self, day: date) -> list[int]:
-        """Return the times of a day, in order."""
+        """Return a day's scheduled times, in order."""
         minutes, hours, *_ = self.fields
         if not self._is_day(day):
             return []
@@ -133,15 +133,15 @@ class Schedule:
 
 
 def names_a_zone(text: str) -> bool:
-    """Whether a schedule names its own time zone."""
+    """Whether a schedule has a `TZ=` or `CRON_TZ=` prefix."""
     return text.startswith(_ZONE_PREFIXES)
 
 
 def read_schedule(text: str, zone_name: str = "") -> Schedule:
-    """Read a schedule; without a time zone it is in UTC.
+    """Parse a schedule. The time zone defaults to UTC.
 
     Raises:
-        BadSchedule: the schedule or its zone cannot be read.
+        BadSchedule: the schedule or its time zone is invalid.
     """
     if names_a_zone(text):
         zone_name, _, text = text.partition("=")[2].partition(" ")
@@ -174,7 +174,7 @@ def _field(text: str, bounds: _Bounds) -> _Field:
 
 
 def _range(text: str, bounds: _Bounds) -> _Field:
-    """Read `5`, `1-5` or `*`, each with or without a step such as `/2`."""
+    """Parse `5`, `1-5` or `*`, each with an optional step such as `/2`."""
     span, *steps = text.split("/")
     first, *last = span.split("-")
     if len(steps) > 1 or len(last) > 1:

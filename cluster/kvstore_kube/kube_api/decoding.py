@@ -1,9 +1,9 @@
-"""Makes an object of a built-in kind from bytes or JSON, in the form in which Go prints it.
+"""Decodes objects of built-in kinds, and normalizes them as a Go round trip would.
 
-Kubernetes' server reads JSON into Go structs and prints these again. So clients see that unknown
-fields are dropped (`fieldValidation` reports them), null counts as absent, and empty fields
-disappear or appear. Times and quantities have one form, and a wrong type is refused in Go's words.
-Objects get this form here, once, when they arrive.
+kube-apiserver unmarshals JSON into Go structs and marshals them again. Clients therefore see
+unknown fields dropped (`fieldValidation` reports them), null treated as absent, and empty fields
+omitted or added. Times and quantities are canonicalized, and a type mismatch is rejected with Go's
+message. Objects are normalized here once, when they arrive.
 """
 
 import base64
@@ -25,13 +25,13 @@ DEPTH_MAX = 200
 
 
 class _Duplicated(dict[str, Any]):
-    """An object in which some keys were repeated."""
+    """A JSON object that had duplicate keys."""
 
     duplicates: tuple[str, ...] = ()
 
 
 def parse_json(body: bytes, kind: str) -> tuple[JsonObject, list[str]]:
-    """Return the object in `body`, and the paths of repeated fields.
+    """Parse a JSON body, and return the object and the paths of its duplicate fields.
 
     Raises:
         ApiError: 400; it is not a JSON object, or is nested too deeply.
@@ -70,7 +70,7 @@ def json_problem(body: bytes, error: Exception) -> str:
 
 
 def _duplicates(value: JsonValue, path: str) -> list[str]:
-    """Return the fields that the parser marked as repeated; an ordinary object has none."""
+    """Return the paths of the fields that the parser marked as duplicates."""
     found = []
     if isinstance(value, dict):
         if isinstance(value, _Duplicated):
@@ -88,7 +88,7 @@ def _joined(path: str, name: str) -> str:
 
 
 def check_depth(value: JsonValue, kind: str) -> None:
-    """Refuse an object that is nested too deeply for the recursive functions of this package.
+    """Reject an object that is nested too deeply for the recursive functions of this package.
 
     Raises:
         ApiError: 400.
@@ -108,9 +108,9 @@ def check_depth(value: JsonValue, kind: str) -> None:
 
 
 class _Mistyped(Exception):
-    """A value has a type that its field cannot take; `text` is Go's error.
+    """A value has the wrong type for its field; `text` is Go's error message.
 
-    `in_patch` is the error for the result of a strategic patch, which Go converts in another way.
+    `in_patch` is the message after a strategic merge patch, whose result Go converts differently.
     """
 
     def __init__(self, text: str, in_patch: str = "") -> None:
@@ -120,38 +120,38 @@ class _Mistyped(Exception):
 
 
 # The path to a value: the path to its parent, then a field's name, a map's key or an index.
-_Way = tuple[Any, "str | int | _Key"] | None
+_Path = tuple[Any, "str | int | _Key"] | None
 
 
 class _Key(str):
-    """A map's key in a path: Go's errors about types leave it out."""
+    """A map key in a path; Go's type errors omit map keys."""
 
     __slots__ = ()
 
 
 def decoded(body: Mapping[str, Any], schema: Schema, kind: Kind) -> tuple[JsonObject, list[str]]:
-    """Return `body` as an object of the kind, and the paths of unknown fields.
+    """Normalize `body` as an object of `kind`; return it and the paths of unknown fields.
 
-    apiVersion and kind are set, since clients may leave them out where the URL names them.
+    apiVersion and kind are filled in, because clients may omit them when the URL implies them.
 
     Raises:
         ApiError: 400; a field has a value of the wrong type.
     """
     unknown: list[str] = []
     try:
-        made = _struct(dict(body), schema, None, unknown)
+        result = _struct(dict(body), schema, None, unknown)
     except _Mistyped as error:
         raise Undecodable(kind.kind, kind.version, error.text, in_patch=error.in_patch) from None
-    return {"kind": kind.kind, "apiVersion": kind.api_version} | made | {
+    return {"kind": kind.kind, "apiVersion": kind.api_version} | result | {
         "kind": kind.kind,
         "apiVersion": kind.api_version,
     }, unknown
 
 
-def _struct(value: JsonValue, schema: Schema, way: _Way, unknown: list[str]) -> JsonObject:
+def _struct(value: JsonValue, schema: Schema, way: _Path, unknown: list[str]) -> JsonObject:
     if not isinstance(value, dict):
         raise _mistyped(value, schema, way)
-    made: JsonObject = {}
+    result: JsonObject = {}
     properties = schema.properties
     for name, one in value.items():
         field = properties.get(name)
@@ -163,25 +163,25 @@ def _struct(value: JsonValue, schema: Schema, way: _Way, unknown: list[str]) -> 
             except _Mistyped as error:
                 raise _in_struct(error, schema) from None
             if read or name in _KEPT_EMPTY or not _is_dropped(read, field):
-                made[name] = read
+                result[name] = read
     for name, field in _always_printed(schema):
-        if name not in made:
-            made[name] = _zero(field)
-    return made
+        if name not in result:
+            result[name] = _zero(field)
+    return result
 
 
-# An empty list of managers is kept: it is a client's request to forget them.
+# An empty managedFields list is kept: it is how a client clears the managers.
 _KEPT_EMPTY = frozenset({"managedFields"})
 
 
 def _in_struct(error: _Mistyped, schema: Schema) -> _Mistyped:
-    """Put the name of the innermost struct in the place of the marker, as Go does."""
+    """Replace the NUL marker with the name of the innermost struct, as Go reports it."""
     text = error.text.replace("\0", schema.go_name.rpartition(".")[2], 1)
     return _Mistyped(text, error.in_patch)
 
 
 def _is_dropped(value: JsonValue, field: Schema) -> bool:
-    """Whether Go leaves out an empty value of this field."""
+    """Whether Go's `omitempty` drops this value of the field."""
     if value is None:
         return True
     go = field.go
@@ -234,7 +234,7 @@ _ZEROS = {
 }
 
 
-def _map(value: JsonValue, schema: Schema, way: _Way, unknown: list[str]) -> JsonObject:
+def _map(value: JsonValue, schema: Schema, way: _Path, unknown: list[str]) -> JsonObject:
     if not isinstance(value, dict):
         raise _mistyped(value, schema, way)
     values = schema.values
@@ -245,7 +245,7 @@ def _map(value: JsonValue, schema: Schema, way: _Way, unknown: list[str]) -> Jso
     }
 
 
-def _list(value: JsonValue, schema: Schema, way: _Way, unknown: list[str]) -> list[JsonValue]:
+def _list(value: JsonValue, schema: Schema, way: _Path, unknown: list[str]) -> list[JsonValue]:
     if not isinstance(value, list):
         raise _mistyped(value, schema, way)
     items = schema.items
@@ -256,19 +256,19 @@ def _list(value: JsonValue, schema: Schema, way: _Way, unknown: list[str]) -> li
     ]
 
 
-def _string(value: JsonValue, schema: Schema, way: _Way, _: list[str]) -> str:
+def _string(value: JsonValue, schema: Schema, way: _Path, _: list[str]) -> str:
     if not isinstance(value, str):
         raise _mistyped(value, schema, way)
     return value
 
 
-def _boolean(value: JsonValue, schema: Schema, way: _Way, _: list[str]) -> bool:
+def _boolean(value: JsonValue, schema: Schema, way: _Path, _: list[str]) -> bool:
     if not isinstance(value, bool):
         raise _mistyped(value, schema, way)
     return value
 
 
-def _integer(value: JsonValue, schema: Schema, way: _Way, _: list[str]) -> int:
+def _integer(value: JsonValue, schema: Schema, way: _Path, _: list[str]) -> int:
     bits = 31 if schema.raw.get("format") == "int32" else 63
     if isinstance(value, float) and value.is_integer():
         value = int(value)
@@ -280,7 +280,7 @@ def _integer(value: JsonValue, schema: Schema, way: _Way, _: list[str]) -> int:
     return value
 
 
-def _number(value: JsonValue, schema: Schema, way: _Way, _: list[str]) -> float:
+def _number(value: JsonValue, schema: Schema, way: _Path, _: list[str]) -> float:
     if not isinstance(value, int | float) or isinstance(value, bool):
         raise _mistyped(value, schema, way)
     is_whole = isinstance(value, float) and value.is_integer() and abs(value) < _EXPONENT_FROM
@@ -288,10 +288,10 @@ def _number(value: JsonValue, schema: Schema, way: _Way, _: list[str]) -> float:
 
 
 _EXPONENT_FROM = 1e21
-"""From here on Go prints numbers with an exponent. Smaller whole numbers have no point."""
+"""Go uses exponent notation from this value up. Smaller whole numbers have no decimal point."""
 
 
-def _bytes(value: JsonValue, schema: Schema, way: _Way, _: list[str]) -> str:
+def _bytes(value: JsonValue, schema: Schema, way: _Path, _: list[str]) -> str:
     if not isinstance(value, str):
         raise _mistyped(value, schema, way)
     text = value.replace("\n", "").replace("\r", "")
@@ -305,18 +305,18 @@ def _bytes(value: JsonValue, schema: Schema, way: _Way, _: list[str]) -> str:
 
 
 def printed_time(moment: datetime, *, has_fraction: bool = False) -> str | None:
-    """Return an instant as Go prints it in JSON; the zero time is null."""
-    plain = moment.replace(tzinfo=None)
-    if plain == datetime.min:  # noqa: DTZ901 - neither has a zone
+    """Format a time as Go marshals it to JSON; the zero time is null."""
+    naive = moment.replace(tzinfo=None)
+    if naive == datetime.min:  # noqa: DTZ901 - neither has a zone
         return None
-    return f"{plain.isoformat(timespec='microseconds' if has_fraction else 'seconds')}Z"
+    return f"{naive.isoformat(timespec='microseconds' if has_fraction else 'seconds')}Z"
 
 
-def _time(value: JsonValue, _: Schema, __: _Way, ___: list[str]) -> str | None:
+def _time(value: JsonValue, _: Schema, __: _Path, ___: list[str]) -> str | None:
     return printed_time(_moment(value))
 
 
-def _micro_time(value: JsonValue, _: Schema, __: _Way, ___: list[str]) -> str | None:
+def _micro_time(value: JsonValue, _: Schema, __: _Path, ___: list[str]) -> str | None:
     return printed_time(_moment(value), has_fraction=True)
 
 
@@ -333,21 +333,21 @@ def _moment(value: JsonValue) -> datetime:
         try:
             return datetime.fromisoformat(f"{found[1]}.{fraction}{zone}").astimezone(UTC)
         except (ValueError, OverflowError):
-            pass  # no date of the calendar: refused below, like any other malformed date
+            pass  # not a calendar date: rejected below, like any other malformed time
     if not isinstance(value, str):
         raise _Mistyped(f"json: cannot unmarshal {json_type(value)} into Go value of type string")
     layout = "2006-01-02T15:04:05Z07:00"
     raise _Mistyped(f'parsing time "{value}" as "{layout}": cannot parse "{value}" as "2006"')
 
 
-def _quantity(value: JsonValue, _: Schema, __: _Way, ___: list[str]) -> str:
+def _quantity(value: JsonValue, _: Schema, __: _Path, ___: list[str]) -> str:
     try:
         return canonical(value)
     except QuantityError as error:
         raise _Mistyped(str(error)) from None
 
 
-def _int_or_string(value: JsonValue, _: Schema, __: _Way, ___: list[str]) -> int | str:
+def _int_or_string(value: JsonValue, _: Schema, __: _Path, ___: list[str]) -> int | str:
     if isinstance(value, str):
         return value
     if isinstance(value, bool) or not isinstance(value, int):
@@ -356,10 +356,10 @@ def _int_or_string(value: JsonValue, _: Schema, __: _Way, ___: list[str]) -> int
     return value
 
 
-def _schema_or_other(value: JsonValue, schema: Schema, _: _Way, __: list[str]) -> JsonValue:
-    """Return a JSON schema, or the boolean or list that stands for one; None for other values.
+def _schema_or_other(value: JsonValue, schema: Schema, _: _Path, __: list[str]) -> JsonValue:
+    """Decode a JSONSchemaPropsOr* union: a schema, or a boolean or list in its place.
 
-    Go reads these types by their own methods, which report no unknown fields.
+    Go decodes these types with custom unmarshalers, which do not report unknown fields.
     """
     fields = schema.alternatives.properties
     if isinstance(value, dict):
@@ -372,11 +372,11 @@ def _schema_or_other(value: JsonValue, schema: Schema, _: _Way, __: list[str]) -
     return (_list(value, listed, None, []) or None) if isinstance(value, list) else None
 
 
-def _raw(value: JsonValue, _: Schema, __: _Way, ___: list[str]) -> JsonValue:
+def _raw(value: JsonValue, _: Schema, __: _Path, ___: list[str]) -> JsonValue:
     return value
 
 
-_READERS: Mapping[Form, Callable[[JsonValue, Schema, _Way, list[str]], JsonValue]] = {
+_READERS: Mapping[Form, Callable[[JsonValue, Schema, _Path, list[str]], JsonValue]] = {
     Form.STRUCT: _struct,
     Form.MAP: _map,
     Form.LIST: _list,
@@ -411,8 +411,8 @@ def json_type(value: JsonValue) -> str:
             return "object"
 
 
-def _mistyped(value: JsonValue, schema: Schema, way: _Way, shown: str = "") -> _Mistyped:
-    """Return Go's error; a NUL marks where the name of the struct goes."""
+def _mistyped(value: JsonValue, schema: Schema, way: _Path, shown: str = "") -> _Mistyped:
+    """Build Go's type error, with a NUL as the placeholder for the struct's name."""
     fields = [step for step in _steps(way) if type(step) is str]
     return _Mistyped(
         f"json: cannot unmarshal {json_type(value)}{shown} into Go struct field"
@@ -422,7 +422,7 @@ def _mistyped(value: JsonValue, schema: Schema, way: _Way, shown: str = "") -> _
 
 
 def _unconverted(value: JsonValue, schema: Schema) -> str:
-    """Return the error of Go's converter, which takes JSON values as Go has them."""
+    """Return the type error of Go's unstructured converter."""
     kinds = {dict: "map", list: "slice", str: "string", int: "int64", float: "float64"}
     kind = kinds.get(type(value), "bool")
     if schema.form in _RESTORED:
@@ -439,10 +439,10 @@ _RESTORED = {
     Form.BYTES: "slice from",
 }
 _ALIKE = {("int64", Form.STRING), ("float64", Form.INTEGER)}
-"""Types that Go could convert, though a JSON body may not mix them."""
+"""Type pairs that Go's reflection could convert, but that the converter rejects."""
 
 
-def _steps(way: _Way) -> list[Any]:
+def _steps(way: _Path) -> list[Any]:
     steps: list[Any] = []
     while way is not None:
         way, step = way
@@ -450,7 +450,7 @@ def _steps(way: _Way) -> list[Any]:
     return steps[::-1]
 
 
-def _path(way: _Way) -> str:
+def _path(way: _Path) -> str:
     path = ""
     for step in _steps(way):
         path = f"{path}[{step}]" if isinstance(step, int) else _joined(path, step)
@@ -459,5 +459,5 @@ def _path(way: _Way) -> str:
 
 def field_problems(unknown: list[str], duplicates: list[str]) -> list[str]:
     """Return the messages of `fieldValidation`, for an error or for warnings."""
-    told = [f'unknown field "{path}"' for path in unknown]
-    return told + [f'duplicate field "{path}"' for path in duplicates]
+    messages = [f'unknown field "{path}"' for path in unknown]
+    return messages + [f'duplicate field "{path}"' for path in duplicates]

@@ -1,10 +1,10 @@
-"""The condition of a pod that was ended from outside, not by its own containers."""
+"""The DisruptionTarget condition, which marks a pod that the cluster is terminating."""
 
 from kvstore_kube.kube_api.objects import JsonObject
 
 
 def disruption_target(reason: str, message: str, now: str) -> JsonObject:
-    """Return the condition DisruptionTarget. A Job may then not count the pod as failed."""
+    """Build the DisruptionTarget condition, which a Job's pod failure policy can match."""
     return {
         "type": "DisruptionTarget",
         "status": "True",

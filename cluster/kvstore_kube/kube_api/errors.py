@@ -1,8 +1,8 @@
-"""Error answers: Status objects with Kubernetes' exact texts.
+"""API errors: Status objects with Kubernetes' exact messages.
 
-Clients and people match on code, reason, message and details, so each situation has its one
-function here. `details.kind` is the plural resource in errors about a resource (not found, exists,
-conflict, forbidden), and the Kind in errors about an object (invalid).
+Clients and users match on code, reason, message and details, so each situation has exactly one
+constructor here. `details.kind` is the plural resource name in errors about a resource (not found,
+already exists, conflict, forbidden), and the Kind in errors about an object (invalid).
 """
 
 from collections.abc import Iterable, Sequence
@@ -27,20 +27,20 @@ CONTINUE_EXPIRED = (
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """One of several reasons of a failure; `field` is the path of the field at fault, if any."""
+    """One cause of a failure; `field` is the path of the offending field, if any."""
 
     reason: str
     message: str
     field: str = ""
 
     def to_json(self) -> JsonObject:
-        """Return the StatusCause; empty members are left out, as in Go."""
+        """Return the StatusCause, omitting empty fields as Go does."""
         cause = {"reason": self.reason, "message": self.message, "field": self.field}
         return {name: value for name, value in cause.items() if value}
 
 
 class ApiError(Exception):
-    """A request failed. `status()` is the body of the answer, `code` its HTTP status."""
+    """A failed request. `status()` is the response body, and `code` the HTTP status."""
 
     def __init__(
         self,
@@ -102,9 +102,11 @@ def resource_not_found() -> ApiError:
     return ApiError(HTTPStatus.NOT_FOUND, "NotFound", message, details={})
 
 
-def already_exists(resource: str, group: str, name: str, *, is_going: bool = False) -> ApiError:
-    """An object with this name exists; `is_going`: it is being deleted."""
-    before = "object is being deleted: " if is_going else ""
+def already_exists(
+    resource: str, group: str, name: str, *, is_terminating: bool = False
+) -> ApiError:
+    """An object with this name exists, and may be terminating."""
+    before = "object is being deleted: " if is_terminating else ""
     return ApiError(
         HTTPStatus.CONFLICT,
         "AlreadyExists",
@@ -146,7 +148,7 @@ def _conflict_text(causes: Sequence[Cause]) -> str:
 
 
 def invalid(kind: str, group: str, name: str, errors: Sequence[FieldError]) -> ApiError:
-    """The object, or an option of the request, breaks rules."""
+    """The object, or an option of the request, failed validation."""
     causes = [Cause(error.problem.value[1], error.body, error.path).to_json() for error in errors]
     return ApiError(
         HTTPStatus.UNPROCESSABLE_ENTITY,
@@ -157,19 +159,19 @@ def invalid(kind: str, group: str, name: str, errors: Sequence[FieldError]) -> A
 
 
 def invalid_options(kind: str, errors: Sequence[FieldError]) -> ApiError:
-    """The query parameters break rules; `kind` is ListOptions, CreateOptions, PatchOptions ..."""
+    """The query parameters failed validation; `kind` is ListOptions, CreateOptions or the like."""
     return invalid(kind, "meta.k8s.io", "", errors)
 
 
 def bad_request(message: str) -> ApiError:
-    """The request cannot be understood."""
+    """The request is malformed."""
     return ApiError(HTTPStatus.BAD_REQUEST, "BadRequest", message)
 
 
 class Undecodable(ApiError):
-    """The body is JSON, but does not fit its kind; `why` is Go's error alone.
+    """The body is JSON, but cannot be decoded as its kind; `why` is Go's bare error.
 
-    `in_patch` is the error if a strategic patch made the object.
+    `in_patch` is the error to report if the object resulted from a strategic merge patch.
     """
 
     def __init__(self, kind: str, version: str, why: str, *, in_patch: str = "") -> None:
@@ -180,12 +182,12 @@ class Undecodable(ApiError):
 
 
 def strict_decoding(kind: str, version: str, problems: Iterable[str]) -> ApiError:
-    """The body has unknown or repeated fields, and the client asked for an error."""
+    """The body has unknown or duplicate fields, and `fieldValidation` is Strict."""
     return Undecodable(kind, version, f"strict decoding error: {', '.join(problems)}")
 
 
 def bad_patch(shown: str, why: str) -> ApiError:
-    """The result of a patch does not fit its kind; `shown` is the patch, or its result."""
+    """The result of a patch cannot be decoded; `shown` is the patch or its result."""
     return invalid("", "", "", [field_errors.invalid("patch", shown, why)])
 
 
@@ -226,7 +228,7 @@ def unauthorized() -> ApiError:
 def forbidden(
     resource: str, group: str, name: str, why: str, *, causes: Sequence[Cause] = ()
 ) -> ApiError:
-    """Admission, or another rule about this object, refuses the request."""
+    """Admission or authorization denies the request."""
     what = qualified(resource, group) + (f" {quoted(name)}" if name else "")
     details = _details(name, group, resource)
     if causes:
@@ -237,7 +239,7 @@ def forbidden(
 
 
 def forbidden_path(user: str, verb: str, path: str) -> ApiError:
-    """The user may not read a URL that is not a resource."""
+    """The user may not access a non-resource URL."""
     message = f"forbidden: User {quoted(user)} cannot {verb} path {quoted(path)}"
     return ApiError(HTTPStatus.FORBIDDEN, "Forbidden", message, details={})
 
@@ -254,7 +256,7 @@ def namespace_terminating(resource: str, group: str, name: str, namespace: str) 
 
 
 def definition_terminating() -> ApiError:
-    """No object can be created while its definition is being deleted."""
+    """No custom object can be created while its CRD is being deleted."""
     why = "create not allowed while custom resource definition is terminating"
     return ApiError(HTTPStatus.METHOD_NOT_ALLOWED, "MethodNotAllowed", why, details={})
 
@@ -270,7 +272,7 @@ def method_not_allowed() -> ApiError:
 
 
 def not_acceptable(available: Sequence[str]) -> ApiError:
-    """The client accepts none of the media types that can be made."""
+    """The client accepts none of the available media types."""
     return ApiError(
         HTTPStatus.NOT_ACCEPTABLE,
         "NotAcceptable",
@@ -279,7 +281,7 @@ def not_acceptable(available: Sequence[str]) -> ApiError:
 
 
 def unsupported_media_type(accepted: Sequence[str]) -> ApiError:
-    """This verb does not read bodies of this media type."""
+    """The request's Content-Type is not supported for this verb."""
     return ApiError(
         HTTPStatus.UNSUPPORTED_MEDIA_TYPE,
         "UnsupportedMediaType",
@@ -298,23 +300,23 @@ def too_large(bytes_max: int) -> ApiError:
 
 
 def expired(message: str, *, continue_token: str = "") -> ApiError:
-    """The revision asked for has been compacted away."""
+    """The requested resourceVersion has been compacted."""
     return ApiError(HTTPStatus.GONE, "Expired", message, continue_token=continue_token)
 
 
-def too_large_resource_version(asked: int, current: int) -> ApiError:
-    """The requested revision is in the future, and was not reached in time."""
+def too_large_resource_version(requested: int, current: int) -> ApiError:
+    """The requested resourceVersion is in the future, and was not reached in time."""
     cause = Cause("ResourceVersionTooLarge", "Too large resource version")
     return ApiError(
         HTTPStatus.GATEWAY_TIMEOUT,
         "Timeout",
-        f"Timeout: Too large resource version: {asked}, current: {current}",
+        f"Timeout: Too large resource version: {requested}, current: {current}",
         details={"causes": [cause.to_json()], "retryAfterSeconds": 1},
     )
 
 
 def server_timeout(resource: str, group: str, verb: str, why: str) -> ApiError:
-    """It is not known whether a write took effect: the client should look, then try again."""
+    """The outcome of a write is unknown: the client should check it before retrying."""
     what = qualified(resource, group)
     return ApiError(
         HTTPStatus.INTERNAL_SERVER_ERROR,
@@ -325,7 +327,7 @@ def server_timeout(resource: str, group: str, verb: str, why: str) -> ApiError:
 
 
 def disruption_budget(why: str, *, retry_after_s: int | None = None) -> ApiError:
-    """A budget does not allow the eviction, or has not been computed yet."""
+    """A PodDisruptionBudget does not allow the eviction, or has not been computed yet."""
     retry = {} if retry_after_s is None else {"retryAfterSeconds": retry_after_s}
     return ApiError(
         HTTPStatus.TOO_MANY_REQUESTS,
@@ -336,7 +338,7 @@ def disruption_budget(why: str, *, retry_after_s: int | None = None) -> ApiError
 
 
 def too_many_requests(message: str, *, retry_after_s: int = 1) -> ApiError:
-    """The server has too many requests."""
+    """The server is overloaded."""
     return ApiError(
         HTTPStatus.TOO_MANY_REQUESTS,
         "TooManyRequests",
@@ -346,7 +348,7 @@ def too_many_requests(message: str, *, retry_after_s: int = 1) -> ApiError:
 
 
 def unprocessable(details: JsonObject | None = None) -> ApiError:
-    """A JSON patch does not fit the object: a test failed, or a path is missing."""
+    """A JSON patch does not apply: a test failed, or a path is missing."""
     return ApiError(
         HTTPStatus.UNPROCESSABLE_ENTITY,
         "Invalid",
@@ -356,7 +358,7 @@ def unprocessable(details: JsonObject | None = None) -> ApiError:
 
 
 def service_unavailable(message: str) -> ApiError:
-    """The server for which the request is meant cannot be reached."""
+    """The backend that serves the request is unreachable."""
     return ApiError(HTTPStatus.SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
 
 
@@ -371,7 +373,7 @@ def internal(message: str) -> ApiError:
 
 
 def success(name: str, group: str, resource: str, uid: str) -> JsonObject:
-    """Return the Status with which a delete succeeds."""
+    """Return the Status for a successful delete."""
     details = _details(name, group, resource) | {"uid": uid}
     return {
         "kind": "Status",

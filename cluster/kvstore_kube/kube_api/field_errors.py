@@ -1,4 +1,4 @@
-"""Errors about one field of an object, in the words of Kubernetes' `field.Error`."""
+"""Validation errors for one field of an object, worded like Kubernetes' `field.Error`."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from kvstore_kube.kube_api.objects import compact, joined_quoted, quoted
 
 
 class Problem(Enum):
-    """The kind of an error: its text, and the reason in a Status."""
+    """An error type: its message prefix, and its reason in a Status."""
 
     NOT_FOUND = ("Not found", "FieldValueNotFound")
     REQUIRED = ("Required value", "FieldValueRequired")
@@ -43,7 +43,7 @@ class FieldError:
 
     @property
     def body(self) -> str:
-        """The text of this error in the cause of a Status: all but the path."""
+        """The error message without the path, as a Status cause carries it."""
         text = self.problem.value[0]
         if self.problem not in _WITHOUT_VALUE and self.value is not _OMITTED:
             text = f"{text}: {_shown(self.value)}"
@@ -67,7 +67,7 @@ def required(path: str, detail: str = "") -> FieldError:
 
 
 def invalid(path: str, value: object, detail: str) -> FieldError:
-    """The value is malformed, or does not fit the other fields."""
+    """The value is malformed, or inconsistent with other fields."""
     return FieldError(Problem.INVALID, path, value, detail)
 
 
@@ -98,7 +98,7 @@ def not_supported(path: str, value: object, supported: Iterable[str]) -> FieldEr
 
 
 def too_long(path: str, bytes_max: int) -> FieldError:
-    """The text is too long."""
+    """The value is too long."""
     return FieldError(Problem.TOO_LONG, path, "", f"may not be more than {bytes_max} bytes")
 
 
@@ -109,6 +109,6 @@ def too_many(path: str, actual: int, items_max: int) -> FieldError:
 
 
 def aggregate(errors: Iterable[FieldError]) -> str:
-    """Return the text of all errors, each once: a single one as it is, several as `[a, b]`."""
+    """Join the distinct error messages: a single one as it is, several as `[a, b]`."""
     texts = list(dict.fromkeys(str(error) for error in errors))
     return texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"

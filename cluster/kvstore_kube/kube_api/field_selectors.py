@@ -59,7 +59,7 @@ EVERY_FIELD = FieldSelector()
 
 
 def parse_field_selector(text: str) -> FieldSelector:
-    """Read a field selector.
+    """Parse a field selector.
 
     Raises:
         ApiError: 400; a term is not a comparison, or has an unknown escape.
@@ -85,11 +85,11 @@ def check_known(
     is_generic: bool,
     is_namespaced: bool = True,
 ) -> FieldSelector:
-    """Return `selector` with old names of fields replaced, if all of its fields are known.
+    """Check that a selector uses only known fields, and translate legacy field names.
 
     Raises:
-        ApiError: 400; a field is unknown. The text differs for kinds without fields of their
-            own (`is_generic`).
+        ApiError: 400; a field is unknown. The message differs for kinds that support only the
+            metadata fields (`is_generic`).
     """
     requirements = []
     for requirement in selector.requirements:

@@ -1,7 +1,7 @@
-"""FlowSchemas and PriorityLevelConfigurations: they share out how many requests run at once.
+"""API Priority and Fairness: parses and matches FlowSchemas and PriorityLevelConfigurations.
 
 A request belongs to the first schema that matches it, by precedence and then by name. The schema
-names a priority level, and says how its requests are divided into flows.
+names a priority level, and defines how its requests are divided into flows.
 """
 
 import math
@@ -11,16 +11,16 @@ from dataclasses import dataclass
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, list_at, object_at, string_at
 
 SHARES = 30
-"""The shares of a level that does not set any."""
+"""The default `nominalConcurrencyShares`."""
 _PRECEDENCE = 1000
 _ANY = "*"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Asked:
-    """The properties of a request that schemas match.
+class RequestAttributes:
+    """The attributes of a request that FlowSchemas match.
 
-    `resource` may be `pods/log`, and is empty for a path.
+    `resource` may include a subresource, as in `pods/log`, and is empty for a non-resource URL.
     """
 
     user: str
@@ -36,7 +36,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class _Rules:
-    """Subjects, and the requests that are matched if one of them makes them."""
+    """One rule of a FlowSchema: its subjects, and the requests that it matches for them."""
 
     users: frozenset[str]
     groups: frozenset[str]
@@ -44,19 +44,19 @@ class _Rules:
     resources: tuple[JsonObject, ...]
     paths: tuple[JsonObject, ...]
 
-    def match(self, asked: Asked) -> bool:
-        return self._is_of(asked) and (
-            any(_resource_matches(rule, asked) for rule in self.resources)
-            if asked.resource
-            else any(_path_matches(rule, asked) for rule in self.paths)
+    def match(self, request: RequestAttributes) -> bool:
+        return self._is_of(request) and (
+            any(_resource_matches(rule, request) for rule in self.resources)
+            if request.resource
+            else any(_path_matches(rule, request) for rule in self.paths)
         )
 
-    def _is_of(self, asked: Asked) -> bool:
-        if not self.users.isdisjoint((asked.user, _ANY)):
+    def _is_of(self, request: RequestAttributes) -> bool:
+        if not self.users.isdisjoint((request.user, _ANY)):
             return True
-        if _ANY in self.groups or not self.groups.isdisjoint(asked.groups):
+        if _ANY in self.groups or not self.groups.isdisjoint(request.groups):
             return True
-        account = asked.account
+        account = request.account
         return account is not None and not self.accounts.isdisjoint((account, (account[0], _ANY)))
 
 
@@ -71,34 +71,34 @@ class FlowSchema:
     distinguisher: str
     rules: tuple[_Rules, ...]
 
-    def matches(self, asked: Asked) -> bool:
+    def matches(self, request: RequestAttributes) -> bool:
         """Whether the schema matches a request."""
-        return any(rules.match(asked) for rules in self.rules)
+        return any(rules.match(request) for rules in self.rules)
 
-    def flow(self, asked: Asked) -> tuple[str, str]:
-        """Return the flow to which a request belongs: its requests wait in one queue."""
-        by = {"ByUser": asked.user, "ByNamespace": asked.namespace}
+    def flow(self, request: RequestAttributes) -> tuple[str, str]:
+        """Return a request's flow identifier. Each flow has its own queue."""
+        by = {"ByUser": request.user, "ByNamespace": request.namespace}
         return self.name, by.get(self.distinguisher, "")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Level:
-    """A priority level: how many of its requests run at once, and how many of a flow may wait."""
+    """A priority level: its share of concurrency, and the queue limit of each flow."""
 
     name: str
     uid: str
     is_exempt: bool
     shares: int
     waiting_max: int
-    """0: a request that cannot run at once is refused."""
+    """The queue limit of a flow; 0 rejects any request that cannot run immediately."""
 
-    def places(self, total: int, shares: int) -> int:
-        """Return how many of `total` places the level gets; all levels have `shares`."""
+    def seats(self, total: int, shares: int) -> int:
+        """Return this level's part of `total` seats; `shares` is the sum over all levels."""
         return max(1, math.ceil(total * self.shares / shares))
 
 
 def schemas(objects: Iterable[JsonObject]) -> list[FlowSchema]:
-    """Read FlowSchemas; return them in the order in which they are tried."""
+    """Parse FlowSchemas, and return them in matching order."""
     found = [
         FlowSchema(
             name=string_at(obj, "metadata", "name"),
@@ -114,7 +114,7 @@ def schemas(objects: Iterable[JsonObject]) -> list[FlowSchema]:
 
 
 def levels(objects: Iterable[JsonObject]) -> dict[str, Level]:
-    """Read PriorityLevelConfigurations, by name."""
+    """Parse PriorityLevelConfigurations, and return them by name."""
     found = {}
     for obj in objects:
         limited = object_at(obj, "spec", "limited")
@@ -125,7 +125,8 @@ def levels(objects: Iterable[JsonObject]) -> dict[str, Level]:
             uid=string_at(obj, "metadata", "uid"),
             is_exempt=string_at(obj, "spec", "type") == "Exempt",
             shares=integer_at(limited, "nominalConcurrencyShares", default=SHARES),
-            # In Kubernetes a flow has a hand of queues, and may share them with other flows.
+            # Kubernetes shuffle-shards each flow over a hand of queues; we use one queue of the
+            # same total length.
             waiting_max=integer_at(queuing, "queueLengthLimit") * integer_at(queuing, "handSize"),
         )
     return found
@@ -151,21 +152,21 @@ def _has(rule: JsonObject, part: str, wanted: str) -> bool:
     return wanted in listed or _ANY in listed
 
 
-def _resource_matches(rule: JsonObject, asked: Asked) -> bool:
+def _resource_matches(rule: JsonObject, request: RequestAttributes) -> bool:
     if not (
-        _has(rule, "verbs", asked.verb)
-        and _has(rule, "apiGroups", asked.group)
-        and _has(rule, "resources", asked.resource)
+        _has(rule, "verbs", request.verb)
+        and _has(rule, "apiGroups", request.group)
+        and _has(rule, "resources", request.resource)
     ):
         return False
-    if asked.namespace:
-        return _has(rule, "namespaces", asked.namespace)
+    if request.namespace:
+        return _has(rule, "namespaces", request.namespace)
     return bool(rule.get("clusterScope"))
 
 
-def _path_matches(rule: JsonObject, asked: Asked) -> bool:
-    return _has(rule, "verbs", asked.verb) and any(
-        path in (_ANY, asked.path)
-        or (path.endswith("/*") and asked.path.startswith(path.removesuffix("*")))
+def _path_matches(rule: JsonObject, request: RequestAttributes) -> bool:
+    return _has(rule, "verbs", request.verb) and any(
+        path in (_ANY, request.path)
+        or (path.endswith("/*") and request.path.startswith(path.removesuffix("*")))
         for path in list_at(rule, "nonResourceURLs")
     )

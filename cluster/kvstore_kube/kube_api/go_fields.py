@@ -1,4 +1,4 @@
-"""Properties of Go's fields that OpenAPI does not have; they are in `data`."""
+"""Properties of Kubernetes' Go struct fields that OpenAPI lacks, loaded from `data`."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -10,9 +10,9 @@ _DATA = Path(__file__).parent / "data"
 
 @dataclass(frozen=True, slots=True)
 class GoField:
-    """How a field is written as JSON and protobuf.
+    """How a Go struct field is serialized to JSON and protobuf.
 
-    `numbers` is its path in protobuf: one number, and one more for each embedded struct.
+    `numbers` is its protobuf path: its field number, preceded by one for each embedding struct.
     """
 
     name: str
@@ -23,9 +23,9 @@ class GoField:
 
 @cache
 def go_fields(definition: str) -> Mapping[str, GoField]:
-    """Return the fields of a type by their JSON names, with those of embedded structs.
+    """Return a type's fields by JSON name, including those of embedded structs.
 
-    A type that is not listed has no known fields, and is printed as the client sent it.
+    An unlisted type has no known fields, and is serialized as the client sent it.
     """
     fields: dict[str, GoField] = {}
     package = definition.rpartition(".")[0]
@@ -44,8 +44,8 @@ def go_fields(definition: str) -> Mapping[str, GoField]:
                 for one in embedded
             }
         else:
-            plain = name.rstrip("*!")
-            fields[plain] = GoField(plain, (number,), "*" in flags, "!" in flags)
+            bare = name.rstrip("*!")
+            fields[bare] = GoField(bare, (number,), "*" in flags, "!" in flags)
     return fields
 
 
@@ -56,7 +56,7 @@ def _lines() -> Mapping[str, tuple[str, ...]]:
 
 @cache
 def enums() -> Mapping[str, list[str]]:
-    """Return the allowed texts of fields that have only a few, by `definition.field`."""
+    """Return the allowed values of enum fields, keyed by `definition.field`."""
     return {name: texts.split("|") for name, texts in _read("enums.txt")}
 
 

@@ -1,6 +1,6 @@
-"""Prints values like Go's `%#v`, for messages that show a struct, a map or a list.
+"""Formats values like Go's `%#v`, for error messages that show a struct, a map or a list.
 
-`go_printed` prints like `%v`, for messages that show patches.
+`go_printed` formats like `%v`, for messages that show patches.
 """
 
 from collections.abc import Iterable, Mapping
@@ -28,7 +28,7 @@ def go_list(items: Iterable[str] | None, kind: str = "string") -> Printed:
 
 
 def go_int_or_string(text: str) -> Printed:
-    """Return an IntOrString that holds a string."""
+    """Format an IntOrString that holds a string."""
     return Printed(f"intstr.IntOrString{{Type:1, IntVal:0, StrVal:{quoted(text)}}}")
 
 
@@ -44,7 +44,7 @@ def go_printed(value: Any) -> str:
 
 
 def go_selector(selector: Any) -> Printed:
-    """Return a LabelSelector."""
+    """Format a LabelSelector."""
     requirements = member(selector, "matchExpressions")
     shown = f"[]{_REQUIREMENT}(nil)"
     if requirements is not None:

@@ -1,4 +1,4 @@
-"""The rules of `metadata`, for every kind: on create and on update."""
+"""Validates the `metadata` of every kind, on create and on update."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -29,7 +29,7 @@ _UNCHANGEABLE = (
 
 
 def metadata_errors(resource: Resource, metadata: Mapping[str, Any]) -> list[FieldError]:
-    """Return what is wrong with the metadata of an object before it is stored."""
+    """Validate the metadata of an object before it is stored."""
     errors = _name_errors(resource, metadata)
     errors += label_errors("metadata.labels", object_at(metadata, "labels"))
     errors += annotation_errors("metadata.annotations", object_at(metadata, "annotations"))
@@ -63,7 +63,7 @@ def _name_errors(resource: Resource, metadata: Mapping[str, Any]) -> list[FieldE
 
 
 def label_errors(path: str, labels: Mapping[str, Any]) -> list[FieldError]:
-    """Return what is wrong with the keys and values of labels."""
+    """Validate the keys and values of labels."""
     errors = []
     for key, value in labels.items():
         errors += [invalid(path, key, problem) for problem in names.qualified_name(key)]
@@ -72,7 +72,7 @@ def label_errors(path: str, labels: Mapping[str, Any]) -> list[FieldError]:
 
 
 def annotation_errors(path: str, annotations: Mapping[str, Any]) -> list[FieldError]:
-    """Return what is wrong with the keys and the total size of annotations."""
+    """Validate the keys and the total size of annotations."""
     errors = []
     size = 0
     for key, value in annotations.items():
@@ -116,7 +116,7 @@ def _shown(owner: Any) -> str:
 
 
 def _finalizer_errors(finalizers: list[Any], *, is_custom: bool) -> list[FieldError]:
-    """Return what is wrong with finalizers; those of custom resources may lack a domain."""
+    """Validate finalizer names. Those of custom resources need no domain prefix."""
     path = "metadata.finalizers"
     errors = []
     for index, finalizer in enumerate(map(str, finalizers)):
@@ -133,7 +133,7 @@ def _finalizer_errors(finalizers: list[Any], *, is_custom: bool) -> list[FieldEr
 
 
 def kept_metadata(new: Mapping[str, Any], old: Mapping[str, Any]) -> JsonObject:
-    """Return the metadata of an update; fields of the server that it omits are kept."""
+    """Return an update's metadata, with omitted server-managed fields carried over from `old`."""
     kept = dict(new)
     for field in ("uid", "deletionTimestamp", "deletionGracePeriodSeconds"):
         if kept.get(field) is None and old.get(field) is not None:
@@ -171,7 +171,7 @@ def metadata_update_errors(new: Mapping[str, Any], old: Mapping[str, Any]) -> li
 
 
 def _printed(value: object) -> object:
-    """Return an instant as Go prints it, anything else as it is."""
+    """Format a timestamp as Go prints it; return any other value unchanged."""
     text = str(value)
     is_instant = text.endswith("Z") and text[10:11] == "T"
     return Printed(f"{text[:10]} {text[11:-1]} +0000 UTC") if is_instant else value

@@ -1,4 +1,4 @@
-"""The rules of names: each function returns what is wrong with a name, in Kubernetes' words."""
+"""Name validators. Each returns a list of error messages, worded like Kubernetes'."""
 
 import ipaddress
 import re
@@ -75,29 +75,29 @@ def _checked(name: str, pattern: str, text: str, chars_max: int) -> list[str]:
 
 
 def dns_subdomain(name: str) -> list[str]:
-    """The rule of most object names (RFC 1123)."""
+    """Validate an RFC 1123 subdomain, the format of most object names."""
     return _checked(name, _SUBDOMAIN, _SUBDOMAIN_TEXT, SUBDOMAIN_CHARS_MAX)
 
 
 def dns_label(name: str) -> list[str]:
-    """The rule of namespaces, containers and volumes."""
+    """Validate an RFC 1123 label, the format of namespace, container and volume names."""
     return _checked(name, _LABEL, _LABEL_TEXT, LABEL_CHARS_MAX)
 
 
 def dns_1035_label(name: str) -> list[str]:
-    """The rule of services."""
+    """Validate an RFC 1035 label, the format of Service names."""
     return _checked(name, _LABEL_1035, _LABEL_1035_TEXT, LABEL_CHARS_MAX)
 
 
 def path_segment(name: str) -> list[str]:
-    """The rule of names that only have to fit into a URL, such as those of RBAC."""
+    """Validate a name that only has to be a URL path segment, such as an RBAC role's."""
     if name in (".", ".."):
         return [f"may not be '{name}'"]
     return [f"may not contain '{char}'" for char in "/%" if char in name]
 
 
 def ip_address(name: str) -> list[str]:
-    """The rule of IPAddresses."""
+    """Validate an IP address, the format of IPAddress names."""
     try:
         ipaddress.ip_address(name)
     except ValueError:
@@ -106,7 +106,7 @@ def ip_address(name: str) -> list[str]:
 
 
 def is_ipv4(address: str) -> bool:
-    """Whether a text is an address of IP version 4."""
+    """Whether a string is an IPv4 address."""
     try:
         ipaddress.IPv4Address(address)
     except ValueError:
@@ -115,7 +115,7 @@ def is_ipv4(address: str) -> bool:
 
 
 def qualified_name(name: str) -> list[str]:
-    """The rule of label and annotation keys, finalizers and extended resources: `prefix/name`."""
+    """Validate `prefix/name`: label and annotation keys, finalizers and extended resources."""
     prefix, slash, local = name.rpartition("/")
     if "/" in prefix:
         shape = _regex_text(
@@ -141,12 +141,12 @@ def qualified_name(name: str) -> list[str]:
 
 
 def label_value(value: str) -> list[str]:
-    """The rule of label values."""
+    """Validate a label value."""
     return _checked(value, _LABEL_VALUE, _LABEL_VALUE_TEXT, LABEL_CHARS_MAX)
 
 
 def config_key(key: str) -> list[str]:
-    """The rule of the keys of ConfigMaps and Secrets."""
+    """Validate a ConfigMap or Secret key."""
     if key in (".", "..") or key.startswith(".."):
         shown = key if key in (".", "..") else ".."
         return [f"must not be '{shown}'" if key == shown else f"must not start with '{shown}'"]
@@ -154,7 +154,7 @@ def config_key(key: str) -> list[str]:
 
 
 def port_name(name: str) -> list[str]:
-    """The rule of the names of container ports (IANA service names, RFC 6335)."""
+    """Validate a container port name: an IANA service name (RFC 6335)."""
     problems = []
     if len(name) > PORT_NAME_CHARS_MAX:
         problems.append(f"must be no more than {PORT_NAME_CHARS_MAX} characters")
@@ -170,12 +170,12 @@ def port_name(name: str) -> list[str]:
 
 
 def port_number(number: int) -> list[str]:
-    """The rule of ports."""
+    """Validate a port number."""
     return [] if 0 < number < 1 << 16 else ["must be between 1 and 65535, inclusive"]
 
 
 def environment_name(name: str) -> list[str]:
-    """The rule of the names of environment variables."""
+    """Validate the name of an environment variable."""
     if not name or re.fullmatch(r"[ -<>-~]+", name) is None:
         return [
             "a valid environment variable name must consist only of printable ASCII characters"
@@ -185,7 +185,7 @@ def environment_name(name: str) -> list[str]:
 
 
 def as_prefix(rule: NameRule) -> NameRule:
-    """Return the rule for `generateName`: unlike a whole name, its base may end with a dash."""
+    """Adapt a validator to `generateName` prefixes, which may end with a dash."""
 
     def checked(base: str) -> list[str]:
         return rule(f"{base[:-1]}a" if base.endswith("-") else base)
@@ -199,7 +199,7 @@ GENERATED_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
 def generated(base: str, rng: Sequence[int]) -> str:
-    """Return `base` with a suffix made of `rng`, five numbers below 27."""
+    """Append a suffix to `base`; `rng` holds five indexes into `GENERATED_ALPHABET`."""
     assert len(rng) == GENERATED_SUFFIX_CHARS
     suffix = "".join(GENERATED_ALPHABET[number] for number in rng)
     return base[:GENERATED_BASE_CHARS_MAX] + suffix

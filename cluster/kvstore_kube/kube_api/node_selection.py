@@ -23,7 +23,7 @@ def _tolerates(toleration: JsonObject, taint: Mapping[str, Any]) -> bool:
 
 
 def merged_tolerations(tolerations: Sequence[JsonObject]) -> list[JsonObject]:
-    """Return tolerations without those that another one covers; of equal ones the first stays."""
+    """Drop the tolerations that another one covers, keeping the first of any duplicates."""
     merged: list[JsonObject] = []
     for index, one in enumerate(tolerations):
         later = [other for other in tolerations[index + 1 :] if not same(one, other)]
@@ -33,7 +33,7 @@ def merged_tolerations(tolerations: Sequence[JsonObject]) -> list[JsonObject]:
 
 
 def _includes(wide: JsonObject, narrow: JsonObject) -> bool:
-    """Whether a toleration covers another one, and for as long."""
+    """Whether one toleration covers another, for at least as long."""
     if same(wide, narrow):
         return True
     operator, key = string_at(wide, "operator"), string_at(wide, "key")
@@ -41,9 +41,9 @@ def _includes(wide: JsonObject, narrow: JsonObject) -> bool:
         return False
     if string_at(wide, "effect") not in ("", string_at(narrow, "effect")):
         return False
-    most, asked = member(wide, "tolerationSeconds"), member(narrow, "tolerationSeconds")
+    most, seconds = member(wide, "tolerationSeconds"), member(narrow, "tolerationSeconds")
     is_bounded = string_at(wide, "effect") == "NoExecute" and most is not None
-    if is_bounded and (asked is None or asked > most):
+    if is_bounded and (seconds is None or seconds > most):
         return False
     if operator == "Exists":
         return True
@@ -53,7 +53,7 @@ def _includes(wide: JsonObject, narrow: JsonObject) -> bool:
 
 
 def matches_node(spec: JsonObject, labels: Mapping[str, Any], name: str) -> bool:
-    """Whether a node has the labels and the name that a pod's spec requires."""
+    """Whether a node satisfies a pod's nodeSelector and required node affinity."""
     selector = member(spec, "nodeSelector") or {}
     if any(labels.get(key) != value for key, value in selector.items()):
         return False

@@ -1,7 +1,7 @@
-"""JSON values, and functions that read them.
+"""JSON value types, and accessors for unstructured objects.
 
-The schema of an object was checked before (`schema`, `crd.validation`). The functions below return
-an empty value where a part is missing.
+Objects have already been checked against their schema (`schema`, `crd.validation`). The accessors
+return an empty value where a field is missing.
 """
 
 import json
@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from typing import Any, NoReturn
 
-# The schema says at run time what a field holds: static types for JSON would need casts everywhere.
+# Field types are known only at run time, from the schema; static JSON types would need casts
+# everywhere.
 JsonValue = Any
 JsonObject = dict[str, Any]
 
@@ -19,11 +20,10 @@ _ObjectOf = Callable[[list[tuple[str, Any]]], JsonObject]
 
 
 def read_json(data: bytes, *, object_of: _ObjectOf | None = None) -> JsonValue:
-    """Read JSON in UTF-8; `object_of` makes an object of its pairs.
+    """Parse UTF-8 JSON; `object_of` builds each object from its pairs.
 
     Raises:
-        ValueError: it is malformed, or has a number that JSON cannot print, which `json.loads`
-            accepts.
+        ValueError: it is malformed, or has a non-finite number, which `json.loads` would accept.
         RecursionError: it is nested too deeply.
     """
     return _decoder(object_of).decode(data.decode())
@@ -77,13 +77,13 @@ def string_at(value: object, *path: str) -> str:
 
 
 def integer_at(value: object, *path: str, default: int = 0) -> int:
-    """Return the whole number at `path`, or `default`."""
+    """Return the integer at `path`, or `default`."""
     found = member(value, *path)
     return found if isinstance(found, int) and not isinstance(found, bool) else default
 
 
 def with_member(value: Mapping[str, Any], path: Sequence[str], new: JsonValue) -> JsonObject:
-    """Return `value` with `new` at `path`; missing objects on the way are made."""
+    """Return a copy of `value` with `new` at `path`, creating missing parent objects."""
     head, *rest = path
     changed = dict(value)
     changed[head] = with_member(object_at(value, head), rest, new) if rest else new
@@ -102,7 +102,7 @@ def without_member(value: Mapping[str, Any], path: Sequence[str]) -> JsonObject:
 
 
 def copied(value: JsonValue) -> JsonValue:
-    """Return a copy that shares no object and no list with `value`."""
+    """Return a deep copy of a JSON value."""
     if isinstance(value, dict):
         return {name: copied(one) for name, one in value.items()}
     if isinstance(value, list):
@@ -111,7 +111,7 @@ def copied(value: JsonValue) -> JsonValue:
 
 
 def same(left: object, right: object) -> bool:
-    """Whether two JSON values are equal. Unlike for `==`, `True` is not `1`; `1` is `1.0`."""
+    """Whether two JSON values are equal. Unlike with `==`, `True` differs from `1`."""
     if isinstance(left, bool) or isinstance(right, bool):
         return left is right
     if isinstance(left, dict) and isinstance(right, dict):

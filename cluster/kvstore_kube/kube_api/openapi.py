@@ -1,8 +1,8 @@
-"""The OpenAPI documents that clients read: version 3 by group version, and one of version 2.
+"""The published OpenAPI documents: one v3 document per group version, and one v2 document.
 
-kubectl reads from them which lists have keys, whether the server checks unknown fields (a PATCH has
-the parameter `fieldValidation`), which patches a kind supports, and the texts of `explain`. So each
-kind has its schema and, of all paths, that of an object with its PATCH.
+kubectl uses them to learn list merge keys, whether the server validates fields (PATCH has a
+`fieldValidation` parameter), which patch types a kind supports, and the descriptions for `explain`.
+Each kind therefore has its schema and a single path: the object's PATCH operation.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -22,8 +22,10 @@ from kvstore_kube.kube_api.schema import (
 )
 
 V2_PROTOBUF = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
-"""The content type of an answer. Clients ask for it with an `@` before `v1.0`, but kubectl refuses
-to read an answer whose type has that `@`."""
+"""The response's content type.
+
+Clients request it with an `@` before `v1.0`, but kubectl rejects a response type with that `@`.
+"""
 _V2_REF, _V3_REF = "#/definitions/", "#/components/schemas/"
 _PATCHES = (
     "application/json-patch+json",
@@ -55,11 +57,11 @@ def group_version_path(group: str, version: str) -> str:
 def document_v3(
     resources: Sequence[Resource], custom_schemas: Mapping[str, JsonObject] | None = None
 ) -> JsonObject:
-    """Return the document of one group version.
+    """Return the OpenAPI v3 document of one group version.
 
-    `custom_schemas` are the `openAPIV3Schema`s of custom resources among `resources`, by plural.
+    `custom_schemas` maps the plural of each custom resource to its `openAPIV3Schema`.
     """
-    made = {
+    result = {
         _schema_name(resource): _of_kind(
             schema_v3((custom_schemas or {})[resource.plural]), resource
         )
@@ -67,7 +69,7 @@ def document_v3(
         if resource.is_custom
     }
     wanted = [resource.definition for resource in resources if not resource.is_custom]
-    schemas = _closure([*wanted, OBJECT_META]) | made
+    schemas = _closure([*wanted, OBJECT_META]) | result
     return {
         "openapi": "3.0.0",
         "info": _INFO,
@@ -79,11 +81,11 @@ def document_v3(
 def document_v2(
     custom: Sequence[Resource] = (), custom_schemas: Sequence[JsonObject] = ()
 ) -> JsonObject:
-    """Return the document of the built-in kinds in Swagger's form, and of `custom` ones.
+    """Return the OpenAPI v2 (Swagger) document of the built-in and `custom` resources.
 
-    Of those `custom_schemas` has the `openAPIV3Schema`s, in their order.
+    `custom_schemas` holds the `openAPIV3Schema` of each custom resource, in the same order.
     """
-    made = {
+    result = {
         _schema_name(resource): _of_kind(schema_v2(schema), resource)
         for resource, schema in zip(custom, custom_schemas, strict=True)
     }
@@ -91,12 +93,12 @@ def document_v2(
         "swagger": "2.0",
         "info": _INFO,
         "paths": {_item_path(resource): _item_v2(resource) for resource in (*BUILT_IN, *custom)},
-        "definitions": _closure(resource.definition for resource in BUILT_IN) | made,
+        "definitions": _closure(resource.definition for resource in BUILT_IN) | result,
     }
 
 
 def _closure(names: Iterable[str]) -> JsonObject:
-    """Return the definitions of `names`, and all to which they refer."""
+    """Return the definitions of `names`, and all that they reference transitively."""
     found: JsonObject = {}
     waiting = list(names)
     while waiting:
@@ -108,21 +110,21 @@ def _closure(names: Iterable[str]) -> JsonObject:
 
 
 def _schema_v3(name: str, schema: JsonObject) -> JsonObject:
-    """Return a definition for version 3, with every type that a field may have."""
+    """Convert a definition to OpenAPI v3, adding union types and enums."""
     if name in _EITHER:
         return {"oneOf": [{"type": one} for one in _EITHER[name]]} | {
             key: value for key, value in schema.items() if key != "type"
         }
-    made: JsonObject = _referring(schema)
-    for field, one in object_at(made, "properties").items():
+    result: JsonObject = _referring(schema)
+    for field, one in object_at(result, "properties").items():
         if texts := enums().get(f"{name}.{field}"):
             holder = one.get("items") or one.get("additionalProperties") or one
             holder["enum"] = texts
-    return made
+    return result
 
 
 def _referring(value: Any) -> Any:
-    """Return a copy with references as in version 3, which may have no other fields beside them."""
+    """Return a copy with v3-style references, which may not have sibling fields."""
     if isinstance(value, list):
         return [_referring(one) for one in value]
     if not isinstance(value, dict):
@@ -130,9 +132,9 @@ def _referring(value: Any) -> Any:
     reference = value.get("$ref")
     if not isinstance(reference, str):
         return {name: _referring(one) for name, one in value.items()}
-    made = {"$ref": reference.replace(_V2_REF, _V3_REF)}
-    beside = {name: one for name, one in value.items() if name != "$ref"}
-    return beside | {"allOf": [made]} if beside else made
+    result = {"$ref": reference.replace(_V2_REF, _V3_REF)}
+    siblings = {name: one for name, one in value.items() if name != "$ref"}
+    return siblings | {"allOf": [result]} if siblings else result
 
 
 def _schema_name(resource: Resource) -> str:
@@ -163,7 +165,7 @@ def _patch_types(resource: Resource) -> list[str]:
 def _item_v3(resource: Resource) -> JsonObject:
     reference = {"$ref": f"{_V3_REF}{_schema_name(resource)}"}
     content = {media_type: {"schema": {"type": "object"}} for media_type in _patch_types(resource)}
-    answer = {"description": "OK", "content": {"application/json": {"schema": reference}}}
+    response = {"description": "OK", "content": {"application/json": {"schema": reference}}}
     return {
         "patch": {
             "parameters": [
@@ -171,7 +173,7 @@ def _item_v3(resource: Resource) -> JsonObject:
                 for name, kind in _PARAMETERS
             ],
             "requestBody": {"content": content, "required": True},
-            "responses": {"200": answer},
+            "responses": {"200": response},
             "x-kubernetes-action": "patch",
             "x-kubernetes-group-version-kind": _kind(resource),
         }
@@ -195,15 +197,15 @@ def _item_v2(resource: Resource) -> JsonObject:
 
 
 def schema_v3(schema: Mapping[str, Any]) -> JsonObject:
-    """Return the schema of a custom kind for version 3; its references are those of version 2."""
+    """Convert a CRD schema to OpenAPI v3, leaving its references in v2 form."""
     return _typed(_with_embedded(schema)) | {"type": "object"}
 
 
 def schema_v2(schema: Mapping[str, Any]) -> JsonObject:
-    """Return the schema of a custom kind for version 2.
+    """Convert a CRD schema to OpenAPI v2.
 
-    kubectl thinks that an object with properties has no other fields. So where unknown fields or
-    null are allowed, the schema does not describe what is inside.
+    kubectl assumes that an object with `properties` has no other fields. Where unknown fields or
+    null are allowed, the schema therefore omits the contents.
     """
     if not schema or schema.get(_PRESERVES) is True:
         return {"type": "object"}
@@ -211,37 +213,39 @@ def schema_v2(schema: Mapping[str, Any]) -> JsonObject:
 
 
 def _typed(schema: JsonObject) -> JsonObject:
-    """Return the schema of whole objects, with the usual type and metadata."""
+    """Add the standard apiVersion, kind and metadata properties to a schema."""
     known = object_at(definitions()["io.k8s.api.core.v1.ConfigMap"], "properties")
     properties = object_at(schema, "properties") | {name: known[name] for name in _TYPE_META}
     return schema | {"properties": properties}
 
 
 def _children(schema: JsonObject, change: Any) -> JsonObject:
-    """Return a schema after changing the schemas one level below it."""
-    made = dict(schema)
-    if isinstance(made.get("properties"), Mapping):
-        made["properties"] = {name: change(one) for name, one in made["properties"].items()}
+    """Return a copy of a schema with `change` applied to its direct subschemas."""
+    result = dict(schema)
+    if isinstance(result.get("properties"), Mapping):
+        result["properties"] = {name: change(one) for name, one in result["properties"].items()}
     for name in ("items", "additionalProperties"):
-        if isinstance(made.get(name), Mapping):
-            made[name] = change(made[name])
-    return made
+        if isinstance(result.get(name), Mapping):
+            result[name] = change(result[name])
+    return result
 
 
 def _with_embedded(schema: Mapping[str, Any]) -> JsonObject:
-    """Add the fields of embedded objects, and both types of fields that are a number or a text."""
-    made = _children(dict(schema), _with_embedded)
-    if made.get("x-kubernetes-int-or-string") is True:
-        made.setdefault("anyOf", _INTEGER_OR_STRING)
-    if made.get("x-kubernetes-embedded-resource") is True:
-        made = _typed(made)
-        made["required"] = list(dict.fromkeys([*list_at(made, "required"), "kind", "apiVersion"]))
-    return made
+    """Expand the embedded-resource and int-or-string extensions in a schema."""
+    result = _children(dict(schema), _with_embedded)
+    if result.get("x-kubernetes-int-or-string") is True:
+        result.setdefault("anyOf", _INTEGER_OR_STRING)
+    if result.get("x-kubernetes-embedded-resource") is True:
+        result = _typed(result)
+        result["required"] = list(
+            dict.fromkeys([*list_at(result, "required"), "kind", "apiVersion"])
+        )
+    return result
 
 
 def _in_v2(schema: JsonObject) -> JsonObject:
     properties, values = object_at(schema, "properties"), schema.get("additionalProperties")
-    made = {name: one for name, one in schema.items() if name not in _NOT_IN_V2}
+    result = {name: one for name, one in schema.items() if name not in _NOT_IN_V2}
     needed = [
         name
         for name in list_at(schema, "required")
@@ -249,14 +253,14 @@ def _in_v2(schema: JsonObject) -> JsonObject:
     ]
     if isinstance(values, Mapping) and values.get("nullable"):
         needed = []
-    made.pop("required", None)
+    result.pop("required", None)
     if needed:
-        made["required"] = needed
+        result["required"] = needed
     is_preserved = schema.get(_PRESERVES) is True
     if schema.get("nullable") or is_preserved:
-        made.pop("items", None)
-        made.pop("properties", None)
+        result.pop("items", None)
+        result.pop("properties", None)
     is_open = schema.get("nullable") or (is_preserved and schema.get("type") == "object")
-    if is_open or (schema.get("type") == "array" and "items" not in made):
-        made.pop("type", None)
-    return _children(made, _in_v2)
+    if is_open or (schema.get("type") == "array" and "items" not in result):
+        result.pop("type", None)
+    return _children(result, _in_v2)

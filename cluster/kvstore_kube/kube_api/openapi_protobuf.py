@@ -1,7 +1,7 @@
-"""The OpenAPI document of version 2 in protobuf: Go's clients read no other form.
+"""Encodes the OpenAPI v2 document as protobuf, the only form that client-go reads.
 
-The messages are gnostic's `openapi.v2`, with the fields that kubectl reads. Properties without a
-field (`x-kubernetes-...`, defaults) are sent as YAML, and JSON is valid YAML.
+The messages are gnostic's `openapi.v2`, limited to the fields that kubectl uses. Free-form values
+(`x-kubernetes-...`, defaults) are embedded as YAML, of which JSON is a subset.
 """
 
 import json
@@ -16,7 +16,7 @@ _OPERATION_EXTENSIONS, _SCHEMA_EXTENSIONS = 13, 31
 
 
 def encoded(document: JsonObject) -> bytes:
-    """Return a `Document`."""
+    """Encode a gnostic `Document`."""
     info = object_at(document, "info")
     paths = (
         _field(2, _named(path, _path_item(item)))
@@ -61,7 +61,7 @@ def _response(response: JsonObject) -> bytes:
 
 
 def _parameter(parameter: JsonObject) -> bytes:
-    """Return a `Parameter`, either of the body or of the query."""
+    """Encode a body or query `Parameter`."""
     if parameter["in"] == "body":
         head = _text(2, parameter["name"]) + _text(3, "body") + _field(4, 1)
         return _field(1, head + _field(5, _schema(parameter["schema"])))

@@ -1,6 +1,6 @@
 """JSON Patch (RFC 6902) and JSON Merge Patch (RFC 7386).
 
-These are as lax as Go's library: a patch that worked with Kubernetes has to work here.
+Both are as lenient as Go's library: a patch that works with Kubernetes must work here.
 
 Strategic merge patch and server-side apply are in `strategic_patch` and `apply`.
 """

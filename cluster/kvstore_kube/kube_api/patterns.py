@@ -1,7 +1,7 @@
-"""Regular expressions of clients, with the syntax of Go (RE2).
+"""Client-supplied regular expressions, in Go's syntax (RE2).
 
-RE2 needs time in proportion to the text, whatever the pattern: `^(a+)+$` blocks nobody. Python's
-own regular expressions are only for patterns in this code.
+RE2 runs in linear time for any pattern, so `^(a+)+$` cannot block the server. Python's `re` is used
+only for patterns in our own code.
 """
 
 from functools import lru_cache
@@ -22,7 +22,7 @@ _WORDS = {
     "invalid named capture group": "invalid named capture",
     "pattern too large - compile failed": "expression too large",
 }
-"""Go's words for errors of RE2."""
+"""Maps RE2's error messages to Go's."""
 
 
 class PatternError(ValueError):
@@ -36,8 +36,8 @@ def _compiled(pattern: str) -> "re2.Pattern":
     try:
         return re2.compile(pattern, _OPTIONS)
     except re2.error as error:
-        said = error.args[0].decode(errors="replace")
-        problem, _, where = said.partition(": ")
+        message = error.args[0].decode(errors="replace")
+        problem, _, where = message.partition(": ")
         raise _refusal(_WORDS.get(problem, problem), where) from None
 
 
@@ -46,7 +46,7 @@ def _refusal(problem: str, where: str) -> PatternError:
 
 
 def check(pattern: str) -> None:
-    """Refuse a malformed pattern.
+    """Check a pattern's syntax.
 
     Raises:
         PatternError: it is malformed.
@@ -84,7 +84,7 @@ def find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
 
 
 def find(text: str, pattern: str) -> str:
-    """Return the first match of a pattern, or an empty text.
+    """Return the first match of a pattern, or "".
 
     Raises:
         PatternError: it is malformed.

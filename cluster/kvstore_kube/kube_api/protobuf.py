@@ -1,8 +1,8 @@
-"""Converts Kubernetes' protobuf bodies to JSON and back, along the schemas: no generated code.
+"""Converts between Kubernetes' protobuf bodies and JSON, using schemas, not generated code.
 
-A body is `k8s`, a NUL and a `runtime.Unknown`, which names the kind and holds the object. The
-numbers of fields are in `data/go_fields.txt`, their types in the schema. Go writes every scalar
-that is not a pointer, even zeros; `decoding.decoded` later drops what Go's JSON would not print.
+A body is `k8s`, a NUL and a `runtime.Unknown`, which names the kind and holds the object. Field
+numbers come from `data/go_fields.txt`, and types from the schema. Go encodes every non-pointer
+scalar, even zero; `decoding.decoded` later drops what Go's JSON would omit.
 """
 
 import base64
@@ -30,12 +30,12 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class ProtobufError(ValueError):
-    """The bytes are malformed; the message says why."""
+    """The protobuf body is malformed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Envelope:
-    """What the envelope of a body says, and the bytes of the object."""
+    """A `runtime.Unknown`: an object's apiVersion, kind and encoded bytes."""
 
     api_version: str
     kind: str
@@ -43,10 +43,10 @@ class Envelope:
 
 
 def opened(body: bytes) -> Envelope:
-    """Return the envelope of a body.
+    """Parse the envelope of a body.
 
     Raises:
-        ProtobufError: it has none, or its content is not protobuf.
+        ProtobufError: the envelope is malformed, or its content is not protobuf.
     """
     if not body.startswith(MAGIC):
         raise ProtobufError(
@@ -61,7 +61,7 @@ def opened(body: bytes) -> Envelope:
 
 
 def sealed(envelope: Envelope) -> bytes:
-    """Return the body of an envelope."""
+    """Encode an envelope as a body."""
     version, kind = envelope.api_version.encode(), envelope.kind.encode()
     names = encoded_field(1, version) + encoded_field(2, kind)
     rest = encoded_field(3, b"") + encoded_field(4, b"")
@@ -69,18 +69,18 @@ def sealed(envelope: Envelope) -> bytes:
 
 
 def decode(raw: bytes, schema: Schema) -> JsonObject:
-    """Return an object as JSON, with the zeros that Go wrote.
+    """Decode a message to JSON, including the zero values that Go encoded.
 
     Raises:
-        ProtobufError: the bytes are cut short, or a field does not have the type in its schema.
+        ProtobufError: the bytes are truncated, or a field has the wrong wire type.
     """
-    made: JsonObject = {}
-    _read_message(raw, _table(schema), made, _DEPTH_MAX)
-    return made
+    result: JsonObject = {}
+    _read_message(raw, _table(schema), result, _DEPTH_MAX)
+    return result
 
 
 def encode(value: Mapping[str, Any], schema: Schema) -> bytes:
-    """Return the message of an object, byte for byte as Go writes it."""
+    """Encode an object, byte for byte as Go does."""
     return _message(value, _table(schema))
 
 
@@ -101,11 +101,11 @@ def _table(schema: Schema) -> dict[int, _Field]:
     """Return the fields of a struct by number."""
     found: dict[int, _Field] | None = schema.__dict__.get("_protobuf_table")
     if found is None:
-        found = schema.__dict__["_protobuf_table"] = _made_table(schema)
+        found = schema.__dict__["_protobuf_table"] = _build_table(schema)
     return found
 
 
-def _made_table(schema: Schema) -> dict[int, _Field]:
+def _build_table(schema: Schema) -> dict[int, _Field]:
     table: dict[int, _Field] = {}
     for go in go_fields(schema.name).values():
         held = schema.properties.get(go.name)
@@ -182,26 +182,26 @@ def _text(value: int | bytes) -> str:
         raise ProtobufError("proto: a string field contains invalid UTF-8") from None
 
 
-def _read_message(data: bytes, table: dict[int, _Field], made: JsonObject, depth: int) -> None:
+def _read_message(data: bytes, table: dict[int, _Field], result: JsonObject, depth: int) -> None:
     if depth == 0:
         raise ProtobufError("exceeded max depth")
     for number, _, value in _fields(data):
         one = table.get(number)
         if one is None:
-            continue  # a field of a later release: dropped, as in JSON
+            continue  # a field of a newer release: dropped, as in JSON
         if one.embedded:
-            _read_message(_bytes(value), one.embedded, made, depth - 1)
+            _read_message(_bytes(value), one.embedded, result, depth - 1)
         elif one.schema.form is Form.LIST:
-            made.setdefault(one.name, []).extend(_read_items(value, one.schema.items, depth))
+            result.setdefault(one.name, []).extend(_read_items(value, one.schema.items, depth))
         elif one.schema.form is Form.MAP:
             key, item = _read_entry(_bytes(value), one.schema.values, depth)
-            made.setdefault(one.name, {})[key] = item
+            result.setdefault(one.name, {})[key] = item
         else:
-            made[one.name] = _read(value, one.schema, depth)
+            result[one.name] = _read(value, one.schema, depth)
 
 
 def _read_items(value: int | bytes, schema: Schema, depth: int) -> list[JsonValue]:
-    if schema.form is Form.INTEGER and isinstance(value, bytes):  # several in one field
+    if schema.form is Form.INTEGER and isinstance(value, bytes):  # packed encoding
         items, at = [], 0
         while at < len(value):
             item, at = _varint(value, at)
@@ -230,9 +230,9 @@ def _read_entry(data: bytes, schema: Schema, depth: int) -> tuple[str, JsonValue
 
 def _read(value: int | bytes, schema: Schema, depth: int) -> JsonValue:
     if schema.form is Form.STRUCT:
-        made: JsonObject = {}
-        _read_message(_bytes(value), _table(schema), made, depth - 1)
-        return made
+        result: JsonObject = {}
+        _read_message(_bytes(value), _table(schema), result, depth - 1)
+        return result
     if schema.form is Form.SCHEMA_OR_OTHER:
         held: JsonObject = {"allows": False}
         _read_message(_bytes(value), _table(schema.alternatives), held, depth - 1)
@@ -308,7 +308,7 @@ def _written_varint(value: int) -> bytes:
 
 
 def encoded_field(number: int, value: int | bytes) -> bytes:
-    """Return one field of a message: a number, or bytes with their length."""
+    """Encode one field: a varint, or length-delimited bytes."""
     if isinstance(value, int):
         return _written_varint(number << 3 | _VARINT) + _written_varint(value)
     return _written_varint(number << 3 | _BYTES) + _written_varint(len(value)) + value
@@ -355,7 +355,7 @@ def _written(number: int, value: JsonValue, schema: Schema) -> bytes:
 
 
 def _held(value: JsonValue) -> JsonObject:
-    """Return the fields of the struct in which Go keeps a JSON schema, or what stands for one."""
+    """Convert a JSONSchemaPropsOr* value to the fields of its Go struct."""
     if isinstance(value, dict):
         return {"schema": value, "allows": True}
     if isinstance(value, list):

@@ -1,8 +1,8 @@
-"""Quantities of resources: `500m`, `1Gi`, `2e3`. Exact numbers, each with one canonical text.
+"""Resource quantities such as `500m`, `1Gi` and `2e3`: exact numbers with a canonical form.
 
-As in Kubernetes' `resource.Quantity`, smaller parts than a nano-unit are rounded away from zero,
-and amounts above 2^63-1 become that number. The text keeps the kind of its suffix: a binary one
-stays binary as long as the number is whole.
+As in Kubernetes' `resource.Quantity`, fractions of a nano-unit are rounded away from zero, and
+amounts are capped at 2^63-1. The canonical form keeps the suffix family: a binary quantity stays
+binary as long as it is a whole number.
 """
 
 import re
@@ -25,7 +25,7 @@ SUFFIX_TEXT = "unable to parse quantity's suffix"
 NANO = 10**9
 _NANO_MAX = ((1 << 63) - 1) * NANO
 _CHARS_MAX = 256
-_EXPONENT_MAX = 400  # larger ones are cut off, smaller ones rounded up to one nano-unit
+_EXPONENT_MAX = 400  # beyond this, amounts are capped or round up to one nano-unit
 
 
 class QuantityError(ValueError):
@@ -33,7 +33,7 @@ class QuantityError(ValueError):
 
 
 class Family(Enum):
-    """The notation of a quantity, which it keeps."""
+    """The suffix family of a quantity, which formatting preserves."""
 
     BINARY = "BinarySI"
     DECIMAL = "DecimalSI"
@@ -43,7 +43,7 @@ class Family(Enum):
 @total_ordering
 @dataclass(frozen=True, slots=True, eq=False)
 class Quantity:
-    """An amount in nano-units; these alone decide order and equality."""
+    """An amount in nano-units. Comparisons ignore the suffix family."""
 
     nano: int
     family: Family
@@ -67,7 +67,7 @@ class Quantity:
 
     @classmethod
     def of(cls, units: int) -> Self:
-        """Return a count, written in decimal."""
+        """Return a whole number of units as a decimal quantity."""
         return cls(units * NANO, Family.DECIMAL)
 
     @property
@@ -77,7 +77,7 @@ class Quantity:
 
     @property
     def milli(self) -> int:
-        """The amount in thousandths, rounded up: what cpu is counted in."""
+        """The amount in thousandths (millicores, for CPU), rounded up."""
         return -(-self.nano // (NANO // 1000))
 
     def __str__(self) -> str:
@@ -113,7 +113,7 @@ def _reduced(nano: int) -> tuple[int, int]:
 
 @lru_cache(maxsize=4096)
 def parse_quantity(text: str) -> Quantity:
-    """Read a quantity.
+    """Parse a quantity.
 
     Raises:
         QuantityError: `text` is malformed.
@@ -153,7 +153,7 @@ def _ceiling(dividend: int, divisor: int) -> int:
 
 
 def canonical(value: object) -> str:
-    """Return the canonical text of a JSON value, a string or a number, that is a quantity.
+    """Return the canonical form of a quantity given as a JSON string or number.
 
     Raises:
         QuantityError: it is not a quantity.

@@ -1,4 +1,4 @@
-"""All that the API server has to know to serve a resource, built-in or custom."""
+"""Describes an API resource, built-in or custom, for the API server."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -10,7 +10,7 @@ ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "up
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind by its full name."""
+    """A group, version and kind (GVK)."""
 
     group: str
     version: str
@@ -57,11 +57,13 @@ class Resource:
     definition: str = ""
     """The name of its schema among the OpenAPI definitions; empty for custom resources."""
     key_prefix: str = ""
-    """How its keys in the store begin, after `/registry/`: `pods`, `services/specs`."""
+    """The storage key prefix after `/registry/`, such as `pods` or `services/specs`."""
     name_rule: NameRule = dns_subdomain
     fields: Mapping[str, str] = field(default_factory=dict)
-    """The fields that selectors may use beside those of metadata, with their paths in the object.
-    Of several paths (`a|b`) the first that exists counts."""
+    """Maps the selectable fields, other than metadata, to their paths in the object.
+
+    Of alternative paths (`a|b`), the first that exists is used.
+    """
     renamed_fields: Mapping[str, str] = field(default_factory=dict)
     tracks_generation: bool = False
     """Whether `metadata.generation` counts changes outside of metadata and status."""
@@ -77,19 +79,19 @@ class Resource:
 
     @property
     def gvk(self) -> Kind:
-        """The kind of its objects."""
+        """The group, version and kind of the resource's objects."""
         return Kind(self.group, self.version, self.kind)
 
     @property
     def is_custom(self) -> bool:
-        """Whether a CustomResourceDefinition defines it."""
+        """Whether a CRD defines the resource."""
         return not self.definition
 
     @property
     def has_status(self) -> bool:
-        """Whether status has a URL of its own, and is ignored on the main one."""
+        """Whether the resource has a status subresource, so that other writes ignore status."""
         return self.subresource("status") is not None
 
     def subresource(self, name: str) -> Subresource | None:
-        """Return one of its subresources."""
+        """Return the subresource with this name, if any."""
         return next((sub for sub in self.subresources if sub.name == name), None)

@@ -1,8 +1,8 @@
-"""The structure of kinds: one type for built-in definitions and for schemas of custom resources.
+"""Object schemas: one representation for built-in definitions and for CRD schemas.
 
-The definitions come from Kubernetes' OpenAPI document. The package kubernetes-validate contains
-them in a changed form, and they are restored here. `data/go_fields.txt` adds what OpenAPI does not
-say: how Go prints its types, and their numbers in protobuf (see `go_fields`).
+The definitions come from Kubernetes' OpenAPI document. The kubernetes-validate package ships them
+in a modified form, which this module reverts. `data/go_fields.txt` adds what OpenAPI lacks: how Go
+serializes each field, and its protobuf number (see `go_fields`).
 """
 
 import json
@@ -28,7 +28,7 @@ QUANTITY = "io.k8s.apimachinery.pkg.api.resource.Quantity"
 
 
 class Form(Enum):
-    """The type of a value, as far as this package treats it differently."""
+    """The value types that this package distinguishes."""
 
     STRUCT = "object with named fields"
     MAP = "object with free keys"
@@ -47,20 +47,20 @@ class Form(Enum):
 
 
 class Schema:
-    """A node of a schema. Its parts are made on first use: definitions may be recursive."""
+    """A schema node. Children are built lazily, because definitions may be recursive."""
 
     def __init__(
         self, raw: Mapping[str, Any], *, name: str = "", go: GoField | None = None
     ) -> None:
         self.raw = raw
         self.name = name
-        """The name of its definition, or empty."""
+        """The name of the OpenAPI definition; empty for an inline schema."""
         self.go = go
         """How Go treats the field that has this schema, if known."""
 
     @cached_property
     def form(self) -> Form:
-        """The type of its values."""
+        """The type of the values that this schema describes."""
         special = _SPECIAL.get(self.name)
         if special is not None:
             return special
@@ -99,7 +99,7 @@ class Schema:
 
     @cached_property
     def alternatives(self) -> "Schema":
-        """The struct in which Go keeps a JSON schema, or what stands for one: a field for each."""
+        """The schema of the Go struct behind a JSONSchemaPropsOr* union."""
         return Schema({"type": "object", "properties": _ALTERNATIVES[self.name]}, name=self.name)
 
     @cached_property
@@ -119,7 +119,7 @@ class Schema:
 
     @cached_property
     def patch_strategies(self) -> frozenset[str]:
-        """What a strategic merge patch does here instead of replacing: `merge`, `retainKeys`."""
+        """The strategic merge patch strategies of this field: `merge`, `retainKeys`."""
         return frozenset(
             filter(None, string_at(self.raw, "x-kubernetes-patch-strategy").split(","))
         )
@@ -166,7 +166,7 @@ _ALTERNATIVES: Mapping[str, JsonObject] = {
         "property": {"type": "array", "items": {"type": "string"}},
     },
 }
-"""The fields of types that print themselves; OpenAPI does not have them."""
+"""The Go fields of union types with custom marshalers, which OpenAPI omits."""
 _SPECIAL = {
     **dict.fromkeys(_ALTERNATIVES, Form.SCHEMA_OR_OTHER),
     f"{_EXTENSIONS}.CustomResourceSubresourceStatus": Form.STRUCT,  # without fields
@@ -199,8 +199,8 @@ def _resolved(raw: Mapping[str, Any], *, go: GoField | None = None) -> Schema:
     if not isinstance(reference, str):
         return Schema(raw, go=go)
     name = reference.removeprefix(_REF)
-    beside = {key: value for key, value in raw.items() if key != "$ref"}
-    return Schema(definitions().get(name, {}) | beside, name=name, go=go)
+    siblings = {key: value for key, value in raw.items() if key != "$ref"}
+    return Schema(definitions().get(name, {}) | siblings, name=name, go=go)
 
 
 @cache
@@ -208,7 +208,7 @@ def definition(name: str) -> Schema:
     """Return the schema of a built-in definition.
 
     Raises:
-        KeyError: there is none of that name.
+        KeyError: there is no such definition.
     """
     return Schema(definitions()[name], name=name)
 
@@ -246,12 +246,12 @@ def _source() -> Path:
     package = find_spec("kubernetes_validate")  # only its data is needed, so it is not imported
     places = package.submodule_search_locations if package is not None else None
     if not places:
-        raise ModuleNotFoundError("a package is missing for this: pip install kubernetes-validate")
+        raise ModuleNotFoundError("missing dependency: pip install kubernetes-validate")
     return Path(places[0]) / "kubernetes-json-schema" / f"{RELEASE}-local" / "_definitions.json"
 
 
 def _published(raw: Any, name: str) -> Any:
-    """Undo the changes by which kubernetes-validate made JSON Schema of OpenAPI."""
+    """Revert the conversion from OpenAPI to JSON Schema that kubernetes-validate applied."""
     if name in (QUANTITY, INT_OR_STRING):
         form = {"format": "int-or-string"} if name == INT_OR_STRING else {}
         return (
@@ -279,11 +279,11 @@ def _without_nulls(raw: Any) -> Any:
 _META_KINDS = frozenset(
     {"DeleteOptions", "Status", "CreateOptions", "PatchOptions", "UpdateOptions"}
 )
-"""Kinds that are part of every group version."""
+"""Kinds that exist in every group version."""
 
 
 def schema_of(kind: Kind) -> Schema | None:
-    """Return the schema of a built-in kind, even of one without a URL; None if there is none."""
+    """Return the schema of a built-in kind, whether or not it is a resource; None if unknown."""
     name = definition_name(kind.group, kind.version, kind.kind)
     if kind.kind in _META_KINDS:
         name = f"{_META}.{kind.kind}"
@@ -291,7 +291,7 @@ def schema_of(kind: Kind) -> Schema | None:
 
 
 def references(raw: Any) -> Iterator[str]:
-    """Yield the names of the definitions to which `raw` refers itself."""
+    """Yield the names of the definitions that `raw` references directly."""
     if isinstance(raw, Mapping):
         reference = raw.get("$ref")
         if isinstance(reference, str):

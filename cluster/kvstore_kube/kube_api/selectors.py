@@ -1,6 +1,6 @@
-"""Label selectors: reads them from the text of a query, or from the object in a spec.
+"""Label selectors, parsed from a query string or from a LabelSelector object.
 
-Grammar and errors are those of Kubernetes' `labels.Parse`, since clients show them to people.
+The grammar and errors are those of Kubernetes' `labels.Parse`, because clients show them to users.
 """
 
 import re
@@ -110,12 +110,12 @@ EVERYTHING = LabelSelector()
 
 
 class Nothing(LabelSelector):
-    """The selector of a spec that has none: it matches nothing."""
+    """The selector that matches nothing, which a missing selector stands for."""
 
     __slots__ = ()
 
     def matches(self, labels: Mapping[str, Any]) -> bool:
-        """Return False."""
+        """Match no labels."""
         return False
 
 
@@ -135,7 +135,7 @@ _BINARY_TEXT = "in, notin, =, ==, !=, gt, lt"
 
 
 def parse_label_selector(text: str) -> LabelSelector:
-    """Read a selector such as `app=web,tier in (a, b),!old`.
+    """Parse a selector such as `app=web,tier in (a, b),!old`.
 
     Raises:
         SelectorSyntaxError: `text` is malformed.
@@ -146,7 +146,7 @@ def parse_label_selector(text: str) -> LabelSelector:
 
 
 class _Parser:
-    """Reads tokens from left to right. Each is (is a symbol, text); an empty symbol ends them."""
+    """A recursive descent parser. Tokens are (is_symbol, text); an empty symbol marks the end."""
 
     def __init__(self, text: str) -> None:
         self._tokens = [(bool(symbol), symbol or word) for symbol, word in _TOKEN.findall(text)]
@@ -298,7 +298,7 @@ def label_selector(spec: Mapping[str, Any] | None) -> LabelSelector:
 
 
 def equality_selector(labels: Mapping[str, Any] | None) -> LabelSelector:
-    """Return the selector of a plain map, as Services and ReplicationControllers have it.
+    """Return the selector for a label map, as Services and ReplicationControllers use.
 
     An empty or missing map matches nothing.
     """

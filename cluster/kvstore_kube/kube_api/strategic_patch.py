@@ -1,9 +1,9 @@
-"""Strategic merge patch: a merge patch that merges lists by the names of their elements.
+"""Strategic merge patch: a merge patch that merges lists by key.
 
-It follows Kubernetes' package `strategicpatch`, even in the order of elements. Lists with the
-strategy `merge` in their schema are merged by their merge key; lists of scalars are united. Other
-lists are replaced. A patch may contain directives: `$patch`, `$retainKeys`,
-`$deleteFromPrimitiveList/FIELD`, `$setElementOrder/FIELD`.
+It follows Kubernetes' `strategicpatch` package, including the resulting element order. Lists with
+the `merge` strategy are merged by their merge key, or as a union if they hold scalars. Other lists
+are replaced. A patch may contain the directives `$patch`, `$retainKeys`,
+`$deleteFromPrimitiveList/FIELD` and `$setElementOrder/FIELD`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,7 +20,7 @@ _ORDER = "$setElementOrder/"
 
 
 def strategic_merge_patch(target: Mapping[str, Any], patch: object, schema: Schema) -> JsonObject:
-    """Return `target` after `patch`; `schema` is that of its kind.
+    """Apply `patch` to `target`, whose kind has the given `schema`.
 
     Raises:
         ApiError: 400; the patch is not an object, or a directive is invalid.
@@ -95,7 +95,7 @@ def _retained(target: JsonObject, patch: JsonObject) -> JsonObject:
 
 
 def _without_directives(value: JsonValue) -> JsonValue:
-    """Return a patch without directives and nulls: the value that it sets where there was none."""
+    """Strip directives and nulls from a patch, giving the value that it sets on a missing field."""
     if isinstance(value, dict):
         return {
             name: _without_directives(one)
@@ -140,7 +140,7 @@ def _merged_list(
 def _with_directives_done(
     target: list[JsonValue], patch: list[JsonValue], key: str
 ) -> tuple[list[JsonValue], list[JsonValue]]:
-    """Carry out the directives of a patch; return the target, and the rest of the patch."""
+    """Apply a list patch's directives, and return the target and the remaining patch."""
     kept = list(target)
     rest: list[JsonValue] = []
     replaces = False
@@ -223,9 +223,9 @@ def _check_order(patch: list[JsonValue], order: list[JsonValue], key: str) -> No
 def _in_order(
     elements: list[JsonValue], order: list[JsonValue], live: list[JsonValue], key: str
 ) -> list[JsonValue]:
-    """Return `elements` sorted by `order`; those that are not in it keep their places.
+    """Sort `elements` by `order`; those not in it keep their positions from `live`.
 
-    If neither order decides between two elements, the one in `order` comes first.
+    If neither list orders two elements, the one in `order` comes first.
     """
     ordered = sorted(
         (one for one in elements if _index(order, one, key) is not None),

@@ -1,4 +1,4 @@
-"""Instants and durations as Kubernetes writes them: RFC 3339 in UTC, and Go's `1h30m`. Pure."""
+"""Kubernetes' timestamps (RFC 3339 in UTC) and Go's durations (`1h30m`). Pure."""
 
 import re
 from datetime import UTC, datetime
@@ -7,22 +7,22 @@ from kvstore.base import go_values
 
 _LAST_TIMESTAMP_S = 253_402_300_799
 """The last second of the year 9999: in RFC 3339 a year has four digits."""
-_NUMBER = re.compile(r"\d+\.?\d*|\.\d+", re.ASCII)
+_DURATION_PART = re.compile(r"(\d+\.?\d*|\.\d+)([^\d.]*)", re.ASCII)
 
 
 def timestamp(unix_s: float) -> str:
-    """Return a `Time`: whole seconds, at most the end of the year 9999."""
+    """Format a Unix time as a `Time`, in whole seconds and capped at the year 9999."""
     instant = datetime.fromtimestamp(min(int(unix_s), _LAST_TIMESTAMP_S), UTC)
     return instant.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def micro_timestamp(unix_s: float) -> str:
-    """Return a `MicroTime`: six decimals."""
+    """Format a Unix time as a `MicroTime`."""
     return datetime.fromtimestamp(unix_s, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def unix_of(text: str) -> float:
-    """Return the seconds since 1970 of a `Time` or `MicroTime`; 0 if the text is neither."""
+    """Parse a `Time` or `MicroTime` to Unix seconds; 0 if it is malformed."""
     try:
         return datetime.fromisoformat(text).timestamp()
     except ValueError:
@@ -42,14 +42,13 @@ def duration_s(text: str) -> float:
 
 
 def _duration_problem(text: str) -> str:
-    head, *units = _NUMBER.split(text)
-    if head not in ("", "+", "-"):
-        return "invalid"
-    for unit in units:
-        if not unit:
-            return "missing unit in"
-        try:
-            go_values.duration_s("1" + unit)
-        except ValueError:
-            return "invalid" if "." in unit else f'unknown unit "{unit}" in'
+    """Return Go's wording for why `text` is not a duration."""
+    unsigned = text.removeprefix("+").removeprefix("-")
+    parts = _DURATION_PART.findall(unsigned)
+    if "".join(map("".join, parts)) == unsigned:
+        for _, unit in parts:
+            try:
+                go_values.duration_s(f"1{unit}")
+            except ValueError:
+                return f'unknown unit "{unit}" in' if unit else "missing unit in"
     return "invalid"

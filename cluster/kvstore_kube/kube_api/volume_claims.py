@@ -1,9 +1,9 @@
-"""Facts about pods, their claims and storage classes, for everybody who handles volumes. Pure."""
+"""Helpers for PVCs and StorageClasses, shared by the scheduler, controllers and kubelet. Pure."""
 
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
 
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
-"""The annotation that names the node for which a claim's volume is wanted."""
+"""The annotation that names the node for which a claim's volume should be provisioned."""
 _OLDER_CLASS = "volume.beta.kubernetes.io/storage-class"
 
 
@@ -26,5 +26,5 @@ def claims_of(pod: JsonObject) -> list[str]:
 
 
 def waits_for_consumer(storage_class: JsonObject | None) -> bool:
-    """Whether a class chooses volumes only after the node of the pod that uses them."""
+    """Whether a StorageClass delays binding until a pod is scheduled (WaitForFirstConsumer)."""
     return string_at(storage_class, "volumeBindingMode") == "WaitForFirstConsumer"

@@ -1,4 +1,4 @@
-"""Reads YAML as Kubernetes does: a date, a time or a = without quotes is a text."""
+"""Parses YAML as Kubernetes does: an unquoted date, time or `=` is a string."""
 
 import re
 from collections.abc import Iterator
@@ -12,18 +12,18 @@ _TAG = "tag:yaml.org,2002:"
 
 
 def load_yaml(text: bytes | str, *, has_numbers: bool = True) -> Any:
-    """Return the content of a YAML document; without `has_numbers`, digits are texts, too.
+    """Parse a YAML document. Without `has_numbers`, numbers are strings too.
 
     Raises:
         yaml.YAMLError, UnicodeDecodeError, RecursionError, ValueError: it is malformed.
     """
-    import yaml  # noqa: PLC0415 - takes long to load, and most requests are JSON
+    import yaml  # noqa: PLC0415  # slow to import, and most requests are JSON
 
-    return yaml.load(text, _loader(has_numbers=has_numbers))  # noqa: S506 - a kind of safe loader
+    return yaml.load(text, _loader(has_numbers=has_numbers))  # noqa: S506  # a CSafeLoader subclass
 
 
 def read_yaml(text: bytes | str) -> tuple[Any, str]:
-    """Return the content of a YAML document, and Go's errors about keys that an object repeats.
+    """Parse a YAML document; return its content, and Go's error text for duplicate keys.
 
     Raises:
         yaml.YAMLError, UnicodeDecodeError, RecursionError, ValueError: it is malformed.
@@ -39,7 +39,7 @@ def read_yaml(text: bytes | str) -> tuple[Any, str]:
 
 
 def _repeated(node: Any) -> Iterator[tuple[int, str]]:
-    """Yield (line, key) of each repeated key; aliases lead to nodes that were seen before."""
+    """Yield (line, key) for each duplicate key, visiting aliased nodes only once."""
     waiting, seen = [node], set()
     while waiting:
         one = waiting.pop()
@@ -69,7 +69,7 @@ def _loader(*, has_numbers: bool) -> "type[yaml.CSafeLoader]":
     class Loader(yaml.CSafeLoader):
         yaml_implicit_resolvers = {  # noqa: RUF012  the library's way
             first: [
-                # YAML 1.1 reads 12:30 as a number to base 60.
+                # YAML 1.1 would parse 12:30 as a base-60 number.
                 (tag, re.compile(f"(?!.*:){form.pattern}", form.flags) if _is_number(tag) else form)
                 for tag, form in resolvers
                 if tag not in unwanted

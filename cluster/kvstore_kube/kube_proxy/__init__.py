@@ -1,16 +1,16 @@
-"""Makes the address of a Service lead to its endpoints, on one node.
+"""kube-proxy: routes Service addresses to their endpoints on one node.
 
-    rules        makes rules of services and slices: which address leads to which endpoints; pure
-    ruleset      the same rules as a table of nftables: pure
-    nftables     the data plane where it is permitted: the kernel rewrites destinations
-    conntrack    makes the kernel forget UDP clients whose endpoint has gone
-    relay        the data plane of a machine without privileges: sockets that pass bytes on
-    proxy        the shell: informers in, rules to the data plane
+    proxy      the sync loop, from informers to the data plane
+    rules      maps each Service address to its endpoints (pure)
+    ruleset    renders those rules as an nftables table (pure)
+    nftables   the kernel data plane, which uses DNAT and needs privileges
+    conntrack  deletes the UDP conntrack entries of removed endpoints
+    relay      the userspace data plane, for unprivileged hosts
 
-With the relay, services have loopback addresses, so that a socket can listen on each.
+With the relay, Services have loopback addresses, so that a socket can bind each of them.
 
-Invariants
-- New connections go to ready endpoints; without any, to endpoints that end but still serve; without
-  these, they are refused.
-- A change of the rules does not move or end a connection.
+Invariants:
+- New connections go to ready endpoints, or failing that to terminating endpoints that are still
+  serving. Without either, they are refused.
+- A rule change never moves or closes an established connection.
 """

@@ -1,8 +1,8 @@
-"""Makes the kernel forget UDP clients whose endpoint has gone.
+"""Deletes the UDP conntrack entries that point to removed endpoints.
 
-A TCP connection ends with its endpoint. But the kernel would send a UDP client to the same endpoint
-for as long as the client uses the same port. The kernel's table is read and changed over netlink
-(linux/netfilter/nfnetlink_conntrack.h).
+A TCP connection dies with its endpoint, but the kernel would keep sending a UDP flow to the same
+endpoint for as long as the client keeps its source port. The conntrack table is accessed over
+netlink (linux/netfilter/nfnetlink_conntrack.h).
 """
 
 import socket
@@ -30,19 +30,19 @@ _RECEIVED_MAX = 1 << 17
 
 
 class Entry(NamedTuple):
-    """One conversation that the kernel remembers."""
+    """A conntrack entry."""
 
     protocol: int
-    asked: tuple[str, int]
-    """The address to which the client sends."""
-    answering: tuple[str, int]
-    """The endpoint that answers."""
+    destination: tuple[str, int]
+    """The original destination: the address that the client sends to."""
+    endpoint: tuple[str, int]
+    """The source of replies: the endpoint."""
     original: bytes
-    """The attribute that names the entry."""
+    """The CTA_TUPLE_ORIG attribute, which identifies the entry."""
 
 
 def forget_stale(wanted: Mapping[Frontend, frozenset[Backend]]) -> None:
-    """Forget UDP conversations with `wanted` frontends that go to none of their backends."""
+    """Delete the UDP entries for `wanted` frontends whose endpoint is no longer a backend."""
     if not wanted:
         return
     by_address = {(one.address, one.port): backends for one, backends in wanted.items()}
@@ -52,12 +52,12 @@ def forget_stale(wanted: Mapping[Frontend, frozenset[Backend]]) -> None:
             entry
             for entry in _entries(link)
             if entry.protocol == socket.IPPROTO_UDP
-            and entry.asked in by_address
-            and Backend(*entry.answering) not in by_address[entry.asked]
+            and entry.destination in by_address
+            and Backend(*entry.endpoint) not in by_address[entry.destination]
         ]
         for entry in stale:
             _send(link, _DELETE, _ACKNOWLEDGE, entry.original)
-            link.recv(_RECEIVED_MAX)  # the answer: done, or the entry was gone already
+            link.recv(_RECEIVED_MAX)  # the ack, or an error if the entry was already gone
 
 
 def _entries(link: socket.socket) -> Iterator[Entry]:
@@ -70,29 +70,29 @@ def _entries(link: socket.socket) -> Iterator[Entry]:
                 return
             if kind == _ERROR:
                 number = -struct.unpack_from("=i", received, _HEADER.size)[0]
-                raise OSError(number, "the kernel does not tell its connections")
+                raise OSError(number, "cannot dump the conntrack table")
             yield _entry(received[_HEADER.size + len(_FAMILY) : length])
             received = received[_aligned(length) :]
 
 
 def _entry(message: memoryview) -> Entry:
     found = _attributes(message)
-    asked, answering = (
+    destination, endpoint = (
         {kind: _attributes(value) for kind, value in _attributes(found[side]).items()}
         for side in (_TUPLE_ORIGINAL, _TUPLE_REPLY)
     )
     original = bytes(found[_TUPLE_ORIGINAL])
     return Entry(
-        protocol=asked[_TUPLE_PROTOCOL][_PROTOCOL_NUMBER][0],
-        asked=_place(asked, _IP_DESTINATION, _DESTINATION_PORT),
-        answering=_place(answering, _IP_SOURCE, _SOURCE_PORT),
+        protocol=destination[_TUPLE_PROTOCOL][_PROTOCOL_NUMBER][0],
+        destination=_place(destination, _IP_DESTINATION, _DESTINATION_PORT),
+        endpoint=_place(endpoint, _IP_SOURCE, _SOURCE_PORT),
         original=_ATTRIBUTE.pack(_ATTRIBUTE.size + len(original), _NEST | _TUPLE_ORIGINAL)
         + original,
     )
 
 
 def _place(side: dict[int, dict[int, memoryview]], address: int, port: int) -> tuple[str, int]:
-    """Return an address and port of a conversation; port 0 where its protocol has none."""
+    """Return an address and port from a tuple; the port is 0 if the protocol has none."""
     number = side[_TUPLE_PROTOCOL].get(port, b"\0\0")
     return socket.inet_ntoa(side[_TUPLE_IP][address]), int.from_bytes(number)
 

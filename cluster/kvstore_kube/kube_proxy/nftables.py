@@ -1,8 +1,8 @@
-"""The data plane with privileges: nftables, with which the kernel rewrites destinations.
+"""The privileged data plane: DNAT rules in nftables.
 
-Each change is one transaction of `nft -f`: a packet meets either the old rules or the new ones.
-Connections stay where they are, since the kernel remembers them. UDP has no end of a connection, so
-the kernel is told to forget clients whose endpoint has gone.
+Each update is one `nft -f` transaction, so a packet sees either the old rules or the new ones.
+Conntrack keeps established connections on their endpoints. UDP flows never close, so their entries
+are deleted when their endpoint is removed.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 from kvstore_kube.kube_proxy import conntrack
 from kvstore_kube.kube_proxy.rules import Backend, Frontend, Rule
-from kvstore_kube.kube_proxy.ruleset import Ruleset, compiled, tidying, update
+from kvstore_kube.kube_proxy.ruleset import Ruleset, cleanup, compiled, update
 
 logger = logging.getLogger(__name__)
 
@@ -20,14 +20,14 @@ _NAME = re.compile(r"^\s*(?:chain|set) ((?:service|endpoint|clients)-\w+) \{", r
 _TRIAL_TABLE = "kvstore-trial"
 
 
-class Refused(Exception):
-    """nftables refused a change; the text says why."""
+class NftError(Exception):
+    """The `nft` command failed or could not be run."""
 
 
 async def why_not() -> str:
-    """Return why nftables cannot be used here; empty if it can.
+    """Return why nftables is unusable on this host, or "" if it works.
 
-    It makes and removes a table like ours in one transaction, which has no effect.
+    The check creates and deletes a sample table in one transaction, so it has no effect.
     """
     backends = (Backend("127.0.0.1", 1),)
     trial, _ = compiled(
@@ -38,31 +38,31 @@ async def why_not() -> str:
     )
     try:
         await _nft(update(_TRIAL_TABLE, trial, frozenset()) + _deletion(_TRIAL_TABLE))
-    except Refused as error:
+    except NftError as error:
         return str(error)
     return ""
 
 
 class NfTables:
-    """Keeps one table of the kernel equal to the rules."""
+    """Keeps one nftables table in sync with the rules."""
 
     def __init__(self, table: str) -> None:
         self._table = table
         self._present: frozenset[str] | None = None
-        """Chains and sets of the table; None: the kernel has to be asked."""
+        """The table's chains and sets; None if they must be listed from the kernel."""
         self._udp: Mapping[Frontend, frozenset[Backend]] = {}
-        self._told: frozenset[str] = frozenset()
-        """Problems that were logged already."""
+        self._logged: frozenset[str] = frozenset()
+        """Unsupported rules that have already been logged."""
 
     async def apply(self, rules: Mapping[Frontend, Rule]) -> list[str]:
-        """Use `rules` from now on; return what could not be done, and why."""
+        """Install `rules`, and return an error message for each failure."""
         ruleset, impossible = compiled(rules)
-        for why in set(impossible) - self._told:  # log each problem once
-            logger.warning("left out: %s", why)
-        self._told = frozenset(impossible)
+        for why in set(impossible) - self._logged:  # log each problem once
+            logger.warning("skipping unsupported rule: %s", why)
+        self._logged = frozenset(impossible)
         try:
             await self._bring_to(ruleset)
-        except Refused as error:
+        except NftError as error:
             self._present = None
             return [str(error)]
         udp = {
@@ -84,7 +84,7 @@ class NfTables:
         await _nft(update(self._table, ruleset, self._present))
         unused = self._present - ruleset.names
         if unused:
-            await _nft(tidying(self._table, unused))
+            await _nft(cleanup(self._table, unused))
         self._present = ruleset.names
 
 
@@ -93,7 +93,7 @@ def _deletion(table: str) -> str:
 
 
 async def _names_in(table: str) -> frozenset[str]:
-    """Return the chains and sets of an earlier process, which still remember clients."""
+    """List the table's chains and sets: a previous process's sets still hold session affinity."""
     listed = await _nft(f"add table ip {table}\nlist table ip {table}\n")
     return frozenset(_NAME.findall(listed))
 
@@ -110,8 +110,8 @@ async def _nft(script: str) -> str:
             stderr=asyncio.subprocess.PIPE,
         )
     except OSError as error:
-        raise Refused(f"nft cannot be run: {error}") from error
-    printed, complaints = await process.communicate(script.encode())
+        raise NftError(f"nft cannot be run: {error}") from error
+    printed, stderr = await process.communicate(script.encode())
     if process.returncode:
-        raise Refused(complaints.decode(errors="replace").partition("\n")[0])
+        raise NftError(stderr.decode(errors="replace").partition("\n")[0])
     return printed.decode()

@@ -1,4 +1,4 @@
-"""The shell of kube-proxy: informers in, rules to the data plane."""
+"""The sync loop of kube-proxy: turns informer state into rules for the data plane."""
 
 import asyncio
 import logging
@@ -11,25 +11,25 @@ from kvstore_kube.kube_proxy.rules import Frontend, Rule, rules
 
 logger = logging.getLogger(__name__)
 
-_TOGETHER_S = 0.05
-_AT_LEAST_EVERY_S = 30.0
-_AGAIN_S = 1.0
+_BATCH_DELAY_S = 0.05
+_RESYNC_S = 30.0
+_RETRY_S = 1.0
 
 
 class DataPlane(Protocol):
-    """Carries connections from services to endpoints."""
+    """Forwards connections from Service addresses to endpoints."""
 
     async def apply(self, rules: Mapping[Frontend, Rule]) -> list[str]:
-        """Use `rules` from now on; return what could not be done, and why."""
+        """Install `rules`, and return an error message for each failure."""
         ...
 
     async def close(self) -> None:
-        """Stop carrying connections, and remove everything that was set up."""
+        """Stop forwarding, and remove everything that was installed."""
         ...
 
 
 class Proxy:
-    """Keeps the data plane of a node up to date with services and slices."""
+    """Keeps a node's data plane in sync with Services and EndpointSlices."""
 
     def __init__(
         self,
@@ -49,21 +49,21 @@ class Proxy:
             environment.informers.subscribe(resource, lambda _: self._wake.set())
 
     async def run(self) -> None:
-        """Follow changes until cancelled; those that come together are applied together."""
+        """Sync on every change until canceled, batching changes that arrive together."""
         while True:
             self._wake.clear()
             failures = await self.sync()
             for failure in failures:
-                logger.warning("not done: %s", failure)
+                logger.warning("failed to sync proxy rules: %s", failure)
             try:
-                async with asyncio.timeout(_AGAIN_S if failures else _AT_LEAST_EVERY_S):
+                async with asyncio.timeout(_RETRY_S if failures else _RESYNC_S):
                     await self._wake.wait()
             except TimeoutError:
                 continue
-            await asyncio.sleep(_TOGETHER_S)
+            await asyncio.sleep(_BATCH_DELAY_S)
 
     async def sync(self) -> list[str]:
-        """Apply the rules that follow from the stores now."""
+        """Apply the rules for the current contents of the informer caches."""
         wanted = rules(
             self._services.all(),
             self._slices.all(),

@@ -1,7 +1,7 @@
-"""The data plane without privileges: sockets that listen for services and relay bytes.
+"""The unprivileged data plane: a userspace proxy that listens on each Service address.
 
-Sockets are shared (SO_REUSEPORT): the proxies of several nodes on one machine all listen on a
-service's address, and the kernel gives each connection to one that runs.
+Sockets use SO_REUSEPORT: the proxies of several nodes on one host all listen on a Service's
+address, and the kernel assigns each connection to one of them.
 """
 
 import asyncio
@@ -24,28 +24,28 @@ logger = logging.getLogger(__name__)
 _CONNECT_TIMEOUT_S = 2.0
 _CHUNK_BYTES = 64 * 1024
 _STICKY_CLIENTS_MAX = 10_000
-"""Clients of a frontend whose backend is remembered; with more, the oldest is forgotten."""
+"""The limit on session affinity entries per frontend; beyond it, the oldest is evicted."""
 
 _UDP_IDLE_S = 60.0
 _UDP_CLIENTS_MAX = 1024
-"""UDP clients of one frontend; with more, the one that was silent for longest is forgotten."""
+"""The limit on UDP clients per frontend; beyond it, the least recently active is evicted."""
 _DATAGRAM_BYTES_MAX = 65536
 
 
-class Chooser:
-    """Chooses a backend for a client: its last one, or the next in turn."""
+class LoadBalancer:
+    """Balances clients over backends, by session affinity or round robin."""
 
     def __init__(self, entropy: Entropy) -> None:
-        self._turn = entropy.bits(16)
+        self._next = entropy.bits(16)
         self._sticky: dict[str, tuple[Backend, float]] = {}
 
     def order(self, rule: Rule, client: str, now: float) -> list[Backend]:
-        """Return all backends, the one to try first in front."""
+        """Return all backends in the order in which to try them."""
         backends = list(rule.backends)
         if not backends:
             return []
-        self._turn += 1
-        start = self._turn % len(backends)
+        self._next += 1
+        start = self._next % len(backends)
         ordered = backends[start:] + backends[:start]
         known = self._sticky.get(client) if rule.affinity_s else None
         if known is not None and known[1] > now and known[0] in backends:
@@ -54,7 +54,7 @@ class Chooser:
         return ordered
 
     def chosen(self, rule: Rule, client: str, backend: Backend, now: float) -> None:
-        """Remember the backend of a client, if the rule has an affinity."""
+        """Record a client's backend, if the rule has session affinity."""
         if not rule.affinity_s:
             return
         self._sticky.pop(client, None)
@@ -64,19 +64,19 @@ class Chooser:
 
 
 class Relay:
-    """Listens on every frontend that has a rule; `apply` brings it to other rules."""
+    """Listens on every frontend that has backends, and proxies its traffic."""
 
     def __init__(self, clock: Clock, entropy: Entropy) -> None:
         self._clock = clock
         self._entropy = entropy
         self._rules: Mapping[Frontend, Rule] = {}
-        self._choosers: dict[Frontend, Chooser] = {}
+        self._balancers: dict[Frontend, LoadBalancer] = {}
         self._servers: dict[Frontend, asyncio.Server] = {}
         self._udp: dict[Frontend, tuple[asyncio.DatagramTransport, UdpFrontend]] = {}
         self._connections: set[asyncio.Task[None]] = set()
 
     async def apply(self, rules: Mapping[Frontend, Rule]) -> list[str]:
-        """Use `rules` from now on; return what could not be listened on, and why."""
+        """Switch to `rules`, and return an error message for each frontend that cannot be bound."""
         self._rules = rules
         wanted = {frontend for frontend, rule in rules.items() if rule.backends}
         for frontend in set(self._servers) - wanted:
@@ -85,12 +85,12 @@ class Relay:
             self._udp.pop(frontend)[0].close()
         for frontend, (_, clients) in self._udp.items():
             clients.keep_only(rules[frontend].backends)
-        await asyncio.sleep(0)  # then they are closed
-        for frontend in set(self._choosers) - set(rules):
-            del self._choosers[frontend]
+        await asyncio.sleep(0)  # let the transports finish closing
+        for frontend in set(self._balancers) - set(rules):
+            del self._balancers[frontend]
         failures: list[str] = []
         for frontend in sorted(wanted - set(self._servers) - set(self._udp)):
-            self._choosers.setdefault(frontend, Chooser(self._entropy))
+            self._balancers.setdefault(frontend, LoadBalancer(self._entropy))
             try:
                 await self._listen(frontend)
             except OSError as error:
@@ -98,7 +98,7 @@ class Relay:
         return failures
 
     async def close(self) -> None:
-        """Stop listening, and end every connection."""
+        """Stop listening, and close every connection."""
         await self.apply({})
         for task in self._connections:
             task.cancel()
@@ -118,25 +118,25 @@ class Relay:
             task = asyncio.ensure_future(self._serve(frontend, reader, writer))
             self._connections.add(task)
             task.add_done_callback(self._connections.discard)
-            task.add_done_callback(lambda _: writer.close())  # even if it never began
+            task.add_done_callback(lambda _: writer.close())  # even if the task never started
 
         self._servers[frontend] = await asyncio.start_server(
             accepted, frontend.address, frontend.port, reuse_port=True
         )
 
     def _order(self, frontend: Frontend, client: str) -> tuple[Rule | None, list[Backend]]:
-        """Return the rule in force for a frontend, and the backends in the order to try them."""
+        """Return a frontend's current rule, and its backends in the order to try them."""
         rule = self._rules.get(frontend)
         if rule is None:
             return None, []
-        chooser = self._choosers[frontend]
-        return rule, chooser.order(rule, client, self._clock.monotonic())
+        balancer = self._balancers[frontend]
+        return rule, balancer.order(rule, client, self._clock.monotonic())
 
     def _chosen(self, frontend: Frontend, rule: Rule, client: str, backend: Backend) -> None:
-        """Note where a client went."""
-        chooser = self._choosers.get(frontend)
-        if chooser is not None:
-            chooser.chosen(rule, client, backend, self._clock.monotonic())
+        """Record a client's backend for session affinity."""
+        balancer = self._balancers.get(frontend)
+        if balancer is not None:
+            balancer.chosen(rule, client, backend, self._clock.monotonic())
 
     def _choose(self, frontend: Frontend, client: str) -> Backend | None:
         """Return the backend for the datagrams of a new client."""
@@ -149,7 +149,7 @@ class Relay:
     async def _serve(
         self, frontend: Frontend, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Relay one connection. A backend that does not answer is skipped: nothing was sent yet."""
+        """Proxy one TCP connection, trying the next backend whenever connecting fails."""
         client = str((writer.get_extra_info("peername") or ("",))[0])
         rule, backends = self._order(frontend, client)
         for backend in backends:
@@ -157,7 +157,7 @@ class Relay:
                 async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                     inner = await asyncio.open_connection(*backend)
             except (OSError, TimeoutError) as error:
-                logger.info("backend passed over", extra={"to": backend, "why": str(error)})
+                logger.info("cannot connect to backend", extra={"to": backend, "why": str(error)})
                 continue
             if rule is not None:
                 self._chosen(frontend, rule, client, backend)
@@ -176,7 +176,7 @@ async def _join(
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Copy bytes until the reader ends, then close this direction on the other side, too."""
+    """Copy bytes until EOF, then half-close the other connection."""
     with suppress(ConnectionError):
         while chunk := await reader.read(_CHUNK_BYTES):
             writer.write(chunk)
@@ -189,8 +189,8 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 class _Client:
     backend: Backend
     inner: socket.socket
-    """A socket for this client alone, so that its answers are recognised."""
-    heard_at: float
+    """A dedicated socket, so that responses can be matched to this client."""
+    last_active: float
 
 
 class UdpFrontend(asyncio.DatagramProtocol):
@@ -206,8 +206,8 @@ class UdpFrontend(asyncio.DatagramProtocol):
         self._clients: OrderedDict[Any, _Client] = OrderedDict()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Keep the socket."""
-        # Python 3.11 has transports for datagrams that are no `DatagramTransport`.
+        """Store the transport."""
+        # In Python 3.11, some datagram transports do not subclass `DatagramTransport`.
         self._transport = cast("asyncio.DatagramTransport", transport)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -215,44 +215,44 @@ class UdpFrontend(asyncio.DatagramProtocol):
         self.keep_only(())
 
     def keep_only(self, backends: Container[Backend]) -> None:
-        """Forget clients of all other backends: their next datagram gets a new one."""
+        """Drop the clients of all other backends; their next datagram picks a new backend."""
         for address, client in list(self._clients.items()):
             if client.backend not in backends:
                 self._forget(address)
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        """Relay a datagram; a client's first one gets a backend."""
+        """Forward a datagram, choosing a backend if the client is new."""
         now = self._loop.time()
         while self._clients and self._is_over(now):
             self._forget(next(iter(self._clients)))
         client = self._clients.get(addr) or self._open(addr)
         if client is None:
             return
-        client.heard_at = now
+        client.last_active = now
         self._clients.move_to_end(addr)
-        with suppress(OSError):  # refused, or no room: datagrams may be lost
+        with suppress(OSError):  # refused, or the buffer is full: UDP may drop datagrams
             client.inner.send(data)
 
     def _is_over(self, now: float) -> bool:
-        """Whether to forget the client that was silent for longest."""
+        """Whether the least recently active client must be evicted."""
         oldest = next(iter(self._clients.values()))
-        return len(self._clients) >= _UDP_CLIENTS_MAX or oldest.heard_at + _UDP_IDLE_S <= now
+        return len(self._clients) >= _UDP_CLIENTS_MAX or oldest.last_active + _UDP_IDLE_S <= now
 
     def _open(self, address: Any) -> _Client | None:
         backend = self._choose(str(address[0]))
         if backend is None:
             return None
-        is_ipv4 = ip_address(backend.address).version == 4  # noqa: PLR2004 - its name
+        is_ipv4 = ip_address(backend.address).version == 4  # noqa: PLR2004  # the IP version
         inner = socket.socket(socket.AF_INET if is_ipv4 else socket.AF_INET6, socket.SOCK_DGRAM)
         inner.settimeout(0)
         inner.connect(backend)
-        self._loop.add_reader(inner, self._answered, inner, address)
+        self._loop.add_reader(inner, self._backend_readable, inner, address)
         client = self._clients[address] = _Client(backend, inner, self._loop.time())
         return client
 
-    def _answered(self, inner: socket.socket, address: Any) -> None:
-        assert self._transport is not None, "it was there when the client was heard"
-        with suppress(OSError):  # nobody listens there: the client hears nothing, as on a network
+    def _backend_readable(self, inner: socket.socket, address: Any) -> None:
+        assert self._transport is not None, "a client's datagram arrived on it"
+        with suppress(OSError):  # the backend's port is closed: the client gets no response
             self._transport.sendto(inner.recv(_DATAGRAM_BYTES_MAX), address)
 
     def _forget(self, address: Any) -> None:

@@ -1,4 +1,4 @@
-"""Makes rules from services and their slices. Pure."""
+"""Builds proxy rules from Services and their EndpointSlices. Pure."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -42,7 +42,7 @@ class Rule:
     service: str
     backends: tuple[Backend, ...]
     affinity_s: int = 0
-    """How long a client keeps its backend; 0: it gets one for each connection."""
+    """The session affinity timeout; 0 balances every connection separately."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ def rules(
     node_name: str,
     node_addresses: Sequence[str],
 ) -> dict[Frontend, Rule]:
-    """Return all rules of a node. If two services want the same frontend, the first gets it."""
+    """Return all rules of a node. If two Services claim the same frontend, the first wins."""
     by_service: dict[str, list[JsonObject]] = {}
     for one in slices:
         name = string_at(object_at(one, "metadata", "labels"), SERVICE_NAME)
@@ -87,7 +87,7 @@ def rules(
 def _frontends(
     service: JsonObject, port: JsonObject, node_addresses: Sequence[str]
 ) -> Iterable[tuple[Frontend, str]]:
-    """Yield the frontends of a service port, each with the endpoints that it may use."""
+    """Yield the frontends of a Service port, each with its traffic policy."""
     protocol = string_at(port, "protocol") or "TCP"
     number = integer_at(port, "port")
     inner = string_at(service, "spec", "internalTrafficPolicy")

@@ -1,14 +1,14 @@
-"""Rules as a table of nftables. Pure.
+"""Renders proxy rules as an nftables table. Pure.
 
-    services    map     address . protocol . port to the chain of the service
-    closed      set     the same for services without endpoints: connections are refused
-    hairpins    set     each endpoint twice: for a pod that reaches itself through a service
-    service-H   chain   chooses a random endpoint, or the last one of the client
-    endpoint-H  chain   remembers the client, and rewrites the destination
-    clients-H   set     the clients of an endpoint, for as long as the affinity lasts
+    services    map     address . protocol . port to the Service's chain
+    closed      set     the same key, for Services without endpoints: connections are rejected
+    hairpins    set     endpoint . endpoint, for a pod that reaches itself through a Service
+    service-H   chain   picks an endpoint at random, or by session affinity
+    endpoint-H  chain   records the client for session affinity, and applies DNAT
+    clients-H   set     an endpoint's clients, until their affinity times out
 
-H is a hash of the content. So chains never change, they only come and go, and an endpoint's clients
-stay remembered when other endpoints change.
+H is a hash of the content. Chains are therefore only added and deleted, never modified, and an
+endpoint keeps its affinity set when other endpoints change.
 """
 
 import hashlib
@@ -38,18 +38,18 @@ _BASE_RULES = {
     "postrouting": "ct status dnat ip saddr . ip daddr @hairpins masquerade",
     "refuse-input": _REFUSE,
     "refuse-forward": _REFUSE,
-    # Packets to this machine are refused on arrival: then the sender gets "connection refused", and
-    # not "not permitted".
+    # Locally destined packets are rejected in the input hook instead, so that the sender gets
+    # ECONNREFUSED and not EPERM.
     "refuse-output": f"fib daddr type != local {_REFUSE}",
 }
 _CLIENTS_MAX = 65536
-"""Clients remembered for each endpoint; further ones are served, but not remembered."""
+"""The size of an endpoint's affinity set; further clients are served without affinity."""
 _HASH_LETTERS = 16
 
 
 @dataclass(frozen=True, slots=True)
 class Ruleset:
-    """The wanted content of a table."""
+    """The desired contents of the table."""
 
     services: dict[Frontend, str] = field(default_factory=dict)
     """The chain of each frontend that has endpoints."""
@@ -57,31 +57,31 @@ class Ruleset:
     endpoints: set[str] = field(default_factory=set)
     """The addresses of all endpoints."""
     sets: dict[str, str] = field(default_factory=dict)
-    """The types of the sets of clients, by name."""
+    """The declaration of each affinity set, by name."""
     chains: dict[str, list[str]] = field(default_factory=dict)
     """The rules of each chain. A chain comes after those to which it jumps."""
 
     @property
     def names(self) -> frozenset[str]:
-        """The names of its chains and sets."""
+        """The names of all chains and sets."""
         return frozenset(self.chains) | frozenset(self.sets)
 
 
 def compiled(rules: Mapping[Frontend, Rule]) -> tuple[Ruleset, list[str]]:
-    """Return the ruleset for `rules`, and a text for each rule that is impossible."""
-    made = Ruleset()
+    """Return the ruleset for `rules`, and a message for each unsupported rule."""
+    ruleset = Ruleset()
     failures = []
     for frontend, rule in sorted(rules.items()):
         if not is_ipv4(frontend.address):
-            failures.append(f"{frontend.address}:{frontend.port}: this table is for IPv4")
+            failures.append(f"{frontend.address}:{frontend.port}: only IPv4 is supported")
             continue
         backends = [backend for backend in rule.backends if is_ipv4(backend.address)]
         if backends:
-            made.endpoints.update(backend.address for backend in backends)
-            made.services[frontend] = _add_service(made, frontend.protocol, rule, backends)
+            ruleset.endpoints.update(backend.address for backend in backends)
+            ruleset.services[frontend] = _add_service(ruleset, frontend.protocol, rule, backends)
         else:
-            made.closed.append(frontend)
-    return made, failures
+            ruleset.closed.append(frontend)
+    return ruleset, failures
 
 
 def update(table: str, ruleset: Ruleset, present: frozenset[str]) -> str:
@@ -106,10 +106,11 @@ def update(table: str, ruleset: Ruleset, present: frozenset[str]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def tidying(table: str, unused: Iterable[str]) -> str:
-    """Return the transaction that removes unused chains and sets.
+def cleanup(table: str, unused: Iterable[str]) -> str:
+    """Return the transaction that deletes unused chains and sets.
 
-    It has to be a second one: within a transaction, kernels still count references that it removes.
+    It must be separate from the update: the kernel still counts references that the same
+    transaction removes.
     """
     names = sorted(unused)
     chains = [name for name in names if not name.startswith("clients-")]
@@ -120,26 +121,26 @@ def tidying(table: str, unused: Iterable[str]) -> str:
     )
 
 
-def _add_service(made: Ruleset, protocol: str, rule: Rule, backends: list[Backend]) -> str:
-    """Add the chains of a rule; return the name of the one that chooses."""
+def _add_service(ruleset: Ruleset, protocol: str, rule: Rule, backends: list[Backend]) -> str:
+    """Add the chains of a rule, and return the name of its service chain."""
     match = f"meta l4proto {protocol.lower()}"
     count = len(backends)
     if not rule.affinity_s:
         goals = ", ".join(f"{n} : {one.address} . {one.port}" for n, one in enumerate(backends))
         chosen = f"{match} dnat ip addr . port to numgen random mod {count} map {{ {goals} }}"
-        return _add_chain(made, "service", [chosen])
+        return _add_chain(ruleset, "service", [chosen])
     known: list[str] = []
     choices: list[str] = []
     for number, backend in enumerate(backends):
         clients = (
             f"clients-{_hash(rule.service, protocol, str(rule.affinity_s), *map(str, backend))}"
         )
-        made.sets[clients] = (
+        ruleset.sets[clients] = (
             f"type ipv4_addr; size {_CLIENTS_MAX}; "
             f"flags dynamic,timeout; timeout {rule.affinity_s}s;"
         )
         endpoint = _add_chain(
-            made,
+            ruleset,
             "endpoint",
             [
                 f"update @{clients} {{ ip saddr }}",
@@ -149,12 +150,12 @@ def _add_service(made: Ruleset, protocol: str, rule: Rule, backends: list[Backen
         known.append(f"ip saddr @{clients} goto {endpoint}")
         choices.append(f"{number} : goto {endpoint}")
     choice = f"numgen random mod {count} vmap {{ {', '.join(choices)} }}"
-    return _add_chain(made, "service", [*known, choice])
+    return _add_chain(ruleset, "service", [*known, choice])
 
 
-def _add_chain(made: Ruleset, kind: str, chain_rules: list[str]) -> str:
+def _add_chain(ruleset: Ruleset, kind: str, chain_rules: list[str]) -> str:
     name = f"{kind}-{_hash(*chain_rules)}"
-    made.chains[name] = chain_rules
+    ruleset.chains[name] = chain_rules
     return name
 
 

@@ -1,4 +1,4 @@
-"""The shell of a kubelet: runs a worker for each pod of its node."""
+"""The kubelet's main loop: runs a worker for each pod on its node."""
 
 import asyncio
 from ipaddress import ip_network
@@ -19,16 +19,16 @@ from kvstore_kube.kubelet.sandbox.host_ports import clash, host_ports
 from kvstore_kube.kubelet.sandbox.preparation import NodePreparation
 from kvstore_kube.kubelet.sandbox.security import why_forbidden
 
-_LOOK_EVERY_S = 0.1
+_POLL_S = 0.1
 _READ_MANIFESTS_EVERY_S = 1.0
 
 
 class AddressesExhausted(Exception):
-    """Every address of the node's range is taken."""
+    """Every address in the node's pod CIDR is in use."""
 
 
 class Addresses:
-    """Gives addresses of a range to pods; the first one is the node's own."""
+    """Allocates pod IPs from a CIDR, whose first address is reserved for the node."""
 
     def __init__(self, cidr: str) -> None:
         self._hosts = [str(one) for one in ip_network(cidr).hosts()][1:]
@@ -36,10 +36,10 @@ class Addresses:
         self._next = 0
 
     def take(self, uid: str, wanted: str = "") -> str:
-        """Return an address for a pod: `wanted` if it is free, else the one that is free longest.
+        """Allocate a pod IP: `wanted` if it is free, otherwise the next free one, round robin.
 
         Raises:
-            AddressesExhausted: none is left.
+            AddressesExhausted: no address is free.
         """
         if uid in self._taken:
             return self._taken[uid]
@@ -55,8 +55,8 @@ class Addresses:
                 return address
         raise AddressesExhausted
 
-    def give_back(self, uid: str) -> None:
-        """Free the address of a pod that is gone."""
+    def release(self, uid: str) -> None:
+        """Release a pod's IP."""
         self._taken.pop(uid, None)
 
 
@@ -87,25 +87,25 @@ class Kubelet:
         self._static = StaticPods(config.manifests, config.name, environment.api, self._pods)
         self._workers: dict[str, PodWorker] = {}
         self._done: set[str] = set()
-        """Pods that are finished here, but that finalizers keep in the API."""
+        """Pods that are cleaned up on this node, but that finalizers keep in the API."""
         self._tasks: asyncio.TaskGroup | None = None
         environment.informers.subscribe(PODS, self._pod_changed)
 
     async def run(self) -> None:
-        """Run all pods until cancelled; the informers have to be filled before."""
+        """Run all pods until canceled. The informers must have synced."""
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
-            # First the pods that have an address, so that no newer pod gets it.
+            # Start with the pods that have an IP, so that no newer pod is allocated it.
             for pod in sorted(self._pods.all(), key=_is_without_address):
                 if not is_mirror(pod):
-                    self._take_up(pod)
+                    self._add_pod(pod)
             self._follow_manifests()
-            await self._preparation.forget_strangers(self._pod_cidr)
-            self._end_strangers()
+            await self._preparation.remove_orphaned_networks(self._pod_cidr)
+            self._kill_orphans()
             tasks.create_task(self._keep_static_pods())
             while True:
-                self._look()
-                await asyncio.sleep(_LOOK_EVERY_S)
+                self._poll_runtime()
+                await asyncio.sleep(_POLL_S)
 
     def worker(self, key: str) -> PodWorker | None:
         """Return the worker of a pod, by namespace and name."""
@@ -115,7 +115,7 @@ class Kubelet:
         return None
 
     def namespace(self, worker: PodWorker) -> Path | None:
-        """Return the file of a pod's network namespace; None if it sees this machine's network."""
+        """Return the path of a pod's network namespace; None if it uses the host network."""
         return self._preparation.namespace(string_at(worker.pod, "metadata", "uid"))
 
     def pods(self) -> list[JsonObject]:
@@ -130,9 +130,9 @@ class Kubelet:
             await asyncio.sleep(_READ_MANIFESTS_EVERY_S)
 
     def _follow_manifests(self) -> None:
-        """End static pods whose files are gone or changed, and start new ones.
+        """Terminate static pods whose manifests were removed or changed, and start new ones.
 
-        A new pod waits until the old one of its name has ended.
+        A new pod waits until its predecessor of the same name has terminated.
         """
         wanted = self._static.read()
         for uid, worker in self._workers.items():
@@ -142,12 +142,12 @@ class Kubelet:
             key = key_of(pod)
             if uid not in self._workers and self.worker(key) is None:
                 mirror = self._static.mirror_of(pod)
-                self._take_up({**pod, "status": object_at(mirror, "status")}, is_static=True)
+                self._add_pod({**pod, "status": object_at(mirror, "status")}, is_static=True)
                 if uid in self._workers and mirror is not None:
                     self._workers[uid].mirrored(mirror)
 
-    def _look(self) -> None:
-        """Give every worker the present state of its containers."""
+    def _poll_runtime(self) -> None:
+        """Poll the runtime, and send every worker the state of its containers."""
         by_pod: dict[str, dict[str, Run]] = {}
         for run in self._runtime.runs():
             by_pod.setdefault(run.id.pod_uid, {})[run.id.name] = run
@@ -156,8 +156,8 @@ class Kubelet:
             if worker.has_ended and uid in self._preparation.pod_ips and self._tasks is not None:
                 self._tasks.create_task(self._release(uid))
 
-    def _end_strangers(self) -> None:
-        """End processes of deleted pods, which an earlier kubelet left when it was killed."""
+    def _kill_orphans(self) -> None:
+        """Kill the containers of pods that were deleted while the kubelet was down."""
         known = set(self._workers)
         for uid in {run.id.pod_uid for run in self._runtime.runs()} - known:
             metadata = {"uid": uid, "name": uid, "namespace": "default"}
@@ -167,7 +167,7 @@ class Kubelet:
 
     def _pod_changed(self, change: Change) -> None:
         if self._tasks is None:
-            return  # `run` takes up what the store holds then
+            return  # `run` starts with the cache's contents
         if is_mirror(change.object):
             worker = self.worker(key_of(change.object))
             if worker is not None and worker.is_static:
@@ -181,7 +181,7 @@ class Kubelet:
         elif uid in self._workers:
             self._workers[uid].update(change.new)
         else:
-            self._take_up(change.new)
+            self._add_pod(change.new)
 
     def _vanish(self, uid: str) -> None:
         worker = self._workers.get(uid)
@@ -189,13 +189,13 @@ class Kubelet:
             worker.vanish()
         self._done.discard(uid)
 
-    def _take_up(self, pod: JsonObject, *, is_static: bool = False) -> None:
+    def _add_pod(self, pod: JsonObject, *, is_static: bool = False) -> None:
         uid = string_at(pod, "metadata", "uid")
         if uid in self._done:
             return
         if has_ended(pod):
-            is_going = bool(string_at(pod, "metadata", "deletionTimestamp"))
-            if is_going or self._runtime.runs(uid):  # its logs stay as long as the pod
+            is_deleting = bool(string_at(pod, "metadata", "deletionTimestamp"))
+            if is_deleting or self._runtime.runs(uid):  # keep its logs until the pod is deleted
                 self._begin(uid, pod, string_at(pod, "status", "podIP"), is_static=is_static)
             return
         try:
@@ -227,10 +227,10 @@ class Kubelet:
         self._workers[uid] = worker
         worker.runs_changed(latest_runs(self._runtime.runs(uid), uid))
         assert self._tasks is not None, "begun before run"
-        self._tasks.create_task(self._look_after(uid, worker))
+        self._tasks.create_task(self._run_worker(uid, worker))
         return worker
 
-    async def _look_after(self, uid: str, worker: PodWorker) -> None:
+    async def _run_worker(self, uid: str, worker: PodWorker) -> None:
         await worker.run()
         await self._release(uid)
         self._preparation.forget(uid)
@@ -240,13 +240,13 @@ class Kubelet:
             self._done.add(uid)
 
     async def _release(self, uid: str) -> None:
-        """Free the address of a pod that has ended."""
-        if uid in self._preparation.pod_ips:  # otherwise it is released, or about to be
+        """Release the network and IP of a terminated pod."""
+        if uid in self._preparation.pod_ips:  # otherwise it is already being released
             await self._preparation.release(uid)
-            self._addresses.give_back(uid)
-            for pod in self._pods.all():  # one may have waited for it
+            self._addresses.release(uid)
+            for pod in self._pods.all():  # a pod may be waiting for an IP
                 if string_at(pod, "metadata", "uid") not in self._workers and not is_mirror(pod):
-                    self._take_up(pod)
+                    self._add_pod(pod)
 
 
 def _is_without_address(pod: JsonObject) -> bool:

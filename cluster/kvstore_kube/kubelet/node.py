@@ -45,15 +45,15 @@ class NodeConfig:
     directory: Path
     pod_cidr: str
     manifests: Path
-    """The directory of its static pods; there may be none."""
+    """The static pod directory, which need not exist."""
     labels: Mapping[str, str] = field(default_factory=dict)
     taints: tuple[JsonObject, ...] = ()
     capacity: Mapping[str, str] = field(default_factory=dict)
-    """Amounts to report instead of this machine's: `{"cpu": "2"}`."""
+    """Overrides of the host's capacity, such as `{"cpu": "2"}`."""
 
 
 def node_object(config: NodeConfig, now: float) -> JsonObject:
-    """Return the node as it registers."""
+    """Build the Node object to register."""
     labels = {
         "kubernetes.io/hostname": config.name,
         "kubernetes.io/os": "linux",
@@ -76,10 +76,10 @@ def node_object(config: NodeConfig, now: float) -> JsonObject:
 
 
 def node_status(config: NodeConfig, before: JsonObject, now: float) -> JsonObject:
-    """Return the present status; unchanged conditions keep their `lastTransitionTime`."""
+    """Return the current status; unchanged conditions keep their `lastTransitionTime`."""
     capacity = {**_machine(config.directory), **config.capacity}
     has_disk = shutil.disk_usage(config.directory).free > _FREE_BYTES_MIN
-    said = [
+    specs = [
         (
             "MemoryPressure",
             "False",
@@ -97,7 +97,7 @@ def node_status(config: NodeConfig, before: JsonObject, now: float) -> JsonObjec
     old = {string_at(one, "type"): one for one in list_at(before, "conditions")}
     stamp = timestamp(now)
     conditions = []
-    for kind, state, reason, message in said:
+    for kind, state, reason, message in specs:
         is_same = string_at(old.get(kind, {}), "status") == state
         turned = string_at(old[kind], "lastTransitionTime") if is_same else stamp
         conditions.append(
@@ -176,9 +176,9 @@ class NodeKeeper:
         self._written_at = 0.0
 
     async def register(self) -> JsonObject:
-        """Create the node, or update an existing one; return it.
+        """Create the Node or update the existing one, and return it.
 
-        Waits until the API server answers.
+        Retries until the API server accepts the request.
         """
         while True:
             try:
@@ -203,7 +203,7 @@ class NodeKeeper:
         return await self._write_status(is_forced=True)
 
     async def run(self) -> None:
-        """Renew the lease and the status until cancelled."""
+        """Renew the Lease and update the status until canceled."""
         while True:
             try:
                 await self._renew()
@@ -242,14 +242,14 @@ class NodeKeeper:
             await self._api.create(LEASES, {**body, "spec": spec})
 
     async def _write_status(self, *, is_forced: bool = False) -> JsonObject:
-        """Write the status if it has changed, or was not written for a long time."""
+        """Write the status if it has changed, or if the periodic report is due."""
         now = self._clock.unix()
         try:
             node = await self._api.get(Ref(NODES, "", self._config.name))
         except ApiError as error:
             if not is_not_found(error):
                 raise
-            return await self._register()  # somebody deleted it
+            return await self._register()  # the Node was deleted
         before = object_at(node, "status")
         wanted = node_status(self._config, before, now)
         is_due = now - self._written_at >= _WRITE_AT_LEAST_EVERY_S

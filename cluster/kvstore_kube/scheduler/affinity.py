@@ -1,6 +1,6 @@
-"""Inter-pod affinity: keeps pods near to some pods, and away from others. Pure.
+"""Inter-pod affinity and anti-affinity. Pure.
 
-Near means in the same *domain*: the nodes with the same value of a topology key.
+Both refer to topology *domains*: sets of nodes that have the same value for a topology key.
 """
 
 from collections import Counter
@@ -12,7 +12,7 @@ from kvstore_kube.scheduler.node_info import NodeInfo, Snapshot
 from kvstore_kube.scheduler.pod_info import PodInfo, PodTerm
 
 _REQUIRED_WEIGHT = 1
-"""The weight of a domain in which a placed pod requires one like this."""
+"""The score weight of an existing pod's required affinity term (`hardPodAffinityWeight`)."""
 Domain = tuple[str, str]
 
 
@@ -23,7 +23,7 @@ def domain(node: NodeInfo, key: str) -> Domain | None:
 
 
 class InterPodAffinity:
-    """The affinities between one pod and all placed pods, counted once for each decision."""
+    """Evaluates the affinities between one pod and all existing pods, once per decision."""
 
     def __init__(self, pod: PodInfo, snapshot: Snapshot) -> None:
         self._pod = pod
@@ -34,18 +34,21 @@ class InterPodAffinity:
         if not self._is_near_all(node):
             return [Reason("node(s) didn't match pod affinity rules", is_final=True)]
         if any(
-            self._shunned[found] for found in self._domains(node, self._pod.required_anti_affinity)
+            self._anti_affinity_counts[found]
+            for found in self._domains(node, self._pod.required_anti_affinity)
         ):
             return [Reason("node(s) didn't match pod anti-affinity rules")]
-        if any((key, str(value)) in self._shunning for key, value in node.labels.items()):
+        if any(
+            (key, str(value)) in self._existing_anti_affinity for key, value in node.labels.items()
+        ):
             return [Reason("node(s) didn't satisfy existing pods anti-affinity rules")]
         return []
 
     def scores(self, feasible: Sequence[NodeInfo]) -> dict[str, int] | None:
-        """Return 0 to 100 for each node, by the preferences that it fulfils; None without any.
+        """Score each node from 0 to 100 by preferred terms; None if no term applies.
 
-        Sums of weights may be negative. So the worst node gets 0 and the best 100; equal ones get
-        0.
+        Weight sums may be negative, so they are normalized: the worst node gets 0 and the best 100.
+        If all are equal, all get 0.
         """
         if not self._weights:
             return None
@@ -69,14 +72,14 @@ class InterPodAffinity:
         found = [domain(node, term.topology_key) for term in terms]
         if None in found:
             return False
-        if all(one is not None and self._sought[one] for one in found):
+        if all(one is not None and self._affinity_counts[one] for one in found):
             return True
-        # The first pod of a group that wants to be near its own kind can go anywhere.
-        return not self._sought and all(self._selects(term, self._pod) for term in terms)
+        # The first pod of a group with affinity to itself can go anywhere.
+        return not self._affinity_counts and all(self._selects(term, self._pod) for term in terms)
 
     @cached_property
-    def _sought(self) -> Counter[Domain]:
-        """Count, by domain, the pods that fulfil all required terms."""
+    def _affinity_counts(self) -> Counter[Domain]:
+        """Count, by domain, the pods that match all required affinity terms."""
         terms = self._pod.required_affinity
         counts: Counter[Domain] = Counter()
         for pod, node in self._snapshot.pods if terms else ():
@@ -85,8 +88,8 @@ class InterPodAffinity:
         return counts
 
     @cached_property
-    def _shunned(self) -> Counter[Domain]:
-        """Count, by domain, the pods that this one must not be near."""
+    def _anti_affinity_counts(self) -> Counter[Domain]:
+        """Count, by domain, the pods that match this pod's required anti-affinity terms."""
         counts: Counter[Domain] = Counter()
         for term in self._pod.required_anti_affinity:
             for pod, node in self._snapshot.pods:
@@ -95,11 +98,11 @@ class InterPodAffinity:
         return counts
 
     @cached_property
-    def _shunning(self) -> set[Domain]:
-        """Return the domains with pods that refuse this one near them."""
+    def _existing_anti_affinity(self) -> set[Domain]:
+        """Return the domains in which an existing pod's anti-affinity excludes this pod."""
         return {
             found
-            for pod, node in self._snapshot.choosy_pods
+            for pod, node in self._snapshot.pods_with_affinity
             for term in pod.required_anti_affinity
             if self._selects(term, self._pod)
             for found in self._domains(node, [term])
@@ -108,19 +111,19 @@ class InterPodAffinity:
     @cached_property
     def _weights(self) -> Counter[Domain]:
         """Return the weight of each domain, by the preferences of this pod and of the others."""
-        wishes = [
+        preferences = [
             (node, term)
             for term in self._pod.preferred
             for pod, node in self._snapshot.pods
             if self._selects(term, pod)
         ] + [
             (node, term)
-            for pod, node in self._snapshot.choosy_pods
+            for pod, node in self._snapshot.pods_with_affinity
             for term in (*pod.preferred, *pod.required_affinity)
             if self._selects(term, self._pod)
         ]
         weights: Counter[Domain] = Counter()
-        for node, term in wishes:
+        for node, term in preferences:
             for found in self._domains(node, [term]):
                 weights[found] += term.weight or _REQUIRED_WEIGHT
         return weights

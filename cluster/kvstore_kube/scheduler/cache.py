@@ -1,7 +1,7 @@
-"""Keeps nodes with their pods up to date, so that a new snapshot costs only the changes.
+"""The scheduler cache: nodes and their pods, updated incrementally for cheap snapshots.
 
-Each pod is here once, on one node. It is *placed* if the store shows it there, *assumed* if it was
-just bound, or *nominated* if other pods were deleted there to make room for it.
+Each pod is on at most one node. It is *placed* if the informer reports it there, *assumed* while
+its binding is unconfirmed, or *nominated* if it has preempted pods there.
 """
 
 from collections.abc import Callable, Mapping
@@ -27,7 +27,7 @@ class Cache:
         self._placed: dict[str, _Placed] = {}
         self._nominated: dict[str, PodInfo] = {}
         self._pods: dict[str, dict[str, PodInfo]] = {}
-        """Pods by node and uid; a pod may come before its node."""
+        """Pods by node name and UID. A pod may be observed before its node."""
         self._nodes: dict[str, JsonObject] = {}
         self._infos: dict[str, NodeInfo] = {}
 
@@ -40,12 +40,12 @@ class Cache:
             self._infos[name] = known.as_node(node)
 
     def remove_node(self, name: str) -> None:
-        """Remove a node; its pods are removed by their own changes."""
+        """Remove a node. Its pods are removed by their own events."""
         self._nodes.pop(name, None)
         self._infos.pop(name, None)
 
     def set_pod(self, pod: JsonObject) -> None:
-        """Add or update a pod; an assumed one keeps its node until the store shows one."""
+        """Add or update a pod. An assumed pod stays on its node until the informer reports one."""
         uid = string_at(pod, "metadata", "uid")
         name = string_at(pod, "spec", "nodeName")
         self._nominated.pop(uid, None)
@@ -59,7 +59,7 @@ class Cache:
             self._nominated[uid] = PodInfo(pod, nominated)
 
     def remove_pod(self, uid: str) -> None:
-        """Remove a pod that is gone or has ended."""
+        """Remove a deleted or terminated pod."""
         self._nominated.pop(uid, None)
         placed = self._placed.pop(uid, None)
         if placed is None:
@@ -78,7 +78,7 @@ class Cache:
         self._place(info.uid, info, is_assumed=True)
 
     def is_assumed(self, uid: str) -> bool:
-        """Whether a pod is assumed, and the store does not show its node yet."""
+        """Whether a pod is assumed: its binding has not been observed yet."""
         placed = self._placed.get(uid)
         return placed is not None and placed.is_assumed
 
@@ -87,8 +87,8 @@ class Cache:
         if self.is_assumed(uid):
             self.remove_pod(uid)
 
-    def snapshot(self, asking: PodInfo) -> Snapshot:
-        """Return the snapshot for a pod that needs a node.
+    def snapshot(self, incoming: PodInfo) -> Snapshot:
+        """Return the snapshot for scheduling the pod `incoming`.
 
         Nominated pods count on their nodes, unless they have a lower priority.
         """
@@ -97,8 +97,8 @@ class Cache:
             self._infos[name] = NodeInfo(self._nodes[name], pods)
         infos = {name: self._infos[name] for name in sorted(self._nodes)}
         for uid, info in self._nominated.items():
-            is_meant = uid != asking.uid and uid not in self._placed
-            is_worth = integer_at(info.pod, "spec", "priority") >= asking.priority
+            is_meant = uid != incoming.uid and uid not in self._placed
+            is_worth = integer_at(info.pod, "spec", "priority") >= incoming.priority
             if is_meant and is_worth and info.node_name in infos:
                 infos[info.node_name] = infos[info.node_name].with_pod(info)
         return Snapshot(list(infos.values()), self._namespaces())

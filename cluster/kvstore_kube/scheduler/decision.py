@@ -1,4 +1,4 @@
-"""Decides on which nodes a pod can run, and which of them is best. Pure."""
+"""Filters and scores the nodes for one pod. Pure."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -15,25 +15,25 @@ from kvstore_kube.scheduler.spread import TopologySpread
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The result for one pod."""
+    """The result of filtering and scoring the nodes for one pod."""
 
     scores: Mapping[str, int] = field(default_factory=dict)
     """The feasible nodes, each with its score."""
     rejections: Mapping[str, Sequence[Reason]] = field(default_factory=dict)
-    """The other nodes, each with the reasons of the first rule that excluded it."""
+    """The infeasible nodes, each with the reasons of the first filter that rejected it."""
     parts: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
-    """The parts of the scores, by rule and node."""
+    """The weighted scores, by plugin and node."""
     obstacle: str = ""
-    """Why no node was considered at all."""
+    """The reason that rules out every node before filtering, if any."""
 
     @property
     def best(self) -> list[str]:
-        """Return the names of all nodes with the highest score, in order."""
+        """The sorted names of the nodes with the highest score."""
         highest = max(self.scores.values(), default=0)
         return sorted(name for name, score in self.scores.items() if score == highest)
 
     def why(self) -> str:
-        """Return why no node is possible, in the words of kube-scheduler's events."""
+        """Return the FailedScheduling message, worded like kube-scheduler's."""
         if not self.rejections:
             return "no nodes available to schedule pods"
         if self.obstacle:
@@ -44,9 +44,10 @@ class Decision:
 
 
 def decide(pod: PodInfo, snapshot: Snapshot, kind: LabelSelector | None) -> Decision:
-    """Decide. `kind` selects the pods of the same Service or owner, which should be spread out.
+    """Filter and score all nodes for a pod.
 
-    Cost: every rule on every node; rules about other pods count these once.
+    `kind` selects the pods of the same Service or controller, for default spreading. Every plugin
+    runs on every node; those that depend on other pods count them only once.
     """
     if pod.volumes.obstacle:
         reasons = [Reason(pod.volumes.obstacle, is_final=True)]
@@ -69,7 +70,7 @@ def decide(pod: PodInfo, snapshot: Snapshot, kind: LabelSelector | None) -> Deci
 
 
 def rejection(pod: PodInfo, node: NodeInfo, rules: Sequence[Rule]) -> list[Reason]:
-    """Return the reasons of the first rule that excludes the node."""
+    """Return the reasons of the first filter that rejects the node."""
     for rule in rules:
         reasons = rule(pod, node)
         if reasons:

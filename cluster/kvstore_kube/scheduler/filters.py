@@ -1,7 +1,7 @@
-"""Rules that exclude nodes for a pod: one function each, in kube-scheduler's order. Pure.
+"""The filter plugins, one function each, in kube-scheduler's order. Pure.
 
-A rule returns reasons, in kube-scheduler's words, or nothing. A reason is *final* if deleting pods
-cannot change it; then there is no preemption on that node.
+A filter returns its reasons for rejecting a node, worded like kube-scheduler's, or an empty list. A
+reason is *final* (UnschedulableAndUnresolvable) if preemption cannot resolve it.
 """
 
 from collections.abc import Callable
@@ -30,7 +30,7 @@ Rule = Callable[[PodInfo, NodeInfo], list[Reason]]
 
 
 def named_nodes(pod: PodInfo, node: NodeInfo) -> list[Reason]:
-    """Exclude all nodes but those that the pod's affinity names; comes first, since it is cheap."""
+    """Exclude the nodes that the pod's affinity does not name. This cheap filter runs first."""
     if pod.named_nodes is None or node.name in pod.named_nodes:
         return []
     return [Reason("node(s) didn't satisfy plugin(s) [NodeAffinity]", is_final=True)]
@@ -98,7 +98,7 @@ def volumes(pod: PodInfo, node: NodeInfo) -> list[Reason]:
 
 
 def exclusive_claims(pod: PodInfo, snapshot: Snapshot) -> Rule:
-    """Return the rule for claims that only one pod in the cluster may use at a time."""
+    """Return the filter for ReadWriteOncePod claims, which only one pod may use at a time."""
     wanted = pod.volumes.exclusive
     is_used = bool(wanted) and any(
         f"{other.namespace}/{name}" in wanted

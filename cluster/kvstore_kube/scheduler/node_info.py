@@ -1,4 +1,4 @@
-"""The facts about nodes that rules need, and the snapshot for a decision. Pure."""
+"""Precomputed node data for the scheduler's plugins, and the cluster snapshot. Pure."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -27,47 +27,47 @@ class NodeInfo:
 
     @cached_property
     def name(self) -> str:
-        """Its name."""
+        """The node's name."""
         return string_at(self.node, "metadata", "name")
 
     @cached_property
     def labels(self) -> JsonObject:
-        """Its labels."""
+        """The node's labels."""
         return object_at(self.node, "metadata", "labels")
 
     @cached_property
     def taints(self) -> list[JsonObject]:
-        """Its taints."""
+        """The node's taints."""
         return list_at(self.node, "spec", "taints")
 
     @cached_property
     def is_unschedulable(self) -> bool:
-        """Whether it is cordoned."""
+        """Whether the node is cordoned."""
         return member(self.node, "spec", "unschedulable") is True
 
     @cached_property
     def allocatable(self) -> Amounts:
-        """The resources that its pods can request together."""
+        """The node's allocatable resources."""
         return amounts(object_at(self.node, "status", "allocatable"))
 
     @cached_property
     def requested(self) -> Amounts:
-        """The sum of its pods' requests."""
+        """The total requests of the node's pods."""
         return _sum(pod.requests for pod in self.pods)
 
     @cached_property
     def scored_requested(self) -> Amounts:
-        """The same sum for scores, in which no container counts as nothing."""
+        """The total requests for scoring, with defaults for containers that specify none."""
         return _sum(map(_scored, self.pods))
 
     @cached_property
-    def choosy_pods(self) -> list[PodInfo]:
-        """Its pods that have inter-pod affinities."""
+    def pods_with_affinity(self) -> list[PodInfo]:
+        """The node's pods that have inter-pod affinity or anti-affinity."""
         return [pod for pod in self.pods if pod.has_affinity]
 
     @cached_property
     def host_ports(self) -> list[HostPort]:
-        """The host ports of its pods."""
+        """The host ports in use on the node."""
         return [port for pod in self.pods for port in pod.host_ports]
 
     @cached_property
@@ -81,7 +81,7 @@ class NodeInfo:
 
     @cached_property
     def _pods_by_label(self) -> Mapping[tuple[str, str, str], list[PodInfo]]:
-        """Its pods by namespace, name of a label, and value."""
+        """The node's pods, indexed by namespace, label key and label value."""
         found: dict[tuple[str, str, str], list[PodInfo]] = {}
         for pod in self.pods:
             for name, value in pod.labels.items():
@@ -89,9 +89,9 @@ class NodeInfo:
         return found
 
     def pods_like(self, namespace: str, selector: LabelSelector) -> Sequence[PodInfo]:
-        """Return the pods of a namespace that a selector may match; a few where it names a value.
+        """Return the node's pods in a namespace that may match a selector.
 
-        So it costs next to nothing to find the few pods of one service among thousands.
+        An equality or `In` requirement uses the label index, which avoids scanning all pods.
         """
         for one in selector.requirements:
             if one.operator is Operator.IN:
@@ -101,7 +101,7 @@ class NodeInfo:
         return [pod for pod in self.pods if pod.namespace == namespace]
 
     def without(self, removed: Iterable[PodInfo]) -> "NodeInfo":
-        """Return the node without some pods. Cheap, as `with_pod` is."""
+        """Return a copy without some pods, updating the totals incrementally."""
         uids = {pod.uid for pod in removed}
         changed = NodeInfo(self.node, tuple(pod for pod in self.pods if pod.uid not in uids))
         if changed.pods:  # else the sums are empty
@@ -112,14 +112,14 @@ class NodeInfo:
         return changed
 
     def with_pod(self, pod: PodInfo) -> "NodeInfo":
-        """Return the node with one more pod. Cheap: the sums are updated, not computed anew."""
+        """Return a copy with one more pod, updating the totals incrementally."""
         changed = NodeInfo(self.node, (*self.pods, pod))
         changed.__dict__["requested"] = added(self.requested, pod.requests)
         changed.__dict__["scored_requested"] = added(self.scored_requested, _scored(pod))
         return changed
 
     def as_node(self, node: JsonObject) -> "NodeInfo":
-        """Return the same pods with a new state of the node."""
+        """Return a copy with an updated Node object and the same pods."""
         changed = NodeInfo(node, self.pods)
         changed.__dict__["requested"] = self.requested
         changed.__dict__["scored_requested"] = self.scored_requested
@@ -139,7 +139,7 @@ def _sum(parts: Iterable[Amounts]) -> dict[str, int]:
 
 @dataclass(frozen=True)
 class Snapshot:
-    """All data for a decision."""
+    """An immutable view of the cluster for one scheduling decision."""
 
     nodes: Sequence[NodeInfo]
     namespaces: Mapping[str, JsonObject] = field(default_factory=dict)
@@ -151,13 +151,13 @@ class Snapshot:
         return [(pod, node) for node in self.nodes for pod in node.pods]
 
     @cached_property
-    def choosy_pods(self) -> list[tuple[PodInfo, NodeInfo]]:
+    def pods_with_affinity(self) -> list[tuple[PodInfo, NodeInfo]]:
         """The placed pods that have inter-pod affinities, each with its node."""
-        return [(pod, node) for node in self.nodes for pod in node.choosy_pods]
+        return [(pod, node) for node in self.nodes for pod in node.pods_with_affinity]
 
     @cached_property
     def nodes_by_image(self) -> Mapping[str, int]:
-        """The number of nodes that have an image, by its name."""
+        """The number of nodes that have each image, by image name."""
         counts: dict[str, int] = {}
         for node in self.nodes:
             for image in node.image_sizes:
@@ -165,6 +165,6 @@ class Snapshot:
         return counts
 
     def replaced(self, changed: NodeInfo) -> "Snapshot":
-        """Return the snapshot with a new state of one node."""
+        """Return a copy of the snapshot with one node replaced."""
         nodes = [changed if node.name == changed.name else node for node in self.nodes]
         return Snapshot(nodes, self.namespaces)

@@ -1,4 +1,4 @@
-"""The facts about pods that rules need, read once. Pure."""
+"""Precomputed pod data for the scheduler's plugins. Pure."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -18,24 +18,24 @@ from kvstore_kube.kube_api.selectors import LabelSelector, Operator, Requirement
 from kvstore_kube.scheduler.volumes import PodVolumes
 
 Amounts = Mapping[str, int]
-"""Amounts of resources by name: cpu in thousandths, everything else in whole units."""
+"""Resource amounts by name: CPU in millicores, everything else in whole units."""
 
 CPU, MEMORY, PODS = "cpu", "memory", "pods"
-_UNSAID = {CPU: 100, MEMORY: 200 << 20}
-"""The requests that scores assume for a container without any."""
+_DEFAULT_REQUESTS = {CPU: 100, MEMORY: 200 << 20}
+"""The requests that scoring assumes for a container that specifies none."""
 
 
 class HostPort(NamedTuple):
-    """A port of the node itself that a container needs; the address "0.0.0.0" means all."""
+    """A host port that a container requests. The address "0.0.0.0" means all addresses."""
 
     address: str
     protocol: str
     port: int
 
     def clashes(self, other: "HostPort") -> bool:
-        """Whether both conflict."""
+        """Whether two host ports conflict."""
         is_same = (self.protocol, self.port) == (other.protocol, other.port)
-        anywhere = "0.0.0.0"  # noqa: S104 - the API's word for all addresses
+        anywhere = "0.0.0.0"  # noqa: S104  # compared, not bound
         return is_same and (
             self.address == other.address or anywhere in (self.address, other.address)
         )
@@ -43,7 +43,7 @@ class HostPort(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PodTerm:
-    """A term of an affinity: selects pods to be near to, or away from."""
+    """A PodAffinityTerm, with its weight if it is a preferred term."""
 
     selector: LabelSelector
     topology_key: str
@@ -71,12 +71,12 @@ def _amount(name: str, text: str) -> int:
 
 
 def added(left: Amounts, right: Amounts) -> dict[str, int]:
-    """Return the sums by name."""
+    """Add two sets of resource amounts."""
     return {name: left.get(name, 0) + right.get(name, 0) for name in {**left, **right}}
 
 
 def without(whole: Amounts, part: Amounts) -> dict[str, int]:
-    """Return the differences by name."""
+    """Subtract `part` from `whole`, for each resource."""
     return {name: amount - part.get(name, 0) for name, amount in whole.items()}
 
 
@@ -84,26 +84,26 @@ def _larger(left: Amounts, right: Amounts) -> dict[str, int]:
     return {name: max(left.get(name, 0), right.get(name, 0)) for name in {**left, **right}}
 
 
-def _container_requests(container: JsonObject, unsaid: Amounts) -> dict[str, int]:
-    return {**unsaid, **amounts(object_at(container, "resources", "requests"))}
+def _container_requests(container: JsonObject, defaults: Amounts) -> dict[str, int]:
+    return {**defaults, **amounts(object_at(container, "resources", "requests"))}
 
 
 def _is_sidecar(init_container: JsonObject) -> bool:
     return string_at(init_container, "restartPolicy") == "Always"
 
 
-def _requests(pod: JsonObject, unsaid: Amounts) -> dict[str, int]:
-    """Return the most resources that a pod needs at any time.
+def _requests(pod: JsonObject, defaults: Amounts) -> dict[str, int]:
+    """Return a pod's effective requests: the peak over its init phase and normal operation.
 
-    Sidecars (init containers that restart) run beside all later containers.
+    Sidecars (restartable init containers) run alongside all later containers.
     """
     total: dict[str, int] = {}
     for container in list_at(pod, "spec", "containers"):
-        total = added(total, _container_requests(container, unsaid))
+        total = added(total, _container_requests(container, defaults))
     sidecars: dict[str, int] = {}
     peak: dict[str, int] = {}
     for container in list_at(pod, "spec", "initContainers"):
-        own = _container_requests(container, unsaid)
+        own = _container_requests(container, defaults)
         if _is_sidecar(container):
             sidecars = added(sidecars, own)
             peak = _larger(peak, sidecars)
@@ -115,68 +115,68 @@ def _requests(pod: JsonObject, unsaid: Amounts) -> dict[str, int]:
 
 @dataclass(frozen=True)
 class PodInfo:
-    """A pod, with facts from its spec. Each is computed at its first use, and then kept."""
+    """A pod, with lazily computed and cached properties of its spec."""
 
     pod: JsonObject
     node_name: str = field(default="", compare=False)
-    """The node on which it is placed or assumed."""
+    """The node on which the pod is placed or assumed."""
     volumes: PodVolumes = field(default=PodVolumes(), compare=False)
-    """What its claims require of nodes, while it has none."""
+    """The node constraints of the pod's PVCs; set only while it is being scheduled."""
 
     @cached_property
     def uid(self) -> str:
-        """Its uid."""
+        """The pod's UID."""
         return string_at(self.pod, "metadata", "uid")
 
     @cached_property
     def name(self) -> str:
-        """Its name in its namespace."""
+        """The pod's name."""
         return string_at(self.pod, "metadata", "name")
 
     @cached_property
     def namespace(self) -> str:
-        """Its namespace."""
+        """The pod's namespace."""
         return string_at(self.pod, "metadata", "namespace")
 
     @cached_property
     def labels(self) -> JsonObject:
-        """Its labels."""
+        """The pod's labels."""
         return object_at(self.pod, "metadata", "labels")
 
     @cached_property
     def spec(self) -> JsonObject:
-        """Its spec."""
+        """The pod's spec."""
         return object_at(self.pod, "spec")
 
     @cached_property
     def is_terminating(self) -> bool:
-        """Whether it is being deleted."""
+        """Whether the pod is being deleted."""
         return bool(string_at(self.pod, "metadata", "deletionTimestamp"))
 
     @cached_property
     def priority(self) -> int:
-        """Its priority: higher ones go first, and can preempt lower ones."""
+        """The pod's priority. Higher priorities are scheduled first, and can preempt lower ones."""
         return integer_at(self.spec, "priority")
 
     @cached_property
     def requests(self) -> Amounts:
-        """The resources that must be free on its node."""
+        """The pod's effective resource requests."""
         return _requests(self.pod, {})
 
     @cached_property
     def scored_requests(self) -> Amounts:
-        """The same for scores, which assume some requests for containers without any."""
-        return _requests(self.pod, _UNSAID)
+        """The requests for scoring, with defaults for containers that specify none."""
+        return _requests(self.pod, _DEFAULT_REQUESTS)
 
     @cached_property
     def host_ports(self) -> tuple[HostPort, ...]:
-        """The host ports of its containers and sidecars."""
+        """The host ports of the pod's containers and sidecars."""
         sidecars = [one for one in list_at(self.spec, "initContainers") if _is_sidecar(one)]
         return tuple(_host_ports([*list_at(self.spec, "containers"), *sidecars], self.spec))
 
     @cached_property
     def named_nodes(self) -> frozenset[str] | None:
-        """The nodes that its required affinity names, as for a DaemonSet; None: no names."""
+        """The node names that required affinity restricts the pod to; None if unrestricted."""
         path = ("affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution")
         found: set[str] = set()
         for term in list_at(self.spec, *path, "nodeSelectorTerms"):
@@ -192,27 +192,27 @@ class PodInfo:
 
     @cached_property
     def tolerations(self) -> list[JsonObject]:
-        """Its tolerations."""
+        """The pod's tolerations."""
         return list_at(self.spec, "tolerations")
 
     @cached_property
     def required_affinity(self) -> tuple[PodTerm, ...]:
-        """Pods that it must be near."""
+        """The required pod affinity terms."""
         return self._terms("podAffinity")
 
     @cached_property
     def required_anti_affinity(self) -> tuple[PodTerm, ...]:
-        """Pods that it must not be near."""
+        """The required pod anti-affinity terms."""
         return self._terms("podAntiAffinity")
 
     @cached_property
     def preferred(self) -> tuple[PodTerm, ...]:
-        """Pods that it prefers to be near to; a negative weight means away from."""
+        """The preferred terms; those of anti-affinity have negative weights."""
         return self._weighted("podAffinity", 1) + self._weighted("podAntiAffinity", -1)
 
     @cached_property
     def has_affinity(self) -> bool:
-        """Whether it has any inter-pod affinity."""
+        """Whether the pod has any inter-pod affinity or anti-affinity."""
         return bool(self.required_affinity or self.required_anti_affinity or self.preferred)
 
     def _terms(self, kind: str) -> tuple[PodTerm, ...]:
@@ -243,7 +243,7 @@ class PodInfo:
 def with_label_keys(
     selector: LabelSelector, labels: JsonObject, keys: Iterable[str]
 ) -> LabelSelector:
-    """Return `selector` with the pod's own values of `keys` added, as far as it has them."""
+    """Apply `matchLabelKeys`: add the pod's own values for `keys` to `selector`."""
     more = [Requirement(key, Operator.IN, (str(labels[key]),)) for key in keys if key in labels]
     if not more:
         return selector

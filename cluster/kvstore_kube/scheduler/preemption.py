@@ -1,4 +1,4 @@
-"""Chooses pods to delete, so that a pod of higher priority fits on a node. Pure."""
+"""Preemption: selects lower-priority pods to evict so that a pod fits on a node. Pure."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -23,7 +23,7 @@ class Candidate:
     node_name: str
     victims: Sequence[PodInfo]
     violations: int
-    """How many of them a PodDisruptionBudget protects."""
+    """The number of victims whose eviction violates a PodDisruptionBudget."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Preemption:
 
 
 def may_preempt(pod: PodInfo, snapshot: Snapshot) -> bool:
-    """Whether a pod may preempt others now: its policy allows it, and no victims are ending yet."""
+    """Whether a pod may preempt: its policy allows it, and no earlier victim is terminating."""
     if string_at(pod.spec, "preemptionPolicy") == "Never":
         return False
     nominated = string_at(pod.pod, "status", "nominatedNodeName")
@@ -49,7 +49,7 @@ def may_preempt(pod: PodInfo, snapshot: Snapshot) -> bool:
 def preempt(
     pod: PodInfo, snapshot: Snapshot, decision: Decision, budgets: Sequence[JsonObject]
 ) -> Preemption:
-    """Choose the node with the least important victims, among those not excluded for good."""
+    """Choose the node with the least important victims, among those where preemption can help."""
     refusals: Counter[str] = Counter()
     candidates: list[Candidate] = []
     for node in snapshot.nodes:
@@ -63,7 +63,7 @@ def preempt(
         else:
             refusals.update(found)
     if candidates:
-        return Preemption(min(candidates, key=_regret))
+        return Preemption(min(candidates, key=_cost))
     shown = ", ".join(sorted(f"{count} {text}" for text, count in refusals.items()))
     return Preemption(None, f"preemption: 0/{len(snapshot.nodes)} nodes are available: {shown}.")
 
@@ -71,9 +71,9 @@ def preempt(
 def _candidate(
     pod: PodInfo, node: NodeInfo, snapshot: Snapshot, budgets: Sequence[JsonObject]
 ) -> Candidate | list[str]:
-    """Remove all pods of lower priority, then put back those that still fit, best first.
+    """Select a node's victims: remove all lower-priority pods, then reprieve as many as fit.
 
-    If the pod does not fit even then, return why.
+    More important pods are reprieved first. If the pod never fits, return the reasons.
     """
     lesser = [other for other in node.pods if other.priority < pod.priority]
     if not lesser:
@@ -81,7 +81,7 @@ def _candidate(
     bare = node.without(lesser)
     if reasons := reasons_against(pod, bare, snapshot.replaced(bare)):
         return [reason.text for reason in reasons]
-    protected, others = _by_protection(sorted(lesser, key=_worth), budgets)
+    protected, others = _by_protection(sorted(lesser, key=_importance), budgets)
     victims: list[PodInfo] = []
     violations = 0
     for group, violates in ((protected, True), (others, False)):
@@ -95,7 +95,7 @@ def _candidate(
     return Candidate(node.name, victims, violations)
 
 
-def _worth(pod: PodInfo) -> tuple[int, float, str]:
+def _importance(pod: PodInfo) -> tuple[int, float, str]:
     """Sort key: higher priority first, then the pod that has run for longer."""
     return (-pod.priority, _started(pod), pod.name)
 
@@ -130,7 +130,7 @@ def _covers(budget: JsonObject, pod: PodInfo) -> bool:
     )
 
 
-def _regret(candidate: Candidate) -> tuple[int, int, int, int, float, str]:
+def _cost(candidate: Candidate) -> tuple[int, int, int, int, float, str]:
     victims = candidate.victims
     highest = max((victim.priority for victim in victims), default=-_PRIORITY_OFFSET)
     worthiest = [victim for victim in victims if victim.priority == highest]

@@ -1,4 +1,4 @@
-"""The queue of pods without a node: some are ready, some wait for a time or for a change. Pure."""
+"""The scheduling queue of pending pods. Pure."""
 
 import heapq
 from dataclasses import dataclass, field
@@ -8,8 +8,8 @@ from kvstore_kube.kube_api.objects import JsonObject, integer_at
 
 _FIRST_BACKOFF_S = 1.0
 _BACKOFF_MAX_S = 10.0
-_FORGOTTEN_AFTER_S = 300.0
-"""After this time, a pod is tried again even without a change that could help it."""
+_PARKED_MAX_S = 300.0
+"""A parked pod is retried after this time, even without a cluster event."""
 
 
 @dataclass(slots=True)
@@ -22,9 +22,10 @@ class _Queued:
 
 
 class SchedulingQueue:
-    """Pods without a node, each in one of three places: ready, backing off, parked.
+    """Holds each pending pod in one of three states: ready, backing off, or parked.
 
-    Ready ones are in order of priority, then of time in the queue.
+    They correspond to kube-scheduler's active, backoff and unschedulable queues. Ready pods are
+    ordered by priority, then by arrival time.
     """
 
     def __init__(self) -> None:
@@ -40,7 +41,7 @@ class SchedulingQueue:
         return len(self._pods)
 
     def put(self, pod: JsonObject, now: float) -> None:
-        """Add a pod, or take its new state; one that is parked or new becomes ready."""
+        """Add or update a pod. A new pod is ready, and a parked one is unparked."""
         key = key_of(pod)
         queued = self._pods.get(key)
         if queued is None:
@@ -52,13 +53,13 @@ class SchedulingQueue:
             self._make_ready(key)
 
     def remove(self, key: str) -> None:
-        """Remove a pod that has a node, or is gone."""
+        """Remove a pod that was bound or deleted."""
         self._pods.pop(key, None)
         self._parked.discard(key)
         self._taken.discard(key)
 
     def take(self, now: float) -> JsonObject | None:
-        """Return the next pod; `park` or `remove` must follow."""
+        """Pop the next ready pod. The caller must then `park`, `retry` or `remove` it."""
         self._advance(now)
         while self._ready:
             _, _, _, key = heapq.heappop(self._ready)
@@ -72,7 +73,7 @@ class SchedulingQueue:
         return None
 
     def park(self, key: str, now: float) -> None:
-        """Let a pod without a possible node wait for a change; one since `take` counts, too."""
+        """Park an unschedulable pod until a cluster event, unless one occurred since `take`."""
         self._taken.discard(key)
         queued = self._pods.get(key)
         if queued is None:
@@ -83,7 +84,7 @@ class SchedulingQueue:
             self._unpark(key, now)
 
     def retry(self, key: str, now: float) -> None:
-        """Try a pod again after a delay, because of a failure that does not depend on nodes."""
+        """Requeue a pod with backoff, after a failure that does not depend on the nodes."""
         self._taken.discard(key)
         queued = self._pods.get(key)
         if queued is not None:
@@ -92,15 +93,15 @@ class SchedulingQueue:
             self._unpark(key, now)
 
     def changed(self, now: float) -> None:
-        """Make all pods ready that wait for a change."""
+        """Unpark all pods after a cluster event."""
         self._changed_while_taken = True
         for key in list(self._parked):
             self._unpark(key, now)
 
     def next_due(self) -> float | None:
-        """Return when a pod that waits for time will be ready; None if none does."""
+        """Return the next time at which a backoff or parking timeout expires, if any."""
         times = [self._backing_off[0][0]] if self._backing_off else []
-        times += [self._pods[key].parked_at + _FORGOTTEN_AFTER_S for key in self._parked]
+        times += [self._pods[key].parked_at + _PARKED_MAX_S for key in self._parked]
         return min(times, default=None)
 
     def _is_backing_off(self, key: str) -> bool:
@@ -129,5 +130,5 @@ class SchedulingQueue:
             if key in self._pods and not self._pods[key].is_ready and key not in self._taken:
                 self._make_ready(key)
         for key in list(self._parked):
-            if self._pods[key].parked_at + _FORGOTTEN_AFTER_S <= now:
+            if self._pods[key].parked_at + _PARKED_MAX_S <= now:
                 self._unpark(key, now)

@@ -1,4 +1,4 @@
-"""The shell of the scheduler: reads informers, writes bindings, conditions and events."""
+"""The scheduling loop: reads informers, and writes bindings, conditions and events."""
 
 import asyncio
 import logging
@@ -90,17 +90,17 @@ class Scheduler:
         self._volumes = informers.store(PERSISTENT_VOLUMES)
         self._classes = informers.store(STORAGE_CLASSES)
         for resource in (PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES):
-            informers.subscribe(resource, lambda _: self._helped(self._clock.monotonic()))
+            informers.subscribe(resource, lambda _: self._cluster_changed(self._clock.monotonic()))
         informers.subscribe(PODS, self._pod_changed)
         informers.subscribe(NODES, self._node_changed)
         for resource in (NAMESPACES, POD_DISRUPTION_BUDGETS, SERVICES, *_OWNERS.values()):
             informers.subscribe(resource, lambda _: None)
 
     async def run(self) -> None:
-        """Schedule until cancelled."""
+        """Schedule pods until canceled."""
         async with asyncio.TaskGroup() as tasks:
             while True:
-                await asyncio.sleep(0)  # the lease must be renewed also while many pods wait
+                await asyncio.sleep(0)  # yield, so that a long queue cannot starve lease renewal
                 pod = self._queue.take(self._clock.monotonic())
                 if pod is None:
                     await self._wait_for_work()
@@ -111,7 +111,7 @@ class Scheduler:
                     tasks.create_task(self._bind_and_release(pod, node_name))
 
     async def step(self) -> bool:
-        """Decide about the next pod, if there is one, and bind it; return whether there was."""
+        """Schedule and bind the next ready pod. Return whether there was one."""
         pod = self._queue.take(self._clock.monotonic())
         if pod is None:
             return False
@@ -121,7 +121,7 @@ class Scheduler:
         return True
 
     async def schedule(self, pod: JsonObject) -> str | None:
-        """Decide about a pod from the queue, and assume it on its node; return the node."""
+        """Choose a node for a pod and assume the pod on it. Return the node's name, if any."""
         key = key_of(pod)
         if not await self._settle_unknown(pod):
             self._queue.retry(key, self._clock.monotonic())
@@ -143,7 +143,7 @@ class Scheduler:
         return chosen
 
     async def bind(self, pod: JsonObject, node_name: str) -> None:
-        """Send the binding to the API server; if it refuses, try the pod again."""
+        """Send the binding to the API server, and requeue the pod if that fails."""
         key, uid = key_of(pod), string_at(pod, "metadata", "uid")
         binding = {
             "apiVersion": "v1",
@@ -158,7 +158,7 @@ class Scheduler:
                 return
             await self._api.post(ref_to(PODS, pod), "binding", binding)
         except Unreachable as error:
-            # It may be bound: keep its room until the server has said whether it is.
+            # The binding may have succeeded: keep the pod assumed until its outcome is known.
             self._unknown.add(uid)
             self._not_bound(key, node_name, error)
             return
@@ -169,9 +169,10 @@ class Scheduler:
         self._recorder.normal(pod, "Scheduled", f"Successfully assigned {key} to {node_name}")
 
     async def _has_volumes(self, pod: JsonObject, node_name: str) -> bool:
-        """Whether all volumes of a pod are chosen; if not, choose them for its node.
+        """Return whether all of a pod's claims are bound; if not, start binding them for its node.
 
-        A pod is bound only when its claims have volumes, so that it never waits on a node in vain.
+        A pod is bound only after its claims, so that it never waits on a node for a volume that
+        cannot be provided there.
         """
         volumes = self._volumes_of(pod)
         if not volumes.undecided:
@@ -183,10 +184,10 @@ class Scheduler:
                 try:
                     await self._api.update(PERSISTENT_VOLUMES, reserved(volume, claim))
                 except ApiError as error:
-                    if is_conflict(error):  # another claim was faster, or the watch is late
+                    if is_conflict(error):  # another claim won, or the cache is stale
                         return False
                     raise
-        for claim in found.make:
+        for claim in found.provision:
             if SELECTED_NODE not in object_at(claim, "metadata", "annotations"):
                 patch = {"metadata": {"annotations": {SELECTED_NODE: node_name}}}
                 ref = ref_to(PERSISTENT_VOLUME_CLAIMS, claim)
@@ -194,27 +195,30 @@ class Scheduler:
         return False
 
     def _wait_for_volumes(self, pod: JsonObject) -> None:
-        """Try a pod again when its claims change, or soon if they may just have changed."""
+        """Park a pod until its claims change, or retry it if that may already have happened."""
         volumes = self._volumes_of(pod)
-        is_asked = all(
+        is_requested = all(
             SELECTED_NODE in object_at(one.claim, "metadata", "annotations")
             or any(is_for(volume, one.claim) for volume in volumes.present)
             for one in volumes.undecided
         )
-        wait = self._queue.park if volumes.undecided and is_asked else self._queue.retry
+        wait = self._queue.park if volumes.undecided and is_requested else self._queue.retry
         wait(key_of(pod), self._clock.monotonic())
         self._wake.set()
 
     def _not_bound(self, key: str, node_name: str, error: ApiError | Unreachable) -> None:
         logger.warning("not bound", extra={"pod": key, "node": node_name, "why": str(error)})
         if isinstance(error, ApiError) and (is_not_found(error) or is_conflict(error)):
-            self._queue.park(key, self._clock.monotonic())  # the watch will show it
+            self._queue.park(key, self._clock.monotonic())  # a watch event will follow
         else:
             self._queue.retry(key, self._clock.monotonic())
         self._wake.set()
 
     async def _settle_unknown(self, pod: JsonObject) -> bool:
-        """Ask the server about a binding without an answer; return whether it is known now."""
+        """Resolve a binding with an unknown outcome by reading the pod.
+
+        Return whether it worked.
+        """
         uid = string_at(pod, "metadata", "uid")
         if uid not in self._unknown:
             return True
@@ -248,11 +252,11 @@ class Scheduler:
         except TimeoutError:
             return
 
-    # --- the present state
+    # --- snapshots
 
-    def snapshot(self, asking: PodInfo) -> Snapshot:
-        """Return the present snapshot for a pod that needs a node."""
-        return self._cache.snapshot(asking)
+    def snapshot(self, incoming: PodInfo) -> Snapshot:
+        """Return the current snapshot for scheduling a pod."""
+        return self._cache.snapshot(incoming)
 
     def _volumes_of(self, pod: JsonObject) -> PodVolumes:
         return volumes_of(pod, self._claims.get, self._volumes, self._classes.get)
@@ -264,7 +268,7 @@ class Scheduler:
         }
 
     def _kind_of(self, pod: JsonObject) -> LabelSelector | None:
-        """Return the selector of the pods with the same Services and owner; None without any."""
+        """Return the combined selector of a pod's Services and controller, if it has any."""
         namespace = string_at(pod, "metadata", "namespace")
         found: list[Requirement] = []
         for service in services_for(pod, self._services):
@@ -274,13 +278,13 @@ class Scheduler:
             owner = store.get(f"{namespace}/{string_at(reference, 'name')}") if store else None
             if owner is not None and reference.get("controller") is True:
                 spec = member(owner, "spec", "selector")
-                is_plain = reference["kind"] == "ReplicationController"
+                is_label_map = reference["kind"] == "ReplicationController"
                 found += (
-                    equality_selector(spec) if is_plain else label_selector(spec)
+                    equality_selector(spec) if is_label_map else label_selector(spec)
                 ).requirements
         return LabelSelector(tuple(found)) if found else None
 
-    # --- when no node is possible
+    # --- unschedulable pods
 
     async def _failed(self, info: PodInfo, snapshot: Snapshot, decision: Decision) -> None:
         message = decision.why()
@@ -292,14 +296,14 @@ class Scheduler:
                     message += f" {found.why}"
                 else:
                     nominated = found.chosen.node_name
-                    await self._end_victims(info, found.chosen)
+                    await self._evict_victims(info, found.chosen)
             self._recorder.warning(info.pod, "FailedScheduling", message)
             await self._set_unschedulable(info.pod, message, nominated)
         except (ApiError, Unreachable) as error:
             logger.warning("status not written", extra={"pod": info.name, "why": str(error)})
         self._queue.park(key_of(info.pod), self._clock.monotonic())
 
-    async def _end_victims(self, info: PodInfo, candidate: Candidate) -> None:
+    async def _evict_victims(self, info: PodInfo, candidate: Candidate) -> None:
         why = f"{self._name}: preempting to accommodate a higher priority pod"
         for victim in candidate.victims:
             now = timestamp(self._clock.unix())
@@ -346,10 +350,10 @@ class Scheduler:
             ref_to(PODS, pod), patch, kind=PatchKind.STRATEGIC, subresource="status"
         )
 
-    # --- changes from informers
+    # --- informer events
 
     def _is_ours(self, pod: JsonObject) -> bool:
-        """Whether a pod waits for this scheduler."""
+        """Whether a pod is pending, ungated and assigned to this scheduler."""
         return (
             not string_at(pod, "spec", "nodeName")
             and (string_at(pod, "spec", "schedulerName") or DEFAULT_NAME) == self._name
@@ -365,21 +369,21 @@ class Scheduler:
         if change.old is not None and string_at(change.old, "metadata", "uid") != uid:
             self._cache.remove_pod(
                 string_at(change.old, "metadata", "uid")
-            )  # it was another pod of the same name
+            )  # it was recreated under the same name
         if change.new is not None:
             self._cache.set_pod(change.new)
         if change.new is None:
             self._cache.remove_pod(uid)
             self._unknown.discard(uid)
             self._queue.remove(key_of(pod))
-            self._helped(now)
+            self._cluster_changed(now)
         elif string_at(pod, "spec", "nodeName"):
             self._unknown.discard(uid)
             self._queue.remove(key_of(pod))
             if string_at(pod, "status", "phase") in _ENDED or _labels_changed(change):
-                self._helped(now)
+                self._cluster_changed(now)
             elif change.old is None or not string_at(change.old, "spec", "nodeName"):
-                self._helped(now)  # others may want to be near this pod
+                self._cluster_changed(now)  # it may satisfy other pods' affinity
         elif self._is_ours(pod):
             if change.old is None or _spec_changed(change):
                 self._queue.put(pod, now)
@@ -392,10 +396,10 @@ class Scheduler:
             self._cache.remove_node(key_of(change.object))
             return
         self._cache.set_node(change.new)
-        if change.old is None or _node_says(change.old) != _node_says(change.new):
-            self._helped(self._clock.monotonic())
+        if change.old is None or _scheduling_fields(change.old) != _scheduling_fields(change.new):
+            self._cluster_changed(self._clock.monotonic())
 
-    def _helped(self, now: float) -> None:
+    def _cluster_changed(self, now: float) -> None:
         self._queue.changed(now)
         self._wake.set()
 
@@ -411,13 +415,13 @@ def _labels_changed(change: Change) -> bool:
 
 
 def _spec_changed(change: Change) -> bool:
-    """Whether a change of a waiting pod matters; its conditions do not."""
+    """Whether a pending pod's labels or spec changed."""
     old: JsonObject = change.old or {}
     return _labels_changed(change) or old.get("spec") != change.object.get("spec")
 
 
-def _node_says(node: JsonObject) -> Sequence[object]:
-    """Return the parts of a node that rules use, without heartbeats."""
+def _scheduling_fields(node: JsonObject) -> Sequence[object]:
+    """Return the fields of a node that affect scheduling."""
     return (
         object_at(node, "metadata", "labels"),
         object_at(node, "spec"),

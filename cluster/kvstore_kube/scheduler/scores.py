@@ -1,4 +1,4 @@
-"""Rules that rate nodes for a pod, each with 0 to 100, and their weights. Pure."""
+"""The score plugins, which rate each node from 0 to 100, and their weights. Pure."""
 
 from collections.abc import Mapping, Sequence
 
@@ -26,7 +26,7 @@ WEIGHTS: Mapping[str, int] = {
     "InterPodAffinity": 2,
     "ImageLocality": 1,
 }
-"""The weights of the rules, by kube-scheduler's names: its defaults."""
+"""kube-scheduler's default weights, by plugin name."""
 
 
 def weighted(
@@ -36,7 +36,7 @@ def weighted(
     affinity: InterPodAffinity,
     spread: TopologySpread,
 ) -> dict[str, Scores]:
-    """Return the weighted scores of each node by rule; rules without a result are left out."""
+    """Return the weighted node scores of each plugin, omitting plugins that do not apply."""
     found: dict[str, Scores | None] = {
         "TaintToleration": untolerated_taints(pod, feasible),
         "NodeAffinity": preferred_nodes(pod, feasible),
@@ -104,16 +104,16 @@ def untolerated_taints(pod: PodInfo, feasible: Sequence[NodeInfo]) -> Scores:
 
 
 def preferred_nodes(pod: PodInfo, feasible: Sequence[NodeInfo]) -> Scores | None:
-    """Prefer nodes that fulfil the pod's preferred node affinities; None without any."""
+    """Prefer nodes that match the pod's preferred node affinity; None if it has none."""
     path = ("affinity", "nodeAffinity", "preferredDuringSchedulingIgnoredDuringExecution")
-    wishes = list_at(pod.spec, *path)
-    if not wishes:
+    preferences = list_at(pod.spec, *path)
+    if not preferences:
         return None
     sums = {
         node.name: sum(
-            integer_at(wish, "weight")
-            for wish in wishes
-            if matches_term(object_at(wish, "preference"), node)
+            integer_at(preference, "weight")
+            for preference in preferences
+            if matches_term(object_at(preference, "preference"), node)
         )
         for node in feasible
     }

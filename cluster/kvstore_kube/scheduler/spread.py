@@ -1,4 +1,4 @@
-"""Topology spread constraints: spread pods of a kind evenly over domains. Pure."""
+"""Pod topology spread constraints. Pure."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ _TEXT = "node(s) didn't match pod topology spread constraints"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Constraint:
-    """How unevenly matching pods may be spread over the domains of a topology key."""
+    """A topology spread constraint: the skew allowed among the domains of one topology key."""
 
     key: str
     skew_max: int
@@ -30,7 +30,7 @@ class Constraint:
     heeds_taints: bool = False
 
     def counts(self, node: NodeInfo, pod: PodInfo) -> bool:
-        """Whether a node counts for spreading `pod`."""
+        """Whether a node is eligible under the constraint's node affinity and taint policies."""
         return (not self.heeds_affinity or matches_node(pod, node)) and (
             not self.heeds_taints or not taints(pod, node)
         )
@@ -62,7 +62,7 @@ def _constraint(pod: PodInfo, one: JsonObject) -> Constraint:
 
 
 def default_constraints(selector: LabelSelector) -> list[Constraint]:
-    """Return the default for pods of one Service or owner: preferences, not requirements."""
+    """Return the default, soft constraints for the pods of one Service or controller."""
     return [
         Constraint(key=key, skew_max=skew_max, selector=selector)
         for key, skew_max in ((HOSTNAME, 3), (ZONE, 5))
@@ -70,9 +70,9 @@ def default_constraints(selector: LabelSelector) -> list[Constraint]:
 
 
 class TopologySpread:
-    """One pod's constraints, counted once for each decision.
+    """Evaluates one pod's spread constraints, once per decision.
 
-    `kind` selects the pods of the same Service or owner; None if there is neither.
+    `kind` selects the pods of the same Service or controller; None if the pod has neither.
     """
 
     def __init__(self, pod: PodInfo, snapshot: Snapshot, kind: LabelSelector | None) -> None:
@@ -80,14 +80,14 @@ class TopologySpread:
         self._nodes = snapshot.nodes
         stated = constraints(pod)
         self._required = [one for one in stated if one.is_required]
-        self._wished = [one for one in stated if not one.is_required]
+        self._preferred = [one for one in stated if not one.is_required]
         self._is_default = not stated and kind is not None
         if not stated and kind is not None:
-            self._wished = default_constraints(kind)
+            self._preferred = default_constraints(kind)
         self._counts = self._count(self._required)
 
     def rule(self, _pod: PodInfo, node: NodeInfo) -> list[Reason]:
-        """Exclude nodes whose domain would have too many more pods than the emptiest one."""
+        """Exclude nodes on which the pod would exceed `maxSkew`."""
         for one in self._required:
             found = domain(node, one.key)
             if found is None:
@@ -117,18 +117,18 @@ class TopologySpread:
         return result
 
     def scores(self, feasible: Sequence[NodeInfo]) -> dict[str, int] | None:
-        """Return 0 to 100 for each node: more for fewer matching pods nearby; None without any."""
-        if not self._wished:
+        """Score nodes from 0 to 100, preferring emptier domains; None without soft constraints."""
+        if not self._preferred:
             return None
         needs_all = not self._is_default
         ignored = {
             node.name
             for node in feasible
-            if needs_all and not all(one.key in node.labels for one in self._wished)
+            if needs_all and not all(one.key in node.labels for one in self._preferred)
         }
         rated = [node for node in feasible if node.name not in ignored]
         sums = dict.fromkeys((node.name for node in rated), 0.0)
-        for one in self._wished:
+        for one in self._preferred:
             self._add(one, rated, sums, needs_all=needs_all)
         raw = {name: round(value) for name, value in sums.items()}
         highest, lowest = max(raw.values(), default=0), min(raw.values(), default=0)
@@ -149,7 +149,7 @@ class TopologySpread:
         }  # nodes without the key are a domain, too
         counts: Counter[Domain] = Counter()
         for node in self._nodes:
-            has_all = all(other.key in node.labels for other in self._wished)
+            has_all = all(other.key in node.labels for other in self._preferred)
             found = domain(node, one.key)
             is_one = found in domains and (has_all or not needs_all)
             if found is not None and is_one and one.counts(node, self._pod):

@@ -1,4 +1,4 @@
-"""Finds nodes on which a pod can use its volumes, and chooses volumes for its claims. Pure."""
+"""Volume binding: finds the nodes where a pod's claims can be bound, and their volumes. Pure."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -21,20 +21,20 @@ Find = Callable[[str], JsonObject | None]
 
 
 class Volumes(Protocol):
-    """All existing volumes."""
+    """Read access to all PersistentVolumes."""
 
     def get(self, key: str) -> JsonObject | None:
-        """Return one by its name."""
+        """Return the volume with this name, if any."""
         ...
 
     def all(self) -> Iterable[JsonObject]:
-        """Return all."""
+        """Return all volumes."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
-    """A claim whose volume is chosen together with the node."""
+class UnboundClaim:
+    """An unbound WaitForFirstConsumer claim, with its StorageClass."""
 
     claim: JsonObject
     storage_class: JsonObject
@@ -42,13 +42,13 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True)
 class PodVolumes:
-    """What a pod's claims require of its node."""
+    """The constraints that a pod's claims place on its node."""
 
     obstacle: str = ""
-    """Why no node is possible, in kube-scheduler's words."""
+    """Why the pod fits on no node at all, worded like kube-scheduler's message."""
     places: tuple[JsonObject, ...] = ()
-    """The NodeSelectors of its bound volumes."""
-    undecided: tuple[Wanted, ...] = ()
+    """The required node affinity of the pod's bound volumes."""
+    undecided: tuple[UnboundClaim, ...] = ()
     """Claims without a volume, the smallest first."""
     present: tuple[JsonObject, ...] = ()
     """The existing volumes, from which to choose."""
@@ -58,19 +58,19 @@ class PodVolumes:
 
 @dataclass(slots=True)
 class Arrangement:
-    """Volumes for the undecided claims of a pod on one node."""
+    """How a pod's unbound claims would be satisfied on one node."""
 
     reserve: list[tuple[JsonObject, JsonObject]] = field(default_factory=list)
     """Existing volumes to reserve, each with its claim."""
-    make: list[JsonObject] = field(default_factory=list)
-    """Claims that need a new volume."""
+    provision: list[JsonObject] = field(default_factory=list)
+    """The claims that need dynamic provisioning."""
 
 
 def volumes_of(pod: JsonObject, claims: Find, volumes: Volumes, classes: Find) -> PodVolumes:
-    """Return what the claims of a pod require."""
+    """Collect the node constraints of a pod's claims."""
     namespace = string_at(pod, "metadata", "namespace")
     places: list[JsonObject] = []
-    undecided: list[Wanted] = []
+    undecided: list[UnboundClaim] = []
     exclusive: set[str] = set()
     for name in claims_of(pod):
         key = f"{namespace}/{name}"
@@ -87,7 +87,7 @@ def volumes_of(pod: JsonObject, claims: Find, volumes: Volumes, classes: Find) -
             if place := object_at(volume, "spec", "nodeAffinity", "required"):
                 places.append(place)
         elif storage_class is not None and waits_for_consumer(storage_class):
-            undecided.append(Wanted(claim, storage_class))
+            undecided.append(UnboundClaim(claim, storage_class))
         else:
             return PodVolumes("pod has unbound immediate PersistentVolumeClaims")
     undecided.sort(key=lambda one: requested(one.claim).nano)
@@ -96,7 +96,7 @@ def volumes_of(pod: JsonObject, claims: Find, volumes: Volumes, classes: Find) -
 
 
 def arranged(volumes: PodVolumes, labels: Mapping[str, Any], node_name: str) -> Arrangement | None:
-    """Return volumes for the undecided claims on a node; None if that is impossible."""
+    """Match the unbound claims to volumes or provisioners on a node; None if one fails."""
     found = Arrangement()
     taken: set[str] = set()
 
@@ -112,15 +112,15 @@ def arranged(volumes: PodVolumes, labels: Mapping[str, Any], node_name: str) -> 
         if volume is not None:
             taken.add(string_at(volume, "metadata", "name"))
             found.reserve.append((volume, wanted.claim))
-        elif _is_made_for(wanted.storage_class, labels):
-            found.make.append(wanted.claim)
+        elif _can_provision(wanted.storage_class, labels):
+            found.provision.append(wanted.claim)
         else:
             return None
     return found
 
 
-def _is_made_for(storage_class: JsonObject, labels: Mapping[str, Any]) -> bool:
-    """Whether a class has a provisioner that makes volumes for a node with these labels."""
+def _can_provision(storage_class: JsonObject, labels: Mapping[str, Any]) -> bool:
+    """Whether a StorageClass can provision volumes for a node with these labels."""
     if string_at(storage_class, "provisioner") in ("", _NO_PROVISIONER):
         return False
     terms = list_at(storage_class, "allowedTopologies")

@@ -1,4 +1,4 @@
-"""Cluster DNS, asked by dnspython's resolver code over real sockets, and by bytes that are none."""
+"""The cluster DNS server, queried with dnspython over real sockets and with malformed input."""
 
 from collections.abc import AsyncIterator
 
@@ -62,7 +62,7 @@ async def server() -> AsyncIterator[DnsServer]:
     await one.stop()
 
 
-async def asked(server: DnsServer, name: str, kind: str) -> tuple[str, list[str]]:
+async def resolve(server: DnsServer, name: str, kind: str) -> tuple[str, list[str]]:
     query = dns.message.make_query(name, kind)
     found = await dns.asyncquery.udp(query, "127.0.0.1", port=server.port, timeout=30)
     texts = [f"{rrset.name.to_text()} {one.to_text()}" for rrset in found.answer for one in rrset]
@@ -99,33 +99,33 @@ async def asked(server: DnsServer, name: str, kind: str) -> tuple[str, list[str]
         ("shop.svc", "A", []),
     ],
 )
-async def test_names_mean_what_the_specification_says(
+async def test_records_follow_the_specification(
     server: DnsServer, name: str, kind: str, expected: list[str]
 ) -> None:
-    code, found = await asked(server, f"{name}.{DOMAIN}", kind)
+    code, found = await resolve(server, f"{name}.{DOMAIN}", kind)
     assert code == "NOERROR"
     assert [one.replace(f".{DOMAIN}", "") for one in found] == expected
 
 
-async def test_addresses_have_names_and_the_schema_a_version(server: DnsServer) -> None:
-    assert await asked(server, "1.0.0.10.in-addr.arpa.", "PTR") == (
+async def test_ptr_records_and_the_schema_version_are_served(server: DnsServer) -> None:
+    assert await resolve(server, "1.0.0.10.in-addr.arpa.", "PTR") == (
         "NOERROR",
         [f"1.0.0.10.in-addr.arpa. web.shop.svc.{DOMAIN}"],
     )
-    assert (await asked(server, "1.0.1.10.in-addr.arpa.", "PTR"))[1] == [
+    assert (await resolve(server, "1.0.1.10.in-addr.arpa.", "PTR"))[1] == [
         f"1.0.1.10.in-addr.arpa. db-0.db.shop.svc.{DOMAIN}"
     ]
-    version = await asked(server, f"dns-version.{DOMAIN}", "TXT")
+    version = await resolve(server, f"dns-version.{DOMAIN}", "TXT")
     assert version[1] == [f'dns-version.{DOMAIN} "1.1.0"']
 
 
-async def test_what_is_not_there_is_denied_and_what_is_not_ours_refused(server: DnsServer) -> None:
-    assert await asked(server, f"nobody.shop.svc.{DOMAIN}", "A") == ("NXDOMAIN", [])
-    assert await asked(server, "example.org.", "A") == ("REFUSED", [])
-    assert await asked(server, "4.3.2.1.in-addr.arpa.", "PTR") == ("REFUSED", [])
+async def test_unknown_names_get_nxdomain_and_foreign_names_are_refused(server: DnsServer) -> None:
+    assert await resolve(server, f"nobody.shop.svc.{DOMAIN}", "A") == ("NXDOMAIN", [])
+    assert await resolve(server, "example.org.", "A") == ("REFUSED", [])
+    assert await resolve(server, "4.3.2.1.in-addr.arpa.", "PTR") == ("REFUSED", [])
 
 
-async def test_other_names_are_asked_of_other_servers_until_one_answers(server: DnsServer) -> None:
+async def test_foreign_names_are_forwarded_until_an_upstream_responds(server: DnsServer) -> None:
     nobody = Upstream("127.0.0.1", 9)
     ours = DnsServer(
         lambda: Zone("else."),
@@ -136,19 +136,19 @@ async def test_other_names_are_asked_of_other_servers_until_one_answers(server: 
     await ours.start()
     try:
         name = f"web.shop.svc.{DOMAIN}"
-        assert await asked(ours, name, "A") == ("NOERROR", [f"{name} 10.0.0.1"])
+        assert await resolve(ours, name, "A") == ("NOERROR", [f"{name} 10.0.0.1"])
         query = dns.message.make_query(f"many.shop.svc.{DOMAIN}", "A")
         whole, over_tcp = await dns.asyncquery.udp_with_fallback(
             query, "127.0.0.1", port=ours.port, timeout=30
         )
         assert (over_tcp, len(whole.answer[0])) == (True, 200)
-        assert await asked(ours, "example.org.", "A") == ("REFUSED", [])
-        assert await asked(ours, "nobody.else.", "A") == ("NXDOMAIN", [])
+        assert await resolve(ours, "example.org.", "A") == ("REFUSED", [])
+        assert await resolve(ours, "nobody.else.", "A") == ("NXDOMAIN", [])
     finally:
         await ours.stop()
 
 
-async def test_an_alias_of_a_foreign_name_is_answered_with_its_addresses() -> None:
+async def test_a_cname_to_a_foreign_name_is_resolved_upstream() -> None:
     elsewhere = Zone("else.")
     elsewhere.add("www.else.", "A", "192.0.2.1")
     others = DnsServer(lambda: elsewhere, address="127.0.0.1", port=0)
@@ -159,19 +159,19 @@ async def test_an_alias_of_a_foreign_name_is_answered_with_its_addresses() -> No
     name = f"abroad.shop.svc.{DOMAIN}"
     try:
         both = [f"{name} www.else.", "www.else. 192.0.2.1"]
-        assert await asked(ours, name, "A") == ("NOERROR", both)
+        assert await resolve(ours, name, "A") == ("NOERROR", both)
         query = dns.message.make_query(name, "A")
         found = await dns.asyncquery.tcp(query, "127.0.0.1", port=ours.port, timeout=30)
         assert len(found.answer) == 2
-        assert await asked(ours, name, "CNAME") == ("NOERROR", both[:1])
+        assert await resolve(ours, name, "CNAME") == ("NOERROR", both[:1])
         await others.stop()
-        assert await asked(ours, name, "A") == ("NOERROR", both[:1])
+        assert await resolve(ours, name, "A") == ("NOERROR", both[:1])
     finally:
         await ours.stop()
         await others.stop()
 
 
-async def test_an_answer_too_long_for_a_datagram_is_asked_for_over_a_connection(
+async def test_a_response_too_large_for_udp_is_available_over_tcp(
     server: DnsServer,
 ) -> None:
     query = dns.message.make_query(f"many.shop.svc.{DOMAIN}", "A")
@@ -185,11 +185,11 @@ async def test_an_answer_too_long_for_a_datagram_is_asked_for_over_a_connection(
 
 
 @given(st.binary(max_size=80))
-def test_bytes_that_are_no_question_harm_nobody(garbage: bytes) -> None:
+def test_malformed_messages_do_not_crash_the_server(garbage: bytes) -> None:
     found = reply(ZONE, garbage, bytes_max=512)
     assert found is None or len(found.wire()) >= 12
 
 
-def test_an_answer_is_not_answered() -> None:
+def test_a_response_message_is_dropped() -> None:
     response = dns.message.make_response(dns.message.make_query("a.", "A"))
     assert reply(Zone(DOMAIN), response.to_wire()) is None

@@ -1,4 +1,4 @@
-"""Approved certificate requests are signed, and only for what their signer is there for."""
+"""Approved CSRs are signed if they meet their signer's rules, and old ones are deleted."""
 
 import base64
 from datetime import timedelta
@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kvstore_kube.controllers.identity.certificate_authority import (
-    BadAuthority,
     CertificateAuthority,
+    InvalidCa,
 )
 from kvstore_kube.controllers.identity.certificate_requests import (
     DECIDED_S,
@@ -26,7 +26,7 @@ from kvstore_kube.kube_api.times import timestamp
 from kvstore_kube.launcher.pki import Authority
 from tests.support.kube_world import World
 
-AUTHORITY = Authority.make().pair
+CA = Authority.make().pair
 CLIENT = "kubernetes.io/kube-apiserver-client"
 KUBELET, SERVING = f"{CLIENT}-kubelet", "kubernetes.io/kubelet-serving"
 NODE_USAGES = ["digital signature", "client auth"]
@@ -60,20 +60,20 @@ def decided(kind: str) -> JsonObject:
     return {"conditions": [{"type": kind, "status": "True", "lastUpdateTime": timestamp(1.7e9)}]}
 
 
-def status_of(asked: JsonObject, *, decision: str = "Approved") -> JsonObject:
-    """Return what a decision about a request leads to."""
-    authority = CertificateAuthority(AUTHORITY.certificate, AUTHORITY.key)
+def status_of(csr: JsonObject, *, decision: str = "Approved") -> JsonObject:
+    """Return a CSR's status after it is approved or denied."""
+    authority = CertificateAuthority(CA.certificate, CA.key)
     with World(lambda one: [CertificateSigningController(one, authority)]) as world:
-        world.api.put(CERTIFICATE_REQUESTS, asked | {"status": decided(decision)})
+        world.api.put(CERTIFICATE_REQUESTS, csr | {"status": decided(decision)})
         world.settle()
         return dict(world.api.objects(CERTIFICATE_REQUESTS)[0]["status"])
 
 
-def test_an_approved_request_gets_a_certificate_that_signs_nothing_itself() -> None:
-    asked = request(CLIENT, ["client auth"], group="staff", name="robot", expirationSeconds=3600)
-    signed = base64.b64decode(status_of(asked)["certificate"])
+def test_an_approved_csr_gets_a_non_ca_certificate() -> None:
+    csr = request(CLIENT, ["client auth"], group="staff", name="robot", expirationSeconds=3600)
+    signed = base64.b64decode(status_of(csr)["certificate"])
     certificate = x509.load_pem_x509_certificate(signed)
-    authority = x509.load_pem_x509_certificate(AUTHORITY.certificate)
+    authority = x509.load_pem_x509_certificate(CA.certificate)
     certificate.verify_directly_issued_by(authority)
     assert certificate.subject.rfc4514_string() == "CN=robot,O=staff"
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
@@ -85,7 +85,7 @@ def test_an_approved_request_gets_a_certificate_that_signs_nothing_itself() -> N
 
 
 @pytest.mark.parametrize(
-    ("asked", "why"),
+    ("csr", "why"),
     [
         (request(CLIENT, ["client auth", "server auth"]), "invalid usage for client certificate"),
         (request(CLIENT, ["digital signature"]), "missing required usage for client certificate"),
@@ -102,22 +102,22 @@ def test_an_approved_request_gets_a_certificate_that_signs_nothing_itself() -> N
         (request(SERVING, ["digital signature", "server auth"]), "DNS or IP subjectAltName is"),
     ],
 )
-def test_a_signer_signs_what_it_is_for(asked: JsonObject, why: str) -> None:
-    status = status_of(asked)
+def test_a_signer_enforces_its_rules(csr: JsonObject, why: str) -> None:
+    status = status_of(csr)
     assert ("certificate" in status) is not bool(why)
     last = status["conditions"][-1]
     assert last["type"] == ("Failed" if why else "Approved")
     assert why in last.get("message", "")
 
 
-def test_nothing_is_signed_that_was_denied_or_is_for_others() -> None:
+def test_denied_csrs_and_those_of_other_signers_are_not_signed() -> None:
     assert status_of(request(KUBELET, NODE_USAGES), decision="Denied") == decided("Denied")
     assert status_of(request("example.com/me", ["any"])) == decided("Approved")
 
 
-def test_a_key_of_another_certificate_is_no_authority() -> None:
-    with pytest.raises(BadAuthority, match="not that of the certificate"):
-        CertificateAuthority(AUTHORITY.certificate, Authority.make().pair.key)
+def test_a_ca_key_must_match_its_certificate() -> None:
+    with pytest.raises(InvalidCa, match="does not match the certificate"):
+        CertificateAuthority(CA.certificate, Authority.make().pair.key)
 
 
 @pytest.mark.parametrize(
@@ -129,11 +129,11 @@ def test_a_key_of_another_certificate_is_no_authority() -> None:
         (decided("Approved"), None),
     ],
 )
-def test_requests_go_when_nobody_needs_them(status: JsonObject, left_s: float | None) -> None:
+def test_old_csrs_are_deleted(status: JsonObject, left_s: float | None) -> None:
     with World(lambda one: [CertificateCleaner(one)]) as world:
         assert timestamp(world.clock.now) == timestamp(1.7e9)
-        asked = request("example.com/me", ["any"]) | {"status": status}
-        world.api.put(CERTIFICATE_REQUESTS, asked)
+        csr = request("example.com/me", ["any"]) | {"status": status}
+        world.api.put(CERTIFICATE_REQUESTS, csr)
         world.settle()
         world.elapse((left_s or PENDING_S) - 1)
         world.settle(within_s=0)

@@ -1,4 +1,4 @@
-"""Schedules: fields and words, time zones, what was missed, what is too late."""
+"""CronJob scheduling: time zones, missed runs and starting deadlines."""
 
 from datetime import UTC, datetime
 
@@ -32,7 +32,7 @@ def cron_job(schedule: str, **spec: object) -> JsonObject:
         ("0 9 * * MON", "America/New_York", "2026-03-30T13:00:00+00:00"),
     ],
 )
-def test_the_next_time_is_by_the_fields_in_the_zone(
+def test_the_next_run_follows_the_schedule_and_time_zone(
     schedule: str, zone: str, expected: str
 ) -> None:
     found = schedule_of(cron_job(schedule, timeZone=zone)).after(unix("2026-03-28T10:01:00+00:00"))
@@ -40,14 +40,14 @@ def test_the_next_time_is_by_the_fields_in_the_zone(
 
 
 @pytest.mark.parametrize("bad", ["nonsense", "61 * * * *", "@sometimes", "@every x"])
-def test_what_is_no_schedule_is_refused(bad: str) -> None:
+def test_an_invalid_schedule_is_rejected(bad: str) -> None:
     with pytest.raises(BadSchedule):
         schedule_of(cron_job(bad))
     with pytest.raises(BadSchedule, match="unknown time zone"):
         schedule_of(cron_job("@daily", timeZone="Nowhere/At_All"))
 
 
-def test_of_several_missed_times_the_last_is_made_up_for() -> None:
+def test_only_the_latest_missed_run_is_started() -> None:
     one = cron_job("*/10 * * * *")
     found = due(one, schedule_of(one), now=unix("2026-01-01T00:35:00Z"))
     assert (found.at, found.missed) == (unix("2026-01-01T00:30:00Z"), 3)
@@ -58,13 +58,13 @@ def test_of_several_missed_times_the_last_is_made_up_for() -> None:
     assert (long.at, long.missed) == (unix("2026-02-01T00:30:00Z"), 101)
 
 
-def test_a_time_before_the_deadline_for_starting_is_given_up() -> None:
+def test_a_run_past_its_starting_deadline_is_skipped() -> None:
     one = cron_job("0 * * * *", startingDeadlineSeconds=60)
     assert due(one, schedule_of(one), now=unix("2026-01-01T01:00:59Z")).at is not None
     assert due(one, schedule_of(one), now=unix("2026-01-01T01:05:00Z")).at is None
 
 
-def test_the_same_time_makes_the_same_job() -> None:
+def test_the_job_name_is_deterministic() -> None:
     one = cron_job("@hourly", jobTemplate={"spec": {"completions": 2}})
     made = job_of(one, unix("2026-01-01T01:00:00Z"), UTC)
     assert made["metadata"]["name"] == f"tidy-{int(unix('2026-01-01T01:00:00Z')) // 60}"

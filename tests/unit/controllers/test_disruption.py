@@ -1,4 +1,4 @@
-"""How many pods a budget lets go: numbers, percentages, owners that want more than there are."""
+"""PodDisruptionBudget status: absolute and percentage budgets, and the owners' scale."""
 
 from typing import Any
 
@@ -26,7 +26,7 @@ from tests.support.kube_world import World, set_pod_status
         ({"maxUnavailable": 9}, Need(5, 0)),
     ],
 )
-def test_a_percentage_is_of_what_owners_want_and_rounds_up(
+def test_a_percentage_refers_to_desired_replicas_and_rounds_up(
     spec: dict[str, Any], expected: Need
 ) -> None:
     assert need({"spec": spec}, pods=3, scale=5) == expected
@@ -52,7 +52,7 @@ def disruption_world() -> World:
 
 
 def owned_pods(world: World, owner: JsonObject, api_version: str, kind: str, count: int) -> None:
-    """Make ready pods that an object controls."""
+    """Create ready pods controlled by `owner`."""
     reference = {
         "apiVersion": api_version,
         "kind": kind,
@@ -72,7 +72,7 @@ def owned_pods(world: World, owner: JsonObject, api_version: str, kind: str, cou
 
 
 @pytest.mark.parametrize("spec", [{"maxUnavailable": 1}, {"minAvailable": "60%"}])
-def test_an_owner_of_any_kind_says_by_its_scale_how_many_there_should_be(
+def test_expected_pods_come_from_the_scale_subresource_of_any_owner(
     spec: dict[str, Any],
 ) -> None:
     with disruption_world() as world:
@@ -85,7 +85,7 @@ def test_an_owner_of_any_kind_says_by_its_scale_how_many_there_should_be(
         assert (found["expectedPods"], found["disruptionsAllowed"]) == (3, 1)
 
 
-def test_an_owner_without_a_scale_blocks_a_relative_budget_and_says_so() -> None:
+def test_an_owner_without_a_scale_subresource_blocks_a_relative_budget() -> None:
     with disruption_world() as world:
         owner = world.api.put(JOBS, {"metadata": {"namespace": "default", "name": "j"}, "spec": {}})
         owned_pods(world, owner, "batch/v1", "Job", 2)

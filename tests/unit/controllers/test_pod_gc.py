@@ -1,13 +1,13 @@
-"""Ended pods that nobody deletes."""
+"""The garbage collection of terminated pods."""
 
-from kvstore_kube.controllers.garbage_collection.pod_gc import EndedPodsController
+from kvstore_kube.controllers.garbage_collection.pod_gc import PodGcController
 from kvstore_kube.informer.resources import PODS
 from tests.support.kube_objects import pod
 from tests.support.kube_world import World, set_pod_status
 
 
-def test_the_oldest_go_when_there_are_too_many() -> None:
-    with World(lambda environment: [EndedPodsController(environment, kept_max=2)]) as world:
+def test_the_oldest_terminated_pods_above_the_threshold_are_deleted() -> None:
+    with World(lambda environment: [PodGcController(environment, kept_max=2)]) as world:
         for number, phase in enumerate(["Running", "Failed", "Succeeded", "Succeeded", "Failed"]):
             one = world.api.put(PODS, pod(f"p{number}", nodeName="n1"))
             set_pod_status(world, one, phase, ready=False)

@@ -1,4 +1,4 @@
-"""What a quota limits by number is free again as soon as it is gone."""
+"""Deleting an object releases its share of an object count quota."""
 
 import asyncio
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ from tests.support.kube_api_twin import ApiTwin, SettableClock
 from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
 
 
-async def test_what_went_of_any_resource_is_free_at_once() -> None:
+async def test_deleting_an_object_of_any_resource_releases_quota_immediately() -> None:
     async def discover() -> Sequence[Resource]:
         return [DEPLOYMENTS]
 

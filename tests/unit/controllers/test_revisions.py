@@ -1,10 +1,10 @@
-"""Revisions of a template, as kubectl and Go's clients compare them."""
+"""ControllerRevision data, which kubectl and client-go compare byte by byte."""
 
 from kvstore_kube.apiserver.storage.codec import encode
 from kvstore_kube.controllers.workloads.revisions import data_of
 
 
-def test_a_revision_is_the_template_byte_by_byte_as_go_writes_it() -> None:
+def test_revision_data_is_serialized_exactly_as_in_go() -> None:
     container = {"name": "a", "image": "i", "command": ["sh", "-c", "a && b"]}
     template = {"spec": {"containers": [container]}, "metadata": {"labels": {"b": "1", "a": "<"}}}
     assert encode(data_of({"spec": {"template": template}})) == (

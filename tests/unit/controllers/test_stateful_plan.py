@@ -1,4 +1,4 @@
-"""Which pods of a StatefulSet come and go next, and which of them hold up the others."""
+"""The order in which a StatefulSet's pods are updated and deleted."""
 
 import pytest
 
@@ -17,10 +17,14 @@ def owner(policy: str, replicas: int) -> JsonObject:
 
 
 def pod(number: int, *, ready: bool = True, revision: str = "db-old") -> JsonObject:
-    said = {"type": "Ready", "status": str(ready), "lastTransitionTime": "2020-01-01T00:00:00Z"}
+    ready_condition = {
+        "type": "Ready",
+        "status": str(ready),
+        "lastTransitionTime": "2020-01-01T00:00:00Z",
+    }
     return {
         "metadata": {"name": f"db-{number}", "labels": {REVISION_LABEL: revision}},
-        "status": {"phase": "Running", "conditions": [said]},
+        "status": {"phase": "Running", "conditions": [ready_condition]},
     }
 
 

@@ -1,4 +1,4 @@
-"""How a ValidatingAdmissionPolicy judges requests, and which policies are invalid."""
+"""The evaluation and validation of ValidatingAdmissionPolicies."""
 
 from dataclasses import replace
 from typing import Any
@@ -6,7 +6,13 @@ from typing import Any
 import pytest
 
 from kvstore_kube.kube_api.admission.matching import Request
-from kvstore_kube.kube_api.admission.policies import Broken, Verdict, applied_to, judged, refusal
+from kvstore_kube.kube_api.admission.policies import (
+    ValidationFailure,
+    Verdict,
+    applied_to,
+    evaluate,
+    refusal,
+)
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.cel import authorizer_functions
 from kvstore_kube.kube_api.defaults import defaulted
@@ -38,9 +44,9 @@ def policy(*validations: dict[str, Any], **spec: Any) -> dict[str, Any]:
 
 
 def verdict(one: dict[str, Any], *, params: Any = None, request: Request = REQUEST) -> Verdict:
-    authorizer = authorizer_functions.functions(lambda question: question["verb"] == "get")
+    authorizer = authorizer_functions.functions(lambda attributes: attributes["verb"] == "get")
     namespace = {"metadata": {"labels": {"team": "a"}}}
-    return judged(one, request, authorizer, namespace=namespace, params=params)
+    return evaluate(one, request, authorizer, namespace=namespace, params=params)
 
 
 @pytest.mark.parametrize(
@@ -52,11 +58,11 @@ def verdict(one: dict[str, Any], *, params: Any = None, request: Request = REQUE
         ({"expression": "authorizer.requestResource.check('get').allowed()"}, []),
         (
             {"expression": "object.spec.replicas <= 5"},
-            [Broken("failed expression: object.spec.replicas <= 5")],
+            [ValidationFailure("failed expression: object.spec.replicas <= 5")],
         ),
         (
             {"expression": "false", "message": "no", "reason": "Forbidden"},
-            [Broken("no", "Forbidden")],
+            [ValidationFailure("no", "Forbidden")],
         ),
         (
             {
@@ -64,19 +70,19 @@ def verdict(one: dict[str, Any], *, params: Any = None, request: Request = REQUE
                 "message": "no",
                 "messageExpression": "'not ' + string(object.spec.replicas)",
             },
-            [Broken("not 6")],
+            [ValidationFailure("not 6")],
         ),
         (
             {"expression": "false", "message": "no", "messageExpression": "object.nothing"},
-            [Broken("no")],
+            [ValidationFailure("no")],
         ),
     ],
 )
-def test_each_validation_passes_or_fails(validation: Any, broken: list[Broken]) -> None:
+def test_each_validation_passes_or_fails(validation: Any, broken: list[ValidationFailure]) -> None:
     assert verdict(policy(validation)).broken == broken
 
 
-def test_an_expression_without_a_value_breaks_the_policy_unless_failures_are_ignored() -> None:
+def test_an_evaluation_error_fails_the_policy_unless_failures_are_ignored() -> None:
     found = policy({"expression": "object.nothing == 1"})
     assert "object.nothing == 1" in verdict(found).broken[0].message
     found["spec"]["failurePolicy"] = "Ignore"
@@ -93,7 +99,7 @@ def test_every_expression_may_use_params_and_variables() -> None:
         ],
         auditAnnotations=[{"key": "most", "valueExpression": "'of ' + params.data.most"}],
     )
-    assert verdict(found, params={"data": {"most": "5"}}).broken == [Broken("too many")]
+    assert verdict(found, params={"data": {"most": "5"}}).broken == [ValidationFailure("too many")]
     assert verdict(found, params={"data": {"most": "6"}}) == Verdict([], {"few/most": "of 6"})
     message = verdict(found, params={"data": {}}).broken[0].message
     assert 'composited variable "most" fails to evaluate' in message
@@ -107,7 +113,7 @@ def test_a_variable_may_fail_if_no_expression_uses_it() -> None:
     assert verdict(found).broken == []
 
 
-def test_conditions_choose_requests() -> None:
+def test_match_conditions_filter_requests() -> None:
     condition = {"name": "c", "expression": "object.metadata.name != 'web'"}
     assert verdict(policy({"expression": "false"}, matchConditions=[condition])).broken == []
 
@@ -132,14 +138,17 @@ def test_a_binding_without_rules_selects_what_its_policy_does() -> None:
     assert applied_to(elsewhere, REQUEST, is_binding=True) is None
 
 
-def test_the_reason_of_a_refusal_decides_its_code() -> None:
-    error = refusal(REQUEST, "few", "here", Broken("no"))
+def test_the_reason_of_a_denial_determines_its_status_code() -> None:
+    error = refusal(REQUEST, "few", "here", ValidationFailure("no"))
     assert (error.code, error.reason) == (422, "Invalid")
     assert error.message == (
         "deployments.apps \"web\" is forbidden: ValidatingAdmissionPolicy 'few' with binding"
         " 'here' denied request: no"
     )
-    assert refusal(replace(REQUEST, name=""), "few", "here", Broken("no", "Forbidden")).code == 403
+    assert (
+        refusal(replace(REQUEST, name=""), "few", "here", ValidationFailure("no", "Forbidden")).code
+        == 403
+    )
 
 
 @pytest.mark.parametrize(

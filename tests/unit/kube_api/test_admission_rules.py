@@ -1,4 +1,4 @@
-"""Limit ranges, quotas, and which webhooks are asked."""
+"""LimitRanges, ResourceQuotas and admission webhooks."""
 
 import base64
 import json
@@ -35,9 +35,9 @@ def limit_range(**limit: Any) -> dict[str, Any]:
     return {"spec": {"limits": [{"type": "Container", **limit}]}}
 
 
-def test_containers_get_the_default_amounts_that_they_lack() -> None:
+def test_containers_get_default_requests_and_limits() -> None:
     found = pod({}, needs(cpu="1"))
-    limits.give_defaults(
+    limits.set_defaults(
         found, [limit_range(default={"cpu": "2"}, defaultRequest={"cpu": "1", "memory": "1Gi"})]
     )
     first, second = (one["resources"] for one in found["spec"]["containers"])
@@ -81,11 +81,11 @@ def quota(hard: dict[str, str], **spec: Any) -> dict[str, Any]:
     return {"metadata": {"name": "q2"}, "spec": {"hard": hard, **spec}}
 
 
-def test_an_exceeded_quota_says_what_was_asked_used_and_limited() -> None:
-    asked = quotas.usage(PODS, pod({}))
-    why = quotas.exceeded(quota({"pods": "2"}), {"pods": parse_quantity("2")}, asked)
+def test_an_exceeded_quota_reports_requested_used_and_limited() -> None:
+    delta = quotas.usage(PODS, pod({}))
+    why = quotas.exceeded(quota({"pods": "2"}), {"pods": parse_quantity("2")}, delta)
     assert why == "exceeded quota: q2, requested: pods=1, used: pods=2, limited: pods=2"
-    assert not quotas.exceeded(quota({"pods": "2"}), {"pods": parse_quantity("1")}, asked)
+    assert not quotas.exceeded(quota({"pods": "2"}), {"pods": parse_quantity("1")}, delta)
 
 
 def test_usage_has_the_names_that_quotas_limit() -> None:
@@ -99,7 +99,7 @@ def test_usage_has_the_names_that_quotas_limit() -> None:
     assert "pods" not in quotas.usage(PODS, pod({}) | {"status": {"phase": "Succeeded"}})
 
 
-def test_containers_must_set_limited_amounts() -> None:
+def test_containers_must_set_the_resources_that_a_quota_limits() -> None:
     assert quotas.unspecified(
         quota({"cpu": "1", "limits.memory": "1Gi"}), pod({}, needs(cpu="1"))
     ) == ("cpu for: c0; limits.memory for: c0,c1")
@@ -108,7 +108,7 @@ def test_containers_must_set_limited_amounts() -> None:
     assert found == "limits.cpu for: a; requests.cpu for: a"
 
 
-def test_scopes_choose_pods() -> None:
+def test_quota_scopes_select_pods() -> None:
     best_effort = quota({"pods": "1"}, scopes=["BestEffort"])
     assert quotas.is_in_scope(best_effort, PODS, pod({}))
     assert not quotas.is_in_scope(best_effort, PODS, pod(needs(cpu="1")))
@@ -166,16 +166,18 @@ RULE = {
         ({"rules": [RULE], "objectSelector": {"matchLabels": {"x": "y"}}}, False),
     ],
 )
-def test_rules_and_selectors_decide_which_webhooks_are_asked(
+def test_rules_and_selectors_decide_which_webhooks_are_called(
     webhook: dict[str, Any], is_asked: bool
 ) -> None:
-    assert webhooks.asked_about(webhook, REQUEST) is (PODS if is_asked else None)
+    assert webhooks.matched_resource(webhook, REQUEST) is (PODS if is_asked else None)
 
 
-def test_webhooks_are_not_asked_about_webhooks() -> None:
+def test_webhook_configurations_are_exempt_from_webhooks() -> None:
     own = BY_PLURAL["admissionregistration.k8s.io", "v1", "mutatingwebhookconfigurations"]
     everything = {key: ["*"] for key in ("operations", "apiGroups", "apiVersions", "resources")}
-    assert webhooks.asked_about({"rules": [everything]}, replace(REQUEST, resource=own)) is None
+    assert (
+        webhooks.matched_resource({"rules": [everything]}, replace(REQUEST, resource=own)) is None
+    )
 
 
 EVENTS, OLD_EVENTS = BY_PLURAL["events.k8s.io", "v1", "events"], BY_PLURAL["", "v1", "events"]
@@ -192,10 +194,10 @@ EVENTS, OLD_EVENTS = BY_PLURAL["events.k8s.io", "v1", "events"], BY_PLURAL["", "
 )
 def test_a_rule_for_another_version_matches_a_request(matcher: dict[str, Any], about: Any) -> None:
     request = replace(REQUEST, resource=EVENTS, equivalents=[OLD_EVENTS])
-    assert webhooks.asked_about(matcher, request) is about
+    assert webhooks.matched_resource(matcher, request) is about
 
 
-def test_conditions_are_rules_about_the_request() -> None:
+def test_match_conditions_are_evaluated_against_the_request() -> None:
     def webhook(expression: str) -> dict[str, Any]:
         return {"matchConditions": [{"name": "c", "expression": expression}]}
 
@@ -214,15 +216,15 @@ def response(**fields: Any) -> bytes:
     return json.dumps(REVIEW | {"response": {"uid": "u", **fields}}).encode()
 
 
-def test_an_answer_allows_refuses_or_patches() -> None:
-    refused = webhooks.answered(
+def test_a_response_allows_denies_or_patches() -> None:
+    refused = webhooks.parse_response(
         WEBHOOK, REQUEST, response(allowed=False, status={"message": "no", "code": 403})
     )
     assert refused.refusal is not None
     assert refused.refusal.message == 'admission webhook "x.y.z" denied the request: no'
     patch = [{"op": "add", "path": "/metadata/labels", "value": {"a": "b"}}]
     encoded = base64.b64encode(json.dumps(patch).encode()).decode()
-    patched = webhooks.answered(
+    patched = webhooks.parse_response(
         WEBHOOK, REQUEST, response(allowed=True, patchType="JSONPatch", patch=encoded)
     )
     assert patched.obj is not None
@@ -239,13 +241,13 @@ def test_an_answer_allows_refuses_or_patches() -> None:
         response(allowed=True, patch="W10=", patchType="Other"),
     ],
 )  # fmt: skip
-def test_an_invalid_answer_is_a_failed_call(body: bytes) -> None:
+def test_an_invalid_response_is_a_failed_call(body: bytes) -> None:
     with pytest.raises(webhooks.CallFailed):
-        webhooks.answered(WEBHOOK, REQUEST, body)
+        webhooks.parse_response(WEBHOOK, REQUEST, body)
 
 
-def test_a_refusal_without_a_code_is_a_bad_request() -> None:
-    refused = webhooks.answered(WEBHOOK, REQUEST, response(allowed=False)).refusal
+def test_a_denial_without_a_code_is_a_bad_request() -> None:
+    refused = webhooks.parse_response(WEBHOOK, REQUEST, response(allowed=False)).refusal
     assert refused is not None
     assert (refused.code, refused.reason) == (400, "")
     assert refused.message == 'admission webhook "x.y.z" denied the request without explanation'
@@ -259,8 +261,8 @@ def test_a_webhook_gets_the_first_supported_version_of_its_list() -> None:
         webhooks.review(WEBHOOK | {"admissionReviewVersions": ["v2"]}, REQUEST)
     patch = base64.b64encode(b'[{"op": "remove", "path": "/spec"}]').decode()
     body = json.dumps({"response": {"allowed": True, "patch": patch}}).encode()
-    made = webhooks.answered(old, REQUEST, body).obj
-    assert made is not None, "it need not repeat who asked, nor say the only type of patch"
+    made = webhooks.parse_response(old, REQUEST, body).obj
+    assert made is not None, "v1beta1 needs neither uid nor patchType"
     assert "spec" not in made
 
 

@@ -1,10 +1,10 @@
-"""AppArmor's annotations and fields follow each other."""
+"""AppArmor annotations and fields are kept in sync."""
 
 from typing import Any
 
 import pytest
 
-from kvstore_kube.kube_api.apparmor import ANNOTATION, agree
+from kvstore_kube.kube_api.apparmor import ANNOTATION, sync_profiles
 
 UNCONFINED = {"appArmorProfile": {"type": "Unconfined"}}
 DEPRECATED = (
@@ -35,16 +35,16 @@ def _pod(annotation: str, whole: Any, own: Any) -> dict[str, Any]:
         (("runtime/default", None, UNCONFINED), ("runtime/default", None, UNCONFINED), 0),
     ],
 )
-def test_what_is_missing_follows_from_the_other(
+def test_a_missing_field_or_annotation_is_filled_in(
     given: tuple[str, Any, Any], becomes: tuple[str, Any, Any], warnings: int
 ) -> None:
     pod = _pod(*given)
-    assert agree(pod) == [DEPRECATED] * warnings
+    assert sync_profiles(pod) == [DEPRECATED] * warnings
     assert pod == _pod(*becomes)
 
 
-def test_windows_has_no_such_profiles() -> None:
+def test_windows_pods_are_left_unchanged() -> None:
     pod = _pod("", None, UNCONFINED)
     pod["spec"]["os"] = {"name": "windows"}
-    assert agree(pod) == []
+    assert sync_profiles(pod) == []
     assert "annotations" not in pod["metadata"]

@@ -69,7 +69,7 @@ def test_the_path_of_an_unknown_field_has_the_keys_of_lists() -> None:
 
 
 def test_an_applier_is_the_same_one_in_every_version() -> None:
-    """Who moves a manifest to a newer version does not conflict with himself."""
+    """Moving a manifest to a newer API version does not conflict with its own manager."""
     spec = {"properties": {"a": {}, "b": {}}}
     schema = Schema({"properties": {"kind": {}, "apiVersion": {}, "metadata": {}, "spec": spec}})
     body = {"kind": "Gadget", "metadata": {"name": "g"}}
@@ -201,7 +201,7 @@ def test_an_update_by_a_subresource_is_named_in_the_conflict() -> None:
     )
 
 
-def test_elements_are_merged_by_all_their_keys_and_go_with_their_last_owner() -> None:
+def test_list_items_merge_by_all_keys_and_are_removed_with_their_last_owner() -> None:
     first = {"name": "a", "image": "1", "ports": [{"containerPort": 80}]}
     obj = apply(deployment(first, {"name": "b"}), None, "one", schema=DEPLOYMENT)
     other = {"name": "a", "ports": [{"containerPort": 80, "protocol": "UDP"}]}
@@ -250,7 +250,7 @@ def test_the_first_apply_to_an_unmanaged_object_gives_its_fields_to_a_manager() 
 
 
 @pytest.mark.parametrize("sent", [[], [{}]])
-def test_managers_are_forgotten_when_a_client_empties_them(sent: list[Any]) -> None:
+def test_a_client_can_clear_managed_fields(sent: list[Any]) -> None:
     obj = apply(config_map(x="1"), None, "a")
     changed = obj | {"metadata": obj["metadata"] | {"managedFields": sent}}
     forgotten = updated(changed, obj, CONFIG_MAP, updater("b"))
@@ -309,14 +309,14 @@ def test_invalid_applies_are_refused(config: dict[str, Any], message: str) -> No
 
 
 def test_an_apply_need_not_repeat_the_name() -> None:
-    """Whoever applies a scale or a status often sends no metadata."""
+    """An apply to scale or status often has no metadata."""
     live = apply(config_map(x="1"), None, "a")
     nameless = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"y": "2"}}
     assert apply(nameless, live, "b")["metadata"]["name"] == "m"
 
 
-def test_the_name_that_is_applied_stands_in_the_result() -> None:
-    """It may be that of another object, and the caller has to see it."""
+def test_the_applied_name_is_kept_in_the_result() -> None:
+    """It may differ from the URL's name, which the caller must detect."""
     live = apply(config_map(x="1"), None, "a")
     other = config_map(y="2") | {"metadata": {"name": "o", "namespace": "n"}}
     metadata = apply(other, live, "b")["metadata"]

@@ -18,7 +18,7 @@ def test_a_foreign_subresource_names_its_kind_in_full() -> None:
     assert str(status.kind) == "apps/v1, Kind=Deployment"
 
 
-def test_the_keys_are_those_of_a_real_api_server() -> None:
+def test_storage_keys_match_kube_apiserver() -> None:
     assert BY_PLURAL["", "v1", "services"].key_prefix == "services/specs"
     assert BY_PLURAL["", "v1", "nodes"].key_prefix == "minions"
     assert BY_PLURAL["apps", "v1", "deployments"].key_prefix == "deployments"

@@ -1,4 +1,4 @@
-"""What a conversion webhook may answer."""
+"""The validation of conversion webhook responses."""
 
 import json
 from typing import Any
@@ -12,7 +12,7 @@ WIDGET = {
     "kind": "Widget",
     "metadata": {"name": "a", "uid": "1", "finalizers": ["x"], "labels": {"old": "yes"}},
 }
-ASKED = review("u", "example.com/v2", [WIDGET], ["v2", "v1"])
+REVIEW = review("u", "example.com/v2", [WIDGET], ["v2", "v1"])
 
 
 def body(*objects: dict[str, Any], **response: Any) -> bytes:
@@ -26,14 +26,14 @@ def widget(**changes: Any) -> dict[str, Any]:
 
 def test_a_webhook_changes_only_labels_and_annotations_of_the_metadata() -> None:
     metadata = {"name": "a", "uid": "1", "labels": {"new": "yes"}, "generation": 7}
-    assert converted(ASKED, body(widget(metadata=metadata, spec={}))) == [
+    assert converted(REVIEW, body(widget(metadata=metadata, spec={}))) == [
         widget(metadata={"name": "a", "uid": "1", "finalizers": ["x"], "labels": {"new": "yes"}})
         | {"spec": {}}
     ]
 
 
 @pytest.mark.parametrize(
-    ("answer", "why"),
+    ("response", "why"),
     [
         (b"{", "json parse error"),
         (b"[]", "no response provided"),
@@ -47,11 +47,11 @@ def test_a_webhook_changes_only_labels_and_annotations_of_the_metadata() -> None
         (body(widget(metadata={"name": "a", "uid": "1", "labels": {"!": ""}})), "metadata.labels"),
     ],
 )
-def test_an_invalid_conversion_is_refused(answer: bytes, why: str) -> None:
+def test_an_invalid_conversion_is_refused(response: bytes, why: str) -> None:
     with pytest.raises(ConversionFailed, match=why):
-        converted(ASKED, answer)
+        converted(REVIEW, response)
 
 
-def test_a_webhook_without_a_supported_review_version_is_not_asked() -> None:
+def test_a_webhook_without_a_supported_review_version_is_not_called() -> None:
     with pytest.raises(ConversionFailed):
         review("u", "example.com/v2", [WIDGET], ["v7"])

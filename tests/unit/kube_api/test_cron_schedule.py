@@ -1,4 +1,4 @@
-"""Schedules are read as robfig/cron reads them."""
+"""Schedules are parsed as robfig/cron parses them."""
 
 from datetime import UTC, datetime
 from zoneinfo import ZoneInfo
@@ -38,12 +38,12 @@ def next_times(schedule: str, after: str, zone: str = "UTC", count: int = 3) -> 
         ("@every 1.5h", ["05-31 14:00", "05-31 15:30", "05-31 17:00"]),
     ],
 )
-def test_the_days_are_those_of_robfigs_rules(schedule: str, expected: list[str]) -> None:
-    """Both days restricted: either will do; `*` and `*/1` restrict nothing."""
+def test_day_matching_follows_robfig_cron(schedule: str, expected: list[str]) -> None:
+    """If both day fields are restricted, either may match; `*` and `*/1` do not restrict."""
     assert next_times(schedule, "2026-05-31T12:30:00Z") == expected
 
 
-def test_a_time_that_clocks_skip_is_not_due_and_one_that_they_repeat_is_due_twice() -> None:
+def test_daylight_saving_skips_or_repeats_a_scheduled_time() -> None:
     berlin = "Europe/Berlin"
     assert next_times("30 2 * * *", "2026-03-28T12:00:00Z", berlin, 1) == ["03-30 02:30"]
     twice = ["10-25 02:30", "10-25 02:30", "10-26 02:30"]
@@ -69,12 +69,12 @@ def test_a_time_that_clocks_skip_is_not_due_and_one_that_they_repeat_is_due_twic
         ("TZ=Nowhere/At_All 0 0 * * *", 'unknown time zone "Nowhere/At_All"'),
     ],
 )
-def test_a_malformed_schedule_says_why(bad: str, why: str) -> None:
+def test_a_malformed_schedule_reports_the_reason(bad: str, why: str) -> None:
     with pytest.raises(BadSchedule, match=why):
         read_schedule(bad)
 
 
-def test_a_day_that_never_comes_is_not_waited_for() -> None:
+def test_an_impossible_date_is_never_due() -> None:
     assert read_schedule("0 0 31 2 *").after(unix("2026-01-01T00:00:00Z")) is None
     assert next_times("0 0 29 2 *", "2026-01-01T00:00:00Z", count=1) == ["02-29 00:00"]
 

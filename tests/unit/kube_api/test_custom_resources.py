@@ -93,7 +93,7 @@ def wrong(version: CustomResource, old: Any = None, **spec: Any) -> str:
     return aggregate([one for one in custom_errors(obj, version, before) if one.path != "<nil>"])
 
 
-def test_a_definition_makes_a_resource(version: CustomResource) -> None:
+def test_a_crd_defines_a_resource(version: CustomResource) -> None:
     resource = version
     assert (resource.plural, resource.kind, resource.list_kind) == (
         "widgets",
@@ -117,7 +117,7 @@ def test_unknown_fields_are_pruned_and_reported(version: CustomResource) -> None
     assert sorted(unknown) == ["spec.junk", "spec.ports[0].x", "top"]
 
 
-def test_defaults_fill_what_is_absent_or_null(version: CustomResource) -> None:
+def test_defaults_replace_absent_and_null_fields(version: CustomResource) -> None:
     obj, _ = custom_decoded(widget(size=1, color=None, ports=[{"port": 1}]), version)
     assert custom_defaulted(obj, version)["spec"] == {
         "size": 1,
@@ -234,14 +234,14 @@ TIGHT = {
 def test_old_errors_are_accepted_until_the_value_changes(
     change: dict[str, Any], message: str
 ) -> None:
-    """A definition became stricter, and its objects are still labelled, changed, and let go."""
+    """After a CRD becomes stricter, its objects can still be labeled, updated and finalized."""
     (strict,) = custom_resources(crd(TIGHT))
     old = {"size": 7, "names": ["long"], "ports": [{"port": 1, "name": "b"}], "mode": "old"}
     assert wrong(strict, old, **(old | change)) == message
 
 
 def test_a_null_is_dropped_where_the_schema_does_not_allow_it() -> None:
-    """Go writes an unset time so."""
+    """Go serializes an unset time as null."""
     text = {"type": "string"}
     spec = {
         "type": "object",
@@ -306,7 +306,7 @@ def test_an_embedded_object_keeps_its_metadata() -> None:
         "!oldSelf.hasValue()",
     ],
 )
-def test_a_rule_sees_times_and_names_as_cel_has_them(rule: str) -> None:
+def test_rules_see_cel_types_and_escaped_names(rule: str) -> None:
     text, whole = {"type": "string"}, {"type": "integer"}
     properties = {
         "since": text | {"format": "date-time"},
@@ -341,7 +341,7 @@ def test_a_rule_sees_times_and_names_as_cel_has_them(rule: str) -> None:
     assert wrong(resource, **values) == "[]"
 
 
-def test_a_rule_about_changes_is_evaluated_for_changes_only(version: CustomResource) -> None:
+def test_a_transition_rule_is_evaluated_only_on_update(version: CustomResource) -> None:
     assert wrong(version, size=1) == "[]"
     assert wrong(version, {"size": 1}, size=2) == "[]"
     assert wrong(version, {"size": 3}, size=2) == 'spec: Invalid value: "object": was 3'
@@ -401,8 +401,8 @@ def test_a_definition_whose_rule_misspells_a_field_is_refused(rule: str, place: 
     }
     rules = [{"rule": rule}]
     spec = {"type": "object", "properties": properties, "x-kubernetes-validations": rules}
-    told = aggregate(definition_errors(crd(spec)))
-    assert told == "[]" if not place else f"ERROR: <input>:1:{place}: undefined field" in told
+    message = aggregate(definition_errors(crd(spec)))
+    assert message == "[]" if not place else f"ERROR: <input>:1:{place}: undefined field" in message
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Bodies of clients are read like Go's decoder reads them."""
+"""Request bodies are decoded as Go decodes them."""
 
 from typing import Any
 
@@ -79,7 +79,7 @@ def test_a_deployment_is_printed_as_go_prints_it() -> None:
         ),
     ],
 )
-def test_a_wrong_type_is_refused_in_the_words_of_go(
+def test_a_wrong_type_is_rejected_with_the_go_message(
     resource: Any, body: dict[str, Any], why: str
 ) -> None:
     with pytest.raises(ApiError) as refused:
@@ -145,10 +145,10 @@ def test_a_body_that_is_not_an_object_is_a_bad_request(body: bytes) -> None:
         (DEPLOYMENTS, {"spec": {"replicas": 1.5}}, "cannot convert float64 to int32"),
     ],
 )
-def test_errors_after_a_strategic_patch_have_another_text(
+def test_errors_after_a_strategic_patch_have_different_messages(
     resource: Any, body: dict[str, Any], why: str
 ) -> None:
-    """They were recorded from a real kube-apiserver."""
+    """The messages were recorded from a real kube-apiserver."""
     with pytest.raises(Undecodable) as caught:
         read(resource, body)
     assert caught.value.in_patch == why

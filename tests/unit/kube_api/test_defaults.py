@@ -1,4 +1,4 @@
-"""Minimal objects, and what appears in them (as a dry run on Kubernetes 1.33 shows it)."""
+"""The defaults of minimal objects, as a dry run on Kubernetes 1.33 shows them."""
 
 from typing import Any
 
@@ -65,7 +65,7 @@ def test_the_template_of_a_deployment_lacks_defaults_that_only_pods_have() -> No
         ("a@sha256:00", "IfNotPresent"),
     ],
 )
-def test_an_image_that_may_change_is_always_pulled(image: str, policy: str) -> None:
+def test_the_default_pull_policy_follows_the_image_tag(image: str, policy: str) -> None:
     pod = made("pods", {"spec": {"containers": [{"name": "c", "image": image}]}})
     assert pod["spec"]["containers"][0]["imagePullPolicy"] == policy
 

@@ -1,4 +1,4 @@
-"""Status objects say what Kubernetes says."""
+"""Status objects match those of Kubernetes."""
 
 from kvstore_kube.kube_api import errors, field_errors
 
@@ -13,7 +13,7 @@ def test_a_conflict_names_resource_and_group() -> None:
     assert (status["code"], status["reason"]) == (409, "Conflict")
 
 
-def test_several_invalid_fields_stand_in_brackets_with_a_cause_each() -> None:
+def test_several_field_errors_are_bracketed_with_one_cause_each() -> None:
     problems = [
         field_errors.required("spec.containers"),
         field_errors.invalid("spec.replicas", -1, "must be greater than or equal to 0"),
@@ -41,7 +41,7 @@ def test_a_terminating_namespace_is_a_cause_that_controllers_test_for() -> None:
     assert status["details"]["causes"][0]["reason"] == "NamespaceTerminating"
 
 
-def test_one_apply_conflict_stands_in_the_line_and_several_in_a_list() -> None:
+def test_one_apply_conflict_is_inline_and_several_are_listed() -> None:
     one = errors.Cause("FieldManagerConflict", 'conflict with "a"', ".data.x")
     other = errors.Cause("FieldManagerConflict", 'conflict with "a"', ".data.y")
     assert errors.apply_conflict([one]).message == (

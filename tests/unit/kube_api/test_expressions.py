@@ -1,4 +1,4 @@
-"""Expressions: what is added to the language, and what is refused."""
+"""CEL expressions: supported extensions, and rejected input."""
 
 from typing import Any
 
@@ -34,7 +34,7 @@ def test_unsupported_functions_are_refused_before_an_evaluation(text: str) -> No
         compiled(text, frozenset(OBJECT))
 
 
-def test_the_error_of_a_malformed_pattern_shows_its_place() -> None:
+def test_the_error_of_a_malformed_pattern_shows_its_position() -> None:
     with pytest.raises(ExpressionSyntaxError) as refused:
         compiled("true &&\n object.a.matches(r'(')", frozenset(OBJECT))
     assert str(refused.value) == (
@@ -44,18 +44,18 @@ def test_the_error_of_a_malformed_pattern_shows_its_place() -> None:
     )
 
 
-def test_an_expression_may_check_other_rights_of_the_user() -> None:
-    asked = []
+def test_an_expression_can_check_other_permissions_of_the_user() -> None:
+    checks = []
 
-    def allows(question: dict[str, Any]) -> bool:
-        asked.append(question)
-        return question["verb"] == "get"
+    def allows(attributes: dict[str, Any]) -> bool:
+        checks.append(attributes)
+        return attributes["verb"] == "get"
 
     scope = Scope({"authorizer": {}}, authorizer_functions.functions(allows))
     pods = "authorizer.group('').resource('pods').namespace('a')"
     assert scope.value(f"{pods}.check('get').allowed()") is True
     assert scope.value("authorizer.path('/x').check('post').allowed()") is False
-    assert asked == [
+    assert checks == [
         {"group": "", "resource": "pods", "namespace": "a", "verb": "get"},
         {"path": "/x", "verb": "post"},
     ]

@@ -1,9 +1,9 @@
-"""The schemas that every cluster has sort requests into flows."""
+"""The default FlowSchemas classify requests into flows."""
 
 import pytest
 
 from kvstore_kube.apiserver.flow_control.default_levels import objects
-from kvstore_kube.kube_api.flow_control import Asked, levels, schemas
+from kvstore_kube.kube_api.flow_control import RequestAttributes, levels, schemas
 
 MADE = list(objects())
 SCHEMAS = schemas(one for one in MADE if one["kind"] == "FlowSchema")
@@ -12,18 +12,18 @@ EVERYBODY = ("system:authenticated",)
 ACCOUNTS = ("system:serviceaccounts", *EVERYBODY)
 
 
-def asked(
+def request(
     user: str,
     groups: tuple[str, ...] = EVERYBODY,
     what: str = "list pods",
     *,
     namespace: str = "default",
     account: str = "",
-) -> Asked:
+) -> RequestAttributes:
     verb, resource = what.split()
     resource, _, group = resource.partition(".")
     is_path = resource.startswith("/")
-    return Asked(
+    return RequestAttributes(
         user=user,
         groups=groups,
         account=(account, user) if account else None,
@@ -38,41 +38,41 @@ def asked(
 @pytest.mark.parametrize(
     ("request_", "schema", "flow"),
     [
-        (asked("root", ("system:masters",)), "exempt", ""),
-        (asked("system:anonymous", ("system:unauthenticated",), "get /readyz"), "probes", ""),
-        (asked("bob", EVERYBODY, "get /version"), "global-default", "bob"),
-        (asked("bob"), "global-default", "bob"),
-        (asked("bob", namespace=""), "global-default", "bob"),
-        (asked("x", ACCOUNTS, account="default"), "service-accounts", "x"),
+        (request("root", ("system:masters",)), "exempt", ""),
+        (request("system:anonymous", ("system:unauthenticated",), "get /readyz"), "probes", ""),
+        (request("bob", EVERYBODY, "get /version"), "global-default", "bob"),
+        (request("bob"), "global-default", "bob"),
+        (request("bob", namespace=""), "global-default", "bob"),
+        (request("x", ACCOUNTS, account="default"), "service-accounts", "x"),
         (
-            asked("x", ACCOUNTS, account="kube-system"),
+            request("x", ACCOUNTS, account="kube-system"),
             "kube-system-service-accounts",
             "default",
         ),
         (
-            asked("system:kube-scheduler", what="update leases.coordination.k8s.io"),
+            request("system:kube-scheduler", what="update leases.coordination.k8s.io"),
             "system-leader-election",
             "system:kube-scheduler",
         ),
-        (asked("system:kube-scheduler", what="update pods"), "kube-scheduler", "default"),
+        (request("system:kube-scheduler", what="update pods"), "kube-scheduler", "default"),
         (
-            asked("system:node:a", ("system:nodes",), "patch nodes/status", namespace=""),
+            request("system:node:a", ("system:nodes",), "patch nodes/status", namespace=""),
             "system-node-high",
             "system:node:a",
         ),
-        (asked("system:node:a", ("system:nodes",)), "system-nodes", "system:node:a"),
+        (request("system:node:a", ("system:nodes",)), "system-nodes", "system:node:a"),
     ],
 )
 def test_the_first_matching_schema_decides_the_flow(
-    request_: Asked, schema: str, flow: str
+    request_: RequestAttributes, schema: str, flow: str
 ) -> None:
     found = next(one for one in SCHEMAS if one.matches(request_))
     assert (found.name, found.flow(request_)) == (schema, (schema, flow))
 
 
-def test_levels_divide_the_places_by_their_shares() -> None:
+def test_levels_divide_the_seats_by_their_shares() -> None:
     total = sum(level.shares for level in LEVELS.values() if not level.is_exempt)
-    places = {name: one.places(600, total) for name, one in LEVELS.items() if not one.is_exempt}
+    places = {name: one.seats(600, total) for name, one in LEVELS.items() if not one.is_exempt}
     assert places == {
         "catch-all": 13,
         "global-default": 49,

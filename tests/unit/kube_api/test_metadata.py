@@ -41,13 +41,13 @@ def test_metadata_without_a_name_or_with_a_foreign_namespace_is_invalid() -> Non
     )
 
 
-def test_an_update_keeps_what_the_server_set_and_the_client_left_out() -> None:
+def test_an_update_keeps_omitted_server_managed_fields() -> None:
     old = {"name": "x", "uid": "u", "creationTimestamp": "t"}
     assert kept_metadata({"name": "x"}, old) == old
     assert not metadata_update_errors(kept_metadata({"name": "x"}, old), old)
 
 
-def test_a_deleting_object_takes_no_new_finalizers() -> None:
+def test_a_terminating_object_accepts_no_new_finalizers() -> None:
     old = {"deletionTimestamp": "t", "finalizers": ["a/b"]}
     assert aggregate(metadata_update_errors({**old, "finalizers": ["a/b", "c/d"]}, old)) == (
         "metadata.finalizers: Forbidden: no new finalizers can be added if the object is being"
@@ -56,5 +56,5 @@ def test_a_deleting_object_takes_no_new_finalizers() -> None:
     assert not metadata_update_errors({**old, "finalizers": []}, old)
 
 
-def test_a_generated_name_leaves_room_for_its_suffix() -> None:
+def test_a_generated_name_is_truncated_to_fit_its_suffix() -> None:
     assert names.generated("a" * 70, [0, 1, 2, 3, 26]) == "a" * 58 + "bcdf9"

@@ -1,4 +1,4 @@
-"""What kubectl looks for in the OpenAPI documents."""
+"""The parts of the OpenAPI documents that kubectl relies on."""
 
 import json
 from itertools import groupby
@@ -25,7 +25,7 @@ def dangling(text: str, prefix: str, schemas: dict[str, object]) -> set[str]:
     return {part.partition('"')[0] for part in text.split(prefix)[1:]} - schemas.keys()
 
 
-def test_a_patch_says_that_the_server_checks_fields_and_which_patches_it_takes() -> None:
+def test_patch_advertises_field_validation_and_patch_types() -> None:
     deployments = next(one for one in BUILT_IN if one.plural == "deployments")
     custom = Resource(group="example.com", version="v1", kind="Widget", plural="widgets")
     document = document_v3([deployments, custom], {"widgets": {"type": "object"}})
@@ -40,7 +40,7 @@ def test_a_patch_says_that_the_server_checks_fields_and_which_patches_it_takes()
 
 
 def test_fields_keep_their_descriptions_and_types() -> None:
-    """A reference has nothing beside it in version 3, so it is wrapped: explain shows the rest."""
+    """A v3 `$ref` cannot have siblings, so it is wrapped in allOf to keep the description."""
     deployments = next(one for one in BUILT_IN if one.plural == "deployments")
     schemas = document_v3([deployments])["components"]["schemas"]
     spec = schemas["io.k8s.api.apps.v1.Deployment"]["properties"]["spec"]
@@ -74,7 +74,7 @@ def test_version_2_has_custom_kinds_with_type_and_metadata() -> None:
 
 
 def test_version_2_leaves_out_what_kubectl_would_misread() -> None:
-    """It takes an object with some properties for one that has no others."""
+    """kubectl assumes that an object with `properties` has no other fields."""
     keeps: dict[str, Any] = {"x-kubernetes-preserve-unknown-fields": True}
     assert definition_v2(type="object", properties={"a": TEXT}, **keeps) == {"type": "object"}
     assert definition_v2() == {"type": "object"}
@@ -100,7 +100,7 @@ def test_version_2_leaves_out_what_kubectl_would_misread() -> None:
 
 
 def test_version_2_is_the_same_in_protobuf() -> None:
-    """Its names and texts are there, each where gnostic's messages have it."""
+    """Names and descriptions are at the field numbers of gnostic's messages."""
     document = document_v2()
     parts = fields(encoded(document))
     assert parts[1] == [b"2.0"]
@@ -116,7 +116,7 @@ def test_version_2_is_the_same_in_protobuf() -> None:
 
 
 def fields(message: bytes) -> dict[int, list[bytes]]:
-    """Read a message that holds only texts, messages and small numbers."""
+    """Parse a message that holds only strings, messages and small varints."""
     found: dict[int, list[bytes]] = {}
     at = 0
 

@@ -49,7 +49,7 @@ def test_operations_change_a_copy(operations: list[Any], result: Any) -> None:
         {"op": "move", "from": "/b", "path": "/b/c"},
     ],
 )
-def test_an_operation_that_does_not_fit_is_unprocessable(operation: dict[str, Any]) -> None:
+def test_an_operation_that_does_not_apply_is_unprocessable(operation: dict[str, Any]) -> None:
     with pytest.raises(ApiError) as refused:
         json_patch({"a": [1, 2], "b": {}, "one": 1}, [operation])
     assert refused.value.code == 422

@@ -1,4 +1,4 @@
-"""Patterns of clients: RE2's, refused in the words of Go; recorded from kube-apiserver 1.33."""
+"""Client regular expressions: RE2 syntax, with errors recorded from kube-apiserver 1.33."""
 
 import pytest
 
@@ -14,8 +14,8 @@ def test_the_syntax_is_that_of_re2(pattern: str, fits: bool) -> None:
     assert patterns.matches("né", pattern) is fits
 
 
-def test_no_pattern_takes_long() -> None:
-    assert not patterns.matches("a" * 100_000 + "!", "^(a+)+$")  # for ever, where it goes back
+def test_matching_takes_linear_time() -> None:
+    assert not patterns.matches("a" * 100_000 + "!", "^(a+)+$")  # exponential with backtracking
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def test_no_pattern_takes_long() -> None:
         ("(?P<n", "invalid named capture: `(?P<n`"),
     ],
 )
-def test_a_malformed_pattern_is_refused_in_the_words_of_go(pattern: str, message: str) -> None:
+def test_a_malformed_pattern_is_rejected_with_the_go_message(pattern: str, message: str) -> None:
     with pytest.raises(PatternError) as refused:
         patterns.check(pattern)
     assert str(refused.value) == f"error parsing regexp: {message}"

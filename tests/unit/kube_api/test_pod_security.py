@@ -1,4 +1,4 @@
-"""The levels of Pod Security, in the words of a real server."""
+"""The Pod Security levels, with the messages of a real API server."""
 
 from typing import Any
 
@@ -15,7 +15,7 @@ SAFE = {
 
 
 def pod(*contexts: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    """Return a pod with a container `a`, `b` ... a security context."""
+    """Return a pod with one container (`a`, `b`, ...) per security context."""
     containers = [
         {"name": name, "image": "i", "securityContext": context}
         for name, context in zip("abc", contexts, strict=False)
@@ -23,13 +23,13 @@ def pod(*contexts: dict[str, Any], **spec: Any) -> dict[str, Any]:
     return {"spec": {"containers": containers, **spec}}
 
 
-def told(obj: dict[str, Any], level: Level, minor: int | None = None) -> str:
+def messages(obj: dict[str, Any], level: Level, minor: int | None = None) -> str:
     return ", ".join(map(str, violations(obj, Standard(level, minor))))
 
 
-def test_a_plain_pod_is_allowed_by_all_but_the_strictest_level() -> None:
-    assert told(pod({}), Level.BASELINE) == ""
-    assert told(pod({}), Level.RESTRICTED) == (
+def test_a_minimal_pod_passes_all_levels_but_restricted() -> None:
+    assert messages(pod({}), Level.BASELINE) == ""
+    assert messages(pod({}), Level.RESTRICTED) == (
         'allowPrivilegeEscalation != false (container "a" must set'
         " securityContext.allowPrivilegeEscalation=false), unrestricted capabilities (container"
         ' "a" must set securityContext.capabilities.drop=["ALL"]), runAsNonRoot != true (pod or'
@@ -37,7 +37,7 @@ def test_a_plain_pod_is_allowed_by_all_but_the_strictest_level() -> None:
         ' container "a" must set securityContext.seccompProfile.type to "RuntimeDefault" or'
         ' "Localhost")'
     )
-    assert told(pod(SAFE, SAFE), Level.RESTRICTED) == ""
+    assert messages(pod(SAFE, SAFE), Level.RESTRICTED) == ""
 
 
 @pytest.mark.parametrize(
@@ -100,9 +100,9 @@ def test_a_plain_pod_is_allowed_by_all_but_the_strictest_level() -> None:
         ),
     ],
 )
-def test_baseline_forbids_what_reaches_the_node(obj: dict[str, Any], message: str) -> None:
-    assert told(obj, Level.BASELINE) == message
-    assert told(obj, Level.PRIVILEGED) == ""
+def test_baseline_forbids_access_to_the_host(obj: dict[str, Any], message: str) -> None:
+    assert messages(obj, Level.BASELINE) == message
+    assert messages(obj, Level.PRIVILEGED) == ""
 
 
 @pytest.mark.parametrize(
@@ -129,18 +129,20 @@ def test_baseline_forbids_what_reaches_the_node(obj: dict[str, Any], message: st
     ],
 )
 def test_restricted_forbids_more(obj: dict[str, Any], message: str) -> None:
-    assert told(obj, Level.RESTRICTED) == message
+    assert messages(obj, Level.RESTRICTED) == message
 
 
 def test_a_version_keeps_its_rules() -> None:
     keepalive = pod({}, securityContext={"sysctls": [{"name": "net.ipv4.tcp_keepalive_time"}]})
-    assert told(keepalive, Level.BASELINE, 28) == "forbidden sysctls (net.ipv4.tcp_keepalive_time)"
-    assert told(keepalive, Level.BASELINE, 29) == told(keepalive, Level.BASELINE, 99) == ""
+    assert (
+        messages(keepalive, Level.BASELINE, 28) == "forbidden sysctls (net.ipv4.tcp_keepalive_time)"
+    )
+    assert messages(keepalive, Level.BASELINE, 29) == messages(keepalive, Level.BASELINE, 99) == ""
     root = pod(SAFE | {"runAsUser": 0})
-    assert told(root, Level.RESTRICTED, 22) == ""
+    assert messages(root, Level.RESTRICTED, 22) == ""
     windows = pod({"runAsNonRoot": True}, os={"name": "windows"})
-    assert told(windows, Level.RESTRICTED) == ""
-    assert "allowPrivilegeEscalation" in told(windows, Level.RESTRICTED, 24)
+    assert messages(windows, Level.RESTRICTED) == ""
+    assert "allowPrivilegeEscalation" in messages(windows, Level.RESTRICTED, 24)
 
 
 def test_malformed_labels_enforce_the_strictest_level() -> None:

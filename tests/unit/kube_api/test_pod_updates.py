@@ -1,4 +1,4 @@
-"""Changes of an existing pod, and the URL for each."""
+"""Updates of an existing pod, directly and through subresources."""
 
 from typing import Any
 
@@ -46,7 +46,7 @@ def resized(cpu: str, **change: Any) -> dict[str, Any]:
         ),
     ],
 )
-def test_a_resize_changes_processors_and_memory_alone(new: dict[str, Any], message: str) -> None:
+def test_a_resize_changes_only_cpu_and_memory(new: dict[str, Any], message: str) -> None:
     assert wrong("resize", resized("1"), new) == message
 
 
@@ -87,6 +87,6 @@ def test_ephemeral_containers_can_only_be_added(new: dict[str, Any], message: st
     assert wrong("ephemeralcontainers", ephemeral(DEBUGGER), new) == message
 
 
-def test_fields_with_a_url_of_their_own_cannot_change_on_that_of_the_pod() -> None:
+def test_subresource_fields_cannot_change_through_the_main_resource() -> None:
     for old, new in ((resized("1"), resized("2")), (ephemeral(), ephemeral(DEBUGGER))):
         assert "spec: Forbidden: pod updates may not change" in wrong("", old, new)

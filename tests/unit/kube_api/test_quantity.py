@@ -21,7 +21,7 @@ from kvstore_kube.kube_api.quantity import QuantityError, canonical
         ("0", "0"),
     ],
 )
-def test_a_quantity_has_one_text(written: object, stored: str) -> None:
+def test_a_quantity_has_one_canonical_form(written: object, stored: str) -> None:
     assert canonical(written) == stored
 
 

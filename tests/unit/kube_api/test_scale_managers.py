@@ -23,7 +23,7 @@ def test_a_scale_has_only_the_managers_of_the_replicas() -> None:
     assert scale_managers(managed, REPLICAS) == [entry("a", "replicas", version="autoscaling/v1")]
 
 
-def test_a_workload_has_the_managers_of_its_scale_beside_its_own() -> None:
+def test_a_workload_merges_the_managers_of_its_scale_with_its_own() -> None:
     managed = [entry("a", "count", "size"), entry("b", "size"), entry("c", "count")]
     scaled = [entry(name, "replicas", version="autoscaling/v1") for name in ("c", "d")]
     assert workload_managers(managed, scaled, REPLICAS, "example.com/v1") == [

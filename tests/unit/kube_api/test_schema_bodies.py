@@ -1,4 +1,4 @@
-"""JSON schemas in the bodies of CustomResourceDefinitions, which are JSON, or protobuf."""
+"""The JSON schemas inside CRD bodies, encoded as JSON or protobuf."""
 
 from typing import Any
 

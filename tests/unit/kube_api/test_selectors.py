@@ -1,4 +1,4 @@
-"""The grammar of label and field selectors, and its complaints."""
+"""The grammar of label and field selectors, and their error messages."""
 
 import pytest
 
@@ -29,7 +29,7 @@ from kvstore_kube.kube_api.selectors import (
         ),
     ],
 )
-def test_a_malformed_label_selector_is_refused_in_the_words_of_labels_parse(
+def test_a_malformed_label_selector_is_rejected_like_labels_parse(
     text: str, complaint: str
 ) -> None:
     with pytest.raises(SelectorSyntaxError) as refused:

@@ -44,7 +44,7 @@ def test_a_list_or_an_object_is_replaced_by_a_directive() -> None:
     assert strategic_merge_patch(live, patch, POD) == {"metadata": {"labels": {"b": "2"}}}
 
 
-def test_set_image_of_kubectl_keeps_the_order_it_names_and_the_place_of_others() -> None:
+def test_kubectl_set_image_preserves_element_order() -> None:
     patch = {
         "spec": {
             "$setElementOrder/containers": [{"name": "c"}, {"name": "a"}],
@@ -52,16 +52,16 @@ def test_set_image_of_kubectl_keeps_the_order_it_names_and_the_place_of_others()
         }
     }
     pod = strategic_merge_patch(containers("a", "x", "c"), patch, POD)
-    assert names(pod) == ["x", "c", "a"]  # x stood before c
+    assert names(pod) == ["x", "c", "a"]  # x was before c
 
 
-def test_the_job_controller_takes_its_finalizer_from_a_pod() -> None:
+def test_the_job_controller_removes_its_finalizer_from_a_pod() -> None:
     patch = {"metadata": {"$deleteFromPrimitiveList/finalizers": ["b/c"]}}
     live = {"metadata": {"finalizers": ["a/b", "b/c"]}}
     assert strategic_merge_patch(live, patch, POD) == {"metadata": {"finalizers": ["a/b"]}}
 
 
-def test_finalizers_are_united_and_tolerations_replaced() -> None:
+def test_finalizers_are_merged_and_tolerations_replaced() -> None:
     live = {"metadata": {"finalizers": ["a/b"]}, "spec": {"tolerations": [{"key": "x"}]}}
     patch = {
         "metadata": {"finalizers": ["a/b", "c/d"]},
@@ -70,7 +70,7 @@ def test_finalizers_are_united_and_tolerations_replaced() -> None:
     assert strategic_merge_patch(live, patch, POD) == patch
 
 
-def test_a_strategy_keeps_only_what_is_retained() -> None:
+def test_retain_keys_clears_other_fields() -> None:
     live = {"spec": {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}}}}
     patch = {"spec": {"strategy": {"$retainKeys": ["type"], "type": "Recreate"}}}
     assert strategic_merge_patch(live, patch, DEPLOYMENT) == {

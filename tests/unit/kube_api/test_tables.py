@@ -214,7 +214,7 @@ def test_the_columns_of_a_custom_kind_are_found_by_paths() -> None:
         ("boolean", 1, None),
     ],
 )
-def test_a_custom_cell_is_shown_as_its_column_says(kind: str, value: Any, shown: Any) -> None:
+def test_a_custom_cell_follows_its_column_type(kind: str, value: Any, shown: Any) -> None:
     printer = custom_printer([{"name": "A", "type": kind, "jsonPath": ".spec.a"}])
     obj = {"metadata": {"name": "w"}, "spec": {"a": value}}
     assert table(printer, [obj], NOW)["rows"][0]["cells"] == ["w", shown]
@@ -225,7 +225,7 @@ def test_a_custom_kind_without_columns_shows_its_age() -> None:
     assert table(custom_printer([]), [obj], NOW)["rows"][0]["cells"] == ["w", "60m"]
 
 
-def test_a_column_that_cannot_be_read_ends_the_table() -> None:
+def test_a_malformed_column_path_truncates_the_table() -> None:
     paths = {"Size": ".spec.size", "Odd": ".spec[", "Age": ".metadata.creationTimestamp"}
     columns = [{"name": name, "type": "string", "jsonPath": path} for name, path in paths.items()]
     shown = table(custom_printer(columns), [], NOW)["columnDefinitions"]
@@ -267,14 +267,14 @@ OBJECT = {
         ("{.spec.name}", ["outer"]),
     ],
 )
-def test_a_path_finds_what_kubectl_finds(path: str, found: list[Any]) -> None:
+def test_json_path_results_match_kubectl(path: str, found: list[Any]) -> None:
     assert found_at(OBJECT, parse_path(path)) == found
 
 
 @pytest.mark.parametrize(
     "path", [".spec.sizes[3]", ".spec[0]", ".spec[?(@.a)]", ".status.conditions[?(@.type>2)]"]
 )
-def test_a_path_that_does_not_fit_leaves_an_empty_cell(path: str) -> None:
+def test_a_path_that_does_not_apply_leaves_an_empty_cell(path: str) -> None:
     with pytest.raises(PathFailed):
         found_at(OBJECT, parse_path(path))
     printer = custom_printer([{"name": "A", "type": "string", "jsonPath": path}])

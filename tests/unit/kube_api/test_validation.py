@@ -1,4 +1,4 @@
-"""What Kubernetes refuses, in its words."""
+"""Validation rejects what Kubernetes rejects, with the same messages."""
 
 from typing import Any
 
@@ -136,7 +136,7 @@ def test_a_rollout_must_be_able_to_add_or_remove_a_pod() -> None:
     ) == ("spec.progressDeadlineSeconds: Invalid value: 5: must be greater than minReadySeconds")
 
 
-def test_a_job_must_end_and_its_template_cannot_change() -> None:
+def test_a_job_needs_a_finite_restart_policy_and_its_template_is_immutable() -> None:
     own: dict[str, Any] = {"manualSelector": True, "selector": {"matchLabels": {"a": "b"}}}
     labels = {"metadata": {"labels": {"a": "b"}}}
     ending = own | {"template": labels | {"spec": POD | {"restartPolicy": "Never"}}}
@@ -199,7 +199,8 @@ def test_every_kind_is_validated_without_a_crash_and_an_unchanged_one_may_be_upd
         assert not [
             error
             for error in validation.update_errors(kind.gvk, changed, obj)
-            if kind.kind != "CustomResourceDefinition"  # whose update is judged as a whole
+            if kind.kind
+            != "CustomResourceDefinition"  # its update check revalidates the whole object
         ], kind.kind
 
 
@@ -260,13 +261,13 @@ PARENT = {"resource": "services", "name": "web", "namespace": "n"}
         ),
     ],
 )
-def test_addresses_have_owners_and_ranges_a_family_each(
+def test_ip_addresses_need_a_parent_and_service_cidrs_distinct_families(
     plural: str, spec: dict[str, Any], message: str
 ) -> None:
     assert wrong(plural, spec=spec) == message
 
 
-def test_addresses_stay_with_their_owner_and_ranges_grow_by_the_other_family() -> None:
+def test_parent_refs_are_immutable_and_cidrs_may_add_the_other_family() -> None:
     old, other = {"spec": {"parentRef": PARENT}}, {"spec": {"parentRef": PARENT | {"name": "b"}}}
     assert "field is immutable" in wrong_update("ipaddresses", old, other)
     one, two = {"spec": {"cidrs": ["10.0.0.0/24"]}}, {"spec": {"cidrs": ["10.0.0.0/24", "f::/64"]}}
@@ -308,7 +309,7 @@ def test_the_name_of_a_sysctl_is_checked(name: str, is_one: bool) -> None:
         ),
     ],
 )
-def test_a_schedule_that_the_controller_cannot_read_is_refused(schedule: str, why: str) -> None:
+def test_a_schedule_that_the_controller_cannot_parse_is_rejected(schedule: str, why: str) -> None:
     job = {"template": {"spec": POD | {"restartPolicy": "Never"}}}
     good = {"spec": {"schedule": "*/5 0 * * mon", "jobTemplate": {"spec": job}}}
     bad = {"spec": good["spec"] | {"schedule": schedule}}

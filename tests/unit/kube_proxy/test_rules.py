@@ -1,9 +1,9 @@
-"""Services and slices in, rules out."""
+"""Proxy rules derived from Services and EndpointSlices."""
 
 from typing import Any
 
 from kvstore_kube.kube_api.objects import JsonObject
-from kvstore_kube.kube_proxy.relay import Chooser
+from kvstore_kube.kube_proxy.relay import LoadBalancer
 from kvstore_kube.kube_proxy.rules import Backend, Frontend, Rule, rules
 from tests.support.kube_world import CountingEntropy
 
@@ -43,7 +43,7 @@ def test_only_ready_endpoints_are_used() -> None:
     assert found[CLUSTER_IP].backends == (Backend("a", 8080),)
 
 
-def test_endpoints_that_end_are_used_when_there_is_no_other() -> None:
+def test_terminating_endpoints_are_used_when_none_is_ready() -> None:
     ending = endpoint("b", ready=False, serving=True, terminating=True)
     assert made(service(), endpoint("a"), ending)[CLUSTER_IP].backends == (Backend("a", 8080),)
     assert made(service(), ending)[CLUSTER_IP].backends == (Backend("b", 8080),)
@@ -53,14 +53,14 @@ def test_a_service_without_endpoints_has_a_rule_without_backends() -> None:
     assert made(service())[CLUSTER_IP].backends == ()
 
 
-def test_a_node_port_is_opened_on_the_node_and_local_policy_keeps_to_it() -> None:
+def test_a_node_port_with_local_policy_uses_only_local_endpoints() -> None:
     one = service(type="NodePort", externalTrafficPolicy="Local", port={"nodePort": 30080})
     found = made(one, endpoint("a", "n1"), endpoint("b", "n2"))
     assert found[Frontend("127.0.0.1", 30080, "TCP")].backends == (Backend("a", 8080),)
     assert found[CLUSTER_IP].backends == (Backend("a", 8080), Backend("b", 8080))
 
 
-def test_a_load_balancer_s_address_leads_to_the_pods_unless_it_passes_on_itself() -> None:
+def test_a_load_balancer_ip_is_proxied_unless_its_ip_mode_is_proxy() -> None:
     one = service(type="LoadBalancer")
     ingress = [{"ip": "192.0.2.5"}, {"ip": "192.0.2.6", "ipMode": "Proxy"}, {"hostname": "lb"}]
     one["status"] = {"loadBalancer": {"ingress": ingress}}
@@ -68,30 +68,30 @@ def test_a_load_balancer_s_address_leads_to_the_pods_unless_it_passes_on_itself(
     assert set(found) == {CLUSTER_IP, Frontend("192.0.2.5", 80, "TCP")}
 
 
-def test_a_service_of_another_proxy_is_left_to_it() -> None:
+def test_a_service_of_another_proxy_is_ignored() -> None:
     one = service()
     one["metadata"]["labels"] = {"service.kubernetes.io/service-proxy-name": "mesh"}
     assert made(one, endpoint("a")) == {}
 
 
-def test_headless_and_aliased_services_have_no_address_to_listen_on() -> None:
+def test_headless_and_external_name_services_have_no_frontend() -> None:
     assert made(service(clusterIP="None"), endpoint("a")) == {}
     assert made(service(type="ExternalName", clusterIP=""), endpoint("a")) == {}
 
 
-def test_affinity_brings_a_client_back_until_its_backend_is_gone() -> None:
-    chooser = Chooser(CountingEntropy())
+def test_session_affinity_holds_until_the_backend_is_removed() -> None:
+    balancer = LoadBalancer(CountingEntropy())
     backends = (Backend("a", 1), Backend("b", 1), Backend("c", 1))
     rule = Rule("s", backends, affinity_s=60)
-    first = chooser.order(rule, "client", 0)[0]
-    chooser.chosen(rule, "client", first, 0)
-    assert all(chooser.order(rule, "client", now)[0] == first for now in (1, 30, 59))
+    first = balancer.order(rule, "client", 0)[0]
+    balancer.chosen(rule, "client", first, 0)
+    assert all(balancer.order(rule, "client", now)[0] == first for now in (1, 30, 59))
     rest = Rule("s", tuple(one for one in backends if one != first), affinity_s=60)
-    assert chooser.order(rest, "client", 1)[0] != first
+    assert balancer.order(rest, "client", 1)[0] != first
 
 
-def test_without_affinity_backends_take_turns() -> None:
-    chooser = Chooser(CountingEntropy())
+def test_without_affinity_backends_are_used_round_robin() -> None:
+    balancer = LoadBalancer(CountingEntropy())
     rule = Rule("s", (Backend("a", 1), Backend("b", 1), Backend("c", 1)))
-    firsts = [chooser.order(rule, "client", 0)[0].address for _ in range(6)]
+    firsts = [balancer.order(rule, "client", 0)[0].address for _ in range(6)]
     assert sorted(firsts) == ["a", "a", "b", "b", "c", "c"]

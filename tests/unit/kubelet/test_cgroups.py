@@ -1,4 +1,4 @@
-"""What a container may use, in the files of a control group."""
+"""Container limits, as written to cgroup files."""
 
 import asyncio
 import signal
@@ -21,22 +21,24 @@ def config(*, cpu: int = 0, memory: int = 0) -> ContainerConfig:
     [
         (config(), {}),
         (config(cpu=1500), {"cpu.max": "150000 100000"}),
-        (config(cpu=1), {"cpu.max": "1000 100000"}),  # the kernel takes no less
+        (config(cpu=1), {"cpu.max": "1000 100000"}),  # the kernel's minimum quota
         (config(memory=1 << 20), {"memory.max": "1048576", "memory.oom.group": "1"}),
     ],
 )
-def test_limits_are_in_the_kernels_words(wanted: ContainerConfig, files: dict[str, str]) -> None:
+def test_limits_are_written_in_cgroup_v2_format(
+    wanted: ContainerConfig, files: dict[str, str]
+) -> None:
     assert limits(wanted) == files
 
 
-def test_without_the_controllers_there_are_no_groups(tmp_path: Path) -> None:
-    assert control_groups(tmp_path) is None  # another version of control groups
+def test_cgroups_are_disabled_without_the_controllers(tmp_path: Path) -> None:
+    assert control_groups(tmp_path) is None  # cgroup v1
     (tmp_path / "cgroup.controllers").write_text("hugetlb memory\n")
     assert control_groups(tmp_path) is None
     (tmp_path / "cgroup.controllers").write_text("cpu hugetlb memory\n")
     groups = control_groups(tmp_path)
     assert groups is not None
-    made = groups.make(ContainerId("uid", "web", 2), config(cpu=500))
+    made = groups.create(ContainerId("uid", "web", 2), config(cpu=500))
     assert made == tmp_path / "kvstore" / "uid.web.2"
     assert (made / "cpu.max").read_text() == "50000 100000"
 
@@ -49,10 +51,8 @@ async def until(is_so: Callable[[], bool]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("ended", "reason"), [(1, "OOMKilled"), (0, "Error")])
-async def test_a_container_that_used_too_much_memory_says_so(
-    tmp_path: Path, ended: int, reason: str
-) -> None:
-    """The test plays the kernel: it keeps the files of the group."""
+async def test_an_oom_kill_is_reported(tmp_path: Path, ended: int, reason: str) -> None:
+    """The test fakes the kernel by writing the cgroup's files itself."""
     container = ContainerId("uid", "web", 0)
     runtime = ProcessRuntime(tmp_path, ControlGroups(tmp_path))
     run = ContainerConfig(["sleep", "1000"], {"PATH": "/usr/bin:/bin"}, "/", memory_bytes_max=1)
@@ -62,7 +62,7 @@ async def test_a_container_that_used_too_much_memory_says_so(
     await until(lambda: runtime.runs("uid")[0].phase is Phase.RUNNING)
     await until((group / "cgroup.procs").exists)
     runtime.signal(container, signal.SIGKILL)
-    await until((group / "cgroup.kill").exists)  # what is left of the container ends with it
+    await until((group / "cgroup.kill").exists)  # the shim kills leftover processes
     group.rename(tmp_path / "removed")
     await until(lambda: runtime.runs("uid")[0].phase is Phase.EXITED)
     assert runtime.runs("uid")[0].reason == reason

@@ -1,4 +1,4 @@
-"""Command, environment and mounts of a container, and what is said when something is missing."""
+"""A container's command, environment and mounts, and the errors for missing sources."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -69,7 +69,7 @@ def test_variables_are_expanded_in_commands_and_a_double_dollar_is_one() -> None
     assert container_config(container, IMAGE, facts(), Sources()).argv == ["run", "image", "m"]
 
 
-def test_a_variable_may_name_one_before_it_and_the_last_of_a_name_counts() -> None:
+def test_a_variable_can_reference_earlier_ones_and_the_last_definition_wins() -> None:
     found = env_of(
         {"name": "A", "value": "1"}, {"name": "B", "value": "$(A)2"}, {"name": "A", "value": "3"}
     )
@@ -117,7 +117,7 @@ def test_config_maps_and_secrets_become_variables() -> None:
     assert "CFG_not-a-name!" not in found
 
 
-def test_what_is_missing_is_named_and_what_is_optional_is_left_out() -> None:
+def test_missing_sources_are_reported_unless_optional() -> None:
     def reference(name: str, **more: Any) -> JsonObject:
         origin = {"configMapKeyRef": {"name": name, "key": "color", **more}}
         return {"command": ["x"], "env": [{"name": "X", "valueFrom": origin}]}
@@ -132,7 +132,7 @@ def test_what_is_missing_is_named_and_what_is_optional_is_left_out() -> None:
     assert "X" not in environment(reference("none", optional=True), facts(), Sources())
 
 
-def test_a_pod_may_say_what_its_host_name_variable_holds() -> None:
+def test_a_pod_can_override_the_hostname_variable() -> None:
     container = {"command": ["x"], "env": [{"name": "HOSTNAME", "value": "mine"}]}
     assert container_config(container, IMAGE, facts(), Sources()).env["HOSTNAME"] == "mine"
     one = facts()
@@ -167,7 +167,7 @@ def test_a_mount_of_an_unknown_volume_and_a_sub_path_that_leaves_it_are_refused(
     ("value", "why"),
     [("/etc", "leaves the volume"), ("..", "leaves the volume"), ("", "missing value for WHERE")],
 )
-def test_a_sub_path_of_variables_stays_in_its_volume(value: str, why: str) -> None:
+def test_a_sub_path_expression_cannot_escape_its_volume(value: str, why: str) -> None:
     mount = {"name": "v", "mountPath": "/data", "subPathExpr": "$(WHERE)"}
     env = [{"name": "WHERE", "value": value}]
     one = {"volumeMounts": [mount], "env": env}
@@ -192,7 +192,7 @@ def test_an_image_name_is_repository_and_tag(name: str, expected: tuple[str, str
     assert split_image(name) == expected
 
 
-def test_an_image_of_the_node_is_its_configuration_and_unknown_ones_are_not_pulled(
+def test_local_images_are_loaded_and_unknown_ones_fail_to_pull(
     tmp_path: Any,
 ) -> None:
     own = tmp_path / "team" / "web" / "1"

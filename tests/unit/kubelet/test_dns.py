@@ -1,4 +1,4 @@
-"""Which names a pod's processes can leave parts of, and whom they ask."""
+"""A pod's resolv.conf and hosts file."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ def pod(**spec: Any) -> dict[str, Any]:
     return {"metadata": {"namespace": "shop", "name": "p"}, "spec": spec}
 
 
-def test_a_pod_asks_the_cluster_s_server_and_looks_there_first() -> None:
+def test_cluster_first_uses_cluster_dns_and_its_search_domains() -> None:
     found = resolver_of(pod(), "127.9.0.10", "cluster.local", MACHINE)
     assert found is not None
     assert found.text() == (
@@ -27,11 +27,11 @@ def test_a_pod_asks_the_cluster_s_server_and_looks_there_first() -> None:
     ("spec", "cluster"),
     [({"dnsPolicy": "Default"}, "127.9.0.10"), ({"hostNetwork": True}, "127.9.0.10"), ({}, "")],
 )
-def test_others_have_what_the_machine_has(spec: dict[str, Any], cluster: str) -> None:
+def test_other_pods_use_the_resolver_of_the_host(spec: dict[str, Any], cluster: str) -> None:
     assert resolver_of(pod(**spec), cluster, "cluster.local", MACHINE) is None
 
 
-def test_a_pod_adds_its_own_and_may_want_nothing_else() -> None:
+def test_dns_config_extends_or_replaces_the_defaults() -> None:
     extra = {
         "nameservers": ["192.0.2.9"],
         "searches": ["own"],
@@ -45,7 +45,7 @@ def test_a_pod_adds_its_own_and_may_want_nothing_else() -> None:
     assert added.searches[-1] == "own"
 
 
-def test_a_pod_knows_its_own_names_and_its_aliases() -> None:
+def test_the_hosts_file_has_the_pod_names_and_host_aliases() -> None:
     one = pod(subdomain="db", hostAliases=[{"ip": "192.0.2.9", "hostnames": ["old", "older"]}])
     assert hosts_of(one, "10.1.1.2", "cluster.local", "the machine's").splitlines() == [
         "# Kubernetes-managed hosts file.",

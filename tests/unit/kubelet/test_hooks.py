@@ -1,4 +1,4 @@
-"""What a hook does, and when it has failed."""
+"""Lifecycle hooks and their failures."""
 
 import asyncio
 
@@ -17,21 +17,21 @@ async def outcome(hook: JsonObject, *, code: int = 0, port: int = 0) -> str | No
     return await run_hook(hook, NetworkProber("127.0.0.1", container, execute), execute)
 
 
-async def test_a_command_says_why_it_failed() -> None:
+async def test_a_failed_exec_hook_reports_why() -> None:
     hook = {"exec": {"command": ["warm", "up"]}}
     assert await outcome(hook) is None
     assert await outcome(hook, code=3) == "warm up"
 
 
 @pytest.mark.parametrize(
-    ("answer", "is_fine"),
+    ("response", "is_fine"),
     [(b"HTTP/1.1 500 Oh\r\nContent-Length: 0\r\n\r\n", True), (b"", False)],
-    ids=["any answer will do", "closed without one"],
+    ids=["any response succeeds", "closed without one"],
 )
-async def test_a_request_goes_to_a_port_by_its_name(answer: bytes, is_fine: bool) -> None:
+async def test_an_http_hook_resolves_a_named_port(response: bytes, is_fine: bool) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
-        writer.write(answer)
+        writer.write(response)
         writer.close()
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
@@ -40,5 +40,5 @@ async def test_a_request_goes_to_a_port_by_its_name(answer: bytes, is_fine: bool
     assert (why is None) is is_fine
 
 
-async def test_a_port_that_nobody_named_is_a_failure() -> None:
+async def test_an_unknown_port_name_fails_the_hook() -> None:
     assert await outcome({"httpGet": {"port": "admin"}}) == "couldn't find port admin"

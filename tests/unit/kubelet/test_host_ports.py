@@ -1,4 +1,4 @@
-"""Ports of the node that lead to pods: which conflict, and the rules for them."""
+"""Host ports: conflicts and forwarding rules."""
 
 import pytest
 
@@ -28,7 +28,7 @@ def test_ports_conflict_if_number_protocol_and_address_are_the_same(
     assert clash(host_ports(pod(**port)), taken) is is_taken
 
 
-def test_a_port_without_an_address_is_one_of_the_nodes_own() -> None:
+def test_a_port_without_a_host_ip_uses_the_node_address() -> None:
     others = [HostPort("UDP", 53, "127.0.0.1", 5353), HostPort("TCP", 1, "::1", 1)]
     rules = forwarding("pod1", [*host_ports(pod()), *others], pod="10.1.0.2", node="10.0.0.1")
     assert rules.count("ip daddr 10.0.0.1 tcp dport 20080 dnat to 10.1.0.2:8080\n") == 2

@@ -1,4 +1,4 @@
-"""Who a container runs as."""
+"""The user and groups that a container runs as."""
 
 from typing import Any
 
@@ -22,12 +22,12 @@ def identity(pod: dict[str, Any], container: dict[str, Any]) -> tuple[int, ...]:
         ({"runAsNonRoot": True, "runAsUser": 1}, {}, (1, 0)),
     ],
 )
-def test_the_container_says_it_before_the_pod(
+def test_the_container_security_context_overrides_the_pod(
     pod: dict[str, Any], container: dict[str, Any], expected: tuple[int, ...]
 ) -> None:
     assert identity(pod, container) == expected
 
 
-def test_who_must_not_be_root_does_not_start_as_root() -> None:
+def test_run_as_non_root_prevents_starting_as_root() -> None:
     with pytest.raises(CannotStart, match="runAsNonRoot"):
         identity({"runAsUser": 0}, {"runAsNonRoot": True})

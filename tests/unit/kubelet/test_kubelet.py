@@ -1,4 +1,4 @@
-"""A kubelet that starts again knows its pods by what they were."""
+"""The kubelet against a fake API server and runtime, including restarts."""
 
 import asyncio
 import contextlib
@@ -26,7 +26,7 @@ from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecor
 
 
 class HookedRuntime(IdleRuntime):
-    """Commands beside containers end when the test says how."""
+    """A fake runtime whose exec results the test controls."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
@@ -39,7 +39,7 @@ class HookedRuntime(IdleRuntime):
 
 
 class Machine:
-    """One node whose kubelet may be started again."""
+    """A node whose kubelet can be restarted."""
 
     def __init__(self, directory: Path, pod_cidr: str = "127.20.1.0/24") -> None:
         self.clock = SettableClock()
@@ -84,11 +84,11 @@ class Machine:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
 
-    async def until(self, is_so: Callable[[], bool], *, tells: bool = True) -> None:
-        """Wait for what a kubelet does; if `tells`, it hears meanwhile what became of its pods."""
+    async def until(self, is_so: Callable[[], bool], *, notifies: bool = True) -> None:
+        """Wait for a condition; with `notifies`, deliver pod events to the kubelet meanwhile."""
         async with asyncio.timeout(60):
             while not is_so():
-                for late in self.informers.behind() if tells else ():
+                for late in self.informers.behind() if notifies else ():
                     self.informers.deliver(late)
                 await asyncio.sleep(0)
 
@@ -121,13 +121,13 @@ async def test_a_pod_keeps_its_address_though_a_newer_one_comes_first_in_the_lis
     assert machine.status("aaa")["podIP"] != address
 
 
-async def test_late_news_of_a_pod_does_not_change_its_status(tmp_path: Path) -> None:
+async def test_a_stale_watch_event_does_not_change_the_pod_status(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     shown = machine.api.put(PODS, placed("web"))
     async with machine.running():
         machine.api.put(PODS, {**shown, "status": {"phase": "Pending"}})
-        await machine.until(lambda: machine.status("web")["phase"] == "Running", tells=False)
-        written = machine.status("web")  # the kubelet is told of that change after its own write
+        await machine.until(lambda: machine.status("web")["phase"] == "Running", notifies=False)
+        written = machine.status("web")  # the event arrives after the kubelet's own write
         machine.clock.now += 5
         for _ in range(TURNS):
             for late in machine.informers.behind():
@@ -136,7 +136,7 @@ async def test_late_news_of_a_pod_does_not_change_its_status(tmp_path: Path) -> 
             assert machine.status("web") == written
 
 
-async def test_a_pod_that_has_ended_gives_its_address_to_the_next(tmp_path: Path) -> None:
+async def test_a_terminated_pod_releases_its_ip(tmp_path: Path) -> None:
     machine = Machine(tmp_path, pod_cidr="127.20.1.0/30")
     one = placed("first")
     one["spec"]["restartPolicy"] = "Never"
@@ -158,7 +158,7 @@ def mortal(name: str, **metadata: object) -> JsonObject:
     return one
 
 
-async def test_a_pod_that_a_finalizer_holds_stays_as_it_ended(tmp_path: Path) -> None:
+async def test_a_pod_held_by_a_finalizer_keeps_its_final_status(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     machine.api.put(PODS, mortal("job", finalizers=["batch.kubernetes.io/job-tracking"]))
 
@@ -180,7 +180,7 @@ async def test_a_pod_that_a_finalizer_holds_stays_as_it_ended(tmp_path: Path) ->
     assert machine.status("job")["containerStatuses"] == ended
 
 
-async def test_a_kubelet_that_starts_again_keeps_what_ended_pods_said(tmp_path: Path) -> None:
+async def test_a_restarted_kubelet_keeps_the_logs_of_terminated_pods(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     machine.api.put(PODS, mortal("job"))
     async with machine.running():
@@ -195,7 +195,7 @@ async def test_a_kubelet_that_starts_again_keeps_what_ended_pods_said(tmp_path: 
     assert machine.status("job") == before
 
 
-async def test_a_hook_that_fails_in_any_way_does_not_keep_a_container(tmp_path: Path) -> None:
+async def test_no_hook_failure_prevents_a_container_from_stopping(tmp_path: Path) -> None:
     class Spoiled(HookedRuntime):
         async def execute(
             self, container: ContainerId, command: Sequence[str], timeout_s: float
@@ -214,7 +214,7 @@ async def test_a_hook_that_fails_in_any_way_does_not_keep_a_container(tmp_path: 
 
 
 @pytest.mark.slow
-async def test_a_container_has_time_to_end_after_a_hook_that_took_all_of_it(
+async def test_a_container_gets_the_minimum_grace_period_after_a_slow_hook(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pod_worker, "GRACE_MIN_S", 0.25)
@@ -242,13 +242,13 @@ async def test_a_container_has_time_to_end_after_a_hook_that_took_all_of_it(
 
 
 def deleted(one: JsonObject, *, grace_s: int) -> JsonObject:
-    """Return a pod that somebody has deleted."""
+    """Return a pod that is marked for deletion."""
     ending = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace_s}
     return {**one, "metadata": {**one["metadata"], **ending}}
 
 
-async def test_a_pod_that_became_ready_no_longer_says_why_it_was_not(tmp_path: Path) -> None:
-    """And what others say of it is theirs alone."""
+async def test_the_ready_condition_drops_its_reason_when_it_becomes_true(tmp_path: Path) -> None:
+    """Conditions that other components set stay untouched."""
     machine = Machine(tmp_path)
     gate = {"type": "example.com/gate", "status": "True", "reason": "Open"}
     unready = {"type": "Ready", "status": "False", "reason": "ContainersNotReady", "message": "c"}
@@ -263,14 +263,14 @@ async def test_a_pod_that_became_ready_no_longer_says_why_it_was_not(tmp_path: P
     assert conditions()[gate["type"]] == gate
 
 
-async def test_a_pod_says_why_its_container_starts_again(tmp_path: Path) -> None:
+async def test_an_event_reports_why_a_container_restarts(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     one = placed("web")
     probe = {"exec": {"command": ["is", "well"]}, "failureThreshold": 1}
     one["spec"]["containers"][0] |= {"name": "c", "livenessProbe": probe}
     machine.api.put(PODS, one)
 
-    def told() -> list[str]:
+    def messages() -> list[str]:
         return [text for _, reason, text in machine.recorder.notes if reason == "Killing"]
 
     def image() -> str:
@@ -283,14 +283,14 @@ async def test_a_pod_says_why_its_container_starts_again(tmp_path: Path) -> None
         container = {**shown["spec"]["containers"][0], "image": "busybox:2"}
         machine.api.put(PODS, {**shown, "spec": {**shown["spec"], "containers": [container]}})
         await machine.until(lambda: image() == "busybox:2")
-        assert told() == ["Container c definition changed, will be restarted"]
+        assert messages() == ["Container c definition changed, will be restarted"]
         machine.runtime.codes.put_nowait(1)
-        await machine.until(lambda: len(told()) > 1)
-    assert told()[1:] == ["Container c failed liveness probe, will be restarted"]
+        await machine.until(lambda: len(messages()) > 1)
+    assert messages()[1:] == ["Container c failed liveness probe, will be restarted"]
 
 
-async def test_a_container_that_waits_says_for_what(tmp_path: Path) -> None:
-    """Also between two attempts to start it."""
+async def test_a_waiting_container_reports_its_reason(tmp_path: Path) -> None:
+    """The reason is also reported between start attempts."""
     machine = Machine(tmp_path)
     one = placed("web")
     one["spec"]["containers"][0]["envFrom"] = [{"configMapRef": {"name": "settings"}}]
@@ -302,18 +302,18 @@ async def test_a_container_that_waits_says_for_what(tmp_path: Path) -> None:
 
     async with machine.running():
         await machine.until(lambda: "reason" in waiting())
-        told = waiting()
+        messages = waiting()
         shown = machine.api.objects(PODS)[0]
         machine.api.put(PODS, {**shown, "spec": {**shown["spec"], "priority": 1}})
         await machine.until(lambda: machine.status("web").get("observedGeneration") == 2)
-        assert waiting() == told
-    assert told == {
+        assert waiting() == messages
+    assert messages == {
         "reason": "CreateContainerConfigError",
         "message": 'configmap "settings" not found',
     }
 
 
-async def test_of_two_pods_that_want_one_port_of_the_node_the_second_is_refused(
+async def test_a_pod_with_a_conflicting_host_port_is_rejected(
     tmp_path: Path,
 ) -> None:
     def wanting(name: str, address: str) -> JsonObject:
@@ -365,7 +365,7 @@ async def test_a_container_counts_as_starting_until_its_hook_has_succeeded(tmp_p
     assert machine.status("web")["containerStatuses"][0]["restartCount"] == 1
 
 
-async def test_the_files_of_a_running_pod_follow_the_objects_they_are_made_of(
+async def test_projected_files_of_a_running_pod_are_refreshed(
     tmp_path: Path,
 ) -> None:
     machine = Machine(tmp_path)
@@ -387,7 +387,7 @@ async def test_the_files_of_a_running_pod_follow_the_objects_they_are_made_of(
 
 
 class Manifest:
-    """The file of a static pod."""
+    """The manifest file of a static pod."""
 
     def __init__(self, machine: Machine) -> None:
         self._path = machine.config.manifests / "web.yaml"
@@ -405,7 +405,7 @@ class Manifest:
 
 
 @pytest.mark.slow
-async def test_a_static_pod_runs_as_its_file_says_whatever_the_api_is_told(tmp_path: Path) -> None:
+async def test_a_static_pod_follows_its_manifest_regardless_of_its_mirror(tmp_path: Path) -> None:
     machine = Machine(tmp_path)
     manifest = Manifest(machine)
     started = machine.runtime.started
@@ -438,7 +438,7 @@ async def test_a_static_pod_runs_as_its_file_says_whatever_the_api_is_told(tmp_p
     assert not machine.runtime.runs(), "its containers have ended"
 
 
-async def test_a_pod_with_a_setting_that_others_would_feel_is_refused(tmp_path: Path) -> None:
+async def test_a_pod_with_an_unsafe_sysctl_is_rejected(tmp_path: Path) -> None:
     one = placed("greedy")
     one["spec"]["securityContext"] = {"sysctls": [{"name": "kernel.msgmax", "value": "1"}]}
     machine = Machine(tmp_path)
@@ -448,7 +448,7 @@ async def test_a_pod_with_a_setting_that_others_would_feel_is_refused(tmp_path: 
     assert machine.status("greedy")["reason"] == "SysctlForbidden"
 
 
-async def test_a_node_that_cannot_mount_refuses_a_volume_at_a_path_of_the_machine(
+async def test_a_node_that_cannot_mount_rejects_a_volume_at_an_existing_host_path(
     tmp_path: Path,
 ) -> None:
     machine = Machine(tmp_path)

@@ -1,4 +1,4 @@
-"""Which lines of a log are shown, and how."""
+"""Reading container logs: selection, formatting, following and rotation."""
 
 import asyncio
 from pathlib import Path
@@ -36,17 +36,17 @@ def two_lines(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def begun(tmp_path: Path) -> Path:
-    """The second line is just being written."""
+    """A log whose second line is only partially written."""
     path = tmp_path / "begun"
     path.write_bytes(FIRST + SECOND[:20])
     return path
 
 
-async def test_lines_are_shown_without_their_marks_and_long_ones_whole(log: Path) -> None:
+async def test_cri_prefixes_are_stripped_and_partial_lines_joined(log: Path) -> None:
     assert await read(log, LogOptions()) == b"one\ntwo\nbeginning of a long line\n"
 
 
-async def test_the_last_lines_the_first_bytes_and_what_came_since(two_lines: Path) -> None:
+async def test_tail_lines_limit_bytes_and_since_select_output(two_lines: Path) -> None:
     log = two_lines
     assert await read(log, LogOptions(tail_lines=1)) == b"two\n"
     assert await read(log, LogOptions(tail_lines=0)) == b""
@@ -55,12 +55,12 @@ async def test_the_last_lines_the_first_bytes_and_what_came_since(two_lines: Pat
     assert await read(log, since) == b"two\n"
 
 
-def test_timestamps_stand_in_front_if_asked_for() -> None:
+def test_timestamps_are_prepended_on_request() -> None:
     options = LogOptions(has_timestamps=True)
     assert shown(FIRST, options) == b"2026-01-01T00:00:01.000000Z one\n"
 
 
-async def test_a_follower_is_shown_what_comes_until_the_container_has_ended(begun: Path) -> None:
+async def test_follow_streams_output_until_the_container_exits(begun: Path) -> None:
     is_running = True
     seen: list[bytes] = []
 
@@ -79,7 +79,7 @@ async def test_a_follower_is_shown_what_comes_until_the_container_has_ended(begu
     assert seen == [b"one\n", b"two\n"]
 
 
-async def test_a_long_log_goes_on_in_another_file(two_lines: Path) -> None:
+async def test_follow_continues_across_log_rotation(two_lines: Path) -> None:
     log, begins_anew = two_lines, asyncio.Event()
     seen: list[bytes] = []
 
@@ -102,7 +102,7 @@ async def test_a_long_log_goes_on_in_another_file(two_lines: Path) -> None:
 
 
 @pytest.mark.parametrize("query", [{"tailLines": "-1"}, {"limitBytes": "x"}, {"sinceSeconds": ""}])
-def test_a_number_that_is_none_is_refused(query: dict[str, str]) -> None:
+def test_an_invalid_number_is_rejected(query: dict[str, str]) -> None:
     with pytest.raises(BadLogOptions):
         read_options(query, now=0)
 
@@ -112,7 +112,7 @@ def pod(*names: str, **status: object) -> JsonObject:
     return {"metadata": {"name": "p"}, "spec": {"containers": containers}, "status": status}
 
 
-def test_one_container_need_not_be_named_and_of_several_one_must() -> None:
+def test_a_container_name_is_required_only_if_there_are_several() -> None:
     assert chosen_container(pod("a"), "") == "a"
     with pytest.raises(ApiError) as caught:
         chosen_container(pod("a", "b"), "")
@@ -124,7 +124,7 @@ def test_one_container_need_not_be_named_and_of_several_one_must() -> None:
         chosen_container(pod("a"), "c")
 
 
-def test_an_only_container_need_not_be_named_beside_init_and_ephemeral_ones() -> None:
+def test_init_and_ephemeral_containers_do_not_make_the_name_required() -> None:
     one, two = pod("a"), pod("a", "b")
     for each in (one, two):
         each["spec"] |= {"initContainers": [{"name": "i"}], "ephemeralContainers": [{"name": "e"}]}
@@ -141,7 +141,7 @@ def test_a_container_that_waits_for_the_first_time_has_no_log() -> None:
     assert why_waiting(pod("a", containerStatuses=[again]), "a") == ""
 
 
-def test_a_kubelet_is_met_at_its_host_name_before_its_address() -> None:
+def test_the_hostname_of_a_node_is_preferred_over_its_ip() -> None:
     node: JsonObject = {
         "status": {
             "addresses": [

@@ -1,4 +1,4 @@
-"""Files become pods of a node, and mirrors in the API."""
+"""Static pod manifests and mirror pods."""
 
 import pytest
 
@@ -14,7 +14,7 @@ spec:
 """
 
 
-def test_a_pod_is_known_by_its_file_and_stays_on_its_node() -> None:
+def test_a_static_pod_is_identified_by_its_file_and_pinned_to_its_node() -> None:
     one = static_pod(TEXT, "/m/web.yaml", "n1")
     assert (one["metadata"]["namespace"], one["metadata"]["name"]) == ("default", "web-n1")
     assert one["spec"]["nodeName"] == "n1"
@@ -36,7 +36,7 @@ def test_a_manifest_is_read_as_editors_save_it() -> None:
         assert one["metadata"]["annotations"]["owner"] == "Zo\u00eb"
 
 
-def test_what_looks_like_a_date_or_a_time_of_day_is_a_text() -> None:
+def test_unquoted_dates_and_times_are_strings() -> None:
     text = TEXT.replace(b"{name: web}\n", b"{name: web, annotations: {a: 12:30, b: 2001-01-01}}\n")
     annotations = static_pod(text, "/m/web.yaml", "n1")["metadata"]["annotations"]
     assert (annotations["a"], annotations["b"]) == ("12:30", "2001-01-01")
@@ -54,7 +54,7 @@ def test_what_looks_like_a_date_or_a_time_of_day_is_a_text() -> None:
         ("{owner: Zo\u00eb}".encode("latin-1"), "line 1 is not UTF-8"),
     ],
 )
-def test_what_is_no_pod_says_why(text: bytes, why: str) -> None:
+def test_an_invalid_manifest_reports_the_reason(text: bytes, why: str) -> None:
     with pytest.raises(BadManifest) as caught:
         static_pod(text, "/m/web.yaml", "n1")
     assert why in str(caught.value)

@@ -1,4 +1,4 @@
-"""What is started and stopped next in a pod, and when."""
+"""Which containers of a pod start and stop next, and the resulting status."""
 
 from dataclasses import replace
 from typing import Any
@@ -70,7 +70,7 @@ def test_init_containers_run_one_after_the_other_before_the_rest() -> None:
     assert starts(seen(one, ended("a"), ended("b"))) == [Start("main", 0)]
 
 
-def test_a_sidecar_has_to_have_started_and_then_stays() -> None:
+def test_a_sidecar_must_start_first_and_keeps_running() -> None:
     one = pod(sidecar("s"))
     is_starting = {"s": Health(is_started=False)}
     assert starts(seen(one, running("s"), health=is_starting)) == []
@@ -98,7 +98,7 @@ def test_the_restart_policy_decides_whether_a_container_runs_again(
 
 
 @pytest.mark.parametrize("policy", ["Always", "Never"])
-def test_a_container_starts_again_when_the_pod_names_another_image(policy: str) -> None:
+def test_a_container_restarts_when_its_image_changes(policy: str) -> None:
     one = pod(policy=policy)
     old = replace(running("main"), image="i")
     assert next_step(seen(one, old), NOW).stop == []
@@ -109,11 +109,11 @@ def test_a_container_starts_again_when_the_pod_names_another_image(policy: str) 
     assert next_step(seen(one, replace(running("main", 1), image="j")), NOW).stop == []
 
 
-def test_the_second_crash_in_a_row_waits_and_says_so() -> None:
+def test_the_second_consecutive_crash_causes_crash_loop_backoff() -> None:
     observation = seen(pod(), ended("main", 1, attempt=1), failures={"main": 2})
     step = next_step(observation, NOW)
     assert step.start == []
-    assert step.look_again_at == NOW + 10
+    assert step.resync_at == NOW + 10
     assert step.waiting["main"].reason == "CrashLoopBackOff"
     assert step.waiting["main"].message == (
         "back-off 10s restarting failed container=main pod=p_default(u)"
@@ -121,20 +121,20 @@ def test_the_second_crash_in_a_row_waits_and_says_so() -> None:
     assert starts(observation, NOW + 10) == [Start("main", 2)]
 
 
-def test_who_looks_into_a_running_pod_gets_a_container_that_runs_once() -> None:
+def test_an_ephemeral_container_runs_once() -> None:
     one = pod(ephemeralContainers=[{"name": "look", "image": "i"}])
     assert starts(seen(one)) == [Start("main", 0)]
     assert starts(seen(one, running("main"))) == [Start("look", 0)]
     gone = seen(one, running("main"), ended("look", 1))
     assert starts(gone) == []
     assert phase(gone) == "Running"
-    said = status(gone, next_step(gone, NOW), Report("1.1.1.1", "2.2.2.2"), NOW)
-    (shown,) = said["ephemeralContainerStatuses"]
+    result = status(gone, next_step(gone, NOW), Report("1.1.1.1", "2.2.2.2"), NOW)
+    (shown,) = result["ephemeralContainerStatuses"]
     assert shown["state"]["terminated"]["exitCode"] == 1
-    assert [one["name"] for one in said["containerStatuses"]] == ["main"]
+    assert [one["name"] for one in result["containerStatuses"]] == ["main"]
 
 
-def test_the_backoff_doubles_to_five_minutes_and_starts_anew_after_a_steady_run() -> None:
+def test_the_backoff_doubles_up_to_five_minutes_and_resets_after_a_long_run() -> None:
     assert [backoff_s(failures) for failures in range(1, 8)] == [0, 10, 20, 40, 80, 160, 300]
     assert failures_after(ended("main", 1, ran_s=599), 3) == 4
     assert failures_after(ended("main", 1, ran_s=600), 3) == 1
@@ -153,7 +153,7 @@ def test_an_unhealthy_container_is_stopped_and_nothing_else() -> None:
     assert (step.stop, step.start, step.is_over) == (["main"], [], False)
 
 
-def test_a_pod_that_is_to_end_stops_its_sidecars_last_and_the_last_one_first() -> None:
+def test_a_terminating_pod_stops_its_sidecars_last_in_reverse_order() -> None:
     one = pod(sidecar("s1"), sidecar("s2"))
     everything = seen(one, running("s1"), running("s2"), running("main"), is_ending=True)
     assert next_step(everything, NOW).stop == ["main"]
@@ -163,7 +163,7 @@ def test_a_pod_that_is_to_end_stops_its_sidecars_last_and_the_last_one_first() -
     assert next_step(last, NOW).stop == ["s1"]
 
 
-def test_sidecars_end_when_the_main_containers_are_done() -> None:
+def test_sidecars_stop_when_the_main_containers_finish() -> None:
     observation = seen(pod(sidecar("s"), policy="Never"), running("s"), ended("main"))
     step = next_step(observation, NOW)
     assert (step.stop, step.is_over) == (["s"], True)
@@ -185,7 +185,7 @@ def test_the_phase_sums_up_the_containers(runs: list[Run], policy: str, expected
     assert phase(observation) == expected
 
 
-def test_the_status_of_a_crashing_container_tells_why_it_waits_and_how_it_ended() -> None:
+def test_a_crashing_container_reports_its_waiting_reason_and_last_state() -> None:
     observation = seen(pod(), ended("main", 7, attempt=2), failures={"main": 3})
     step = next_step(observation, NOW)
     found = status(observation, step, Report("1.1.1.1", "2.2.2.2"), NOW)["containerStatuses"][0]
@@ -194,7 +194,7 @@ def test_the_status_of_a_crashing_container_tells_why_it_waits_and_how_it_ended(
     assert (found["restartCount"], found["ready"]) == (2, False)
 
 
-def test_ready_turns_with_the_probe_and_keeps_the_time_of_its_turn() -> None:
+def test_ready_follows_the_probe_and_keeps_its_transition_time() -> None:
     one = pod()
     one["status"] = {
         "conditions": [
@@ -211,8 +211,8 @@ def test_ready_turns_with_the_probe_and_keeps_the_time_of_its_turn() -> None:
         assert ("reason" in ready) is not is_ready
 
 
-def test_a_kubelet_repeats_no_condition_of_others() -> None:
-    """What it has seen of them may be out of date when it writes."""
+def test_the_status_omits_conditions_of_other_components() -> None:
+    """The kubelet's copy of them may be stale by the time it writes."""
     one = pod()
     one["status"] = {"conditions": [{"type": "example.com/gate", "status": "False"}]}
     observation = seen(one, running("main"))
@@ -221,7 +221,7 @@ def test_a_kubelet_repeats_no_condition_of_others() -> None:
     assert "example.com/gate" not in [found["type"] for found in conditions]
 
 
-def test_the_grace_is_the_deletion_s_own_then_the_spec_s_and_two_seconds_at_least() -> None:
+def test_the_deletion_grace_period_overrides_the_spec_with_a_two_second_minimum() -> None:
     assert grace_s(pod()) == 30
     assert grace_s(pod(terminationGracePeriodSeconds=7)) == 7
     deleting = pod(terminationGracePeriodSeconds=7)
@@ -229,7 +229,7 @@ def test_the_grace_is_the_deletion_s_own_then_the_spec_s_and_two_seconds_at_leas
     assert grace_s(deleting) == 2
 
 
-def test_a_probe_that_gave_up_may_have_a_grace_of_its_own_until_the_pod_is_deleted() -> None:
+def test_a_failed_probe_has_its_own_grace_period_until_the_pod_is_deleted() -> None:
     one, probe = pod(terminationGracePeriodSeconds=30), {"terminationGracePeriodSeconds": 5}
     assert grace_s(one, probe) == 5
     assert grace_s(one, {}) == 30

@@ -1,4 +1,4 @@
-"""Ports of the node that lead to a pod, in a network of the test's own."""
+"""Host port forwarding, in a private network namespace."""
 
 from pathlib import Path
 
@@ -7,10 +7,11 @@ import pytest
 from tests.support.own_network import run_in_own_network
 from tests.support.pod_networks import need_pod_networks
 
-PROGRAM = """
+SCRIPT = """
 import asyncio, os, socket
 from kvstore_kube.kubelet.sandbox.host_ports import HostPort
-from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks, _inside, _new_socket, addresses_in
+from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks, addresses_in
+from kvstore_kube.kubelet.sandbox.pod_networks import _inside, _new_socket
 
 NODE, POD, OTHER = "10.77.0.1", "10.77.1.2", "10.77.1.3"
 PORTS = [HostPort("TCP", 20080, "", 8080), HostPort("TCP", 20081, "127.0.0.1", 8080)]
@@ -65,8 +66,8 @@ async def _permitted() -> None:
 
 
 @pytest.mark.slow
-def test_a_port_of_the_node_leads_to_its_pod_from_everywhere_and_goes_with_it(
+def test_a_host_port_is_reachable_from_everywhere_and_removed_with_its_pod(
     tmp_path: Path,
 ) -> None:
-    (tmp_path / "program.py").write_text(PROGRAM)
+    (tmp_path / "program.py").write_text(SCRIPT)
     run_in_own_network(tmp_path, SET_UP, hosts="127.0.0.1 localhost\n")

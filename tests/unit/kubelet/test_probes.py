@@ -1,4 +1,4 @@
-"""A probe counts answers of a kind in a row."""
+"""Probe thresholds, HTTP redirects and pod IP allocation."""
 
 import asyncio
 
@@ -16,15 +16,15 @@ def probe(successes: int, failures: int) -> Probe:
 
 
 @given(st.lists(st.booleans()), st.integers(1, 3), st.integers(1, 3))
-def test_it_turns_after_enough_answers_in_a_row(
-    answers: list[bool], successes: int, failures: int
+def test_the_result_flips_at_the_threshold_of_consecutive_results(
+    results: list[bool], successes: int, failures: int
 ) -> None:
     tally, expected = Tally(probe(successes, failures), is_good=False), False
-    for index, answer in enumerate(answers):
-        tally.count(succeeded=answer)
-        if all(answers[max(index + 1 - successes, 0) : index + 1]) and index + 1 >= successes:
+    for index, response in enumerate(results):
+        tally.count(succeeded=response)
+        if all(results[max(index + 1 - successes, 0) : index + 1]) and index + 1 >= successes:
             expected = True
-        if not any(answers[max(index + 1 - failures, 0) : index + 1]) and index + 1 >= failures:
+        if not any(results[max(index + 1 - failures, 0) : index + 1]) and index + 1 >= failures:
             expected = False
         assert tally.is_good is expected
 
@@ -36,10 +36,12 @@ def test_defaults_are_those_of_the_api() -> None:
     assert probe_of({}, "livenessProbe") is None
 
 
-def test_without_probes_a_container_is_well_and_with_readiness_it_is_not_ready_yet() -> None:
+def test_a_container_is_healthy_without_probes_and_unready_until_its_readiness_probe_passes() -> (
+    None
+):
     class Silent:
-        async def ask(self, probe: Probe) -> str | None:
-            raise AssertionError("not asked")
+        async def probe(self, probe: Probe) -> str | None:
+            raise AssertionError("must not be called")
 
     plain = ContainerHealth({}, Silent(), lambda: None, lambda _kind, _why: None)
     assert (plain.health.is_ready, plain.health.is_failed) == (True, False)
@@ -48,20 +50,20 @@ def test_without_probes_a_container_is_well_and_with_readiness_it_is_not_ready_y
     assert (waiting.health.is_ready, waiting.health.is_failed) == (False, False)
 
 
-def test_the_probe_that_gave_up_is_known() -> None:
+def test_the_failed_probe_is_identified() -> None:
     async def refused(probe: Probe) -> str | None:
         return "no"
 
     async def given_up(container: JsonObject) -> JsonObject | None:
-        prober = type("Refusing", (), {"ask": staticmethod(refused)})()
+        prober = type("Refusing", (), {"probe": staticmethod(refused)})()
         changed = asyncio.Event()
         health = ContainerHealth(container, prober, changed.set, lambda _kind, _why: None)
-        assert health.gave_up is None
+        assert health.failed_probe is None
         async with asyncio.timeout(30):
             running = asyncio.ensure_future(health.run())
             await changed.wait()
         running.cancel()
-        return health.gave_up
+        return health.failed_probe
 
     once = {"failureThreshold": 1, "tcpSocket": {"port": 1}}
     for kind in ("startupProbe", "livenessProbe"):
@@ -78,7 +80,7 @@ def test_the_probe_that_gave_up_is_known() -> None:
         ("/round", "stopped after 10 redirects"),
     ],
 )
-async def test_a_probe_is_sent_on_to_another_path_but_to_no_other_host(
+async def test_an_http_probe_follows_redirects_only_on_the_same_host(
     location: str, why: str | None
 ) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -96,14 +98,14 @@ async def test_a_probe_is_sent_on_to_another_path_but_to_no_other_host(
         action = {"httpGet": {"port": port, "path": "/"}, "timeoutSeconds": 30}
         probe = probe_of({"livenessProbe": action}, "livenessProbe")
         assert probe is not None
-        assert await NetworkProber("127.0.0.1", {}, _no_command).ask(probe) == why
+        assert await NetworkProber("127.0.0.1", {}, _no_command).probe(probe) == why
 
 
 async def _no_command(_command: list[str], _timeout_s: float) -> tuple[int, str]:
-    raise AssertionError("not asked for")
+    raise AssertionError("must not be called")
 
 
-def test_addresses_are_kept_given_back_and_used_up() -> None:
+def test_pod_ips_are_kept_released_and_exhausted() -> None:
     addresses = Addresses("127.20.1.0/29")
     assert addresses.take("a", "127.20.1.4") == "127.20.1.4"
     taken = {addresses.take(uid) for uid in "bcde"}
@@ -111,5 +113,5 @@ def test_addresses_are_kept_given_back_and_used_up() -> None:
     assert "127.20.1.1" not in taken  # the node's own
     with pytest.raises(AddressesExhausted):
         addresses.take("f")
-    addresses.give_back("a")
+    addresses.release("a")
     assert addresses.take("f") == "127.20.1.4"

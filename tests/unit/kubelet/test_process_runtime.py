@@ -1,4 +1,4 @@
-"""Talk with processes: commands beside a container, and the container itself by its witness."""
+"""The process runtime with real processes: exec, attach, the shim, logs and mounts."""
 
 import asyncio
 import os
@@ -18,8 +18,8 @@ from kvstore_kube.kubelet.runtime.interface import (
     Channel,
     ContainerConfig,
     ContainerId,
-    Conversation,
     Phase,
+    Session,
     Size,
 )
 from kvstore_kube.kubelet.runtime.logs import LogOptions, lines
@@ -49,8 +49,8 @@ def _missing(*paths: str) -> bool:
     return not any(Path(one).exists() for one in paths)
 
 
-class Running:
-    """A container of a runtime of its own."""
+class Container:
+    """One container in a private runtime."""
 
     def __init__(self, directory: Path) -> None:
         self.runtime = ProcessRuntime(directory)
@@ -64,139 +64,141 @@ class Running:
         await _until(lambda: self.runtime.runs("uid")[0].phase is phase)
 
     async def close(self) -> None:
-        """End the container, and wait for its witness."""
+        """Kill the container, and wait for its shim to exit."""
         runs = self.runtime.runs("uid")
         if runs and runs[0].phase is not Phase.EXITED:
             self.runtime.signal(CONTAINER, signal.SIGKILL)
         await _until(lambda: not (self.runtime.runs("uid") and self.runtime._shims))
 
-    async def attach(self) -> Conversation:
+    async def attach(self) -> Session:
         found = await self.runtime.attach(CONTAINER)
         assert found is not None
         return found
 
-    async def command(self, *argv: str, hears: bool = True, tty: bool = False) -> Conversation:
-        found = await self.runtime.command(CONTAINER, argv, hears=hears, tty=tty)
+    async def command(self, *argv: str, stdin: bool = True, tty: bool = False) -> Session:
+        found = await self.runtime.command(CONTAINER, argv, stdin=stdin, tty=tty)
         assert found is not None
         return found
 
 
 @pytest.fixture
-async def running(tmp_path: Path) -> AsyncIterator[Running]:
-    deep = tmp_path / ("deep" * 25)  # longer than the address of a socket may be
-    one = Running(deep)
+async def running(tmp_path: Path) -> AsyncIterator[Container]:
+    deep = tmp_path / ("deep" * 25)  # longer than a Unix socket path may be
+    one = Container(deep)
     yield one
     await one.close()
 
 
-class Heard:
-    """Takes what is said."""
+class Output:
+    """A sink that collects output."""
 
     def __init__(self) -> None:
-        self.said: dict[Channel, bytes] = {}
+        self.captured: dict[Channel, bytes] = {}
         self._news = asyncio.Event()
 
     async def __call__(self, channel: Channel, data: bytes) -> None:
-        self.said[channel] = self.said.get(channel, b"") + data
+        self.captured[channel] = self.captured.get(channel, b"") + data
         self._news.set()
 
     async def until(self, text: bytes) -> None:
         async with asyncio.timeout(TIMEOUT_S):
-            while text not in self.said.get(Channel.STDOUT, b""):
+            while text not in self.captured.get(Channel.STDOUT, b""):
                 self._news.clear()
                 await self._news.wait()
 
 
-async def whole(talk: Conversation) -> tuple[dict[Channel, bytes], int]:
-    heard = Heard()
+async def whole(session: Session) -> tuple[dict[Channel, bytes], int]:
+    output = Output()
     async with asyncio.timeout(TIMEOUT_S):
-        await talk.copy_output(heard)
-        return heard.said, await talk.ended()
+        await session.copy_output(output)
+        return output.captured, await session.ended()
 
 
-async def test_a_command_hears_says_and_ends_with_its_code(running: Running) -> None:
+async def test_exec_passes_stdin_output_and_the_exit_code(running: Container) -> None:
     await running.start("sleep", "1000")
-    talk = await running.command("sh", "-c", "cat; echo no >&2; exit 3")
+    session = await running.command("sh", "-c", "cat; echo no >&2; exit 3")
     big = b"line\n" * 100_000
-    saying = asyncio.ensure_future(_say(talk, [big]))
-    said, code = await whole(talk)
+    saying = asyncio.ensure_future(_send(session, [big]))
+    captured, code = await whole(session)
     await saying
-    assert (said[Channel.STDOUT], said[Channel.STDERR], code) == (big, b"no\n", 3)
+    assert (captured[Channel.STDOUT], captured[Channel.STDERR], code) == (big, b"no\n", 3)
 
 
-async def _say(talk: Conversation, pieces: Sequence[bytes]) -> None:
+async def _send(session: Session, pieces: Sequence[bytes]) -> None:
     for piece in pieces:
-        await talk.write(piece)
-    await talk.end_input()
+        await session.write(piece)
+    await session.end_input()
 
 
-async def test_what_a_command_leaves_behind_is_not_waited_for(running: Running) -> None:
+async def test_exec_does_not_wait_for_background_processes(running: Container) -> None:
     await running.start("sleep", "1000")
-    talk = await running.command("sh", "-c", "sleep 1000 & echo $!", hears=False)
-    said, code = await whole(talk)
-    os.kill(int(said[Channel.STDOUT]), signal.SIGKILL)  # it is there: else this fails
+    session = await running.command("sh", "-c", "sleep 1000 & echo $!", stdin=False)
+    captured, code = await whole(session)
+    os.kill(
+        int(captured[Channel.STDOUT]), signal.SIGKILL
+    )  # fails unless the process is still running
     assert code == 0
 
 
-async def test_a_command_with_a_terminal_sees_the_size_of_the_window(running: Running) -> None:
+async def test_a_command_with_a_terminal_sees_the_size_of_the_window(running: Container) -> None:
     await running.start("sleep", "1000")
     script = "trap 'stty size; exit 0' WINCH; echo set $TERM; while :; do sleep 0.05; done"
-    talk = await running.command("sh", "-c", script, tty=True)
-    heard = Heard()
-    copying = asyncio.ensure_future(talk.copy_output(heard))
-    await heard.until(b"set xterm")
-    talk.resize(Size(width=101, height=33))
-    await heard.until(b"33 101")
-    assert await talk.ended() == 0
+    session = await running.command("sh", "-c", script, tty=True)
+    output = Output()
+    copying = asyncio.ensure_future(session.copy_output(output))
+    await output.until(b"set xterm")
+    session.resize(Size(width=101, height=33))
+    await output.until(b"33 101")
+    assert await session.ended() == 0
     await copying
 
 
-async def test_who_hangs_up_ends_the_command(running: Running) -> None:
+async def test_a_client_disconnect_kills_the_command(running: Container) -> None:
     await running.start("sleep", "1000")
-    talk = await running.command("sleep", "1000")
-    talk.hang_up()
+    session = await running.command("sleep", "1000")
+    session.hang_up()
     async with asyncio.timeout(TIMEOUT_S):
-        assert await talk.ended() == 128 + signal.SIGKILL
+        assert await session.ended() == 128 + signal.SIGKILL
 
 
-async def test_who_attaches_is_heard_and_hears_to_the_end(running: Running) -> None:
+async def test_attached_clients_can_write_stdin_and_receive_all_output(running: Container) -> None:
     await running.start("sh", "-c", "cat; echo bye >&2", stdin=True)
     one, other = await running.attach(), await running.attach()
     texts = asyncio.gather(whole(one), whole(other))
-    # Both are attached when the witness has taken what one of them says: connections are in order.
+    # Connections are accepted in order, so both are attached once the shim has read this input.
     big = b"0123456789\n" * 50_000
-    await _say(other, [big])
-    for said, _ in await texts:
-        assert said == {Channel.STDOUT: big, Channel.STDERR: b"bye\n"}
+    await _send(other, [big])
+    for captured, _ in await texts:
+        assert captured == {Channel.STDOUT: big, Channel.STDERR: b"bye\n"}
     await running.until(Phase.EXITED)
     assert await running.runtime.attach(CONTAINER) is None
 
 
-async def test_an_input_for_one_ends_when_that_one_goes(running: Running) -> None:
+async def test_stdin_once_closes_stdin_when_the_client_detaches(running: Container) -> None:
     await running.start("sh", "-c", "cat > /dev/null; exit 7", stdin=True, stdin_once=True)
-    talk = await running.attach()
-    await talk.write(b"something")
-    talk.hang_up()
+    session = await running.attach()
+    await session.write(b"something")
+    session.hang_up()
     await running.until(Phase.EXITED)
     assert running.runtime.runs("uid")[0].exit_code == 7
 
 
-async def test_a_container_with_a_terminal_is_typed_to(running: Running) -> None:
+async def test_a_container_with_a_terminal_receives_input(running: Container) -> None:
     code = "import os; print(os.isatty(0), os.isatty(1)); print(input())"
     await running.start(sys.executable, "-c", f"input(); {code}", stdin=True, tty=True)
-    talk = await running.attach()
-    heard = Heard()
-    copying = asyncio.ensure_future(talk.copy_output(heard))
-    await talk.write(b"go\nhello\n")
-    await heard.until(b"True True\r\nhello\r\n")
+    session = await running.attach()
+    output = Output()
+    copying = asyncio.ensure_future(session.copy_output(output))
+    await session.write(b"go\nhello\n")
+    await output.until(b"True True\r\nhello\r\n")
     await copying
-    await talk.ended()
+    await session.ended()
     await running.until(Phase.EXITED)
     assert b"hello" in running.runtime.log_path(CONTAINER).read_bytes()
 
 
-async def test_a_container_and_its_commands_are_who_and_where_the_pod_says(
-    running: Running, tmp_path: Path
+async def test_a_container_and_its_exec_commands_share_the_configured_identity(
+    running: Container, tmp_path: Path
 ) -> None:
     if not can_mount():
         pytest.skip("only a privileged kubelet changes users and mounts")
@@ -211,26 +213,26 @@ async def test_a_container_and_its_commands_are_who_and_where_the_pod_says(
         read_only=[seen],
     )
     code = f"id -u; id -G; hostname; touch {seen}/file 2>/dev/null || echo refused"
-    said, _ = await whole(await running.command("sh", "-c", code))
-    assert said[Channel.STDOUT].decode().split("\n") == ["1234", "5 67", "web-0", "refused", ""]
+    captured, _ = await whole(await running.command("sh", "-c", code))
+    assert captured[Channel.STDOUT].decode().split("\n") == ["1234", "5 67", "web-0", "refused", ""]
     runs = running.runtime.runs("uid")
     assert runs[0].phase is Phase.RUNNING
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="LD_DEBUG is glibc's")
-async def test_a_containers_variables_reach_its_commands_and_not_the_program_that_starts_them(
-    running: Running,
+async def test_the_container_environment_reaches_exec_commands_but_not_the_enter_script(
+    running: Container,
 ) -> None:
-    await running.start("sleep", "60", env={"LD_DEBUG": "libs"})  # the loader names each program
+    await running.start("sleep", "60", env={"LD_DEBUG": "libs"})  # the loader logs each executable
 
-    said, _ = await whole(await running.command("env"))
+    captured, _ = await whole(await running.command("env"))
 
-    assert sorted(said[Channel.STDOUT].split()) == [b"LD_DEBUG=libs", b"PATH=/usr/bin:/bin"]
-    assert re.findall(rb"initialize program: (.*)", said[Channel.STDERR]) == [b"env"]
+    assert sorted(captured[Channel.STDOUT].split()) == [b"LD_DEBUG=libs", b"PATH=/usr/bin:/bin"]
+    assert re.findall(rb"initialize program: (.*)", captured[Channel.STDERR]) == [b"env"]
 
 
-async def test_in_a_user_namespace_volumes_hide_the_machines_files(
-    running: Running, tmp_path: Path
+async def test_volumes_hide_host_files_in_a_user_namespace(
+    running: Container, tmp_path: Path
 ) -> None:
     if not can_mount_in_user_namespace():
         pytest.skip("this machine does not allow mounts in user namespaces")
@@ -247,24 +249,27 @@ async def test_in_a_user_namespace_volumes_hide_the_machines_files(
     await _until((volume / "first").exists)
 
     code = f"id -u; touch {work}/second; ls {new}; touch {new}/third 2>/dev/null || echo refused"
-    said, _ = await whole(await running.command("sh", "-c", code))
+    captured, _ = await whole(await running.command("sh", "-c", code))
 
-    assert said[Channel.STDOUT].decode().split() == [str(os.getuid()), "first", "second", "refused"]
+    assert captured[Channel.STDOUT].decode().split() == [
+        str(os.getuid()),
+        "first",
+        "second",
+        "refused",
+    ]
     assert [file.name for file in work.iterdir()] == ["notes"]
     assert not new.parent.exists()
 
 
-async def test_a_last_line_without_an_end_is_kept(running: Running) -> None:
+async def test_a_last_line_without_a_newline_is_kept(running: Container) -> None:
     await running.start("sh", "-c", "echo one; printf abc; exec >&-; sleep 0.2; printf oh >&2")
     await running.until(Phase.EXITED)
     path = running.runtime.log_path(CONTAINER)
-    said = [line async for line in lines(path, LogOptions(), lambda: False)]
-    assert said == [b"one\n", b"abc", b"oh"]
+    captured = [line async for line in lines(path, LogOptions(), lambda: False)]
+    assert captured == [b"one\n", b"abc", b"oh"]
 
 
-async def test_a_log_that_has_grown_long_begins_anew_and_loses_nothing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_log_rotation_loses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shim, "_LOG_BYTES_MAX", 1000)
     path = tmp_path / "log"
     log = shim._Log(str(path))
@@ -275,8 +280,8 @@ async def test_a_log_that_has_grown_long_begins_anew_and_loses_nothing(
     assert [line async for line in lines(path, LogOptions(), lambda: False)] == texts
 
 
-async def test_who_asks_a_container_to_end_asks_its_first_process(running: Running) -> None:
-    """Its children are told by it, and end with it at the latest, wherever they hide."""
+async def test_sigterm_goes_only_to_the_main_process(running: Container) -> None:
+    """Its children are killed when it exits, even if they left its process group."""
     child = "trap 'echo child was told' TERM; echo $$; while :; do sleep 0.05; done"
     parent = f'trap "sleep 0.3; exit 7" TERM; setsid sh -c "{child}" & while :; do sleep 0.05; done'
     await running.start("sh", "-c", parent.replace("$$", "\\$\\$"))
@@ -291,8 +296,8 @@ async def test_who_asks_a_container_to_end_asks_its_first_process(running: Runni
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
-async def test_volumes_stand_where_the_machine_has_nothing_and_nothing_is_left_there(
-    running: Running, tmp_path: Path
+async def test_missing_mount_points_are_created_without_modifying_the_host(
+    running: Container, tmp_path: Path
 ) -> None:
     volume, file = tmp_path / "volume", tmp_path / "file"
     volume.mkdir()
@@ -306,7 +311,7 @@ async def test_volumes_stand_where_the_machine_has_nothing_and_nothing_is_left_t
         f"{name}/deep/in/the/volume": volume,
         f"{name}.file": file,
         f"{tmp_path}/new/mount": volume,
-        f"{tmp_path}/taken": file,  # a directory, for all others
+        f"{tmp_path}/taken": file,  # a directory on the host
     }
     mounts = {place: str(source) for place, source in reversed(seen.items())}
     await running.start("sleep", "60", mounts=mounts)
@@ -314,27 +319,29 @@ async def test_volumes_stand_where_the_machine_has_nothing_and_nothing_is_left_t
         f"cat {name}/deep/is {name}/deep/in/the/volume/is {name}.file {tmp_path}/new/mount/is;"
         f"cat {tmp_path}/neighbour {tmp_path}/taken; touch {name}/deep/written; pwd"
     )
-    said, code = await whole(await running.command("/bin/sh", "-c", script))
-    assert (said, code) == ({Channel.STDOUT: b"hereherea fileherestill herea file/\n"}, 0)
+    captured, code = await whole(await running.command("/bin/sh", "-c", script))
+    assert (captured, code) == ({Channel.STDOUT: b"hereherea fileherestill herea file/\n"}, 0)
     assert (volume / "written").exists()
     assert _missing(name, f"{name}.file", str(tmp_path / "new"))
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
-async def test_a_container_works_in_its_directory_though_the_machine_has_none(
-    running: Running, tmp_path: Path
+async def test_a_missing_working_directory_is_created_for_the_container(
+    running: Container, tmp_path: Path
 ) -> None:
     directory = f"/kvstore-{os.getpid()}/of/the/app"
     mounts = {str(tmp_path / "volume"): str(tmp_path)}
     await running.start("sleep", "60", directory=directory, mounts=mounts)
-    said, _ = await whole(await running.command("/bin/sh", "-c", "pwd; echo here > file; cat file"))
-    assert said == {Channel.STDOUT: f"{directory}\nhere\n".encode()}
+    captured, _ = await whole(
+        await running.command("/bin/sh", "-c", "pwd; echo here > file; cat file")
+    )
+    assert captured == {Channel.STDOUT: f"{directory}\nhere\n".encode()}
     assert _missing(f"/kvstore-{os.getpid()}")
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
-async def test_a_volume_shows_the_machine_s_file_though_the_pod_has_its_own(
-    running: Running, tmp_path: Path
+async def test_a_host_path_volume_shows_the_host_file_that_another_mount_hides(
+    running: Container, tmp_path: Path
 ) -> None:
     machines, pods, original = tmp_path / "hosts", tmp_path / "pod", tmp_path / "hosts-original"
     machines.write_text("the machine's")
@@ -342,12 +349,14 @@ async def test_a_volume_shows_the_machine_s_file_though_the_pod_has_its_own(
     mounts = {str(machines): str(pods), str(original): str(machines)}
     await running.start("cat", str(machines), str(original), mounts=mounts)
     await running.until(Phase.EXITED)
-    said = [line async for line in lines(running.runtime.log_path(CONTAINER), LogOptions(), bool)]
-    assert said == [b"the pod's, the machine's"]
+    captured = [
+        line async for line in lines(running.runtime.log_path(CONTAINER), LogOptions(), bool)
+    ]
+    assert captured == [b"the pod's, the machine's"]
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
-async def test_a_container_has_directories_of_its_own(running: Running, tmp_path: Path) -> None:
+async def test_image_volumes_are_private_directories(running: Container, tmp_path: Path) -> None:
     shared, mounted = tmp_path / "shared", tmp_path / "mounted"
     for one in (shared, mounted):
         one.mkdir()
@@ -360,13 +369,15 @@ async def test_a_container_has_directories_of_its_own(running: Running, tmp_path
         own_directories=[str(shared), str(mounted)],
     )
     await running.until(Phase.EXITED)
-    said = [line async for line in lines(running.runtime.log_path(CONTAINER), LogOptions(), bool)]
-    assert b"".join(said).decode() == (f"{mounted}:\nof-the-machine\n\n{shared}:\nown\n1777\n")
+    captured = [
+        line async for line in lines(running.runtime.log_path(CONTAINER), LogOptions(), bool)
+    ]
+    assert b"".join(captured).decode() == (f"{mounted}:\nof-the-machine\n\n{shared}:\nown\n1777\n")
     assert [one.name for one in shared.iterdir()] == ["of-the-machine"]
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
-async def test_a_container_says_why_it_ended_in_its_file(running: Running) -> None:
+async def test_the_termination_message_comes_from_its_file(running: Container) -> None:
     path = "/dev/termination-log"
     await running.start("sh", "-c", f"printf DONE > {path}", termination_log=path)
     await running.until(Phase.EXITED)
@@ -375,8 +386,8 @@ async def test_a_container_says_why_it_ended_in_its_file(running: Running) -> No
 
 
 @pytest.mark.parametrize(("code", "message"), [(0, ""), (1, "why\nnot")])
-async def test_a_log_may_tell_why_a_container_failed(
-    running: Running, code: int, message: str
+async def test_the_termination_message_can_fall_back_to_the_log(
+    running: Container, code: int, message: str
 ) -> None:
     script = f"echo why; printf not; exit {code}"
     await running.start("sh", "-c", script, log_explains=True)
@@ -385,9 +396,9 @@ async def test_a_log_may_tell_why_a_container_failed(
 
 
 async def test_a_kubelet_from_before_an_upgrade_can_start_containers(
-    running: Running, monkeypatch: pytest.MonkeyPatch
+    running: Container, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It runs the new witness with what it knows: no image."""
+    """The old kubelet starts the new shim with a configuration that has no image."""
 
     def known(config: ContainerConfig) -> dict[str, Any]:
         return {name: value for name, value in asdict(config).items() if name != "image"}
@@ -399,8 +410,8 @@ async def test_a_kubelet_from_before_an_upgrade_can_start_containers(
     assert (run.exit_code, run.image) == (0, "")
 
 
-async def test_of_a_container_that_starts_again_the_last_two_runs_are_kept(
-    running: Running,
+async def test_only_the_last_two_runs_of_a_container_are_kept(
+    running: Container,
 ) -> None:
     for attempt in range(4):
         one = CONTAINER._replace(attempt=attempt)
@@ -411,8 +422,8 @@ async def test_of_a_container_that_starts_again_the_last_two_runs_are_kept(
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet shows other files")
-async def test_a_container_with_a_fixed_root_writes_to_its_volumes_only(
-    running: Running, tmp_path: Path
+async def test_a_read_only_root_filesystem_leaves_only_volumes_writable(
+    running: Container, tmp_path: Path
 ) -> None:
     volume, seen = tmp_path / "volume", f"/kvstore-{os.getpid()}"
     volume.mkdir()
@@ -425,14 +436,16 @@ async def test_a_container_with_a_fixed_root_writes_to_its_volumes_only(
         gains_nothing=True,
     )
     await running.until(Phase.EXITED)
-    said = [line async for line in lines(running.runtime.log_path(CONTAINER), LogOptions(), bool)]
-    assert said == [f"{seen}/file\n".encode(), b"NoNewPrivs:\t1\n"]
+    captured = [
+        line async for line in lines(running.runtime.log_path(CONTAINER), LogOptions(), bool)
+    ]
+    assert captured == [f"{seen}/file\n".encode(), b"NoNewPrivs:\t1\n"]
     assert (volume / "file").exists()
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet changes rights")
-async def test_a_container_and_commands_beside_it_have_its_rights_and_settings(
-    running: Running,
+async def test_a_container_and_its_exec_commands_share_capabilities_and_sysctls(
+    running: Container,
 ) -> None:
     shown = f"grep CapEff /proc/self/status; cat {SETTING}"
     before = _machine_setting()
@@ -449,6 +462,8 @@ async def test_a_container_and_commands_beside_it_have_its_rights_and_settings(
     )
     running.runtime.signal(CONTAINER, signal.SIGKILL)
     await running.until(Phase.EXITED)
-    said = [line async for line in lines(running.runtime.log_path(CONTAINER), LogOptions(), bool)]
-    assert said == [b"CapEff:\t0000000000000401\n", f"{wanted}\n".encode()]
+    captured = [
+        line async for line in lines(running.runtime.log_path(CONTAINER), LogOptions(), bool)
+    ]
+    assert captured == [b"CapEff:\t0000000000000401\n", f"{wanted}\n".encode()]
     assert _machine_setting() == before

@@ -1,4 +1,4 @@
-"""Exec over a WebSocket, in every protocol that clients speak."""
+"""Exec over a WebSocket, in every supported subprotocol."""
 
 import asyncio
 import base64
@@ -10,13 +10,13 @@ import pytest
 from aiohttp import web
 
 from kvstore_kube.kubelet.runtime.interface import Channel, Sink, Size
-from kvstore_kube.kubelet.server.streaming_server import read_wanted, serve_conversation
+from kvstore_kube.kubelet.server.streaming_server import read_stream_options, serve_session
 
 FAILURE = "command terminated with exit code 3"
 
 
-class Repeating:
-    """A command that repeats its input once it has ended, and fails."""
+class EchoCommand:
+    """A fake command that echoes its stdin after EOF, then fails."""
 
     def __init__(self) -> None:
         self._heard = b""
@@ -43,7 +43,7 @@ class Repeating:
 
 
 async def _serve(request: web.Request) -> web.StreamResponse:
-    return await serve_conversation(request, read_wanted(request), Repeating())
+    return await serve_session(request, read_stream_options(request), EchoCommand())
 
 
 @pytest.fixture
@@ -65,21 +65,21 @@ async def url() -> AsyncIterator[str]:
         *("v4.channel.k8s.io", "v4.base64.channel.k8s.io", "v5.channel.k8s.io"),
     ],
 )
-async def test_a_command_hears_and_is_heard_in_every_protocol(url: str, protocol: str) -> None:
+async def test_stdin_and_output_work_in_every_subprotocol(url: str, protocol: str) -> None:
     offered = [protocol] if protocol else []
     async with aiohttp.ClientSession() as http, http.ws_connect(url, protocols=offered) as socket:
         assert socket.protocol == (protocol or None)
         if "base64" in protocol:
-            await socket.send_str(".")  # a channel that nobody has
+            await socket.send_str(".")  # an unknown channel
             await socket.send_str("0" + base64.b64encode(b"\xff said\n").decode())
         else:
             await socket.send_bytes(b"\x00\xff said\n")
         received = [message.data async for message in socket]
     if "base64" in protocol:
-        said, status = ((int(one[0]), base64.b64decode(one[1:])) for one in received)
+        stdout, status = ((int(one[0]), base64.b64decode(one[1:])) for one in received)
     else:
-        said, status = ((one[0], one[1:]) for one in received)
-    assert said == (Channel.STDOUT, b"\xff said\n")
+        stdout, status = ((one[0], one[1:]) for one in received)
+    assert stdout == (Channel.STDOUT, b"\xff said\n")
     assert status[0] == Channel.ERROR
     if protocol.startswith("v"):
         assert json.loads(status[1])["message"] == FAILURE
@@ -87,7 +87,7 @@ async def test_a_command_hears_and_is_heard_in_every_protocol(url: str, protocol
         assert status[1].decode() == FAILURE
 
 
-async def test_a_protocol_that_nobody_serves_is_refused(url: str) -> None:
+async def test_an_unsupported_subprotocol_is_rejected(url: str) -> None:
     async with aiohttp.ClientSession() as http:
         with pytest.raises(aiohttp.WSServerHandshakeError) as refused:
             await http.ws_connect(url, protocols=["v6.channel.k8s.io"])

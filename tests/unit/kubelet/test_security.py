@@ -1,4 +1,4 @@
-"""The rights that containers keep, and the kernel's settings that pods may have."""
+"""Container capabilities and pod sysctls."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def pod(*names: str, **spec: object) -> JsonObject:
     return {"spec": {"securityContext": {"sysctls": settings}, **spec}}
 
 
-def test_root_in_a_container_does_not_rule_the_machine_unless_it_is_privileged() -> None:
+def test_root_has_limited_capabilities_unless_privileged() -> None:
     usual = kept() or ()
     assert {CHOWN, NET_BIND} < set(usual)
     assert not {NET_ADMIN, SYS_ADMIN} & set(usual)
@@ -41,7 +41,7 @@ def test_capabilities_are_added_and_dropped(
     assert set(kept(capabilities=changes) or ()) == expected
 
 
-def test_settings_are_known_by_dots_and_by_slashes() -> None:
+def test_sysctl_names_may_use_dots_or_slashes() -> None:
     assert settings_of(pod("kernel/shm_rmid_forced")) == {"kernel.shm_rmid_forced": "1"}
     assert settings_of(pod("net/ipv4/conf/a.b/x")) == {"net.ipv4.conf.a/b.x": "1"}
     assert settings_of({"spec": {}}) == {}
@@ -57,7 +57,7 @@ def test_settings_are_known_by_dots_and_by_slashes() -> None:
         (pod("kernel.shm_rmid_forced", hostIPC=True), "not allowed with host ipc enabled"),
     ],
 )
-def test_a_setting_that_others_would_feel_is_forbidden(one: JsonObject, why: str) -> None:
+def test_an_unsafe_sysctl_is_forbidden(one: JsonObject, why: str) -> None:
     found = why_forbidden(one)
     assert found.endswith(why)
     assert bool(found) is bool(why)

@@ -1,4 +1,4 @@
-"""Volumes are directories; what comes from objects is replaced all at once."""
+"""Volumes are host directories, and projected files are replaced atomically."""
 
 import base64
 import os
@@ -9,12 +9,12 @@ import pytest
 
 from kvstore_kube.kube_api.objects import JsonObject, object_at
 from kvstore_kube.kubelet.runtime.interface import CannotStart
+from kvstore_kube.kubelet.runtime.process_runtime import unmount_tmpfs
 from kvstore_kube.kubelet.sandbox.container_config import PodFacts
 from kvstore_kube.kubelet.sandbox.preparation import LoadedSources
 from kvstore_kube.kubelet.sandbox.volumes import (
     FailedMount,
     File,
-    leave_memory,
     make_sub_path,
     prepare,
     write_all,
@@ -41,7 +41,7 @@ def prepared(
     return Path(found["v"])
 
 
-def test_a_config_map_is_a_file_a_key_and_items_choose_and_rename(tmp_path: Path) -> None:
+def test_a_config_map_has_one_file_per_key_unless_items_select_and_rename(tmp_path: Path) -> None:
     found = prepared({"configMap": {"name": "settings"}}, tmp_path / "1")
     assert {path.name for path in found.iterdir() if not path.name.startswith("..")} == {"a", "b"}
     items = [{"key": "a", "path": "deep/er", "mode": 0o400}]
@@ -50,7 +50,7 @@ def test_a_config_map_is_a_file_a_key_and_items_choose_and_rename(tmp_path: Path
     assert (found / "deep" / "er").stat().st_mode & 0o777 == 0o400
 
 
-def test_a_change_shows_whole_and_what_is_gone_goes(tmp_path: Path) -> None:
+def test_an_update_is_atomic_and_removes_deleted_keys(tmp_path: Path) -> None:
     volume = {"configMap": {"name": "settings"}}
     found = prepared(volume, tmp_path, {"a": "1", "b": "2"})
     before = (found / "..data").resolve()
@@ -62,7 +62,7 @@ def test_a_change_shows_whole_and_what_is_gone_goes(tmp_path: Path) -> None:
     assert not before.exists()
 
 
-def test_projected_sources_lie_together(tmp_path: Path) -> None:
+def test_projected_sources_share_one_directory(tmp_path: Path) -> None:
     sources = [
         {"serviceAccountToken": {"audience": "api", "path": "token"}},
         {"configMap": {"name": "settings", "items": [{"key": "a", "path": "ca.crt"}]}},
@@ -77,7 +77,7 @@ def test_projected_sources_lie_together(tmp_path: Path) -> None:
     assert (found / "key").read_bytes() == BYTES
 
 
-def test_a_config_map_keeps_bytes_that_are_no_text(tmp_path: Path) -> None:
+def test_a_config_map_keeps_binary_data(tmp_path: Path) -> None:
     found = prepared({"configMap": {"name": "mixed"}}, tmp_path)
     assert (found / "raw").read_bytes() == BYTES
     assert (found / "a").read_text() == "1"
@@ -95,12 +95,14 @@ def test_a_config_map_keeps_bytes_that_are_no_text(tmp_path: Path) -> None:
         ({"nfs": {"server": "x"}}, "this node has no volumes of kind nfs"),
     ],
 )
-def test_a_volume_that_cannot_be_had_says_why(volume: JsonObject, why: str, tmp_path: Path) -> None:
+def test_an_unavailable_volume_reports_the_reason(
+    volume: JsonObject, why: str, tmp_path: Path
+) -> None:
     with pytest.raises(FailedMount, match=why):
         prepared(volume, tmp_path)
 
 
-def test_a_host_path_without_a_type_is_made_and_one_with_a_type_is_checked(tmp_path: Path) -> None:
+def test_an_untyped_host_path_is_created_and_a_typed_one_is_checked(tmp_path: Path) -> None:
     path = tmp_path / "not" / "there"
     assert prepared({"hostPath": {"path": str(path)}}, tmp_path / "1") == path
     assert path.is_dir()
@@ -108,7 +110,7 @@ def test_a_host_path_without_a_type_is_made_and_one_with_a_type_is_checked(tmp_p
         prepared({"hostPath": {"path": str(path), "type": "Socket"}}, tmp_path / "1")
 
 
-def test_a_sub_path_is_made_as_open_as_its_volume(tmp_path: Path) -> None:
+def test_a_sub_path_inherits_the_mode_of_its_volume(tmp_path: Path) -> None:
     volume = prepared({"emptyDir": {}}, tmp_path)
     make_sub_path(f"{volume}/logs/web-0", [str(volume)])
     assert (volume / "logs").stat().st_mode == volume.stat().st_mode
@@ -119,7 +121,7 @@ def test_a_sub_path_is_made_as_open_as_its_volume(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet gives files to groups")
-def test_the_group_of_a_pod_may_use_its_volumes(tmp_path: Path) -> None:
+def test_fs_group_can_access_the_volumes(tmp_path: Path) -> None:
     pod: JsonObject = {"spec": {"securityContext": {"fsGroup": 4321}}}
     found = prepared({"emptyDir": {}}, tmp_path / "1", pod=pod)
     assert (found.stat().st_gid, found.stat().st_mode & 0o7777) == (4321, 0o2777)
@@ -132,7 +134,7 @@ def test_the_group_of_a_pod_may_use_its_volumes(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet gives files to groups")
-def test_a_local_volume_is_given_to_the_pod_s_group_once(tmp_path: Path) -> None:
+def test_fs_group_is_applied_to_a_local_volume_once(tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     (disk / "deep").mkdir(parents=True)
     file = disk / "deep" / "file"
@@ -153,7 +155,7 @@ def test_a_local_volume_is_given_to_the_pod_s_group_once(tmp_path: Path) -> None
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="only a privileged kubelet mounts anything")
-def test_a_volume_in_memory_is_as_large_as_it_may_be_and_goes_with_its_pod(tmp_path: Path) -> None:
+def test_a_memory_volume_has_its_size_limit_and_can_be_unmounted(tmp_path: Path) -> None:
     volume = {"emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}
     found = prepared(volume, tmp_path)
     try:
@@ -165,11 +167,11 @@ def test_a_volume_in_memory_is_as_large_as_it_may_be_and_goes_with_its_pod(tmp_p
         assert size.f_blocks * size.f_frsize == 1 << 20
         assert found.stat().st_mode & 0o777 == 0o777
     finally:
-        leave_memory(tmp_path)
+        unmount_tmpfs(tmp_path)
     assert not found.is_mount()
 
 
-def test_what_is_optional_may_be_missing(tmp_path: Path) -> None:
+def test_optional_sources_may_be_missing(tmp_path: Path) -> None:
     found = prepared({"configMap": {"name": "none", "optional": True}}, tmp_path)
     assert [path for path in found.iterdir() if not path.name.startswith("..")] == []
 

@@ -1,4 +1,4 @@
-"""Which nodes a pod may have, why not the others, and which is best: kube-scheduler's rules."""
+"""Filtering and scoring nodes, by kube-scheduler's rules."""
 
 from typing import Any
 
@@ -122,7 +122,7 @@ REQUIRES_SSD = {
             pod("p", affinity=affinity("podAffinity", WEB), labels={"app": "web"}),
             node("n", labels={ZONE: "a"}),
             [pod("q", labels={"app": "db"})],
-            [],  # the first of its kind
+            [],  # the first pod of its group
         ),
         (
             pod("p", affinity=affinity("podAffinity", WEB)),
@@ -144,7 +144,7 @@ REQUIRES_SSD = {
         ),
     ],
 )
-def test_a_rule_says_no_in_the_words_of_kube_scheduler(
+def test_filters_reject_with_the_messages_of_kube_scheduler(
     wanted: JsonObject, on: JsonObject, placed: list[JsonObject], expected: list[str]
 ) -> None:
     assert reasons(wanted, on, *placed) == expected
@@ -162,11 +162,11 @@ def test_reasons_are_counted_over_nodes() -> None:
     )
 
 
-def test_a_cluster_without_nodes_is_said_to_be_one() -> None:
+def test_a_cluster_without_nodes_has_its_own_message() -> None:
     assert decided(pod("p")).why() == "no nodes available to schedule pods"
 
 
-def test_init_containers_count_at_their_peak_and_sidecars_beside_the_rest() -> None:
+def test_init_containers_count_at_their_peak_and_sidecars_add_up() -> None:
     def needs(cpu: str, **more: Any) -> JsonObject:
         return {"name": "x", "resources": {"requests": {"cpu": cpu}}, **more}
 
@@ -226,7 +226,7 @@ def test_a_spread_constraint_keeps_zones_even(skew_max: int, feasible: set[str])
     assert set(decision.scores) == feasible
 
 
-def test_pods_of_one_service_are_spread_without_being_asked() -> None:
+def test_pods_of_one_service_are_spread_by_default() -> None:
     web = {"app": "web"}
     one = snapshot(
         (node("a"), [pod("q", labels=web)]), (node("b"), [pod("r", labels={"app": "x"})])

@@ -1,4 +1,4 @@
-"""Who has to go for a pod of higher priority: as few as can be, and those who are missed least."""
+"""Preemption selects as few and as unimportant victims as possible."""
 
 from typing import Any
 
@@ -36,13 +36,13 @@ def test_the_node_whose_victims_matter_least_is_chosen() -> None:
     assert victims(found) == ("b", {"y"})
 
 
-def test_only_as_many_go_as_have_to_and_the_worthier_stay() -> None:
+def test_only_necessary_victims_are_chosen_least_important_first() -> None:
     placed = [pod("low", cpu="2", priority=1), pod("high", cpu="2", priority=5)]
     found = preempted(pod("p", cpu="2", priority=100), {"a": placed})
     assert victims(found) == ("a", {"low"})
 
 
-def test_equals_and_betters_are_left_alone() -> None:
+def test_pods_of_equal_or_higher_priority_are_not_preempted() -> None:
     found = preempted(big("p", 10), {"a": [big("x", 10)], "b": [big("y", 11)]})
     assert found.chosen is None
     assert found.why == (
@@ -50,7 +50,7 @@ def test_equals_and_betters_are_left_alone() -> None:
     )
 
 
-def test_a_node_that_no_end_of_a_pod_would_open_is_not_tried() -> None:
+def test_a_node_where_preemption_cannot_help_is_skipped() -> None:
     wanted = big("p", 100, nodeSelector={"disk": "ssd"})
     found = preempted(wanted, {"a": [big("x", 1)]})
     assert found.why == (
@@ -58,7 +58,7 @@ def test_a_node_that_no_end_of_a_pod_would_open_is_not_tried() -> None:
     )
 
 
-def test_a_disruption_budget_is_heeded_while_there_is_another_way() -> None:
+def test_a_disruption_budget_is_respected_if_there_is_an_alternative() -> None:
     budget = {
         "metadata": {"namespace": "default", "name": "b"},
         "spec": {"selector": {"matchLabels": {"app": "web"}}},
@@ -72,7 +72,7 @@ def test_a_disruption_budget_is_heeded_while_there_is_another_way() -> None:
     assert victims(preempted(big("p", 100), placed)) == ("a", {"x"})
 
 
-def test_a_pod_that_does_not_want_to_or_whose_victims_are_leaving_waits() -> None:
+def test_no_preemption_with_policy_never_or_terminating_victims() -> None:
     leaving = big("x", 1)
     leaving["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     snapshot = Snapshot([NodeInfo(node("a"), (PodInfo(leaving, "a"),))])

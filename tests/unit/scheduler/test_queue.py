@@ -1,4 +1,4 @@
-"""Who is next: by priority, then by age; who failed waits for a change, and a while."""
+"""The scheduling queue: ordering, parking and backoff."""
 
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.scheduler.queue import SchedulingQueue
@@ -9,7 +9,7 @@ def name(taken: JsonObject | None) -> str | None:
     return None if taken is None else taken["metadata"]["name"]
 
 
-def test_higher_priority_goes_first_and_then_who_came_first() -> None:
+def test_pods_are_ordered_by_priority_then_arrival() -> None:
     queue = SchedulingQueue()
     queue.put(pod("a"), 0)
     queue.put(pod("b"), 1)
@@ -54,7 +54,7 @@ def test_the_backoff_doubles_up_to_ten_seconds() -> None:
     assert waits == [1, 2, 4, 8, 10, 10]
 
 
-def test_a_parked_pod_is_tried_after_five_minutes_though_nothing_seems_to_help() -> None:
+def test_a_parked_pod_is_retried_after_five_minutes_without_an_event() -> None:
     queue = SchedulingQueue()
     queue.put(pod("a"), 0)
     queue.take(0)
@@ -63,7 +63,7 @@ def test_a_parked_pod_is_tried_after_five_minutes_though_nothing_seems_to_help()
     assert name(queue.take(300)) == "a"
 
 
-def test_a_pod_that_is_gone_is_never_handed_out_and_its_name_can_be_used_again() -> None:
+def test_a_removed_pod_is_never_popped_and_its_name_can_be_reused() -> None:
     queue = SchedulingQueue()
     queue.put(pod("a"), 0)
     queue.take(0)

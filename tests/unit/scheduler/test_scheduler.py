@@ -1,4 +1,4 @@
-"""The loop around the decisions."""
+"""The scheduling loop."""
 
 import asyncio
 
@@ -27,8 +27,8 @@ REQUIREMENTS = st.builds(
 )
 
 
-def test_others_go_on_while_many_pods_wait() -> None:
-    """A lease, which must be renewed in time, is one of them."""
+def test_a_long_queue_does_not_starve_other_tasks() -> None:
+    """One such task renews the leader election lease."""
 
     async def scenario() -> int:
         clock = SettableClock()

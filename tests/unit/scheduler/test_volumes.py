@@ -1,4 +1,4 @@
-"""A pod's claims say where it can run, or that it cannot yet."""
+"""A pod's claims constrain its node, or keep it pending."""
 
 from collections.abc import Iterable
 
@@ -38,7 +38,7 @@ def claim(volume: str = "", storage_class: str = "", **metadata: str) -> JsonObj
 
 
 def decided(claimed: JsonObject | None) -> tuple[list[str], str]:
-    """Return the nodes that will do for a pod with a claim, and why no other."""
+    """Return the feasible nodes for a pod with a claim, and the failure message."""
     one = pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
     claims = {"default/data": claimed} if claimed else {}
     found = volumes_of(one, claims.get, VOLUMES, CLASSES.get)
@@ -47,7 +47,7 @@ def decided(claimed: JsonObject | None) -> tuple[list[str], str]:
     return decision.best, decision.why()
 
 
-def test_a_pod_goes_where_its_volume_is() -> None:
+def test_a_pod_is_scheduled_where_its_volume_is() -> None:
     best, why = decided(claim("disk"))
     assert best == ["n2"]
     assert (
@@ -56,7 +56,7 @@ def test_a_pod_goes_where_its_volume_is() -> None:
     assert decided(claim("share"))[0] == ["n1", "n2"]
 
 
-def test_a_volume_that_waits_for_its_pod_is_wanted_where_that_goes() -> None:
+def test_a_wait_for_first_consumer_claim_does_not_block_scheduling() -> None:
     assert decided(claim(storage_class="later"))[0] == ["n1", "n2"]
     selected = {"annotations": {"volume.kubernetes.io/selected-node": "n2"}}
     one = claim(storage_class="later")
@@ -100,7 +100,7 @@ NO_PLACE = "0/2 nodes are available: 2 node(s) didn't find available persistent 
         (["9Gi"], []),
     ],
 )
-def test_claims_of_local_volumes_are_wanted_where_enough_free_ones_are(
+def test_local_volume_claims_need_a_node_with_enough_free_volumes(
     sizes: list[str], expected: list[str]
 ) -> None:
     names = [f"c{number}" for number in range(len(sizes))]
@@ -119,7 +119,7 @@ def test_claims_of_local_volumes_are_wanted_where_enough_free_ones_are(
         assert decision.why() == NO_PLACE
 
 
-def test_a_claim_for_one_pod_keeps_the_second_waiting() -> None:
+def test_a_read_write_once_pod_claim_keeps_a_second_pod_pending() -> None:
     one = pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
     other = {**one, "metadata": {**one["metadata"], "name": "q", "uid": "q"}}
     claimed = claim("share")

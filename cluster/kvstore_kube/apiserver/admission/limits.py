@@ -54,7 +54,7 @@ class LimitRanger(Plugin):
         if attributes.obj is None or attributes.subresource or not _is(attributes, _PODS):
             return
         if attributes.operation is Operation.CREATE:
-            limits.give_defaults(attributes.obj, self._limit_ranges(attributes))
+            limits.set_defaults(attributes.obj, self._limit_ranges(attributes))
 
     async def validate(self, attributes: Attributes) -> None:
         """Reject resources outside the limits."""

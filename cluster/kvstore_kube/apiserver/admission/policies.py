@@ -8,7 +8,12 @@ from kvstore_kube.apiserver.admission_interface import Attributes, Plugin
 from kvstore_kube.apiserver.authorization.rbac import Rbac
 from kvstore_kube.apiserver.context import ServerContext
 from kvstore_kube.kube_api.admission.matching import GROUP, Request
-from kvstore_kube.kube_api.admission.policies import Broken, applied_to, judged, refusal
+from kvstore_kube.kube_api.admission.policies import (
+    ValidationFailure,
+    applied_to,
+    evaluate,
+    refusal,
+)
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
@@ -76,17 +81,17 @@ class AdmissionPolicies(Plugin):
 
     def _broken(
         self, policy: JsonObject, binding: JsonObject, request: Request, attributes: Attributes
-    ) -> Iterator[Broken]:
+    ) -> Iterator[ValidationFailure]:
         try:
             found = self._params(policy, object_at(binding, "spec", "paramRef"), request)
         except _Misconfigured as failure:
             if string_at(policy, "spec", "failurePolicy") != "Ignore":
-                yield Broken(f"failed to configure binding: {failure}")
+                yield ValidationFailure(f"failed to configure binding: {failure}")
             return
         authorizer = authorizer_of(self._rbac, attributes.user)
         for params in found:
             namespace = self._namespace(request)
-            verdict = judged(policy, request, authorizer, namespace=namespace, params=params)
+            verdict = evaluate(policy, request, authorizer, namespace=namespace, params=params)
             if verdict.annotations:
                 _audit(request, verdict.annotations)
             yield from verdict.broken

@@ -20,7 +20,7 @@ from kvstore_kube.kube_api.admission.matching import (
     meets_conditions,
     scope_of,
 )
-from kvstore_kube.kube_api.admission.webhooks import Answer
+from kvstore_kube.kube_api.admission.webhooks import WebhookResponse
 from kvstore_kube.kube_api.catalogue import BY_PLURAL
 from kvstore_kube.kube_api.objects import JsonObject, copied, list_at, object_at, same, string_at
 from kvstore_kube.kube_api.resource import Resource
@@ -54,11 +54,11 @@ class _Webhooks(Plugin):
         prefix = self._context.prefix(self._configurations)
         for entry in self._context.cache.range(prefix):
             for webhook in list_at(entry.decoded(), "webhooks"):
-                resource = webhooks.asked_about(webhook, request)
+                resource = webhooks.matched_resource(webhook, request)
                 if resource is not None:
                     yield _Match(f"{entry.key}/{string_at(webhook, 'name')}", webhook, resource)
 
-    async def _call(self, match: _Match, attributes: Attributes) -> Answer | None:
+    async def _call(self, match: _Match, attributes: Attributes) -> WebhookResponse | None:
         """Call a webhook; return None if it was skipped, or failed with failurePolicy Ignore.
 
         Raises:
@@ -77,7 +77,7 @@ class _Webhooks(Plugin):
                 timeout_s=float(webhook.get("timeoutSeconds") or TIMEOUT_S),
                 sends_timeout=True,
             )
-            response = webhooks.answered(webhook, request, body)
+            response = webhooks.parse_response(webhook, request, body)
         except (CallFailed, ConditionFailed) as failure:
             error = webhooks.failed(webhook, str(failure))
             if error is not None:

@@ -99,8 +99,8 @@ def _response_kind(resource: Resource, kind: Kind) -> JsonObject:
 
 def _verbs(resource: Resource) -> list[str]:
     """Return the supported verbs; a terminating CRD supports no create, update or patch."""
-    is_going = isinstance(resource, CustomResource) and resource.is_going
-    return [verb for verb in resource.verbs if not is_going or verb not in _WRITING]
+    is_terminating = isinstance(resource, CustomResource) and resource.is_terminating
+    return [verb for verb in resource.verbs if not is_terminating or verb not in _WRITING]
 
 
 def core_versions(address: str) -> JsonObject:

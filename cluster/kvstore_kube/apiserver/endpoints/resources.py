@@ -229,7 +229,7 @@ async def _watch(request: ResourceRequest) -> web.StreamResponse:
 async def _create(request: ResourceRequest) -> web.StreamResponse:
     if request.info.name:
         raise method_not_allowed()
-    if isinstance(request.resource, CustomResource) and request.resource.is_going:
+    if isinstance(request.resource, CustomResource) and request.resource.is_terminating:
         raise definition_terminating()
     call = request.write_call()
     obj = await request.object(call)

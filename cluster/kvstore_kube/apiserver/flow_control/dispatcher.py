@@ -14,7 +14,7 @@ from kvstore_kube.apiserver.request.user import User, service_account_of
 from kvstore_kube.apiserver.storage.watch_cache import WatchCache
 from kvstore_kube.kube_api import flow_control
 from kvstore_kube.kube_api.errors import too_many_requests
-from kvstore_kube.kube_api.flow_control import Asked, FlowSchema, Level
+from kvstore_kube.kube_api.flow_control import FlowSchema, Level, RequestAttributes
 from kvstore_kube.kube_api.objects import JsonObject
 
 WAIT_S_MAX = 15.0
@@ -84,7 +84,7 @@ class FlowControl:
         shares = sum(one.shares for one in self._levels.values() if not one.is_exempt)
         for level in self._levels.values():
             queue = self._queues.setdefault(level.name, FairQueue(0, waiting_max=0))
-            queue.seats = level.places(self._seats, shares)
+            queue.seats = level.seats(self._seats, shares)
             queue.waiting_max = level.waiting_max
 
 
@@ -92,9 +92,9 @@ def _of(objects: list[JsonObject], kind: str) -> list[JsonObject]:
     return [one for one in objects if one["kind"] == kind]
 
 
-def _digest(user: User, info: RequestInfo) -> Asked:
+def _digest(user: User, info: RequestInfo) -> RequestAttributes:
     resource = f"{info.resource}/{info.subresource}" if info.subresource else info.resource
-    return Asked(
+    return RequestAttributes(
         user=user.name,
         groups=user.groups,
         account=service_account_of(user.name),

@@ -136,11 +136,11 @@ async def _insert(call: RegistryCall, obj: JsonObject) -> Written:
 
 def _taken(call: RegistryCall, stored: Stored | None) -> ApiError:
     """Return the AlreadyExists error, which mentions it if the existing object is terminating."""
-    is_going = stored is not None and (
+    is_terminating = stored is not None and (
         member(decode(stored.value), "metadata", "deletionTimestamp") is not None
     )
     resource = call.resource
-    return already_exists(resource.plural, resource.group, call.name, is_going=is_going)
+    return already_exists(resource.plural, resource.group, call.name, is_terminating=is_terminating)
 
 
 async def update(

@@ -1,4 +1,4 @@
-"""CronJob: creates a Job at each time of a schedule. Also deletes Jobs after their time to live."""
+"""The CronJob controller."""
 
 from collections.abc import Sequence
 
@@ -35,12 +35,12 @@ from kvstore_kube.kube_api.objects import (
 )
 from kvstore_kube.kube_api.times import timestamp
 
-_LATER_S = 0.1
-"""Added to the next time: a timer that fires a little early would find nothing due."""
+_TIMER_SLACK_S = 0.1
+"""Added to the requeue delay: a timer that fires slightly early would find nothing due."""
 
 
 class CronJobController(Controller):
-    """Creates Jobs on time, and deletes old ones."""
+    """Creates Jobs on schedule, and prunes finished ones."""
 
     name = "cronjob"
     workers = 5
@@ -56,7 +56,7 @@ class CronJobController(Controller):
         environment.informers.subscribe(JOBS, self._job_changed)
 
     async def reconcile(self, key: str) -> None:
-        """Create the job that is due, delete old ones, write the status, and plan the next run."""
+        """Create the due Job, update the status, prune old Jobs, and schedule the next sync."""
         cron_job = self._cron_jobs.get(key)
         if cron_job is None or is_deleting(cron_job):
             return
@@ -71,16 +71,16 @@ class CronJobController(Controller):
             now = self.clock.unix()
             due = cron_plan.due(cron_job, schedule, now=now)
             if due.next_at is not None:
-                self.enqueue_after(key, due.next_at - now + _LATER_S)
+                self.enqueue_after(key, due.next_at - now + _TIMER_SLACK_S)
             if due.at is not None:
                 last, jobs = await self._run(cron_job, schedule, due, jobs)
         await self._write_status(cron_job, jobs, last)
-        # Last: a job that is deleted before its time is in the status would be created again.
+        # Prune last: a Job deleted before the status records its time would be created again.
         for one in cron_plan.surplus(cron_job, jobs):
             await self._delete(one)
 
     async def _jobs_of(self, cron_job: JsonObject) -> list[JsonObject]:
-        """Return all jobs, including those that the store does not show yet."""
+        """Return the CronJob's Jobs, including those not yet in the informer cache."""
         found = self._jobs.by_index("controller", uid_of(cron_job))
         known = {uid_of(job) for job in found}
         for one in list_at(cron_job, "status", "active"):
@@ -106,7 +106,7 @@ class CronJobController(Controller):
         due: cron_plan.Due,
         jobs: list[JsonObject],
     ) -> tuple[float | None, list[JsonObject]]:
-        """Create the job for a time; return the time if nothing is left to do, and all jobs."""
+        """Start the Job that is due. Return its scheduled time (None if skipped) and all Jobs."""
         assert due.at is not None, "something is due"
         if due.missed > cron_plan.MISSED_MAX:
             text = f"too many missed start times: {due.missed} or more; check the clock"
@@ -117,7 +117,7 @@ class CronJobController(Controller):
             return None, jobs
         policy = string_at(cron_job, "spec", "concurrencyPolicy")
         if policy in ("Forbid", "Replace"):
-            # The store may not show the last job yet, and two must not run at the same time.
+            # The cache may lack the latest Job, and these policies forbid concurrent runs.
             listed = await self._api.list(
                 JOBS, namespace=string_at(cron_job, "metadata", "namespace")
             )
@@ -134,14 +134,14 @@ class CronJobController(Controller):
             for job in active:
                 await self._delete(job)
             jobs = [job for job in jobs if is_over(job)]
-        made = await self._create(cron_job, cron_plan.job_of(cron_job, due.at, schedule.zone))
-        return due.at, [*jobs, *([made] if made is not None else [])]
+        created = await self._create(cron_job, cron_plan.job_of(cron_job, due.at, schedule.zone))
+        return due.at, [*jobs, *([created] if created is not None else [])]
 
     async def _create(self, cron_job: JsonObject, body: JsonObject) -> JsonObject | None:
         metadata = {**body["metadata"], "ownerReferences": [controller_ref(cron_job)]}
         name = string_at(body, "metadata", "name")
         try:
-            made = await self._api.create(JOBS, {**body, "metadata": metadata})
+            created = await self._api.create(JOBS, {**body, "metadata": metadata})
         except ApiError as error:
             if is_namespace_terminating(error):
                 return None
@@ -150,7 +150,7 @@ class CronJobController(Controller):
             self._recorder.warning(cron_job, "FailedCreate", f"Error creating job: {error.message}")
             raise
         self._recorder.normal(cron_job, "SuccessfulCreate", f"Created job {name}")
-        return made
+        return created
 
     async def _delete(self, job: JsonObject) -> None:
         options = DeleteOptions(uid=uid_of(job), propagation="Background")

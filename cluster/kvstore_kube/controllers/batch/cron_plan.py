@@ -1,10 +1,10 @@
-"""Decides when a CronJob is due, and makes its status. Pure."""
+"""Computes when a CronJob is due, and its status. Pure."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
 
-from kvstore_kube.controllers.batch.job_plan import is_over, is_said
+from kvstore_kube.controllers.batch.job_plan import has_condition, is_over
 from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_state import condition
 from kvstore_kube.kube_api.cron_schedule import BadSchedule, Schedule, read_schedule
@@ -13,14 +13,14 @@ from kvstore_kube.kube_api.times import unix_of
 
 SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 MISSED_MAX = 100
-"""With more missed times than this, there is an event: the clock may be wrong."""
+"""Missing more start times than this emits a warning event: the clock may be skewed."""
 
 
 def schedule_of(cron_job: JsonObject) -> Schedule:
-    """Read a CronJob's schedule and time zone.
+    """Parse a CronJob's schedule and time zone.
 
     Raises:
-        BadSchedule: one of them cannot be read.
+        BadSchedule: the schedule or the time zone is invalid.
     """
     text, zone = string_at(cron_job, "spec", "schedule"), string_at(cron_job, "spec", "timeZone")
     try:
@@ -31,18 +31,18 @@ def schedule_of(cron_job: JsonObject) -> Schedule:
 
 @dataclass(frozen=True, slots=True)
 class Due:
-    """The job that is due now, if any, and when to look again."""
+    """The run that is due now, if any, and the time of the next one."""
 
     at: float | None
-    """The time for which to create a job; None if none is due."""
+    """The scheduled time of the Job to create; None if no run is due."""
     next_at: float | None
-    """When to look again; None: never."""
+    """The next scheduled time; None if there is none."""
     missed: int = 0
     is_too_late: bool = False
 
 
 def due(cron_job: JsonObject, schedule: Schedule, *, now: float) -> Due:
-    """Decide; times older than `startingDeadlineSeconds` are skipped."""
+    """Find the latest unmet start time, ignoring those older than `startingDeadlineSeconds`."""
     last = string_at(cron_job, "status", "lastScheduleTime")
     since = unix_of(last or string_at(cron_job, "metadata", "creationTimestamp"))
     deadline_s = integer_at(cron_job, "spec", "startingDeadlineSeconds", default=-1)
@@ -54,12 +54,12 @@ def due(cron_job: JsonObject, schedule: Schedule, *, now: float) -> Due:
 
 
 def job_name(cron_job: JsonObject, at: float) -> str:
-    """Return the job's name, which depends on the time, so that it cannot be created twice."""
+    """Return a Job name derived from the scheduled time, which makes creation idempotent."""
     return f"{string_at(cron_job, 'metadata', 'name')}-{int(at) // 60}"
 
 
 def job_of(cron_job: JsonObject, at: float, zone: tzinfo) -> JsonObject:
-    """Return the job to create for a time."""
+    """Build the Job for a scheduled time."""
     template = object_at(cron_job, "spec", "jobTemplate")
     stamp = datetime.fromtimestamp(at, UTC).astimezone(zone).isoformat().replace("+00:00", "Z")
     return {
@@ -89,9 +89,9 @@ def reference(job: JsonObject) -> JsonObject:
 def status(
     cron_job: JsonObject, jobs: Sequence[JsonObject], last: float | None, stamp: str
 ) -> JsonObject:
-    """Return the status: which jobs run, when the last was due, when the last one succeeded.
+    """Compute `status.active`, `lastScheduleTime` and `lastSuccessfulTime`.
 
-    `stamp` is `last` as a timestamp.
+    `stamp` is `last` formatted as a timestamp.
     """
     result = dict(object_at(cron_job, "status"))
     active = [reference(job) for job in jobs if not is_over(job)]
@@ -100,7 +100,9 @@ def status(
         result["active"] = active
     if last is not None and last > unix_of(string_at(result, "lastScheduleTime")):
         result["lastScheduleTime"] = stamp
-    ends = [string_at(job, "status", "completionTime") for job in jobs if is_said(job, "Complete")]
+    ends = [
+        string_at(job, "status", "completionTime") for job in jobs if has_condition(job, "Complete")
+    ]
     newest = max([*ends, string_at(result, "lastSuccessfulTime")], key=unix_of)
     if newest:
         result["lastSuccessfulTime"] = newest
@@ -108,13 +110,13 @@ def status(
 
 
 def surplus(cron_job: JsonObject, jobs: Sequence[JsonObject]) -> list[JsonObject]:
-    """Return finished jobs that are beyond the history's limits, the oldest first."""
+    """Return the finished Jobs that exceed the history limits, oldest first."""
     found: list[JsonObject] = []
     for kind, limit, default in (
         ("Complete", "successfulJobsHistoryLimit", 3),
         ("Failed", "failedJobsHistoryLimit", 1),
     ):
-        ended = sorted((job for job in jobs if is_said(job, kind)), key=_started)
+        ended = sorted((job for job in jobs if has_condition(job, kind)), key=_started)
         kept = integer_at(cron_job, "spec", limit, default=default)
         found += ended[: max(len(ended) - kept, 0)]
     return found
@@ -126,8 +128,8 @@ def _started(job: JsonObject) -> tuple[float, str]:
 
 
 def finished_at(job: JsonObject) -> float | None:
-    """Return when a job ended, in seconds since 1970; None if it has not."""
+    """Return the Unix time at which a Job finished, or None if it has not finished."""
     for kind in ("Complete", "Failed"):
-        if is_said(job, kind):
+        if has_condition(job, kind):
             return unix_of(string_at(condition(job, kind), "lastTransitionTime"))
     return None

@@ -1,9 +1,9 @@
-"""Job: pods that run to their end, until enough of them have succeeded."""
+"""The Job controller."""
 
 from collections.abc import Iterable, Sequence
 
 from kvstore_kube.controllers.batch import job_plan, job_status
-from kvstore_kube.controllers.batch.job_plan import FINALIZER, Failing
+from kvstore_kube.controllers.batch.job_plan import FINALIZER, JobFailure
 from kvstore_kube.controllers.batch.job_policy import is_ignored
 from kvstore_kube.controllers.common.ownership import controller_of, owner_key, uid_of
 from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
@@ -18,9 +18,9 @@ JOB_CONTROLLER = "kubernetes.io/job-controller"
 
 
 class JobController(PodOwnerController):
-    """Runs each Job to its end, and counts the end of each pod once.
+    """Runs Jobs to completion, counting each terminated pod exactly once.
 
-    The key `NAMESPACE/` stands for pods that have lost their Job, and still have its finalizer.
+    The queue key `NAMESPACE/` stands for orphaned pods that still have the tracking finalizer.
     """
 
     pod_finalizer = FINALIZER
@@ -49,10 +49,10 @@ class JobController(PodOwnerController):
         await self._release(
             pod
             for pod in self._counted(job, pods)
-            if is_ending or not job_plan.is_memory(job, pods, pod, ended)
+            if is_ending or not job_plan.holds_failure_count(job, pods, pod, ended)
         )
         failure: Failure | None = None
-        if self.is_counted(key) and not is_deleting(job):
+        if self.expectations_met(key) and not is_deleting(job):
             failure = await self._act(key, seen, pods, failing)
         await self._write_status(job, pods, failing)
         due = job_plan.deadline(job)
@@ -67,20 +67,20 @@ class JobController(PodOwnerController):
         return [pod for pod in pods if uid_of(pod) in listed or is_ignored(job, pod)]
 
     async def _act(
-        self, key: str, job: JsonObject, pods: Sequence[JsonObject], failing: Failing | None
+        self, key: str, job: JsonObject, pods: Sequence[JsonObject], failing: JobFailure | None
     ) -> Failure | None:
         active = [pod for pod in pods if is_active(pod)]
         ended = job_plan.counts(job)
         if failing is not None:
             return await self.delete_pods(key, job, active) if active else None
         if job_plan.is_done(job, ended, len(active)):
-            return await self._dismiss(key, job, active)
+            return await self._delete_excess(key, job, active)
         now = self.clock.unix()
         plan = job_plan.plan(job, pods, ended, now=now)
-        if plan.look_again_at is not None:
-            self.enqueue_after(key, plan.look_again_at - now)
+        if plan.requeue_at is not None:
+            self.enqueue_after(key, plan.requeue_at - now)
         if plan.delete:
-            return await self._dismiss(key, job, plan.delete)
+            return await self._delete_excess(key, job, plan.delete)
         if plan.create:
             wanted = [
                 job_plan.pod_of(job, index, job_plan.failures_of(job, pods, index))
@@ -89,17 +89,17 @@ class JobController(PodOwnerController):
             return await self.create_pods(key, job, wanted)
         return None
 
-    async def _dismiss(
+    async def _delete_excess(
         self, key: str, job: JsonObject, pods: Sequence[JsonObject]
     ) -> Failure | None:
-        """Delete pods that are not needed, without counting them as failed."""
+        """Delete excess pods without counting them as failed."""
         if not pods:
             return None
         await self._release(pods)
         return await self.delete_pods(key, job, pods)
 
     async def _release(self, pods: Iterable[JsonObject]) -> None:
-        """Remove the finalizer from pods that are counted, or need not be."""
+        """Remove the tracking finalizer from pods."""
         for pod in pods:
             if not job_plan.is_tracked(pod):
                 continue
@@ -130,13 +130,13 @@ class JobController(PodOwnerController):
             self.enqueue(f"{string_at(pod, 'metadata', 'namespace')}/")
 
     async def _write_status(
-        self, job: JsonObject, pods: Sequence[JsonObject], failing: Failing | None
+        self, job: JsonObject, pods: Sequence[JsonObject], failing: JobFailure | None
     ) -> None:
         wanted = job_status.status(job, pods, failing, now=self.clock.unix())
         if wanted == object_at(job, "status"):
             return
         written = await self._api.update(JOBS, {**job, "status": wanted}, subresource="status")
-        if job_plan.is_said(written, "Complete"):
+        if job_plan.has_condition(written, "Complete"):
             self._recorder.normal(job, "Completed", "Job completed")
-        elif job_plan.is_said(written, "Failed") and failing is not None:
+        elif job_plan.has_condition(written, "Failed") and failing is not None:
             self._recorder.warning(job, failing.reason, failing.message)

@@ -1,8 +1,8 @@
-"""Decides a Job's next step. Pure.
+"""Computes a Job's next actions. Pure.
 
-Each finished pod is counted exactly once, in three steps: its uid is written into
-`status.uncountedTerminatedPods`; its finalizer is removed; it is counted, and its uid leaves the
-list. So a pod with the finalizer that is not in the list is not counted yet.
+Each finished pod is counted exactly once, in three steps: its UID is added to
+`status.uncountedTerminatedPods`; its finalizer is removed; the counter is incremented and the UID
+leaves the list. A pod that has the finalizer and is not in the list has not been counted yet.
 """
 
 from collections.abc import Iterable, Sequence
@@ -37,8 +37,8 @@ _BACKOFF_MAX_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
-class Failing:
-    """Why a Job fails."""
+class JobFailure:
+    """The reason and message of a Job's failure."""
 
     reason: str
     message: str
@@ -51,51 +51,52 @@ class Plan:
     create: list[int | None] = field(default_factory=list)
     """The index of each new pod; None if the Job is not indexed."""
     delete: list[JsonObject] = field(default_factory=list)
-    look_again_at: float | None = None
+    requeue_at: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Counts:
-    """All ended pods: those counted in the status, and those about to be."""
+    """Totals of terminated pods, including those in `uncountedTerminatedPods`."""
 
     succeeded: int
     failed: int
     completed: frozenset[int] = frozenset()
     """The indexes that have succeeded."""
-    lost: frozenset[int] = frozenset()
-    """The indexes that have failed for good."""
+    failed_indexes: frozenset[int] = frozenset()
+    """The indexes that have failed permanently."""
 
 
 def is_over(job: JsonObject) -> bool:
-    """Whether it is complete or has failed."""
-    return is_said(job, "Complete") or is_said(job, "Failed")
+    """Whether the Job has the Complete or Failed condition."""
+    return has_condition(job, "Complete") or has_condition(job, "Failed")
 
 
-def is_said(job: JsonObject, kind: str) -> bool:
-    """Whether a condition holds."""
+def has_condition(job: JsonObject, kind: str) -> bool:
+    """Whether the Job's condition of type `kind` is True."""
     return string_at(condition(job, kind), "status") == "True"
 
 
 def is_indexed(job: JsonObject) -> bool:
-    """Whether each pod has an index."""
+    """Whether the Job's completion mode is Indexed."""
     return string_at(job, "spec", "completionMode") == "Indexed"
 
 
 def index_of(pod: JsonObject) -> int | None:
-    """Return a pod's index."""
+    """Return a pod's completion index, if it has one."""
     text = string_at(object_at(pod, "metadata", "annotations"), INDEX)
     return int(text) if text.isdecimal() else None
 
 
 def is_tracked(pod: JsonObject) -> bool:
-    """Whether the pod has the finalizer, and so is not counted yet."""
+    """Whether the pod still has the tracking finalizer."""
     return FINALIZER in list_at(pod, "metadata", "finalizers")
 
 
 def is_ended(job: JsonObject, pod: JsonObject) -> bool:
-    """Whether a pod counts as ended. A deleted one does at once: it may never finish visibly.
+    """Whether a pod counts as terminated.
 
-    With the replacement policy Failed, it counts only when it has finished, or has no node.
+    A deleted pod counts immediately, because it may never reach a terminal phase. With
+    `podReplacementPolicy: Failed`, it counts only once it has finished, or if it has no node.
     """
     if is_finished(pod):
         return True
@@ -104,12 +105,12 @@ def is_ended(job: JsonObject, pod: JsonObject) -> bool:
 
 
 def has_succeeded(pod: JsonObject) -> bool:
-    """Whether it counts as a success."""
+    """Whether the pod's phase is Succeeded."""
     return phase(pod) == "Succeeded"
 
 
 def indexes_of(text: str) -> frozenset[int]:
-    """Read `1,3-5`."""
+    """Parse an index list such as `1,3-5`."""
     found: set[int] = set()
     for part in text.split(","):
         first, _, last = part.partition("-")
@@ -119,7 +120,7 @@ def indexes_of(text: str) -> frozenset[int]:
 
 
 def text_of(indexes: Iterable[int]) -> str:
-    """Write `1,3-5`."""
+    """Format indexes as a list such as `1,3-5`."""
     parts: list[list[int]] = []
     for index in sorted(indexes):
         if parts and parts[-1][-1] == index - 1:
@@ -137,13 +138,13 @@ def _part(part: list[int]) -> str:
 
 
 def uncounted(job: JsonObject) -> dict[str, list[str]]:
-    """Return the uids of pods that are being counted, as succeeded and failed."""
+    """Return the UIDs in `status.uncountedTerminatedPods`, keyed by `succeeded` and `failed`."""
     listed = object_at(job, "status", "uncountedTerminatedPods")
     return {kind: list(list_at(listed, kind)) for kind in ("succeeded", "failed")}
 
 
 def counts(job: JsonObject) -> Counts:
-    """Return all pods that have ended: those counted, and those whose uids are listed."""
+    """Return the totals of terminated pods, counted and uncounted."""
     listed = uncounted(job)
     status = object_at(job, "status")
     return Counts(
@@ -156,42 +157,55 @@ def counts(job: JsonObject) -> Counts:
 
 def why_failing(
     job: JsonObject, pods: Sequence[JsonObject], ended: Counts, *, now: float
-) -> Failing | None:
-    """Return why the Job fails, if it does; a reason in the status stays."""
-    said = condition(job, "FailureTarget")
-    if said:
-        return Failing(string_at(said, "reason"), string_at(said, "message"))
+) -> JobFailure | None:
+    """Return why the Job is failing, or None. A reason already in the status takes precedence."""
+    present = condition(job, "FailureTarget")
+    if present:
+        return JobFailure(string_at(present, "reason"), string_at(present, "message"))
     if why := job_policy.fatal(job, pods):
-        return Failing("PodFailurePolicy", why)
+        return JobFailure("PodFailurePolicy", why)
     limit = integer_at(job, "spec", "backoffLimit", default=6)
     again = sum(map(restarts, filter(is_active, pods)))
     if ended.failed > limit or (again and again >= limit):
-        return Failing("BackoffLimitExceeded", "Job has reached the specified backoff limit")
+        return JobFailure("BackoffLimitExceeded", "Job has reached the specified backoff limit")
     due = deadline(job)
     if due is not None and due <= now:
-        return Failing("DeadlineExceeded", "Job was active longer than specified deadline")
-    return _too_many_lost(job, ended)
+        return JobFailure("DeadlineExceeded", "Job was active longer than specified deadline")
+    return _failed_indexes_failure(job, ended)
 
 
-def _too_many_lost(job: JsonObject, ended: Counts) -> Failing | None:
-    """Return whether failed indexes end the Job, with the reason."""
-    if len(ended.lost) > integer_at(job, "spec", "maxFailedIndexes", default=len(ended.lost)):
+def _failed_indexes_failure(job: JsonObject, ended: Counts) -> JobFailure | None:
+    """Return the Job's failure if its failed indexes cause one."""
+    if len(ended.failed_indexes) > integer_at(
+        job, "spec", "maxFailedIndexes", default=len(ended.failed_indexes)
+    ):
         text = "Job has exceeded the specified maximal number of failed indexes"
-        return Failing("MaxFailedIndexesExceeded", text)
-    all_ended = len(ended.completed | ended.lost) >= integer_at(job, "spec", "completions")
-    return Failing("FailedIndexes", "Job has failed indexes") if ended.lost and all_ended else None
+        return JobFailure("MaxFailedIndexesExceeded", text)
+    all_ended = len(ended.completed | ended.failed_indexes) >= integer_at(
+        job, "spec", "completions"
+    )
+    return (
+        JobFailure("FailedIndexes", "Job has failed indexes")
+        if ended.failed_indexes and all_ended
+        else None
+    )
 
 
 def deadline(job: JsonObject) -> float | None:
-    """Return the Job's deadline, in seconds since 1970."""
+    """Return the Unix time at which `activeDeadlineSeconds` expires, if it is set."""
     seconds = integer_at(job, "spec", "activeDeadlineSeconds", default=-1)
     started = string_at(job, "status", "startTime")
     return unix_of(started) + seconds if seconds >= 0 and started else None
 
 
 def is_done(job: JsonObject, ended: Counts, active: int) -> bool:
-    """Whether enough pods have succeeded: all, or for a work queue one, with none running."""
-    if is_said(job, "SuccessCriteriaMet") or job_policy.success(job, ended.completed, indexes_of):
+    """Whether the Job meets its success criteria.
+
+    A work queue Job (no `completions`) needs one successful pod and no active pods.
+    """
+    if has_condition(job, "SuccessCriteriaMet") or job_policy.success(
+        job, ended.completed, indexes_of
+    ):
         return True
     wanted = member(job, "spec", "completions")
     if is_indexed(job):
@@ -202,7 +216,7 @@ def is_done(job: JsonObject, ended: Counts, active: int) -> bool:
 
 
 def plan(job: JsonObject, pods: Sequence[JsonObject], ended: Counts, *, now: float) -> Plan:
-    """Decide which pods to create and to delete, for a Job that has not ended."""
+    """Decide which pods to create and delete for an unfinished Job."""
     active = [pod for pod in pods if is_active(pod)]
     if member(job, "spec", "suspend") is True:
         return Plan(delete=active)
@@ -211,12 +225,12 @@ def plan(job: JsonObject, pods: Sequence[JsonObject], ended: Counts, *, now: flo
     wanted = member(job, "spec", "completions")
     if is_indexed(job):
         missing = _missing_indexes(job, active, ended)
-        doubles = _doubles(active, ended)
-        room = max(parallelism - (len(active) - len(doubles)), 0)
-        result.delete = doubles
-        if job_policy.has_own_limits(job):
-            missing, result.look_again_at = _own_backoffs(job, pods, missing, now)
-        result.create = list[int | None](missing[:room])
+        duplicates = _duplicates(active, ended)
+        capacity = max(parallelism - (len(active) - len(duplicates)), 0)
+        result.delete = duplicates
+        if job_policy.has_per_index_limit(job):
+            missing, result.requeue_at = _per_index_backoffs(job, pods, missing, now)
+        result.create = list[int | None](missing[:capacity])
     else:
         most = parallelism
         if isinstance(wanted, int):
@@ -224,28 +238,28 @@ def plan(job: JsonObject, pods: Sequence[JsonObject], ended: Counts, *, now: flo
         elif ended.succeeded:
             most = min(parallelism, len(active))  # the queue is empty: no more workers
         result.create = [None] * max(most - len(active), 0)
-        result.delete = sorted(active, key=_worth)[: max(len(active) - most, 0)]
-    if result.create and not job_policy.has_own_limits(job):
+        result.delete = sorted(active, key=_deletion_rank)[: max(len(active) - most, 0)]
+    if result.create and not job_policy.has_per_index_limit(job):
         due = _backoff_until(pods, ended)
         if due > now:
-            result.create, result.look_again_at = [], due
+            result.create, result.requeue_at = [], due
     result.create = result.create[:BURST_MAX]
     if is_indexed(job) and not result.delete and len(active) > parallelism:
-        result.delete = sorted(active, key=_worth)[: len(active) - parallelism]
+        result.delete = sorted(active, key=_deletion_rank)[: len(active) - parallelism]
     return result
 
 
-def _own_backoffs(
+def _per_index_backoffs(
     job: JsonObject, pods: Sequence[JsonObject], missing: Sequence[int], now: float
 ) -> tuple[list[int], float | None]:
-    """Return the indexes whose own backoff is over, and when the next one's will be."""
+    """Return the indexes whose backoff has expired, and the time when the next one expires."""
     due = {index: _index_due(job, pods, index) for index in missing}
     later = [at for at in due.values() if at > now]
     return [index for index in missing if due[index] <= now], min(later, default=None)
 
 
 def _index_due(job: JsonObject, pods: Sequence[JsonObject], index: int) -> float:
-    """Return when an index may be tried again."""
+    """Return the time at which an index may be retried."""
     failures = failures_of(job, pods, index)
     ends = [_ended_at(pod) for pod in pods if index_of(pod) == index and phase(pod) == "Failed"]
     if not failures or not ends:
@@ -254,15 +268,17 @@ def _index_due(job: JsonObject, pods: Sequence[JsonObject], index: int) -> float
 
 
 def failures_of(job: JsonObject, pods: Iterable[JsonObject], index: int | None) -> int:
-    """Return how often an index has failed, by the annotations of its pods."""
+    """Return the failure count of an index, from the annotations of its pods."""
     known = (job_policy.failures_with(job, pod) for pod in pods if index_of(pod) == index)
     return max(known, default=0)
 
 
-def is_memory(job: JsonObject, pods: Sequence[JsonObject], pod: JsonObject, ended: Counts) -> bool:
-    """Whether to keep an ended pod, because only it has the number of its index' failures."""
+def holds_failure_count(
+    job: JsonObject, pods: Sequence[JsonObject], pod: JsonObject, ended: Counts
+) -> bool:
+    """Whether a terminated pod must be kept as the only record of its index's failure count."""
     index = index_of(pod)
-    if not job_policy.has_own_limits(job) or index in ended.completed | ended.lost:
+    if not job_policy.has_per_index_limit(job) or index in ended.completed | ended.failed_indexes:
         return False
     failures = job_policy.failures_with(job, pod)
     others = [one for one in pods if uid_of(one) != uid_of(pod)]
@@ -270,17 +286,17 @@ def is_memory(job: JsonObject, pods: Sequence[JsonObject], pod: JsonObject, ende
 
 
 def _missing_indexes(job: JsonObject, active: Sequence[JsonObject], ended: Counts) -> list[int]:
-    present = {index_of(pod) for pod in active} | ended.completed | ended.lost
+    present = {index_of(pod) for pod in active} | ended.completed | ended.failed_indexes
     return [
         index for index in range(integer_at(job, "spec", "completions")) if index not in present
     ]
 
 
-def _doubles(active: Sequence[JsonObject], ended: Counts) -> list[JsonObject]:
-    """Return active pods whose index is done, or which another active pod has, too."""
+def _duplicates(active: Sequence[JsonObject], ended: Counts) -> list[JsonObject]:
+    """Return the active pods whose index is missing, completed or held by another active pod."""
     seen = set(ended.completed)
     found = []
-    for pod in sorted(active, key=_worth, reverse=True):
+    for pod in sorted(active, key=_deletion_rank, reverse=True):
         index = index_of(pod)
         if index is None or index in seen:
             found.append(pod)
@@ -289,7 +305,7 @@ def _doubles(active: Sequence[JsonObject], ended: Counts) -> list[JsonObject]:
     return found
 
 
-def _worth(pod: JsonObject) -> tuple[bool, bool, float, str]:
+def _deletion_rank(pod: JsonObject) -> tuple[bool, bool, float, str]:
     """Sort key for deletion: unbound pods first, then unready ones, then the youngest."""
     created = unix_of(string_at(pod, "metadata", "creationTimestamp"))
     node = bool(string_at(pod, "spec", "nodeName"))
@@ -310,7 +326,7 @@ def _backoff_until(pods: Sequence[JsonObject], ended: Counts) -> float:
 
 
 def _ended_at(pod: JsonObject) -> float:
-    """Return when the last container ended, as far as the status says."""
+    """Return when the pod's last container terminated, according to its status."""
     times = [
         unix_of(string_at(one, "state", "terminated", "finishedAt"))
         for one in list_at(pod, "status", "containerStatuses")
@@ -320,7 +336,7 @@ def _ended_at(pod: JsonObject) -> float:
 
 
 def pod_of(job: JsonObject, index: int | None, failures: int = 0) -> JsonObject:
-    """Return a pod to create; `failures`: how often its index has failed."""
+    """Build a pod for the Job. `failures` is the failure count of its index."""
     template = object_at(job, "spec", "template")
     name = string_at(job, "metadata", "name")
     metadata: JsonObject = {
@@ -333,7 +349,7 @@ def pod_of(job: JsonObject, index: int | None, failures: int = 0) -> JsonObject:
     spec = dict(object_at(template, "spec"))
     if index is not None:
         metadata["annotations"][INDEX] = metadata["labels"][INDEX] = str(index)
-        if job_policy.has_own_limits(job):
+        if job_policy.has_per_index_limit(job):
             metadata["annotations"][job_policy.FAILURES] = str(failures)
         spec["hostname"] = f"{name}-{index}"
         value = {"fieldRef": {"fieldPath": f"metadata.annotations['{INDEX}']"}}

@@ -14,12 +14,12 @@ from kvstore_kube.kube_api.objects import (
 )
 
 FAILURES = "batch.kubernetes.io/job-index-failure-count"
-"""The annotation with the number of failures of the pod's index before it."""
+"""The annotation that holds the number of earlier failures of the pod's index."""
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The result of a rule for a failed pod."""
+    """The action that the pod failure policy prescribes for a failed pod."""
 
     action: str
     """FailJob, FailIndex, Ignore or Count."""
@@ -30,7 +30,7 @@ _COUNTS = Verdict("Count")
 
 
 def verdict(job: JsonObject, pod: JsonObject) -> Verdict:
-    """Return the result of the first rule that matches a failed pod; without one, it counts."""
+    """Return the action of the first rule that matches a failed pod; the default is Count."""
     for number, rule in enumerate(list_at(job, "spec", "podFailurePolicy", "rules")):
         action = string_at(rule, "action")
         why = _exit_code(rule, pod) or _condition(rule, pod)
@@ -52,51 +52,51 @@ def _exit_code(rule: JsonObject, pod: JsonObject) -> str:
     statuses = list_at(pod, "status", "initContainerStatuses")
     for one in [*statuses, *list_at(pod, "status", "containerStatuses")]:
         code = integer_at(one, "state", "terminated", "exitCode")
-        is_meant = not name or string_at(one, "name") == name
-        if code and is_meant and (code in values) == (string_at(wanted, "operator") == "In"):
+        applies = not name or string_at(one, "name") == name
+        if code and applies and (code in values) == (string_at(wanted, "operator") == "In"):
             return f"Container {one['name']} for pod {_name(pod)} failed with exit code {code}"
     return ""
 
 
 def _condition(rule: JsonObject, pod: JsonObject) -> str:
     """Describe the pod's condition that matches the rule; empty if there is none."""
-    said = {
+    present = {
         (string_at(one, "type"), string_at(one, "status"))
         for one in list_at(pod, "status", "conditions")
     }
     for wanted in list_at(rule, "onPodConditions"):
         kind = string_at(wanted, "type")
-        if (kind, string_at(wanted, "status") or "True") in said:
+        if (kind, string_at(wanted, "status") or "True") in present:
             return f"Pod {_name(pod)} has condition {kind}"
     return ""
 
 
 def fatal(job: JsonObject, pods: Iterable[JsonObject]) -> str:
-    """Return why the failure of one pod ends the whole Job; empty if none does."""
+    """Return the message of a matching FailJob rule, or "" if no failed pod matches one."""
     found = (verdict(job, pod) for pod in pods if phase(pod) == "Failed")
     return next((one.message for one in found if one.action == "FailJob"), "")
 
 
 def is_ignored(job: JsonObject, pod: JsonObject) -> bool:
-    """Whether a pod's failure is ignored: the pod is only replaced."""
+    """Whether the pod failure policy ignores this pod's failure."""
     return phase(pod) == "Failed" and verdict(job, pod).action == "Ignore"
 
 
-def has_own_limits(job: JsonObject) -> bool:
-    """Whether each index has its own limit of failures."""
+def has_per_index_limit(job: JsonObject) -> bool:
+    """Whether the Job sets `backoffLimitPerIndex`."""
     return member(job, "spec", "backoffLimitPerIndex") is not None
 
 
 def failures_with(job: JsonObject, pod: JsonObject) -> int:
-    """Return how often a pod's index has failed, its own failure included."""
+    """Return the failure count of a pod's index, including the pod's own failure."""
     before = object_at(pod, "metadata", "annotations").get(FAILURES, "0")
     counts = phase(pod) == "Failed" and not is_ignored(job, pod)
     return (int(before) if str(before).isdecimal() else 0) + counts
 
 
 def ends_index(job: JsonObject, pod: JsonObject) -> bool:
-    """Whether the failure of a pod is final for its index."""
-    if not has_own_limits(job):
+    """Whether this pod's failure fails its index permanently."""
+    if not has_per_index_limit(job):
         return False
     is_over = failures_with(job, pod) > integer_at(job, "spec", "backoffLimitPerIndex")
     return is_over or verdict(job, pod).action == "FailIndex"
@@ -105,7 +105,7 @@ def ends_index(job: JsonObject, pod: JsonObject) -> bool:
 def success(
     job: JsonObject, completed: frozenset[int], indexes: Callable[[str], frozenset[int]]
 ) -> str:
-    """Describe the fulfilled rule of the success policy; empty if there is none."""
+    """Describe the first satisfied rule of the success policy; empty if there is none."""
     for number, rule in enumerate(list_at(job, "spec", "successPolicy", "rules")):
         named = member(rule, "succeededIndexes")
         meant = completed if named is None else indexes(named)

@@ -1,10 +1,10 @@
-"""Makes a Job's status: the counted pods, and the result. Pure."""
+"""Computes a Job's status: pod counts and conditions. Pure."""
 
 from collections.abc import Sequence
 
 from kvstore_kube.controllers.batch import job_policy
 from kvstore_kube.controllers.batch.job_plan import (
-    Failing,
+    JobFailure,
     counts,
     has_succeeded,
     index_of,
@@ -37,15 +37,15 @@ from kvstore_kube.kube_api.times import timestamp
 
 
 def with_uncounted(job: JsonObject, pods: Sequence[JsonObject]) -> JsonObject:
-    """Return the status in which all ended pods that wait to be counted are listed.
+    """Return the status with newly terminated pods added to `uncountedTerminatedPods`.
 
-    Listed pods without the finalizer, and those that are gone, are counted and leave the list.
+    Listed pods that are gone or have lost the finalizer move from the list to the counters.
     """
     status = dict(object_at(job, "status"))
     listed = uncounted(job)
     waiting = {uid_of(pod) for pod in pods if is_tracked(pod)}
     completed = set(indexes_of(string_at(status, "completedIndexes")))
-    lost = set(indexes_of(string_at(status, "failedIndexes")))
+    failed_indexes = set(indexes_of(string_at(status, "failedIndexes")))
     for kind, uids in listed.items():
         done = [uid for uid in uids if uid not in waiting]
         if done:
@@ -54,32 +54,32 @@ def with_uncounted(job: JsonObject, pods: Sequence[JsonObject]) -> JsonObject:
     known = {uid for uids in listed.values() for uid in uids}
     for pod in sorted(pods, key=uid_of):
         is_new = is_tracked(pod) and is_ended(job, pod) and uid_of(pod) not in known
-        if is_new and _is_meant(job, pod):
-            listed[_kind(job, pod, completed, lost)].append(uid_of(pod))
+        if is_new and _is_countable(job, pod):
+            listed[_kind(job, pod, completed, failed_indexes)].append(uid_of(pod))
     if is_indexed(job):
         status["completedIndexes"] = text_of(completed)
         if not completed:
             del status["completedIndexes"]
-    if lost:
-        status["failedIndexes"] = text_of(lost - completed)
+    if failed_indexes:
+        status["failedIndexes"] = text_of(failed_indexes - completed)
     status["uncountedTerminatedPods"] = {kind: uids for kind, uids in listed.items() if uids}
     return status
 
 
-def _is_meant(job: JsonObject, pod: JsonObject) -> bool:
-    """Whether a pod's end counts: no ignored failure, and no success of a surplus index."""
+def _is_countable(job: JsonObject, pod: JsonObject) -> bool:
+    """Whether a terminated pod counts. Ignored failures and out-of-range indexes do not."""
     if is_indexed(job) and has_succeeded(pod):
         index = index_of(pod)
         return index is not None and index < integer_at(job, "spec", "completions")
     return not job_policy.is_ignored(job, pod)
 
 
-def _kind(job: JsonObject, pod: JsonObject, completed: set[int], lost: set[int]) -> str:
-    """Return `succeeded` or `failed` for an ended pod, and note the result of its index."""
+def _kind(job: JsonObject, pod: JsonObject, completed: set[int], failed_indexes: set[int]) -> str:
+    """Classify a terminated pod as `succeeded` or `failed`, and record its index's outcome."""
     index = index_of(pod)
     if not has_succeeded(pod):
         if index is not None and job_policy.ends_index(job, pod):
-            lost.add(index)
+            failed_indexes.add(index)
         return "failed"
     if is_indexed(job) and index is not None:
         completed.add(index)
@@ -87,39 +87,39 @@ def _kind(job: JsonObject, pod: JsonObject, completed: set[int], lost: set[int])
 
 
 def status(
-    job: JsonObject, pods: Sequence[JsonObject], failing: Failing | None, *, now: float
+    job: JsonObject, pods: Sequence[JsonObject], failing: JobFailure | None, *, now: float
 ) -> JsonObject:
-    """Return the status to write; a Job ends when all its pods are counted."""
+    """Compute the new status. A Job finishes only after all its pods are counted."""
     result = with_uncounted(job, pods)
     counted = counts({**job, "status": result})
     active = [pod for pod in pods if is_active(pod)]
-    going = [pod for pod in pods if is_deleting(pod) and not is_finished(pod)]
-    result |= {"ready": sum(map(is_ready, active)), "terminating": len(going)}
+    terminating = [pod for pod in pods if is_deleting(pod) and not is_finished(pod)]
+    result |= {"ready": sum(map(is_ready, active)), "terminating": len(terminating)}
     _put(result, "active", len(active))
     is_suspended = member(job, "spec", "suspend") is True
     if is_suspended:
         result.pop("startTime", None)
     elif not string_at(result, "startTime"):
         result["startTime"] = timestamp(now)
-    news = []
+    updates = []
     if is_suspended or condition(job, "Suspended"):
-        news.append(_suspension(is_suspended=is_suspended))
-    is_settled = not result["uncountedTerminatedPods"] and not active and not going
+        updates.append(_suspension(is_suspended=is_suspended))
+    is_settled = not result["uncountedTerminatedPods"] and not active and not terminating
     if failing is not None:
-        news.append(_said("FailureTarget", failing.reason, failing.message))
+        updates.append(_true_condition("FailureTarget", failing.reason, failing.message))
         if is_settled:
-            news.append(_said("Failed", failing.reason, failing.message))
+            updates.append(_true_condition("Failed", failing.reason, failing.message))
     elif not is_suspended and is_done(job, counted, len(active)):
-        said = condition(job, "SuccessCriteriaMet")
+        present = condition(job, "SuccessCriteriaMet")
         rule = job_policy.success(job, counted.completed, indexes_of)
-        reason = string_at(said, "reason") or ("SuccessPolicy" if rule else "CompletionsReached")
-        text = string_at(said, "message") or rule or "Reached expected number of succeeded pods"
-        news.append(_said("SuccessCriteriaMet", reason, text))
+        reason = string_at(present, "reason") or ("SuccessPolicy" if rule else "CompletionsReached")
+        text = string_at(present, "message") or rule or "Reached expected number of succeeded pods"
+        updates.append(_true_condition("SuccessCriteriaMet", reason, text))
         if is_settled:
-            news.append(_said("Complete", reason, text))
+            updates.append(_true_condition("Complete", reason, text))
             result["completionTime"] = timestamp(now)
     before = list_at(job, "status", "conditions")
-    conditions = with_conditions(before, [_probed(one, now) for one in news], now)
+    conditions = with_conditions(before, [_probed(one, now) for one in updates], now)
     if conditions:
         result["conditions"] = _unchanged(conditions, before)
     return result
@@ -132,14 +132,14 @@ def _put(status: JsonObject, name: str, number: int) -> None:
         status.pop(name, None)
 
 
-def _said(kind: str, reason: str, message: str) -> JsonObject:
+def _true_condition(kind: str, reason: str, message: str) -> JsonObject:
     return {"type": kind, "status": "True", "reason": reason, "message": message}
 
 
 def _suspension(*, is_suspended: bool) -> JsonObject:
     if is_suspended:
-        return _said("Suspended", "JobSuspended", "Job suspended")
-    return {**_said("Suspended", "JobResumed", "Job resumed"), "status": "False"}
+        return _true_condition("Suspended", "JobSuspended", "Job suspended")
+    return {**_true_condition("Suspended", "JobResumed", "Job resumed"), "status": "False"}
 
 
 def _probed(one: JsonObject, now: float) -> JsonObject:
@@ -147,7 +147,7 @@ def _probed(one: JsonObject, now: float) -> JsonObject:
 
 
 def _unchanged(conditions: list[JsonObject], before: list[JsonObject]) -> list[JsonObject]:
-    """Keep `lastProbeTime` of unchanged conditions: it alone is no reason for a write."""
+    """Keep the old `lastProbeTime` of unchanged conditions, to avoid needless status updates."""
     olds = {string_at(one, "type"): one for one in before}
 
     def kept(one: JsonObject) -> JsonObject:

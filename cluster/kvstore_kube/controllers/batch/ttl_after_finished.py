@@ -19,7 +19,7 @@ from kvstore_kube.kube_api.objects import (
 
 
 class TtlAfterFinishedController(Controller):
-    """Deletes Jobs whose `ttlSecondsAfterFinished` is over."""
+    """Deletes finished Jobs whose `ttlSecondsAfterFinished` has expired."""
 
     name = "ttl-after-finished"
 
@@ -30,7 +30,7 @@ class TtlAfterFinishedController(Controller):
         self.follow(environment.informers, JOBS)
 
     async def reconcile(self, key: str) -> None:
-        """Delete one job, if its time is over; what depends on it goes first."""
+        """Delete the Job with foreground propagation if its TTL has expired."""
         job = self._jobs.get(key)
         if job is None or is_deleting(job):
             return

@@ -1,14 +1,15 @@
-"""Remembers writes that a controller's store does not show yet. Pure.
+"""Tracks writes that a controller's informer cache does not reflect yet. Pure.
 
-The store lags behind writes. If a controller counted its pods too early, it would create them
-twice. So it notes each write, and counts again only when the watch has shown all of them. If an
-outcome is unknown, the write may never show, so the controller stops waiting after some minutes.
+The cache lags behind writes, so a controller that counted its pods too early would create
+duplicates. It therefore records each write and counts again only after the watch has reported all
+of them. A write with an unknown outcome may never appear, so expectations expire after five
+minutes.
 """
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-_BELIEVED_FOR_S = 300.0
+_TIMEOUT_S = 300.0
 
 
 @dataclass(slots=True)
@@ -19,7 +20,7 @@ class _Expected:
 
 
 class Expectations:
-    """For each owner's key: the number of creations, and the uids of deletions."""
+    """The pending creations (a count) and deletions (UIDs) of each owner."""
 
     def __init__(self) -> None:
         self._expected: dict[str, _Expected] = {}
@@ -27,32 +28,32 @@ class Expectations:
     def expect(
         self, key: str, now: float, *, creations: int = 0, deletions: Iterable[str] = ()
     ) -> None:
-        """Note writes; call it before they are sent."""
+        """Record writes. Call this before sending them."""
         self._expected[key] = _Expected(creations, set(deletions), now)
 
     def creation_seen(self, key: str) -> None:
-        """Note that an object of `key` was seen, or was certainly not created."""
+        """Record that a creation for `key` was observed, or has definitely failed."""
         expected = self._expected.get(key)
         if expected is not None:
             expected.creations -= 1
 
     def deletion_seen(self, key: str, uid: str) -> None:
-        """Note that an object of `key` is gone or ending, or was certainly not deleted."""
+        """Record that a deletion for `key` was observed, or has definitely failed."""
         expected = self._expected.get(key)
         if expected is not None:
             expected.deletions.discard(uid)
 
     def are_met(self, key: str, now: float) -> bool:
-        """Whether the store shows all writes, or the wait is over."""
+        """Whether all expected writes have been observed, or the expectations have expired."""
         expected = self._expected.get(key)
-        if expected is None or now >= expected.since + _BELIEVED_FOR_S:
+        if expected is None or now >= expected.since + _TIMEOUT_S:
             return True
         return expected.creations <= 0 and not expected.deletions
 
-    def given_up_at(self, key: str) -> float:
-        """Return when to stop waiting for the writes of `key`."""
-        return self._expected[key].since + _BELIEVED_FOR_S
+    def expires_at(self, key: str) -> float:
+        """Return the time at which the expectations of `key` expire."""
+        return self._expected[key].since + _TIMEOUT_S
 
     def forget(self, key: str) -> None:
-        """Forget an owner that is gone."""
+        """Drop the expectations of a deleted owner."""
         self._expected.pop(key, None)

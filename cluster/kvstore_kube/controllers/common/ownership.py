@@ -1,4 +1,4 @@
-"""Finds and changes an object's controller: its controllerRef, by uid. Only `claim` does I/O."""
+"""Reads and updates controllerRefs: adoption and release. Only `claim` does I/O."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -12,12 +12,12 @@ from kvstore_kube.kube_api.selectors import LabelSelector
 
 
 def uid_of(value: JsonObject) -> str:
-    """Return an object's uid, which no other object of its name ever had."""
+    """Return `metadata.uid`."""
     return string_at(value, "metadata", "uid")
 
 
 def controller_ref(owner: JsonObject) -> JsonObject:
-    """Return the ownerReference by which `owner` controls an object."""
+    """Build the ownerReference that marks `owner` as an object's controller."""
     return {
         "apiVersion": string_at(owner, "apiVersion"),
         "kind": string_at(owner, "kind"),
@@ -65,7 +65,7 @@ def candidates(store: Store, owner: JsonObject) -> list[JsonObject]:
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """The objects that an owner has, adopts and releases."""
+    """An owner's candidates, partitioned into owned, to adopt and to release."""
 
     owned: list[JsonObject] = field(default_factory=list)
     to_adopt: list[JsonObject] = field(default_factory=list)
@@ -73,22 +73,22 @@ class Claims:
 
 
 def claims(owner: JsonObject, selector: LabelSelector, candidates: Iterable[JsonObject]) -> Claims:
-    """Sort candidates of the owner's namespace; skip those with another controller."""
+    """Partition the candidates by the owner's selector, skipping those of other controllers."""
     found = Claims()
-    is_ending = is_deleting(owner)
+    is_terminating = is_deleting(owner)
     for candidate in candidates:
         controller = controller_of(candidate)
         is_wanted = selector.matches(member(candidate, "metadata", "labels") or {})
         if controller is None:
-            if is_wanted and not is_ending and not is_deleting(candidate):
+            if is_wanted and not is_terminating and not is_deleting(candidate):
                 found.to_adopt.append(candidate)
         elif string_at(controller, "uid") == uid_of(owner):
-            keep = is_wanted or is_ending or is_deleting(candidate)
+            keep = is_wanted or is_terminating or is_deleting(candidate)
             (found.owned if keep else found.to_release).append(candidate)
     return found
 
 
-async def claim(  # noqa: PLR0913 - two kinds, and what is to be done
+async def claim(  # noqa: PLR0913  # two resources and their objects
     api: Api,
     owners: Resource,
     owner: JsonObject,
@@ -97,12 +97,12 @@ async def claim(  # noqa: PLR0913 - two kinds, and what is to be done
     *,
     finalizer: str = "",
 ) -> list[JsonObject]:
-    """Adopt and release; return all objects that are owned then.
+    """Adopt and release objects, and return all that the owner now controls.
 
-    What is owned has the `finalizer`, if one is given, until its owner takes it off.
+    `finalizer`, if given, is added on adoption and removed on release.
 
-    The store may be behind. So before the first adoption, the owner is read from the server; one
-    that is being deleted, or was replaced by another of its name, adopts nothing.
+    The cache may be stale, so the owner is read from the API server before the first adoption. An
+    owner that is being deleted, or was recreated under the same name, adopts nothing.
     """
     for dependent in found.to_release:
         kept = [one for one in list_at(dependent, "metadata", "finalizers") if one != finalizer]
@@ -143,7 +143,7 @@ async def _set_owners(
     owners: list[JsonObject],
     finalizers: Sequence[str],
 ) -> JsonObject | None:
-    """Write owners and finalizers, if the object has not changed; None if it is gone."""
+    """Patch ownerReferences and finalizers at the cached resourceVersion; None on NotFound."""
     metadata: JsonObject = {
         "uid": uid_of(dependent),
         "resourceVersion": string_at(dependent, "metadata", "resourceVersion"),

@@ -1,4 +1,4 @@
-"""The base of controllers that make pods: adoption, expectations, slow start."""
+"""The base class of controllers that create pods: adoption, expectations and slow start."""
 
 import asyncio
 from abc import abstractmethod
@@ -29,7 +29,7 @@ from kvstore_kube.kube_api.selectors import LabelSelector, label_selector
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Pods could not be created or deleted; `reason` is the word for it in events."""
+    """A failure to create or delete pods. `reason` is the event reason."""
 
     reason: str
     error: ApiError | Unreachable
@@ -40,7 +40,7 @@ class PodOwnerController(Controller):
 
     workers = 5
     pod_finalizer = ""
-    """Its pods have it from the start, and it takes it off."""
+    """A finalizer that this controller's pods carry until the controller removes it."""
 
     def __init__(self, environment: Environment, resource: Resource) -> None:
         super().__init__(environment.clock)
@@ -56,22 +56,25 @@ class PodOwnerController(Controller):
         environment.informers.subscribe(PODS, self._pod_changed)
 
     def selector(self, owner: JsonObject) -> LabelSelector:
-        """Return the selector of an owner; for most, it is a LabelSelector."""
+        """Return an owner's pod selector; by default, `spec.selector` as a LabelSelector."""
         return label_selector(member(owner, "spec", "selector"))
 
     @abstractmethod
     async def reconcile(self, key: str) -> None:
-        """Look at one owner."""
+        """Sync one owner."""
 
-    def is_counted(self, key: str) -> bool:
-        """Whether the store shows all earlier writes; if not, the key comes back later."""
+    def expectations_met(self, key: str) -> bool:
+        """Whether the cache reflects all earlier writes.
+
+        If not, requeue the key for their expiry.
+        """
         if self._expectations.are_met(key, self.clock.monotonic()):
             return True
-        self.queue.add_at(key, self._expectations.given_up_at(key))
+        self.queue.add_at(key, self._expectations.expires_at(key))
         return False
 
     async def claimed(self, owner: JsonObject) -> list[JsonObject]:
-        """Adopt and release; return the owner's pods."""
+        """Adopt and release pods, and return those that the owner controls."""
         pods = [
             pod
             for pod in candidates(self._pods, owner)
@@ -85,7 +88,7 @@ class PodOwnerController(Controller):
     async def create_pods(
         self, key: str, owner: JsonObject, pods: Sequence[JsonObject]
     ) -> Failure | None:
-        """Create pods of this owner, few at first. Call it once in a run of `reconcile`."""
+        """Create pods with slow start. Call at most once per `reconcile`."""
         self._expectations.expect(key, self.clock.monotonic(), creations=len(pods))
         left: Iterator[JsonObject] = iter(pods)
 
@@ -113,7 +116,7 @@ class PodOwnerController(Controller):
     async def delete_pods(
         self, key: str, owner: JsonObject, pods: Iterable[JsonObject]
     ) -> Failure | None:
-        """Delete pods, all at once. Call it once in a run of `reconcile`."""
+        """Delete pods concurrently. Call at most once per `reconcile`."""
         wanted = list(pods)
         now = self.clock.monotonic()
         self._expectations.expect(key, now, deletions=map(uid_of, wanted))
@@ -164,7 +167,7 @@ class PodOwnerController(Controller):
 
 
 def is_namespace_terminating(error: ApiError) -> bool:
-    """Whether a create was refused because its namespace is being deleted: that is no failure."""
+    """Whether a create failed because its namespace is terminating, which callers ignore."""
     causes = (error.details or {}).get("causes", [])
     return any(string_at(cause, "reason") == "NamespaceTerminating" for cause in causes)
 
@@ -172,10 +175,10 @@ def is_namespace_terminating(error: ApiError) -> bool:
 async def slow_start(
     count: int, create: Callable[[], Awaitable[None]]
 ) -> tuple[int, ApiError | Unreachable | None]:
-    """Call `create` up to `count` times, in growing groups: 1, 2, 4, 8 ...
+    """Call `create` up to `count` times, in batches of 1, 2, 4, 8 and so on.
 
-    Stops after the first group with a failure, so a full quota or a refusing webhook gets one
-    request, and not five hundred. Returns how often it was not called, and what failed.
+    Stops after the first batch with a failure, so an exhausted quota or a denying webhook sees one
+    request instead of five hundred. Returns the number of skipped calls and the first error.
     """
     remaining, size = count, 1
     while remaining:

@@ -1,4 +1,4 @@
-"""Reads facts from a pod's status. Pure."""
+"""Predicates and accessors for the state of pods. Pure."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -22,22 +22,22 @@ def is_deleting(value: JsonObject) -> bool:
 
 
 def phase(pod: JsonObject) -> str:
-    """Return its phase; a new pod has none yet, which counts as Pending."""
+    """Return the pod's phase. A new pod has none yet and counts as Pending."""
     return string_at(pod, "status", "phase") or "Pending"
 
 
 def is_finished(pod: JsonObject) -> bool:
-    """Whether its containers have ended for good."""
+    """Whether the pod is in a terminal phase: Succeeded or Failed."""
     return phase(pod) in _FINISHED
 
 
 def is_active(pod: JsonObject) -> bool:
-    """Whether it counts as a replica: neither finished nor being deleted."""
+    """Whether the pod counts as a replica: neither finished nor being deleted."""
     return not is_finished(pod) and not is_deleting(pod)
 
 
 def condition(value: Mapping[str, Any], kind: str) -> JsonObject:
-    """Return a condition of an object's status, or an empty one."""
+    """Return the object's status condition of type `kind`, or an empty dict."""
     for found in list_at(value, "status", "conditions"):
         if string_at(found, "type") == kind:
             return dict(found)
@@ -45,28 +45,28 @@ def condition(value: Mapping[str, Any], kind: str) -> JsonObject:
 
 
 def is_ready(pod: JsonObject) -> bool:
-    """Whether it is ready for requests."""
+    """Whether the pod's Ready condition is True."""
     return string_at(condition(pod, "Ready"), "status") == "True"
 
 
 def ready_since(pod: JsonObject) -> float:
-    """Return since when it is ready, in seconds since 1970; 0 if it is not."""
+    """Return the Unix time at which the pod became ready; 0 if it is not ready."""
     return unix_of(string_at(condition(pod, "Ready"), "lastTransitionTime")) * is_ready(pod)
 
 
 def is_available(pod: JsonObject, *, ready_for_s: int, now: float) -> bool:
-    """Whether it has been ready for long enough."""
+    """Whether the pod has been ready for at least `ready_for_s` (`minReadySeconds`)."""
     return is_ready(pod) and (not ready_for_s or ready_since(pod) + ready_for_s <= now)
 
 
 def restarts(pod: JsonObject) -> int:
-    """Return the highest number of restarts among its containers."""
+    """Return the highest restart count among the pod's containers."""
     statuses = list_at(pod, "status", "containerStatuses")
     return max((integer_at(status, "restartCount") for status in statuses), default=0)
 
 
 def from_template(owner: JsonObject, template: JsonObject) -> JsonObject:
-    """Return a pod to create: a template's labels, annotations, finalizers and spec, and a name."""
+    """Build a pod from a template, with a `generateName` derived from the owner's name."""
     metadata: JsonObject = {
         name: value
         for name in ("labels", "annotations", "finalizers")

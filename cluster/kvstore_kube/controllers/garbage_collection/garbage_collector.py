@@ -1,4 +1,4 @@
-"""Deletes objects without owners, and carries out foreground and orphaning deletions."""
+"""The garbage collector: background, foreground and orphan cascading deletion."""
 
 import asyncio
 import logging
@@ -48,7 +48,10 @@ class _Owners:
 
 
 class GarbageCollector(Controller):
-    """Looks at objects by uid, over every resource that can be listed, watched and deleted."""
+    """Deletes objects whose owners are gone.
+
+    It monitors every resource that supports list, watch and delete. Queue keys are UIDs.
+    """
 
     name = "garbagecollector"
     workers = 5
@@ -64,7 +67,7 @@ class GarbageCollector(Controller):
         self._followed: dict[tuple[str, str], asyncio.Task[None]] = {}
 
     async def run(self) -> None:
-        """Follow what there is, and work, until cancelled."""
+        """Run the resource monitors and the workers until canceled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow_all(tasks))
             tasks.create_task(super().run())
@@ -102,7 +105,7 @@ class GarbageCollector(Controller):
         return Reflector(self._api, resource, Store(), notify, self._entropy)
 
     def observe(self, resource: Resource, change: Change) -> None:
-        """Take a change of an object of `resource`."""
+        """Apply a watch event to the dependency graph, and enqueue the affected objects."""
         if change.new is None or (
             change.old is not None and uid_of(change.old) != uid_of(change.new)
         ):
@@ -114,7 +117,7 @@ class GarbageCollector(Controller):
                 self.enqueue(uid)
 
     async def reconcile(self, key: str) -> None:
-        """Look at one object, by uid."""
+        """Process the object whose UID is `key`."""
         node = self._graph.node(key)
         if node is None:
             return
@@ -127,13 +130,13 @@ class GarbageCollector(Controller):
                 self.enqueue(uid)
             return
         if is_deleting(live):
-            await self._end(node, live)
+            await self._finish_deletion(node, live)
             return
         if node.owners:
             await self._attempt_to_delete(node, live)
 
     async def _verify(self, node: Node) -> None:
-        """Ask the server about an owner that nobody has seen."""
+        """Look up a virtual owner in the API server, and enqueue its dependents if it is gone."""
         ref = self._ref_of(*node.claimed)
         if ref is None or await self._owner(ref, node.uid) is None:
             for dependent in node.dependents:
@@ -145,15 +148,15 @@ class GarbageCollector(Controller):
         for resource in self._resources.values():
             if (resource.group, resource.kind) == (group, kind):
                 if resource.version != version:
-                    resource = replace(resource, version=version)  # noqa: PLW2901  returned at once
+                    resource = replace(resource, version=version)  # noqa: PLW2901  # returned immediately
                 return Ref(resource, namespace if resource.is_namespaced else "", name)
         return None
 
     async def _owner(self, ref: Ref, uid: str) -> JsonObject | None:
-        """Return an owner as it is; None: it is gone.
+        """Fetch an owner from the API server; None if it no longer exists.
 
         Raises:
-            ApiError: unknown, for example because its version is not served any more.
+            ApiError: its existence is unknown, for example because its version is no longer served.
         """
         try:
             live = await self._api.get(ref)
@@ -174,7 +177,7 @@ class GarbageCollector(Controller):
 
     # --- objects that are being deleted
 
-    async def _end(self, node: Node, live: JsonObject) -> None:
+    async def _finish_deletion(self, node: Node, live: JsonObject) -> None:
         finalizers = list_at(live, "metadata", "finalizers")
         if ORPHAN in finalizers:
             for dependent in self._graph.dependents(node.uid):
@@ -207,7 +210,7 @@ class GarbageCollector(Controller):
             if found.dangling or found.waiting:
                 await self._drop_owners(node, found.dangling + found.waiting)
             return
-        has_blockers = any(not one.is_ending for one in self._graph.dependents(node.uid))
+        has_blockers = any(not one.is_terminating for one in self._graph.dependents(node.uid))
         finalizers = list_at(live, "metadata", "finalizers")
         if found.waiting and has_blockers:
             policy = "Foreground"
@@ -237,14 +240,14 @@ class GarbageCollector(Controller):
                 found.solid.append(uid)  # its kind is not served now, but it may exist
                 continue
             if ref.resource.is_namespaced and not namespace:
-                self._tell_of_stranger(dependent, owner)
+                self._warn_invalid_namespace(dependent, owner)
                 found.solid.append(uid)  # it cannot be looked up, so it may exist
                 continue
             live = await self._owner(ref, uid)
             if live is None:
                 node = self._graph.node(uid)
                 if node is not None and node.ref is not None and node.ref.namespace != namespace:
-                    self._tell_of_stranger(dependent, owner)
+                    self._warn_invalid_namespace(dependent, owner)
                 found.dangling.append(uid)
             elif self._waits(live) and member(owner, "blockOwnerDeletion") is True:
                 found.waiting.append(uid)
@@ -252,8 +255,8 @@ class GarbageCollector(Controller):
                 found.solid.append(uid)
         return found
 
-    def _tell_of_stranger(self, dependent: JsonObject, owner: JsonObject) -> None:
-        """Write an event: an object names an owner in another namespace."""
+    def _warn_invalid_namespace(self, dependent: JsonObject, owner: JsonObject) -> None:
+        """Emit a warning event for an ownerReference that crosses namespaces."""
         namespace = string_at(dependent, "metadata", "namespace")
         version, kind, name, uid = (
             string_at(owner, part) for part in ("apiVersion", "kind", "name", "uid")
@@ -266,7 +269,7 @@ class GarbageCollector(Controller):
         return is_deleting(live) and FOREGROUND in list_at(live, "metadata", "finalizers")
 
     async def _drop_owners(self, node: Node, uids: Sequence[str]) -> None:
-        """Remove owners from an object, if it is still the same one."""
+        """Remove ownerReferences from an object, unless it has been deleted or recreated."""
         if node.ref is None:
             return
         live = await self._live(node.ref, node.uid)

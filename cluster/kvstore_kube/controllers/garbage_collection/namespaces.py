@@ -1,4 +1,4 @@
-"""Deletes a namespace: first everything in it, then the namespace itself."""
+"""The namespace controller: deletes a terminating namespace's contents, then finalizes it."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
@@ -15,8 +15,8 @@ from kvstore_kube.kube_api.resource import Resource
 
 FINALIZER = "kubernetes"
 _LATE_CREATIONS_S = 1.0
-"""How long to wait for objects that were admitted just before."""
-_LOOK_AGAIN_S = 1.0
+"""The grace period for objects that were admitted just before the namespace was deleted."""
+_REQUEUE_S = 1.0
 Discover = Callable[[], Awaitable[Sequence[Resource]]]
 
 
@@ -67,7 +67,7 @@ class NamespaceController(Controller):
             await self._finalize(namespace)
             return
         await self._write_conditions(namespace, content)
-        self.enqueue_after(key, _LOOK_AGAIN_S)
+        self.enqueue_after(key, _REQUEUE_S)
 
     async def _delete_content(self, name: str) -> _Content:
         content = _Content()
@@ -127,7 +127,7 @@ def _conditions(namespace: JsonObject, content: _Content, now: float) -> list[Js
         f"{name} in {count} resource instances"
         for name, count in sorted(content.finalizers.items())
     )
-    said = [
+    conditions = [
         (
             "NamespaceDeletionDiscoveryFailure",
             content.discovery_error,
@@ -166,7 +166,7 @@ def _conditions(namespace: JsonObject, content: _Content, now: float) -> list[Js
     ]
     before = {string_at(one, "type"): one for one in list_at(namespace, "status", "conditions")}
     found = []
-    for kind, problem, good, bad, text in said:
+    for kind, problem, good, bad, text in conditions:
         state = "True" if problem else "False"
         new: JsonObject = {
             "type": kind,

@@ -1,7 +1,7 @@
-"""The graph of owners and dependents, over all resources. Pure.
+"""The graph of owners and dependents across all resources. Pure.
 
-A node is an object, by uid. An object that is known only as the owner of others is *virtual*:
-perhaps it was not seen yet, or is long gone. Only the server knows.
+Nodes are objects, keyed by UID. An object known only from the ownerReferences of others is
+*virtual*: it has not been observed yet, or was deleted. Only the API server can say which.
 """
 
 from dataclasses import dataclass, field
@@ -17,25 +17,25 @@ FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
 
 @dataclass(slots=True)
 class Node:
-    """An object, with the facts that the collector needs."""
+    """The metadata of an object that the garbage collector needs."""
 
     uid: str
     ref: Ref | None = None
-    """None while it is virtual."""
+    """None while the node is virtual."""
     claimed: tuple[str, str, str, str] = ("", "", "", "")
     """For a virtual node: apiVersion, kind, namespace and name in its dependents' references."""
     owners: list[JsonObject] = field(default_factory=list)
-    is_ending: bool = False
+    is_terminating: bool = False
     finalizers: list[str] = field(default_factory=list)
     dependents: set[str] = field(default_factory=set)
 
     @property
     def waits_for_dependents(self) -> bool:
-        """Whether it is deleted in the foreground: after the dependents that block it."""
-        return self.is_ending and FOREGROUND in self.finalizers
+        """Whether the object is in foreground deletion, waiting for its blocking dependents."""
+        return self.is_terminating and FOREGROUND in self.finalizers
 
     def blocks(self, owner_uid: str) -> bool:
-        """Whether this object has to go before the owner."""
+        """Whether this object's reference to the owner has `blockOwnerDeletion`."""
         return any(
             string_at(owner, "uid") == owner_uid and owner.get("blockOwnerDeletion") is True
             for owner in self.owners
@@ -49,7 +49,7 @@ class OwnershipGraph:
         self._nodes: dict[str, Node] = {}
 
     def node(self, uid: str) -> Node | None:
-        """Return a node."""
+        """Return the node with this UID, if any."""
         return self._nodes.get(uid)
 
     def dependents(self, uid: str) -> list[Node]:
@@ -58,7 +58,7 @@ class OwnershipGraph:
         return [self._nodes[one] for one in sorted(node.dependents)] if node is not None else []
 
     def put(self, resource: Resource, value: JsonObject) -> set[str]:
-        """Take an object's state; return the uids to reconcile."""
+        """Add or update an object, and return the UIDs to reconcile."""
         uid = uid_of(value)
         node = self._nodes.get(uid)
         if node is None:
@@ -66,7 +66,7 @@ class OwnershipGraph:
         before = {string_at(owner, "uid") for owner in node.owners}
         node.ref = ref_to(resource, value)
         node.owners = [dict(owner) for owner in list_at(value, "metadata", "ownerReferences")]
-        node.is_ending = is_deleting(value)
+        node.is_terminating = is_deleting(value)
         node.finalizers = list(list_at(value, "metadata", "finalizers"))
         after = {string_at(owner, "uid") for owner in node.owners}
         namespace = string_at(value, "metadata", "namespace")
@@ -74,10 +74,10 @@ class OwnershipGraph:
             self._own(owner, namespace, uid)
         for gone in before - after:
             self._disown(gone, uid)
-        return self._to_look_at(node) | (before - after)
+        return self._affected(node) | (before - after)
 
     def remove(self, uid: str) -> set[str]:
-        """Forget an object that is gone; return the uids to reconcile."""
+        """Remove a deleted object, and return the UIDs to reconcile."""
         node = self._nodes.get(uid)
         if node is None:
             return set()
@@ -91,9 +91,9 @@ class OwnershipGraph:
             del self._nodes[uid]
         return dependents | owners
 
-    def _to_look_at(self, node: Node) -> set[str]:
+    def _affected(self, node: Node) -> set[str]:
         """Return the uids to reconcile after `node` has changed."""
-        found = {node.uid} if node.owners or node.is_ending else set()
+        found = {node.uid} if node.owners or node.is_terminating else set()
         if node.waits_for_dependents:
             found |= node.dependents
         return found | {string_at(owner, "uid") for owner in node.owners if self._is_waiting(owner)}

@@ -1,4 +1,4 @@
-"""Deletes the oldest ended pods if there are too many."""
+"""The pod garbage collector: deletes the oldest terminated pods above a threshold."""
 
 from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished
@@ -12,13 +12,13 @@ from kvstore_kube.kube_api.times import unix_of
 
 KEPT_MAX = 12_500
 """The default of kube-controller-manager."""
-_TOGETHER_S = 20.0
-"""Pods that end within this time are handled together."""
+_BATCH_DELAY_S = 20.0
+"""The delay that batches pod terminations into one collection."""
 _ALL = "all"
 
 
-class EndedPodsController(Controller):
-    """Keeps the newest `KEPT_MAX` ended pods."""
+class PodGcController(Controller):
+    """Keeps only the newest `KEPT_MAX` terminated pods."""
 
     name = "pod-garbage-collector"
 
@@ -31,7 +31,7 @@ class EndedPodsController(Controller):
         environment.informers.subscribe(PODS, self._pod_changed)
 
     async def reconcile(self, _key: str) -> None:
-        """Delete the surplus."""
+        """Delete the terminated pods above the threshold, oldest first."""
         self._is_due = False
         ended = [pod for pod in self._pods.all() if is_finished(pod) and not is_deleting(pod)]
         if len(ended) <= self._kept_max:
@@ -44,7 +44,7 @@ class EndedPodsController(Controller):
         has_ended = change.new is not None and is_finished(change.new)
         if has_ended and not self._is_due:
             self._is_due = True
-            self.enqueue_after(_ALL, _TOGETHER_S)
+            self.enqueue_after(_ALL, _BATCH_DELAY_S)
 
 
 def _age(pod: JsonObject) -> tuple[float, str]:

@@ -1,4 +1,4 @@
-"""Fills Secrets of type `kubernetes.io/service-account-token`; deletes them with their account."""
+"""Populates service account token Secrets, and deletes them with their ServiceAccount."""
 
 import base64
 
@@ -22,14 +22,14 @@ TYPE = "kubernetes.io/service-account-token"
 ACCOUNT = "kubernetes.io/service-account.name"
 ACCOUNT_UID = "kubernetes.io/service-account.uid"
 LIFETIME_S = 1 << 32
-"""The longest lifetime that can be requested. The token ends with its Secret."""
+"""The longest lifetime that a TokenRequest allows. Deleting the Secret revokes the token."""
 
 
 class AccountTokensController(Controller):
-    """Fills a Secret with a token that is bound to it: deleting the Secret ends the token.
+    """Populates a Secret with a token bound to it, so deleting the Secret revokes the token.
 
-    kube-controller-manager signs such tokens itself, without an end. Here the API server signs
-    them, as it does for pods, so that no other process needs the key.
+    kube-controller-manager signs non-expiring tokens itself. Here the API server signs them, as it
+    does for pods, so that no other process needs the signing key.
     """
 
     name = "serviceaccount-token"
@@ -44,7 +44,7 @@ class AccountTokensController(Controller):
         environment.informers.subscribe(SERVICE_ACCOUNTS, self._account_changed)
 
     async def reconcile(self, key: str) -> None:
-        """Fill one Secret, or delete it if its account is gone."""
+        """Populate one Secret, or delete it if its ServiceAccount is gone."""
         secret = self._secrets.get(key)
         if secret is None or is_deleting(secret) or string_at(secret, "type") != TYPE:
             return
@@ -74,7 +74,7 @@ class AccountTokensController(Controller):
         await self._api.update(SECRETS, {**secret, "metadata": metadata, "data": data})
 
     async def _account(self, ref: Ref) -> JsonObject | None:
-        """Return the account; None only if the server says that it is gone."""
+        """Return the ServiceAccount; None only if the API server confirms that it is gone."""
         found = self._accounts.get(f"{ref.namespace}/{ref.name}")
         if found is not None or not ref.name:
             return found
@@ -88,13 +88,13 @@ class AccountTokensController(Controller):
     async def _token(self, account: JsonObject, secret: JsonObject) -> str:
         name = string_at(secret, "metadata", "name")
         bound = {"apiVersion": "v1", "kind": "Secret", "name": name, "uid": uid_of(secret)}
-        asked: JsonObject = {
+        token_request: JsonObject = {
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenRequest",
             "spec": {"audiences": [], "expirationSeconds": LIFETIME_S, "boundObjectRef": bound},
         }
-        made = await self._api.post(ref_to(SERVICE_ACCOUNTS, account), "token", asked)
-        return string_at(made, "status", "token")
+        created = await self._api.post(ref_to(SERVICE_ACCOUNTS, account), "token", token_request)
+        return string_at(created, "status", "token")
 
     def _secret_changed(self, change: Change) -> None:
         if string_at(change.object, "type") == TYPE:

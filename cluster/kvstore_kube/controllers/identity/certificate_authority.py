@@ -9,11 +9,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 LIFETIME = timedelta(days=365)
-"""The lifetime of a certificate, unless the request asks for a shorter one."""
-_EARLIER = timedelta(minutes=5)
-"""Certificates are valid from a little in the past, since clocks differ."""
+"""The lifetime of a certificate, unless the CSR requests a shorter one."""
+_BACKDATE = timedelta(minutes=5)
+"""How far NotBefore is backdated, to tolerate clock skew."""
 _SHORT = timedelta(hours=8)
-"""Certificates with a shorter lifetime keep all of it, in spite of the earlier begin."""
+"""Below this lifetime, backdating does not move NotAfter earlier."""
 _KEY_USAGES = {
     "signing": "digital_signature",
     "digital signature": "digital_signature",
@@ -29,28 +29,28 @@ _EXTENDED_USAGES = {
 _NODES, _NODE = "system:nodes", "system:node:"
 
 
-class BadAuthority(Exception):
-    """A certificate and its key cannot sign; the text says why."""
+class InvalidCa(Exception):
+    """The CA certificate or key is unusable."""
 
 
-class Refused(Exception):
-    """A signer does not sign such requests; the text says why."""
+class CsrRejected(Exception):
+    """The signer rejects a CSR; the message gives the reason."""
 
 
 class CertificateAuthority:
-    """A certificate and its key."""
+    """A CA certificate and its private key."""
 
     def __init__(self, certificate: bytes, key: bytes) -> None:
         try:
             self._certificate = x509.load_pem_x509_certificate(certificate)
             found = serialization.load_pem_private_key(key, None)
         except (ValueError, TypeError) as error:
-            raise BadAuthority(f"cannot be read: {error}") from error
+            raise InvalidCa(f"cannot be read: {error}") from error
         kinds = (ec.EllipticCurvePrivateKey, rsa.RSAPrivateKey, ed25519.Ed25519PrivateKey)
         if not isinstance(found, kinds):
-            raise BadAuthority("the key is of a kind that does not sign certificates")
+            raise InvalidCa("the key type cannot sign certificates")
         if found.public_key() != self._certificate.public_key():
-            raise BadAuthority("the key is not that of the certificate")
+            raise InvalidCa("the key does not match the certificate")
         self._key = found
 
     def sign(
@@ -61,15 +61,15 @@ class CertificateAuthority:
         lifetime: timedelta,
         now: datetime,
     ) -> bytes:
-        """Return the certificate as PEM; of the request, it takes only the names and the key.
+        """Issue a PEM certificate. Only the subject, SANs and public key are taken from the CSR.
 
         Raises:
-            Refused: the authority has expired.
+            CsrRejected: the CA certificate has expired.
         """
         end = self._certificate.not_valid_after_utc
         if now >= end:
-            raise Refused(f"the signer has expired: NotAfter={end}")
-        until = now + lifetime - (timedelta() if lifetime < _SHORT else _EARLIER)
+            raise CsrRejected(f"the signer has expired: NotAfter={end}")
+        until = now + lifetime - (timedelta() if lifetime < _SHORT else _BACKDATE)
         named = {_KEY_USAGES[usage] for usage in usages if usage in _KEY_USAGES}
         extended = [oid for usage, oid in _EXTENDED_USAGES.items() if usage in usages]
         builder = (
@@ -78,7 +78,7 @@ class CertificateAuthority:
             .issuer_name(self._certificate.subject)
             .public_key(request.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(now - _EARLIER)
+            .not_valid_before(now - _BACKDATE)
             .not_valid_after(min(until, end))
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(
@@ -100,7 +100,7 @@ class CertificateAuthority:
 
 
 def lifetime_of(seconds: int | None) -> timedelta:
-    """Return a certificate's lifetime; `seconds` is what the request asks for."""
+    """Return a certificate's lifetime, given the CSR's `expirationSeconds`."""
     return LIFETIME if seconds is None else min(timedelta(seconds=seconds), LIFETIME)
 
 
@@ -113,23 +113,23 @@ def _alternative_names(request: x509.CertificateSigningRequest) -> list[x509.Gen
 
 
 def check_client(_: x509.CertificateSigningRequest, usages: Collection[str]) -> None:
-    """Check a request for a client's certificate.
+    """Validate a CSR for the `kube-apiserver-client` signer.
 
     Raises:
-        Refused: it is no such request.
+        CsrRejected: the usages are not those of a client certificate.
     """
     for usage in usages:
         if usage not in ("digital signature", "key encipherment", "client auth"):
-            raise Refused(f"invalid usage for client certificate: {usage}")
+            raise CsrRejected(f"invalid usage for client certificate: {usage}")
     if "client auth" not in usages:
-        raise Refused("missing required usage for client certificate: client auth")
+        raise CsrRejected("missing required usage for client certificate: client auth")
 
 
 def check_kubelet_client(request: x509.CertificateSigningRequest, usages: Collection[str]) -> None:
-    """Check a request for the certificate that a kubelet shows to the API server.
+    """Validate a CSR for a kubelet's client certificate.
 
     Raises:
-        Refused: it is no such request.
+        CsrRejected: the subject, SANs or usages are not allowed.
     """
     _check_node(request)
     for kind, shown in (
@@ -139,23 +139,23 @@ def check_kubelet_client(request: x509.CertificateSigningRequest, usages: Collec
         (x509.UniformResourceIdentifier, "URI"),
     ):
         if any(isinstance(name, kind) for name in _alternative_names(request)):
-            raise Refused(f"{shown} subjectAltNames are not allowed")
+            raise CsrRejected(f"{shown} subjectAltNames are not allowed")
     _check_usages(usages, "client auth")
 
 
 def check_kubelet_server(request: x509.CertificateSigningRequest, usages: Collection[str]) -> None:
-    """Check a request for the certificate of a kubelet's own server.
+    """Validate a CSR for a kubelet's serving certificate.
 
     Raises:
-        Refused: it is no such request.
+        CsrRejected: the subject, SANs or usages are not allowed.
     """
     _check_node(request)
     names = _alternative_names(request)
     if not any(isinstance(name, x509.DNSName | x509.IPAddress) for name in names):
-        raise Refused("DNS or IP subjectAltName is required")
+        raise CsrRejected("DNS or IP subjectAltName is required")
     for kind, shown in ((x509.RFC822Name, "Email"), (x509.UniformResourceIdentifier, "URI")):
         if any(isinstance(name, kind) for name in names):
-            raise Refused(f"{shown} subjectAltNames are not allowed")
+            raise CsrRejected(f"{shown} subjectAltNames are not allowed")
     _check_usages(usages, "server auth")
 
 
@@ -164,16 +164,18 @@ def _check_node(request: x509.CertificateSigningRequest) -> None:
         return [str(one.value) for one in request.subject.get_attributes_for_oid(oid)]
 
     if values(NameOID.ORGANIZATION_NAME) != [_NODES]:
-        raise Refused(f"subject organization is not {_NODES}")
+        raise CsrRejected(f"subject organization is not {_NODES}")
     if not "".join(values(NameOID.COMMON_NAME)[-1:]).startswith(_NODE):
-        raise Refused(f"subject common name does not begin with {_NODE}")
+        raise CsrRejected(f"subject common name does not begin with {_NODE}")
 
 
 def _check_usages(usages: Collection[str], purpose: str) -> None:
-    """Refuse usages that a kubelet does not need; `key encipherment` is for RSA keys."""
+    """Require exactly the usages that a kubelet needs; `key encipherment` is for RSA keys."""
     needed = {purpose, "digital signature"}
     if set(usages) not in (needed, needed | {"key encipherment"}):
-        raise Refused(f"usages did not match [{' '.join(sorted({*needed, 'key encipherment'}))}]")
+        raise CsrRejected(
+            f"usages did not match [{' '.join(sorted({*needed, 'key encipherment'}))}]"
+        )
 
 
 CHECKS = {
@@ -181,9 +183,9 @@ CHECKS = {
     "kubernetes.io/kube-apiserver-client-kubelet": check_kubelet_client,
     "kubernetes.io/kubelet-serving": check_kubelet_server,
 }
-"""The check of each signer."""
+"""The validation function of each built-in signer."""
 
 
 def instant(unix_s: float) -> datetime:
-    """Return a time as certificates carry it."""
+    """Convert a Unix time to a UTC datetime."""
     return datetime.fromtimestamp(unix_s, UTC)

@@ -8,7 +8,7 @@ from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.identity.certificate_authority import (
     CHECKS,
     CertificateAuthority,
-    Refused,
+    CsrRejected,
     instant,
     lifetime_of,
 )
@@ -21,9 +21,9 @@ from kvstore_kube.kube_api.times import timestamp, unix_of
 
 _HOUR_S = 3600.0
 DECIDED_S = _HOUR_S
-"""How long a request stays after it was signed, denied or has failed."""
+"""How long a CSR is kept after it was issued, denied or failed."""
 PENDING_S = 24 * _HOUR_S
-"""How long a request without a decision stays."""
+"""How long a pending CSR is kept."""
 
 
 def _condition(request: JsonObject, *types: str) -> JsonObject:
@@ -39,14 +39,14 @@ class CertificateSigningController(Controller):
     def __init__(self, environment: Environment, authority: CertificateAuthority | None) -> None:
         super().__init__(environment.clock)
         self._api = environment.api
-        self._authority = authority
+        self._ca = authority
         self._requests = environment.informers.store(CERTIFICATE_REQUESTS)
         self.follow(environment.informers, CERTIFICATE_REQUESTS)
 
     async def reconcile(self, key: str) -> None:
-        """Sign one request, or note why it cannot be."""
+        """Sign one CSR, or mark it Failed."""
         request = self._requests.get(key)
-        if request is None or self._authority is None or is_deleting(request):
+        if request is None or self._ca is None or is_deleting(request):
             return
         spec, status = object_at(request, "spec"), object_at(request, "status")
         check = CHECKS.get(string_at(spec, "signerName"))
@@ -56,12 +56,12 @@ class CertificateSigningController(Controller):
         usages = [str(one) for one in list_at(spec, "usages")]
         now = self.clock.unix()
         try:
-            asked = x509.load_pem_x509_csr(base64.b64decode(string_at(spec, "request")))
-            check(asked, usages)
+            csr = x509.load_pem_x509_csr(base64.b64decode(string_at(spec, "request")))
+            check(csr, usages)
             lifetime = lifetime_of(member(spec, "expirationSeconds"))
-            signed = self._authority.sign(asked, usages, lifetime=lifetime, now=instant(now))
+            signed = self._ca.sign(csr, usages, lifetime=lifetime, now=instant(now))
             status = {**status, "certificate": base64.b64encode(signed).decode()}
-        except (Refused, ValueError) as error:
+        except (CsrRejected, ValueError) as error:
             failed = {
                 "type": "Failed",
                 "status": "True",
@@ -75,7 +75,7 @@ class CertificateSigningController(Controller):
 
 
 class CertificateCleaner(Controller):
-    """Deletes old requests, since kubelets keep making new ones."""
+    """Deletes old CSRs, which kubelet certificate rotation would otherwise accumulate."""
 
     name = "csrcleaner"
 
@@ -86,11 +86,11 @@ class CertificateCleaner(Controller):
         self.follow(environment.informers, CERTIFICATE_REQUESTS)
 
     async def reconcile(self, key: str) -> None:
-        """Delete one request, or look again when its time is over."""
+        """Delete one CSR if it has expired; otherwise requeue it for its expiry."""
         request = self._requests.get(key)
         if request is None or is_deleting(request):
             return
-        end = _end(request)
+        end = _expiry(request)
         if end is None:
             return
         left_s = end - self.clock.unix()
@@ -101,8 +101,8 @@ class CertificateCleaner(Controller):
         await delete_if_there(self._api, ref_to(CERTIFICATE_REQUESTS, request), options)
 
 
-def _end(request: JsonObject) -> float | None:
-    """Return when to delete a request; None while its signer has to answer."""
+def _expiry(request: JsonObject) -> float | None:
+    """Return when to delete a CSR; None while it is waiting for its signer."""
     is_signed = bool(string_at(request, "status", "certificate"))
     final = _condition(request, "Denied", "Failed", *(["Approved"] if is_signed else []))
     if final:

@@ -10,7 +10,7 @@ _KEY = "ca.crt"
 
 
 class RootCertificateController(PerNamespaceController):
-    """Keeps the ConfigMap with the certificate by which pods verify the API server."""
+    """Maintains the ConfigMap with the CA bundle that pods use to verify the API server."""
 
     name = "root-ca-certificate-publisher"
 

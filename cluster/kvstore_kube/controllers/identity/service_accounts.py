@@ -1,4 +1,4 @@
-"""Keeps a ServiceAccount `default` and the authority's certificate in every namespace."""
+"""Maintains the `default` ServiceAccount in every namespace."""
 
 from kvstore_kube.controllers.common.pod_owner import is_namespace_terminating
 from kvstore_kube.controllers.common.pod_state import is_deleting
@@ -14,7 +14,7 @@ ACCOUNT = "default"
 
 
 class PerNamespaceController(Controller):
-    """Keeps an object of a fixed name in every namespace that is not being deleted."""
+    """Maintains an object with a fixed name in every namespace that is not terminating."""
 
     def __init__(self, environment: Environment, resource: Resource, name: str) -> None:
         super().__init__(environment.clock)
@@ -27,11 +27,11 @@ class PerNamespaceController(Controller):
         environment.informers.subscribe(resource, self._object_changed)
 
     def _body(self) -> JsonObject:
-        """Return the object without its name."""
+        """Return the desired fields of the object, apart from its metadata."""
         return {}
 
     async def reconcile(self, key: str) -> None:
-        """Create the object, or correct it."""
+        """Create the object, or restore its desired fields."""
         namespace = self._namespaces.get(key)
         if namespace is None or is_deleting(namespace):
             return
@@ -62,7 +62,7 @@ class PerNamespaceController(Controller):
 
 
 class ServiceAccountsController(PerNamespaceController):
-    """Keeps the ServiceAccount of pods that name none."""
+    """Maintains the ServiceAccount used by pods that do not specify one."""
 
     name = "serviceaccount"
 

@@ -1,6 +1,6 @@
-"""EndpointSlices: the endpoints of a Service, at most a hundred in each slice.
+"""The EndpointSlice controller: publishes a Service's endpoints in slices of at most 100.
 
-The plan changes as few slices as possible, since each change is sent to every node.
+It updates as few slices as possible, because every update is sent to every node.
 """
 
 from collections.abc import Sequence
@@ -43,7 +43,7 @@ class SlicePlan:
 
 @dataclass(frozen=True, slots=True)
 class _Group:
-    """Endpoints of one address family that serve the same ports, and the slices they have."""
+    """The endpoints that share an address family and ports, and their existing slices."""
 
     family: str
     ports: list[JsonObject]
@@ -52,9 +52,10 @@ class _Group:
 
 
 def plan(service: JsonObject, group: _Group) -> SlicePlan:
-    """Decide. Endpoints stay in their slice; new ones fill slices with room, then new slices.
+    """Distribute a group's endpoints over slices.
 
-    A service without endpoints keeps one empty slice.
+    Existing endpoints stay in their slice. New ones fill the free capacity first, then new slices.
+    A Service without endpoints keeps one empty placeholder slice.
     """
     by_target = {_identity(one): one for one in group.wanted}
     contents: list[list[JsonObject]] = []
@@ -63,9 +64,9 @@ def plan(service: JsonObject, group: _Group) -> SlicePlan:
         contents.append([by_target.pop(identity) for identity in present if identity in by_target])
     rest = list(by_target.values())
     for content in contents:
-        room = ENDPOINTS_MAX - len(content)
-        content.extend(rest[:room])
-        rest = rest[room:]
+        capacity = ENDPOINTS_MAX - len(content)
+        content.extend(rest[:capacity])
+        rest = rest[capacity:]
     new = [rest[start : start + ENDPOINTS_MAX] for start in range(0, len(rest), ENDPOINTS_MAX)]
     if not contents and not new:
         new = [[]]
@@ -183,8 +184,8 @@ class EndpointSliceController(Controller):
         if not has_selector(service) or is_deleting(service):
             return
         if not self._expectations.are_met(key, self.clock.monotonic()):
-            # The store does not show a new slice yet: it would be created twice.
-            self.queue.add_at(key, self._expectations.given_up_at(key))
+            # A new slice is not in the cache yet, and would be created again.
+            self.queue.add_at(key, self._expectations.expires_at(key))
             return
         steps = self._plans(service, present)
         await self._create(key, service, [one for step in steps for one in step.create])
@@ -253,7 +254,7 @@ class EndpointSliceController(Controller):
 
 
 def _service_keys(one: JsonObject) -> list[str]:
-    """Index function: the key of the Service whose slice it is, if this controller made it."""
+    """Index function: the key of a slice's Service, if this controller manages the slice."""
     labels = object_at(one, "metadata", "labels")
     if labels.get(MANAGED_BY) != CONTROLLER or not labels.get(SERVICE_NAME):
         return []

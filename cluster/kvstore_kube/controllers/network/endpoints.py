@@ -1,4 +1,4 @@
-"""Endpoints: one object for each Service, with all addresses. EndpointSlices are the newer form."""
+"""The Endpoints controller: one object per Service, the predecessor of EndpointSlices."""
 
 from collections.abc import Iterable, Sequence
 
@@ -32,7 +32,7 @@ HEADLESS = "service.kubernetes.io/headless"
 
 
 def subsets(service: JsonObject, found: Iterable[Endpoint]) -> list[JsonObject]:
-    """Return the subsets: each has the addresses that serve the same ports."""
+    """Group the addresses into subsets by the ports that they serve."""
     groups: dict[tuple[Port, ...], list[Endpoint]] = {}
     for one in found:
         is_shown = one.is_published or not one.is_terminating
@@ -54,15 +54,15 @@ def subsets(service: JsonObject, found: Iterable[Endpoint]) -> list[JsonObject]:
 
 
 def capped(found: Sequence[JsonObject]) -> tuple[list[JsonObject], bool]:
-    """Cut the subsets to a number of addresses that can be stored; return whether any were cut."""
-    room, is_cut, result = ADDRESSES_MAX, False, []
+    """Truncate the subsets to `ADDRESSES_MAX` addresses, and report whether any were dropped."""
+    capacity, is_cut, result = ADDRESSES_MAX, False, []
     for subset in found:
         kept = dict(subset)
         for name in ("addresses", "notReadyAddresses"):
             addresses = list_at(subset, name)
-            is_cut |= len(addresses) > room
-            kept[name] = addresses[:room]
-            room -= len(kept[name])
+            is_cut |= len(addresses) > capacity
+            kept[name] = addresses[:capacity]
+            capacity -= len(kept[name])
             if not kept[name]:
                 del kept[name]
         if "addresses" in kept or "notReadyAddresses" in kept:
@@ -118,12 +118,12 @@ class EndpointsController(Controller):
         labels = {**object_at(service, "metadata", "labels"), MANAGED_BY: f"{self.name}-controller"}
         if is_headless(service):
             labels[HEADLESS] = ""
-        if present is not None and _says(present, wanted, labels):
+        if present is not None and _is_up_to_date(present, wanted, labels):
             return
         await self._write(service, present, wanted, labels, is_cut=is_cut)
 
     async def _remove(self, key: str, present: JsonObject | None) -> None:
-        """Delete the Endpoints of a Service that is gone, unless somebody else wrote them."""
+        """Delete the Endpoints of a deleted Service, if this controller manages them."""
         if present is None or MANAGED_BY not in object_at(present, "metadata", "labels"):
             return
         namespace, name = split_key(key)
@@ -158,7 +158,7 @@ class EndpointsController(Controller):
         try:
             await self._api.create(ENDPOINTS, {"apiVersion": "v1", "kind": "Endpoints", **body})
         except ApiError as error:
-            if not is_already_exists(error):  # it exists: the watch is late, and will show it
+            if not is_already_exists(error):  # the cache is stale; a watch event will follow
                 raise
 
     def _pod_changed(self, change: Change) -> None:
@@ -166,7 +166,7 @@ class EndpointsController(Controller):
             self.enqueue(key)
 
 
-def _says(present: JsonObject, wanted: list[JsonObject], labels: JsonObject) -> bool:
+def _is_up_to_date(present: JsonObject, wanted: list[JsonObject], labels: JsonObject) -> bool:
     return (
         list_at(present, "subsets") == wanted and object_at(present, "metadata", "labels") == labels
     )

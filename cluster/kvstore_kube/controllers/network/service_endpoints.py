@@ -1,6 +1,6 @@
-"""Finds the pods of a Service, and their ports. Pure.
+"""Resolves a Service to its pods and their ports. Pure.
 
-Endpoints and EndpointSlices are both made from it.
+The Endpoints and EndpointSlice controllers share this module.
 """
 
 from collections.abc import Iterable
@@ -14,7 +14,7 @@ from kvstore_kube.kube_api.objects import JsonObject, JsonValue, list_at, member
 
 @dataclass(frozen=True, slots=True, order=True)
 class Port:
-    """A port of a Service, as one pod serves it."""
+    """A Service port, with its target port resolved for one pod."""
 
     name: str
     number: int
@@ -30,11 +30,11 @@ class Endpoint:
     address: str
     ports: tuple[Port, ...]
     is_serving: bool
-    """Whether it answers requests."""
+    """Whether the pod is ready, even if it is terminating."""
     is_published: bool = False
-    """Whether it always counts as ready, because of `publishNotReadyAddresses`."""
+    """Whether `publishNotReadyAddresses` makes the endpoint ready regardless of the pod."""
     hostname: str = ""
-    """Its DNS name below the service's, if it has one."""
+    """The pod's DNS label under the Service's domain, if it has one."""
 
     @property
     def is_terminating(self) -> bool:
@@ -43,7 +43,7 @@ class Endpoint:
 
     @property
     def is_ready(self) -> bool:
-        """Whether it gets new requests."""
+        """Whether the endpoint should receive new traffic."""
         return self.is_published or (self.is_serving and not self.is_terminating)
 
     def target(self) -> JsonObject:
@@ -57,12 +57,12 @@ class Endpoint:
 
 
 def is_headless(service: JsonObject) -> bool:
-    """Whether clients find the pods themselves, by DNS."""
+    """Whether the Service is headless (`clusterIP: None`)."""
     return string_at(service, "spec", "clusterIP") == "None"
 
 
 def endpoints(service: JsonObject, pods: Iterable[JsonObject]) -> list[Endpoint]:
-    """Return the endpoints of `service` in the order of addresses; `pods`: all that may be."""
+    """Return the endpoints of `service` among the candidate `pods`, sorted by address."""
     publishes_all = member(service, "spec", "publishNotReadyAddresses") is True
     found = [
         Endpoint(
@@ -82,13 +82,13 @@ def endpoints(service: JsonObject, pods: Iterable[JsonObject]) -> list[Endpoint]
 
 
 def _hostname(service: JsonObject, pod: JsonObject) -> str:
-    """Return a pod's name below the service, if the pod's `subdomain` is that service."""
+    """Return the pod's hostname if its `subdomain` names this Service."""
     is_below = string_at(pod, "spec", "subdomain") == string_at(service, "metadata", "name")
     return string_at(pod, "spec", "hostname") if is_below else ""
 
 
 def ports_of(service: JsonObject, pod: JsonObject) -> tuple[Port, ...]:
-    """Return the ports of `service` that `pod` serves, targets by name looked up in the pod."""
+    """Return the ports of `service` that `pod` serves, resolving named target ports."""
     found = []
     for port in list_at(service, "spec", "ports"):
         protocol = string_at(port, "protocol") or "TCP"

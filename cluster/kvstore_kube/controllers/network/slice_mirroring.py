@@ -1,4 +1,4 @@
-"""Copies hand-written Endpoints, for Services without a selector, into EndpointSlices."""
+"""Mirrors the custom Endpoints of Services without a selector into EndpointSlices."""
 
 from collections.abc import Sequence
 
@@ -28,14 +28,14 @@ _ADDRESSES_MAX = 1000
 
 
 def is_mirrored(endpoints: JsonObject) -> bool:
-    """Whether to copy it: not if a label forbids it, or if it is an old leader election."""
+    """Whether to mirror the Endpoints: not with `skip-mirror`, nor for leader election locks."""
     metadata = object_at(endpoints, "metadata")
     is_skipped = object_at(metadata, "labels").get(SKIP) == "true"
     return not is_skipped and _LEADER not in object_at(metadata, "annotations")
 
 
 def slices_of(endpoints: JsonObject) -> list[JsonObject]:
-    """Return the wanted slices: one for each address family of each subset."""
+    """Return the desired slices: one for each address family of each subset."""
     found = []
     for subset in list_at(endpoints, "subsets"):
         by_family: dict[str, list[JsonObject]] = {}
@@ -86,7 +86,7 @@ def _port(port: JsonObject) -> JsonObject:
 
 
 class SliceMirroringController(Controller):
-    """Keeps slices equal to Endpoints that no controller of ours wrote."""
+    """Keeps EndpointSlices in sync with user-managed Endpoints."""
 
     name = "endpointslicemirroring"
 
@@ -106,8 +106,8 @@ class SliceMirroringController(Controller):
         service, endpoints = self._services.get(key), self._endpoints.get(key)
         wanted: Sequence[JsonObject] = ()
         if service is not None and endpoints is not None and not has_selector(service):
-            is_going = is_deleting(service) or is_deleting(endpoints)
-            wanted = slices_of(endpoints) if is_mirrored(endpoints) and not is_going else ()
+            is_terminating = is_deleting(service) or is_deleting(endpoints)
+            wanted = slices_of(endpoints) if is_mirrored(endpoints) and not is_terminating else ()
         present = {one["metadata"]["name"]: one for one in self._slices.by_index("mirrored", key)}
         for one in wanted:
             await self._write(one, present.pop(one["metadata"]["name"], None))

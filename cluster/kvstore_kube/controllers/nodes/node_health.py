@@ -1,4 +1,4 @@
-"""Decides which nodes are alive, and their taints and conditions. Pure."""
+"""Computes node liveness, and the resulting taints and conditions. Pure."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -25,10 +25,10 @@ _HEARTBEAT_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """When the controller last saw a sign of a node, by its own clock."""
+    """A node's latest heartbeat, and when the controller observed it by its own clock."""
 
     sign: tuple[str, str]
-    """The sign: renewTime of its lease, and the heartbeat of its Ready condition."""
+    """The Lease's `renewTime` and the Ready condition's `lastHeartbeatTime`."""
     seen_at: float
 
 
@@ -39,7 +39,7 @@ def sign_of(node: JsonObject, lease: JsonObject | None) -> tuple[str, str]:
 
 
 def is_silent(node: JsonObject, heartbeat: Heartbeat, *, unix: float, now: float) -> bool:
-    """Whether a node has been silent for too long; new nodes have more time."""
+    """Whether a node's heartbeat is overdue. New nodes have a longer grace period."""
     created = unix_of(string_at(node, "metadata", "creationTimestamp"))
     has_reported = bool(condition(node, "Ready"))
     if not has_reported and unix - created < NEW_NODE_GRACE_S:
@@ -47,14 +47,14 @@ def is_silent(node: JsonObject, heartbeat: Heartbeat, *, unix: float, now: float
     return now - heartbeat.seen_at >= GRACE_S
 
 
-def is_given_up(node: JsonObject) -> bool:
-    """Whether somebody has marked a lost node as out of service: nothing runs there."""
+def is_out_of_service(node: JsonObject) -> bool:
+    """Whether the node is not ready and has the out-of-service taint."""
     keys = {string_at(taint, "key") for taint in list_at(node, "spec", "taints")}
     return OUT_OF_SERVICE in keys and string_at(condition(node, "Ready"), "status") != "True"
 
 
 def silent_conditions(node: JsonObject, unix: float) -> list[JsonObject]:
-    """Return the conditions of a silent node."""
+    """Return the conditions of a node that has stopped sending heartbeats."""
     stamp = timestamp(unix)
     found: list[JsonObject] = []
     for kind in _HEARTBEAT_CONDITIONS:
@@ -62,10 +62,10 @@ def silent_conditions(node: JsonObject, unix: float) -> list[JsonObject]:
         if string_at(old, "status") == "Unknown":
             found.append(old)
             continue
-        said = ("NodeStatusUnknown", "Kubelet stopped posting node status.")
+        cause = ("NodeStatusUnknown", "Kubelet stopped posting node status.")
         if not old:
-            said = ("NodeStatusNeverUpdated", "Kubelet never posted node status.")
-        reason, message = said
+            cause = ("NodeStatusNeverUpdated", "Kubelet never posted node status.")
+        reason, message = cause
         found.append(
             {
                 **old,
@@ -86,10 +86,10 @@ def silent_conditions(node: JsonObject, unix: float) -> list[JsonObject]:
 
 
 def taints(node: JsonObject, *, evicts: bool, stamp: str) -> list[JsonObject]:
-    """Return all taints that a node should have; taints of others stay.
+    """Return the taints that a node should have, preserving those set by others.
 
-    `evicts`: whether pods have to leave an unhealthy node. They stay if all nodes are unhealthy:
-    then the fault is more likely here.
+    `evicts` enables NoExecute taints. It is false when all nodes are unhealthy, because the fault
+    is then more likely in the control plane.
     """
     ready = string_at(condition(node, "Ready"), "status")
     wanted: list[tuple[str, str]] = []
@@ -113,7 +113,7 @@ def taints(node: JsonObject, *, evicts: bool, stamp: str) -> list[JsonObject]:
 
 
 def evictable_at(pod: JsonObject, node_taints: Sequence[JsonObject]) -> float | None:
-    """Return when a pod has to leave, in seconds since 1970; None if it may stay."""
+    """Return the Unix time at which NoExecute taints evict a pod; None if they never do."""
     due: list[float] = []
     for taint in node_taints:
         if string_at(taint, "effect") != "NoExecute":
@@ -125,13 +125,13 @@ def evictable_at(pod: JsonObject, node_taints: Sequence[JsonObject]) -> float | 
 
 
 def _tolerated_s(pod: JsonObject, taint: Mapping[str, object]) -> float | None:
-    """Return for how long a taint is tolerated; None for ever."""
+    """Return how many seconds a pod tolerates a taint; None means forever."""
     found: list[float] = []
     for one in list_at(pod, "spec", "tolerations"):
         effect, key = string_at(one, "effect"), string_at(one, "key")
-        is_meant = effect in ("", "NoExecute") and key in ("", taint.get("key"))
+        applies = effect in ("", "NoExecute") and key in ("", taint.get("key"))
         exists = string_at(one, "operator") == "Exists"
-        if is_meant and (exists or (key and one.get("value", "") == (taint.get("value") or ""))):
+        if applies and (exists or (key and one.get("value", "") == (taint.get("value") or ""))):
             seconds = one.get("tolerationSeconds")
             if seconds is None:
                 return None

@@ -1,4 +1,4 @@
-"""Marks and taints silent nodes, and evicts their pods."""
+"""The node lifecycle controller: taints unresponsive nodes and evicts their pods."""
 
 from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_state import condition, is_deleting, is_finished
@@ -14,12 +14,12 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string
 from kvstore_kube.kube_api.times import timestamp
 
 LEASE_NAMESPACE = "kube-node-lease"
-_LOOK_EVERY_S = 5.0
+_MONITOR_PERIOD_S = 5.0
 _ORPHANED_AFTER_S = 40.0
 
 
 class NodeLifecycleController(Controller):
-    """Watches nodes by their leases, and evicts pods from lost ones."""
+    """Monitors node heartbeats, and evicts pods from unhealthy nodes."""
 
     name = "node-lifecycle"
 
@@ -38,7 +38,7 @@ class NodeLifecycleController(Controller):
         environment.informers.subscribe(PODS, self._pod_changed)
 
     async def reconcile(self, key: str) -> None:
-        """Look at one node."""
+        """Update one node's conditions and taints, and evict its pods if necessary."""
         node = self._nodes.get(key)
         if node is None:
             await self._collect_orphans(key)
@@ -50,12 +50,12 @@ class NodeLifecycleController(Controller):
         if known is None or known.sign != sign:
             known = self._heartbeats[key] = Heartbeat(sign, now)
         if node_health.is_silent(node, known, unix=unix, now=now):
-            node = await self._tell_silent(node, unix)
+            node = await self._mark_unknown(node, unix)
         node = await self._taint(node, unix)
         await self._evict(node, unix)
-        self.enqueue_after(key, _LOOK_EVERY_S)
+        self.enqueue_after(key, _MONITOR_PERIOD_S)
 
-    async def _tell_silent(self, node: JsonObject, unix: float) -> JsonObject:
+    async def _mark_unknown(self, node: JsonObject, unix: float) -> JsonObject:
         wanted = node_health.silent_conditions(node, unix)
         if wanted == list_at(node, "status", "conditions"):
             return node
@@ -64,10 +64,10 @@ class NodeLifecycleController(Controller):
         name = string_at(node, "metadata", "name")
         self._recorder.normal(node, "NodeNotReady", f"Node {name} status is now: NodeNotReady")
         for pod in self._pods.by_index("node", name):
-            await self._tell_unready(pod, unix)
+            await self._mark_pod_not_ready(pod, unix)
         return written
 
-    async def _tell_unready(self, pod: JsonObject, unix: float) -> None:
+    async def _mark_pod_not_ready(self, pod: JsonObject, unix: float) -> None:
         ready = condition(pod, "Ready")
         if string_at(ready, "status") != "True":
             return
@@ -82,29 +82,32 @@ class NodeLifecycleController(Controller):
                 raise
 
     async def _taint(self, node: JsonObject, unix: float) -> JsonObject:
-        is_any_well = any(map(self._is_well, self._nodes.all()))
-        wanted = node_health.taints(node, evicts=is_any_well, stamp=timestamp(unix))
+        is_any_healthy = any(map(self._is_healthy, self._nodes.all()))
+        wanted = node_health.taints(node, evicts=is_any_healthy, stamp=timestamp(unix))
         if wanted == list_at(node, "spec", "taints"):
             return node
         spec = {**object_at(node, "spec"), "taints": wanted}
         return await self._api.update(NODES, {**node, "spec": spec})
 
-    def _is_well(self, node: JsonObject) -> bool:
-        """Whether a node is ready, and not silent.
+    def _is_healthy(self, node: JsonObject) -> bool:
+        """Whether a node is ready and has sent a heartbeat within half the grace period.
 
-        The limit is half of the usual one. If all nodes fall silent together, the first one is
-        judged a little earlier than the others, which must not count as well then.
+        When all nodes stop responding together, one exceeds the full grace period slightly before
+        the others, which must not count as healthy at that point.
         """
-        heard = self._heartbeats.get(string_at(node, "metadata", "name"))
-        is_heard = heard is None or self.clock.monotonic() - heard.seen_at < node_health.GRACE_S / 2
-        return is_heard and string_at(condition(node, "Ready"), "status") == "True"
+        heartbeat = self._heartbeats.get(string_at(node, "metadata", "name"))
+        is_recent = (
+            heartbeat is None
+            or self.clock.monotonic() - heartbeat.seen_at < node_health.GRACE_S / 2
+        )
+        return is_recent and string_at(condition(node, "Ready"), "status") == "True"
 
     async def _evict(self, node: JsonObject, unix: float) -> None:
         taints = list_at(node, "spec", "taints")
         name = string_at(node, "metadata", "name")
-        is_given_up = node_health.is_given_up(node)
+        is_out_of_service = node_health.is_out_of_service(node)
         for pod in self._pods.by_index("node", name):
-            if is_given_up and is_deleting(pod):
+            if is_out_of_service and is_deleting(pod):
                 await self._collect(pod, "PodGC: node is out of service")
                 continue
             due = node_health.evictable_at(pod, taints)
@@ -115,13 +118,13 @@ class NodeLifecycleController(Controller):
                 continue
             why = "Taint manager: deleting due to NoExecute taint"
             condition_now = disruption_target("DeletionByTaintManager", why, timestamp(unix))
-            await self._end(pod, condition_now, DeleteOptions(uid=uid_of(pod)))
+            await self._delete_pod(pod, condition_now, DeleteOptions(uid=uid_of(pod)))
             self._recorder.normal(
                 pod, "TaintManagerEviction", f"Marking for deletion Pod {key_of(pod)}"
             )
 
     async def _collect_orphans(self, name: str) -> None:
-        """Delete the pods of a node that is gone and does not come back."""
+        """Delete the pods of a deleted node, unless the node reappears within a grace period."""
         pods = self._pods.by_index("node", name)
         self._heartbeats.pop(name, None)
         if not pods or not name:
@@ -136,12 +139,12 @@ class NodeLifecycleController(Controller):
             await self._collect(pod, "PodGC: node no longer exists")
 
     async def _collect(self, pod: JsonObject, why: str) -> None:
-        """Delete a pod whose kubelet cannot do it any more."""
+        """Force-delete a pod whose kubelet can no longer finish the deletion."""
         now = timestamp(self.clock.unix())
         condition_now = disruption_target("DeletionByPodGC", why, now)
-        await self._end(pod, condition_now, DeleteOptions(uid=uid_of(pod), grace_s=0))
+        await self._delete_pod(pod, condition_now, DeleteOptions(uid=uid_of(pod), grace_s=0))
 
-    async def _end(self, pod: JsonObject, why: JsonObject, options: DeleteOptions) -> None:
+    async def _delete_pod(self, pod: JsonObject, why: JsonObject, options: DeleteOptions) -> None:
         status: JsonObject = {"conditions": [why]}
         if options.grace_s == 0 and not is_finished(pod):
             status["phase"] = "Failed"

@@ -1,4 +1,7 @@
-"""PodDisruptionBudget: counts how many pods may be evicted; the API server subtracts evictions."""
+"""The disruption controller: computes how many evictions each PodDisruptionBudget allows.
+
+The API server decrements that number on each eviction.
+"""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -33,26 +36,26 @@ from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.selectors import label_selector
 from kvstore_kube.kube_api.times import unix_of
 
-_BELIEVED_FOR_S = 120.0
-"""If the watch does not show an eviction for this long, it did not happen."""
+_DELETION_TIMEOUT_S = 120.0
+"""An eviction whose deletion is not observed within this time is assumed to have failed."""
 _SCALED = (REPLICATION_CONTROLLERS, REPLICA_SETS, DEPLOYMENTS, STATEFUL_SETS)
 Discover = Callable[[], Awaitable[Sequence[Resource]]]
 
 
 class UnknownScale(Exception):
-    """The wanted number of pods is unknown; the text says why."""
+    """The expected number of pods cannot be determined."""
 
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """The wanted number of pods, and how many of them have to be healthy."""
+    """A budget's `expectedPods` and `desiredHealthy`."""
 
     expected: int
     healthy: int
 
 
 def need(budget: JsonObject, pods: int, scale: int) -> Need:
-    """Read a budget; there are `pods` pods now, and their owners want `scale`."""
+    """Evaluate a budget for `pods` existing pods, whose controllers specify `scale` replicas."""
     least = member(budget, "spec", "minAvailable")
     if isinstance(least, int):
         return Need(pods, least)
@@ -67,19 +70,19 @@ def need(budget: JsonObject, pods: int, scale: int) -> Need:
 def still_disrupted(
     budget: JsonObject, pods: Sequence[JsonObject], *, now: float
 ) -> dict[str, str]:
-    """Return the evictions that the watch has not shown yet, each with its time."""
-    going_on = {string_at(pod, "metadata", "name") for pod in pods if not is_deleting(pod)}
+    """Return the entries of `disruptedPods` that have neither been observed nor expired."""
+    not_deleted = {string_at(pod, "metadata", "name") for pod in pods if not is_deleting(pod)}
     return {
         name: stamp
         for name, stamp in object_at(budget, "status", "disruptedPods").items()
-        if name in going_on and unix_of(stamp) + _BELIEVED_FOR_S > now
+        if name in not_deleted and unix_of(stamp) + _DELETION_TIMEOUT_S > now
     }
 
 
 def blocked_status(budget: JsonObject, why: str, *, now: float) -> JsonObject:
-    """Return the status of a budget that cannot be computed: no evictions."""
+    """Return the fail-safe status, which allows no evictions, for a budget that failed to sync."""
     generation = integer_at(budget, "metadata", "generation")
-    said: JsonObject = {
+    new_condition: JsonObject = {
         "type": "DisruptionAllowed",
         "status": "False",
         "reason": "SyncFailed",
@@ -94,21 +97,21 @@ def blocked_status(budget: JsonObject, why: str, *, now: float) -> JsonObject:
         **object_at(budget, "status"),
         "disruptionsAllowed": 0,
         "observedGeneration": generation,
-        "conditions": with_conditions(before, [said], now),
+        "conditions": with_conditions(before, [new_condition], now),
     }
 
 
 def status(
     budget: JsonObject, pods: Sequence[JsonObject], needed: Need, *, now: float
 ) -> JsonObject:
-    """Return the status to write."""
+    """Compute the budget's new status."""
     disrupted = still_disrupted(budget, pods, now=now)
     settled = [pod for pod in pods if not is_deleting(pod)]
     names = [string_at(pod, "metadata", "name") for pod in settled if is_ready(pod)]
     healthy = sum(name not in disrupted for name in names)
     allowed = max(healthy - needed.healthy, 0) if needed.expected > 0 else 0
     generation = integer_at(budget, "metadata", "generation")
-    said: JsonObject = {
+    new_condition: JsonObject = {
         "type": "DisruptionAllowed",
         "status": "True" if allowed else "False",
         "reason": "SufficientPods" if allowed else "InsufficientPods",
@@ -121,13 +124,15 @@ def status(
         "desiredHealthy": needed.healthy,
         "expectedPods": needed.expected,
         "observedGeneration": generation,
-        "conditions": with_conditions(list_at(budget, "status", "conditions"), [said], now),
+        "conditions": with_conditions(
+            list_at(budget, "status", "conditions"), [new_condition], now
+        ),
     }
     return result | ({"disruptedPods": disrupted} if disrupted else {})
 
 
 class DisruptionController(Controller):
-    """Keeps the status of every budget."""
+    """Maintains the status of every PodDisruptionBudget."""
 
     name = "disruption"
 
@@ -150,7 +155,7 @@ class DisruptionController(Controller):
             informers.subscribe(resource, self._owner_changed)
 
     async def reconcile(self, key: str) -> None:
-        """Count one budget's pods."""
+        """Recompute one budget's status."""
         budget = self._budgets.get(key)
         if budget is None:
             return
@@ -174,15 +179,15 @@ class DisruptionController(Controller):
                 POD_DISRUPTION_BUDGETS, {**budget, "status": wanted}, subresource="status"
             )
         stamps = object_at(wanted, "disruptedPods").values()
-        dues = [unix_of(stamp) + _BELIEVED_FOR_S for stamp in stamps]
+        dues = [unix_of(stamp) + _DELETION_TIMEOUT_S for stamp in stamps]
         if dues:
             self.enqueue_after(key, max(min(dues) - now, 0.0))
 
     async def _scale(self, pods: Iterable[JsonObject]) -> int:
-        """Return how many pods the owners want together; each owner counts once.
+        """Return the total desired replicas of the pods' controllers, counting each once.
 
         Raises:
-            UnknownScale: an owner does not tell.
+            UnknownScale: a controller has no readable scale subresource.
         """
         sizes: dict[str, int] = {}
         for pod in pods:
@@ -191,7 +196,7 @@ class DisruptionController(Controller):
                 continue
             namespace = string_at(pod, "metadata", "namespace")
             if _kind_of(reference) not in self._owners:
-                size = await self._asked_scale(reference, namespace)
+                size = await self._subresource_scale(reference, namespace)
                 if size is not None:
                     sizes[string_at(reference, "uid")] = size
                 continue
@@ -200,8 +205,8 @@ class DisruptionController(Controller):
                 sizes[string_at(owner, "metadata", "uid")] = wanted_replicas(owner)
         return sum(sizes.values())
 
-    async def _asked_scale(self, reference: JsonObject, namespace: str) -> int | None:
-        """Return how many pods an owner of another kind wants, by its scale; None if it is gone."""
+    async def _subresource_scale(self, reference: JsonObject, namespace: str) -> int | None:
+        """Read an owner's replicas from its scale subresource; None if it was recreated."""
         resource = await self._resource_of(reference)
         name = string_at(reference, "name")
         try:
@@ -256,7 +261,7 @@ class DisruptionController(Controller):
 
 
 def _is_relative(budget: JsonObject) -> bool:
-    """Whether a budget depends on how many pods their owners want."""
+    """Whether a budget depends on the desired replicas of the pods' controllers."""
     least = member(budget, "spec", "minAvailable")
     return isinstance(least, str) or member(budget, "spec", "maxUnavailable") is not None
 

@@ -1,4 +1,4 @@
-"""ResourceQuota: recounts what a namespace uses. The API server adds new objects itself."""
+"""The ResourceQuota controller: recalculates usage. Admission charges new objects itself."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -32,8 +32,8 @@ _FOLLOWED = (
     REPLICATION_CONTROLLERS,
     RESOURCE_QUOTAS,
 )
-_AGAIN_S = 300.0
-"""How often to recount kinds that a quota limits by number: they may come and go."""
+_RESYNC_S = 300.0
+"""The resync period of quotas that count other resources, whose APIs may come and go."""
 Discover = Callable[[], Awaitable[Sequence[Resource]]]
 Counted = list[tuple[Resource, JsonObject]]
 
@@ -49,7 +49,7 @@ class ResourceQuotaController(Controller):
         self._entropy = environment.entropy
         self._tasks: asyncio.TaskGroup | None = None
         self._watched: set[tuple[str, str]] = set()
-        """Further resources that are watched because a quota limits their number."""
+        """Additional resources that are watched because of an object count quota."""
         self._discover = discover
         self._stores = {
             resource.plural: environment.informers.store(resource) for resource in _FOLLOWED
@@ -60,7 +60,7 @@ class ResourceQuotaController(Controller):
             environment.informers.subscribe(resource, self._changed)
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Run the workers and the additional watches until canceled."""
         async with asyncio.TaskGroup() as self._tasks:
             self._tasks.create_task(super().run())
 
@@ -76,7 +76,7 @@ class ResourceQuotaController(Controller):
         if object_at(wanted, "status") != object_at(quota, "status"):
             await self._api.update(RESOURCE_QUOTAS, wanted, subresource="status")
         if self._names_of_others(quota):
-            self.enqueue_after(key, _AGAIN_S)
+            self.enqueue_after(key, _RESYNC_S)
 
     def _followed(self, namespace: str) -> Iterator[tuple[Resource, JsonObject]]:
         for resource in _FOLLOWED:
@@ -84,7 +84,7 @@ class ResourceQuotaController(Controller):
                 yield resource, one
 
     def _names_of_others(self, quota: JsonObject) -> set[str]:
-        """Return resources limited by number that are not watched, such as `deployments.apps`."""
+        """Return the counted resources that have no shared informer, such as `deployments.apps`."""
         hard = quotas.hard_of(quota)
         counted = {name.removeprefix("count/") for name in hard if name.startswith("count/")}
         return counted - set(self._stores)
@@ -107,7 +107,7 @@ class ResourceQuotaController(Controller):
         return found
 
     def _watch(self, resource: Resource) -> None:
-        """Watch deletions of a resource from now on."""
+        """Start watching a resource for deletions."""
         key = (resource.group, resource.plural)
         if self._tasks is None or key in self._watched:
             return
@@ -121,7 +121,7 @@ class ResourceQuotaController(Controller):
         self._tasks.create_task(reflector.run())
 
     def _changed(self, change: Change) -> None:
-        """Recount after a deletion; the API server has counted new objects already."""
+        """Enqueue the namespace's quotas if an object was deleted, finished or changed its spec."""
         old, new = change.old, change.new
         is_freed = new is None or (is_finished(new) and not is_finished(old or {}))
         if not is_freed and old is not None:

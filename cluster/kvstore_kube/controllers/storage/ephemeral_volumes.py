@@ -1,4 +1,4 @@
-"""Creates the claims of `ephemeral` volumes, which live as long as their pods."""
+"""Creates the PVCs of generic ephemeral volumes, which share their pod's lifetime."""
 
 from kvstore_kube.controllers.common.ownership import controller_of, controller_ref, uid_of
 from kvstore_kube.controllers.common.pod_state import is_active
@@ -11,7 +11,7 @@ from kvstore_kube.kube_api.volume_claims import claim_of
 
 
 class EphemeralVolumesController(Controller):
-    """Creates the claims that pods describe; the garbage collector deletes them with the pods."""
+    """Creates PVCs from pods' claim templates; the garbage collector deletes them with the pods."""
 
     name = "ephemeral-volume"
 
@@ -38,7 +38,7 @@ class EphemeralVolumesController(Controller):
         present = self._claims.get(f"{namespace}/{name}")
         if present is not None:
             if string_at(controller_of(present) or {}, "uid") != uid_of(pod):
-                text = f"the claim {name} was not made for this pod"
+                text = f"the claim {name} was not created for this pod"
                 self._recorder.warning(pod, "FailedBinding", text)
             return
         template = object_at(volume, "ephemeral", "volumeClaimTemplate")

@@ -1,4 +1,4 @@
-"""Binds claims to volumes, and frees or deletes volumes whose claims are gone."""
+"""The PersistentVolume controllers: binding, provisioning and reclaiming."""
 
 import asyncio
 import shutil
@@ -43,7 +43,7 @@ from kvstore_kube.kube_api.volume_claims import (
     waits_for_consumer,
 )
 
-_LOOK_AGAIN_S = 15.0
+_REQUEUE_S = 15.0
 _PROVISIONER_MARKS = (
     "volume.kubernetes.io/storage-provisioner",
     "volume.beta.kubernetes.io/storage-provisioner",
@@ -51,9 +51,9 @@ _PROVISIONER_MARKS = (
 
 
 class VolumeClaimsController(Controller):
-    """Binds each claim to an existing volume, or makes a new one.
+    """Binds each claim to an existing volume, or provisions a new one.
 
-    `directory`: the folder for volumes of class `kubernetes.io/host-path`; empty: none are made.
+    `directory` holds the volumes of the `kubernetes.io/host-path` provisioner; empty disables it.
     """
 
     name = "persistentvolume-binder"
@@ -74,7 +74,7 @@ class VolumeClaimsController(Controller):
         environment.informers.subscribe(PODS, self._pod_changed)
 
     async def reconcile(self, key: str) -> None:
-        """Do the next step of binding one claim."""
+        """Advance the binding of one claim by one step."""
         claim = self._claims.get(key)
         if claim is None or is_deleting(claim):
             return
@@ -90,9 +90,9 @@ class VolumeClaimsController(Controller):
         elif plan.BIND_COMPLETED in object_at(claim, "metadata", "annotations"):
             await self._lose(claim)
         else:
-            text = f'volume "{name}" is not there, or is bound to another claim'
+            text = f'volume "{name}" does not exist, or is bound to another claim'
             self._recorder.warning(claim, "FailedBinding", text)
-            self.enqueue_after(key, _LOOK_AGAIN_S)
+            self.enqueue_after(key, _REQUEUE_S)
 
     async def _find(self, claim: JsonObject) -> None:
         storage_class = self._classes.get(class_of(claim))
@@ -100,7 +100,7 @@ class VolumeClaimsController(Controller):
         if not waits_for_consumer(storage_class):
             volume = chosen(volumes, claim)
         elif own := next((one for one in volumes if is_for(one, claim)), None):
-            volume = own  # reserved by a scheduler, or by somebody
+            volume = own  # pre-bound by the scheduler or a user
         elif node_name := self._node_of(claim):
             labels = object_at(self._nodes.get(node_name), "metadata", "labels")
             volume = chosen(volumes, claim, lambda one: is_reached(one, labels, node_name))
@@ -141,14 +141,14 @@ class VolumeClaimsController(Controller):
             volume = await self._api.create(PERSISTENT_VOLUMES, volume)
         except ApiError as error:
             if is_already_exists(error):
-                return  # its event is on the way
+                return  # a watch event will follow
             raise
         name = string_at(volume, "metadata", "name")
         text = f"Successfully provisioned volume {name} using {provisioner}"
         self._recorder.normal(claim, "ProvisioningSucceeded", text)
 
     async def _leave_to(self, provisioner: str, claim: JsonObject) -> None:
-        """Leave the claim to another provisioner, which looks for this annotation."""
+        """Annotate the claim for an external provisioner."""
         annotations = object_at(claim, "metadata", "annotations")
         marks = dict.fromkeys(_PROVISIONER_MARKS, provisioner)
         if not marks.items() <= annotations.items():
@@ -160,7 +160,7 @@ class VolumeClaimsController(Controller):
         self._recorder.normal(claim, "ExternalProvisioning", text)
 
     async def _bind(self, claim: JsonObject, volume: JsonObject) -> None:
-        """Write the references between both; an earlier run may have written some."""
+        """Bind a claim and a volume to each other, resuming a partial binding if there is one."""
         volume = await self._write(PERSISTENT_VOLUMES, volume, reserved(volume, claim))
         status = {**object_at(volume, "status"), "phase": "Bound"}
         await self._write_status(PERSISTENT_VOLUMES, volume, status)
@@ -202,7 +202,7 @@ class VolumeClaimsController(Controller):
 
 
 class VolumesController(Controller):
-    """Frees, keeps or removes volumes whose claims are gone."""
+    """Applies the reclaim policy to volumes whose claims are gone."""
 
     name = "persistentvolume-reclaimer"
 
@@ -223,23 +223,23 @@ class VolumesController(Controller):
         reference = object_at(volume, "spec", "claimRef")
         if not string_at(reference, "uid"):
             if not is_deleting(volume):
-                await self._say(volume, "Available")
+                await self._set_phase(volume, "Available")
             return
         claim = await self._claim_of(reference)
-        is_made = plan.PROVISIONED_BY in object_at(volume, "metadata", "annotations")
+        is_provisioned = plan.PROVISIONED_BY in object_at(volume, "metadata", "annotations")
         is_used = string_at(volume, "status", "phase") in ("Bound", "Released")
-        if claim is None and is_reserved(volume) and not (is_made or is_used):
+        if claim is None and is_reserved(volume) and not (is_provisioned or is_used):
             await self._api.update(PERSISTENT_VOLUMES, freed(volume))
         elif claim is None:
-            await self._say(volume, "Released")
+            await self._set_phase(volume, "Released")
             if string_at(volume, "spec", "persistentVolumeReclaimPolicy") == "Delete":
                 await self._remove(volume)
         elif string_at(claim, "spec", "volumeName") not in ("", key) and is_reserved(volume):
-            # A scheduler reserved it before it saw that the claim has another volume.
+            # The scheduler pre-bound this volume before it saw the claim bound to another.
             await self._api.update(PERSISTENT_VOLUMES, freed(volume))
 
     async def _claim_of(self, reference: JsonObject) -> JsonObject | None:
-        """Ask the server for the claim: the store may not show it yet."""
+        """Fetch the claim from the API server, because the cache may not have it yet."""
         namespace, name = string_at(reference, "namespace"), string_at(reference, "name")
         try:
             claim = await self._api.get(Ref(PERSISTENT_VOLUME_CLAIMS, namespace, name))
@@ -250,25 +250,25 @@ class VolumesController(Controller):
         is_same = string_at(claim, "metadata", "uid") == string_at(reference, "uid")
         return claim if is_same else None
 
-    async def _say(self, volume: JsonObject, phase: str) -> None:
+    async def _set_phase(self, volume: JsonObject, phase: str) -> None:
         status = object_at(volume, "status")
         if string_at(status, "phase") != phase:
             body = {**volume, "status": {**status, "phase": phase}}
             await self._api.update(PERSISTENT_VOLUMES, body, subresource="status")
 
     async def _remove(self, volume: JsonObject) -> None:
-        """Delete a volume made here, and its files; other provisioners delete their own."""
+        """Delete a volume and its files, unless an external provisioner created it."""
         annotations = object_at(volume, "metadata", "annotations")
         if annotations.get(plan.PROVISIONED_BY) != plan.PROVISIONER or not self._directory:
             return
         name = string_at(volume, "metadata", "name")
-        # Use its name, which has no slash, and not its path, which may lead anywhere.
+        # Use the name, which has no slash. The hostPath could point anywhere.
         await asyncio.to_thread(shutil.rmtree, Path(self._directory) / name, ignore_errors=True)
         options = DeleteOptions(uid=string_at(volume, "metadata", "uid"))
         await delete_if_there(self._api, ref_to(PERSISTENT_VOLUMES, volume), options)
 
     def _claim_changed(self, change: Change) -> None:
-        """Reconcile all volumes reserved for a claim: it can use only one."""
+        """Enqueue every volume that is reserved for the claim, since only one can be bound."""
         for volume in self._volumes.by_index("claim", key_of(change.object)):
             self.enqueue(key_of(volume))
 
@@ -280,6 +280,6 @@ def _claim_key(volume: JsonObject) -> list[str]:
 
 
 def _make_directory(path: Path) -> None:
-    """Make a directory to which containers of any user may write."""
+    """Create a directory that containers of any user can write to."""
     path.mkdir(parents=True, exist_ok=True)
     path.chmod(0o777)

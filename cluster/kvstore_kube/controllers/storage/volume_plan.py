@@ -1,4 +1,4 @@
-"""Makes new volumes, and the references between a claim and its volume. Pure."""
+"""Builds provisioned volumes and bound claims. Pure."""
 
 from kvstore_kube.informer.volume_matching import BOUND_BY_US, annotated, reserved
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string_at
@@ -6,11 +6,11 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, string
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 PROVISIONER = "kubernetes.io/host-path"
-"""kube-controller-manager's provisioner of volumes that are directories of this machine."""
+"""The name of kube-controller-manager's hostPath provisioner."""
 
 
 def bound(claim: JsonObject, volume: JsonObject) -> JsonObject:
-    """Return the claim with the name of its volume."""
+    """Return the claim with `spec.volumeName` and the binding annotations set."""
     spec, name = object_at(claim, "spec"), string_at(volume, "metadata", "name")
     marks = {BIND_COMPLETED: "yes"}
     if string_at(spec, "volumeName") != name:
@@ -26,7 +26,7 @@ def bound_status(claim: JsonObject, volume: JsonObject) -> JsonObject:
 
 
 def provisioned(claim: JsonObject, storage_class: JsonObject, directory: str) -> JsonObject:
-    """Return a new volume for a claim: a directory of its own below `directory`."""
+    """Build a hostPath volume for a claim, in its own subdirectory of `directory`."""
     name = f"pvc-{string_at(claim, 'metadata', 'uid')}"
     requests = object_at(claim, "spec", "resources", "requests")
     spec: JsonObject = {

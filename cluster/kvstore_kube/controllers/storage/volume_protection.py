@@ -1,4 +1,4 @@
-"""Keeps deleted claims and volumes until they are unused."""
+"""Delays the deletion of PVCs and PVs while they are in use."""
 
 from kvstore_kube.controllers.common.pod_state import is_deleting, is_finished
 from kvstore_kube.informer.controller import Controller
@@ -41,7 +41,7 @@ class _Protection(Controller):
 
 
 class ClaimProtectionController(_Protection):
-    """A claim is used by pods that have a node and have not ended."""
+    """Protects PVCs that a scheduled, non-terminated pod uses."""
 
     name = "persistentvolumeclaim-protection"
     resource = PERSISTENT_VOLUME_CLAIMS
@@ -52,7 +52,7 @@ class ClaimProtectionController(_Protection):
         environment.informers.subscribe(PODS, self._pod_changed)
 
     async def _is_used(self, value: JsonObject) -> bool:
-        """Ask the server: the store may not show a new pod that uses it."""
+        """Check pods from the API server: the cache may lack a new pod that uses the claim."""
         name, namespace = (string_at(value, "metadata", at) for at in ("name", "namespace"))
         pods = (await self._api.list(PODS, namespace=namespace)).items
         return any(
@@ -68,7 +68,7 @@ class ClaimProtectionController(_Protection):
 
 
 class VolumeProtectionController(_Protection):
-    """A volume is used by the claim that it is bound to."""
+    """Protects PVs that are bound to a claim."""
 
     name = "persistentvolume-protection"
     resource = PERSISTENT_VOLUMES

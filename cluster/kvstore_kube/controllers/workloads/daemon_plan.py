@@ -1,4 +1,4 @@
-"""Decides on which nodes a DaemonSet's pods run, and which to create and delete next. Pure."""
+"""Computes which nodes run a DaemonSet's pods, and which pods to create and delete. Pure."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -37,15 +37,15 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """The revision to roll out, and the present time."""
+    """The revision to roll out, and the current time."""
 
     revision: str
     now: float
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """Whether a DaemonSet wants a pod on a node."""
+class Placement:
+    """Whether a DaemonSet's pod should run on a node."""
 
     node: JsonObject
     runs: bool
@@ -55,7 +55,7 @@ class Place:
 
 
 def node_name_of(pod: JsonObject) -> str:
-    """Return the node that a pod is bound to, or is made for."""
+    """Return the node that a pod is bound to, or that its node affinity targets."""
     if name := string_at(pod, "spec", "nodeName"):
         return name
     terms = list_at(pod, "spec", "affinity", "nodeAffinity", _REQUIRED, "nodeSelectorTerms")
@@ -67,7 +67,7 @@ def node_name_of(pod: JsonObject) -> str:
 
 
 def tolerations_of(owner: JsonObject) -> list[JsonObject]:
-    """Return the pods' tolerations: the template's, and those for problems of nodes."""
+    """Return the template's tolerations, plus the automatic ones for node conditions."""
     spec = object_at(owner, "spec", "template", "spec")
     wanted = [*_TOLERATED]
     if spec.get("hostNetwork") is True:
@@ -76,14 +76,14 @@ def tolerations_of(owner: JsonObject) -> list[JsonObject]:
     return [*list_at(spec, "tolerations"), *own]
 
 
-def place(owner: JsonObject, node: JsonObject) -> Place:
-    """Say whether the DaemonSet runs on a node, and whether it may stay there."""
+def place(owner: JsonObject, node: JsonObject) -> Placement:
+    """Decide whether a daemon pod should start on a node, and whether it may keep running there."""
     spec = object_at(owner, "spec", "template", "spec")
     name = string_at(node, "metadata", "name")
     wanted = string_at(spec, "nodeName")
     labels = object_at(node, "metadata", "labels")
     if (wanted and wanted != name) or not matches_node(spec, labels, name):
-        return Place(node, runs=False, keeps=False)
+        return Placement(node, runs=False, keeps=False)
     tolerations = tolerations_of(owner)
 
     def tolerates(*effects: str) -> bool:
@@ -94,11 +94,11 @@ def place(owner: JsonObject, node: JsonObject) -> Place:
         )
 
     keeps = tolerates("NoExecute")
-    return Place(node, runs=keeps and tolerates("NoSchedule"), keeps=keeps)
+    return Placement(node, runs=keeps and tolerates("NoSchedule"), keeps=keeps)
 
 
 def by_node(pods: Sequence[JsonObject]) -> dict[str, list[JsonObject]]:
-    """Return pods by the node that they are for, oldest first."""
+    """Group pods by their target node, oldest first."""
     found: dict[str, list[JsonObject]] = {}
     for pod in pods:
         found.setdefault(node_name_of(pod), []).append(pod)
@@ -113,21 +113,21 @@ def _age(pod: JsonObject) -> tuple[float, str]:
 
 
 def is_of(pod: JsonObject, revision: str) -> bool:
-    """Whether a pod was made from a revision, by its digest; older pods have its whole name."""
+    """Whether a pod's revision label matches a hash. Older pods carry the full revision name."""
     label = string_at(object_at(pod, "metadata", "labels"), REVISION_LABEL)
     return label == revision or label.endswith(f"-{revision}")
 
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """On how many nodes a rollout may have two pods, and on how many none."""
+    """A rolling update's `maxSurge` and `maxUnavailable`, as numbers of nodes."""
 
     surge: int
     unavailable: int
 
 
 def bounds(owner: JsonObject, nodes: int) -> Bounds:
-    """Read `updateStrategy.rollingUpdate`; percentages are of the nodes, and round up."""
+    """Resolve `updateStrategy.rollingUpdate`. Percentages refer to nodes and round up."""
     rolling = object_at(owner, "spec", "updateStrategy", "rollingUpdate")
     surge = share(rolling.get("maxSurge", 0), nodes, rounds_up=True)
     unavailable = share(rolling.get("maxUnavailable", 1), nodes, rounds_up=True)
@@ -136,20 +136,23 @@ def bounds(owner: JsonObject, nodes: int) -> Bounds:
 
 def plan(
     owner: JsonObject,
-    places: Mapping[str, Place],
+    placements: Mapping[str, Placement],
     pods: Sequence[JsonObject],
     revision: str,
     *,
     now: float,
 ) -> Plan:
-    """Decide. `places` are all nodes, by name; `revision` is the present template's."""
+    """Decide which pods to create and delete.
+
+    `placements` covers all nodes, by name. `revision` is the hash of the current template.
+    """
     groups = by_node(pods)
     result = Plan()
     for name, group in groups.items():
-        found = places.get(name)
+        found = placements.get(name)
         if found is None or not found.keeps:
             result.delete += [pod for pod in group if not is_deleting(pod)]
-    for name, found in places.items():
+    for name, found in placements.items():
         if not found.keeps:
             continue
         group = groups.get(name, [])
@@ -158,25 +161,25 @@ def plan(
         alive = [pod for pod in group if not is_finished(pod)]
         if not group and found.runs:
             result.create.append(name)
-        result.delete += _doubles(owner, alive, revision, now=now)
+        result.delete += _duplicates(owner, alive, revision, now=now)
     if string_at(owner, "spec", "updateStrategy", "type") != "OnDelete":
-        running = {name: groups.get(name, []) for name, found in places.items() if found.runs}
+        running = {name: groups.get(name, []) for name, found in placements.items() if found.runs}
         _update(owner, running, Target(revision, now), result)
     return result
 
 
-def _doubles(
+def _duplicates(
     owner: JsonObject, alive: Sequence[JsonObject], revision: str, *, now: float
 ) -> list[JsonObject]:
-    """Return the surplus pods of a node.
+    """Return a node's excess pods.
 
-    Of the new and of the old pods, the oldest one stays; once the new one is available, no old one.
+    The oldest new pod and the oldest old pod stay; the old one goes once the new one is available.
     """
     settled = [pod for pod in alive if not is_deleting(pod)]
     new = [pod for pod in settled if is_of(pod, revision)]
     old = [pod for pod in settled if not is_of(pod, revision)]
     surplus = [*new[1:], *old[1:]]
-    if new and old and _is_well(owner, new[0], now=now):
+    if new and old and _is_available(owner, new[0], now=now):
         surplus.append(old[0])
     return surplus
 
@@ -184,9 +187,9 @@ def _doubles(
 def _update(
     owner: JsonObject, running: Mapping[str, list[JsonObject]], target: Target, result: Plan
 ) -> None:
-    """Replace old pods: with new ones beside them, as far as allowed, or else by deleting first.
+    """Plan a rolling update: surge within `maxSurge`, or else delete within `maxUnavailable`.
 
-    `running`: the pods of each node that should have one.
+    `running` holds the pods of each node that should run one.
     """
     allowed = bounds(owner, len(running))
     ending = {string_at(pod, "metadata", "name") for pod in result.delete}
@@ -198,13 +201,13 @@ def _update(
             for pod in group
             if not is_deleting(pod) and string_at(pod, "metadata", "name") not in ending
         ]
-        missing += not any(_is_well(owner, pod, now=target.now) for pod in settled)
+        missing += not any(_is_available(owner, pod, now=target.now) for pod in settled)
         has_new = any(is_of(pod, target.revision) for pod in settled)
         doubled += has_new and len(group) > 1
         if settled and not has_new and len(settled) == len(group):
             old.append((name, settled[0]))
     for name, pod in old:
-        if not _is_well(owner, pod, now=target.now):
+        if not _is_available(owner, pod, now=target.now):
             result.delete.append(pod)  # it is unavailable already
         elif allowed.surge:
             if doubled < allowed.surge:
@@ -215,20 +218,20 @@ def _update(
             missing += 1
 
 
-def _is_well(owner: JsonObject, pod: JsonObject, *, now: float) -> bool:
+def _is_available(owner: JsonObject, pod: JsonObject, *, now: float) -> bool:
     ready_for_s = integer_at(owner, "spec", "minReadySeconds")
     return not is_deleting(pod) and is_available(pod, ready_for_s=ready_for_s, now=now)
 
 
 def next_available_at(owner: JsonObject, pods: Sequence[JsonObject], *, now: float) -> float | None:
-    """Return when the next ready pod will have been ready for long enough, if one is waiting."""
+    """Return when the next ready pod becomes available, if any is within `minReadySeconds`."""
     ready_for_s = integer_at(owner, "spec", "minReadySeconds")
     dues = [ready_since(pod) + ready_for_s for pod in pods if is_ready(pod)]
     return min((due for due in dues if due > now), default=None)
 
 
 def pod_of(owner: JsonObject, node: str, revision: str) -> JsonObject:
-    """Return a pod for a node; the scheduler binds it there and nowhere else."""
+    """Build a daemon pod, pinned to `node` by node affinity."""
     template = object_at(owner, "spec", "template")
     spec = {**object_at(template, "spec"), "tolerations": tolerations_of(owner)}
     affinity = object_at(spec, "affinity")
@@ -255,16 +258,16 @@ def pod_of(owner: JsonObject, node: str, revision: str) -> JsonObject:
 
 def status(
     owner: JsonObject,
-    places: Mapping[str, Place],
+    placements: Mapping[str, Placement],
     pods: Sequence[JsonObject],
     revision: str,
     *,
     now: float,
 ) -> JsonObject:
-    """Return the status to write."""
+    """Compute the DaemonSet's new status."""
     groups = by_node([pod for pod in pods if not is_finished(pod)])
     counts = dict.fromkeys(("current", "desired", "misplaced", "ready", "updated", "available"), 0)
-    for name, found in places.items():
+    for name, found in placements.items():
         settled = [pod for pod in groups.get(name, []) if not is_deleting(pod)]
         if not found.runs:
             counts["misplaced"] += bool(groups.get(name)) and not found.keeps
@@ -273,7 +276,7 @@ def status(
         counts["current"] += bool(settled)
         counts["ready"] += any(map(is_ready, settled))
         counts["updated"] += any(is_of(pod, revision) for pod in settled)
-        counts["available"] += any(_is_well(owner, pod, now=now) for pod in settled)
+        counts["available"] += any(_is_available(owner, pod, now=now) for pod in settled)
     collisions = integer_at(owner, "status", "collisionCount")
     missing = counts["desired"] - counts["available"]
     return {

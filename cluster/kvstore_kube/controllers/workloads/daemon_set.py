@@ -1,4 +1,4 @@
-"""DaemonSet: one pod on every matching node."""
+"""The DaemonSet controller."""
 
 from kvstore_kube.controllers.common.ownership import uid_of
 from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
@@ -14,7 +14,7 @@ from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, str
 
 
 class DaemonSetController(PodOwnerController):
-    """Keeps a pod of the present template on each matching node."""
+    """Keeps one pod of the current template on each eligible node."""
 
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment, DAEMON_SETS)
@@ -23,27 +23,27 @@ class DaemonSetController(PodOwnerController):
         environment.informers.subscribe(NODES, self._node_changed)
 
     async def reconcile(self, key: str) -> None:
-        """Do the next step on all nodes, and write the status."""
+        """Create or delete daemon pods, update the status, and prune old revisions."""
         owner = self._owners.get(key)
         if owner is None or is_deleting(owner):
             self._expectations.forget(key)
             return
         history = await self._revisions.sync(owner)
         if history is None:
-            await self._note_collision(owner)
+            await self._record_collision(owner)
             return
         revision = digest_of(history.update)
         pods = await self.claimed(owner)
-        places = {
+        placements = {
             string_at(node, "metadata", "name"): daemon_plan.place(owner, node)
             for node in self._nodes.all()
         }
         now = self.clock.unix()
         failure: Failure | None = None
-        if self.is_counted(key):
-            plan = daemon_plan.plan(owner, places, pods, revision, now=now)
-            failure = await self._carry_out(key, owner, plan, revision)
-        wanted = daemon_plan.status(owner, places, pods, revision, now=now)
+        if self.expectations_met(key):
+            plan = daemon_plan.plan(owner, placements, pods, revision, now=now)
+            failure = await self._execute(key, owner, plan, revision)
+        wanted = daemon_plan.status(owner, placements, pods, revision, now=now)
         if wanted != object_at(owner, "status"):
             await self._api.update(DAEMON_SETS, {**owner, "status": wanted}, subresource="status")
         used = {name_of(one) for one in history.revisions for pod in pods if _made_from(one, pod)}
@@ -54,10 +54,13 @@ class DaemonSetController(PodOwnerController):
         if failure is not None:
             raise failure.error
 
-    async def _carry_out(
+    async def _execute(
         self, key: str, owner: JsonObject, plan: daemon_plan.Plan, revision: str
     ) -> Failure | None:
-        """Delete first. Create in the next run, when the store shows how much room there is."""
+        """Execute the plan's deletions, or if it has none, its creations.
+
+        Creations wait for a later sync, when the cache reflects the deletions.
+        """
         if plan.delete:
             unique = {uid_of(pod): pod for pod in plan.delete}
             return await self.delete_pods(key, owner, list(unique.values())[:BURST_MAX])
@@ -67,7 +70,7 @@ class DaemonSetController(PodOwnerController):
             return await self.create_pods(key, owner, pods)
         return None
 
-    async def _note_collision(self, owner: JsonObject) -> None:
+    async def _record_collision(self, owner: JsonObject) -> None:
         collisions = integer_at(owner, "status", "collisionCount") + 1
         await self._api.patch(
             ref_to(DAEMON_SETS, owner),
@@ -77,11 +80,11 @@ class DaemonSetController(PodOwnerController):
         )
 
     def _node_changed(self, change: Change) -> None:
-        """Reconcile if a node is new, gone, or has other labels or taints; ignore heartbeats."""
+        """Enqueue all DaemonSets if a node was added or removed, or its labels or spec changed."""
         if (
             change.old is not None
             and change.new is not None
-            and _says(change.old) == _says(change.new)
+            and _placement_inputs(change.old) == _placement_inputs(change.new)
         ):
             return
         for owner in self._owners.all():
@@ -92,5 +95,5 @@ def _made_from(revision: JsonObject, pod: JsonObject) -> bool:
     return daemon_plan.is_of(pod, digest_of(revision))
 
 
-def _says(node: JsonObject) -> tuple[object, object]:
+def _placement_inputs(node: JsonObject) -> tuple[object, object]:
     return object_at(node, "metadata", "labels"), object_at(node, "spec")

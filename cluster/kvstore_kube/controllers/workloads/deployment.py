@@ -1,4 +1,4 @@
-"""Deployment: one ReplicaSet a template, and a rollout from the old ones to the new one."""
+"""The Deployment controller: keeps one ReplicaSet per template, and rolls out the newest."""
 
 from collections.abc import Sequence
 
@@ -39,7 +39,7 @@ from kvstore_kube.kube_api.selectors import label_selector
 
 
 class DeploymentController(Controller):
-    """Scales each Deployment's ReplicaSets until all pods are of its template."""
+    """Scales each Deployment's ReplicaSets until all pods match the current template."""
 
     name = "deployment"
     workers = 5
@@ -58,7 +58,7 @@ class DeploymentController(Controller):
         environment.informers.subscribe(PODS, self._pod_changed)
 
     async def reconcile(self, key: str) -> None:
-        """Do the next step of the rollout, and write the status."""
+        """Advance the rollout by one step, and update the status."""
         deployment = self._deployments.get(key)
         if deployment is None:
             return
@@ -90,7 +90,7 @@ class DeploymentController(Controller):
     async def _roll(
         self, deployment: JsonObject, new: JsonObject | None, olds: list[JsonObject]
     ) -> tuple[JsonObject | None, Progress | None]:
-        """Do one step; return the new ReplicaSet after it, and the progress to report."""
+        """Perform one rollout step. Return the new ReplicaSet and the progress to report."""
         is_recreated = string_at(deployment, "spec", "strategy", "type") == "Recreate"
         if is_recreated:
             steps = [rollout.Scale(one, 0) for one in olds if wanted_replicas(one)]
@@ -112,9 +112,9 @@ class DeploymentController(Controller):
         return new, None
 
     async def _live(self, deployment: JsonObject) -> tuple[JsonObject | None, list[JsonObject]]:
-        """Return new and old ReplicaSets as the server has them.
+        """List the new and old ReplicaSets from the API server.
 
-        The store may not show the last scaling yet, and growing then could exceed the surge.
+        The cache may lack the latest scaling, and scaling up from it could exceed `maxSurge`.
         """
         found = await self._api.list(
             REPLICA_SETS,
@@ -162,7 +162,7 @@ class DeploymentController(Controller):
         return created, Progress("NewReplicaSetCreated", f'Created new replica set "{name}"')
 
     async def _taken_name(self, deployment: JsonObject, wanted: JsonObject) -> JsonObject | None:
-        """Handle a name that exists: it is ours and the watch is late, or the hashes collide."""
+        """Handle AlreadyExists: either the cache is stale, or the template hash has collided."""
         found = await self._api.get(ref_to(REPLICA_SETS, wanted))
         controller = controller_of(found)
         is_ours = controller is not None and string_at(controller, "uid") == uid_of(deployment)
@@ -267,7 +267,7 @@ class DeploymentController(Controller):
                     self.enqueue(key_of(deployment))
 
     def _pod_changed(self, change: Change) -> None:
-        """Reconcile when a pod is gone: Recreate waits for that. The rest shows in the status."""
+        """Enqueue the Deployment when a pod is deleted, which the Recreate strategy waits for."""
         if change.new is not None:
             return
         owner = owner_key(change.object, "ReplicaSet")

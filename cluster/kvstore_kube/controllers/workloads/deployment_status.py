@@ -1,4 +1,4 @@
-"""Makes a Deployment's status. Pure."""
+"""Computes a Deployment's status. Pure."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from kvstore_kube.kube_api.times import timestamp, unix_of
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """The step just done, as the Progressing condition reports it."""
+    """A rollout step, as the Progressing condition reports it."""
 
     reason: str
     message: str
@@ -20,7 +20,7 @@ class Progress:
 
 
 def counts(new: JsonObject | None, olds: Sequence[JsonObject]) -> JsonObject:
-    """Return the numbers of the status."""
+    """Return the replica counts of the status."""
     everything = [*([new] if new else []), *olds]
     numbers = {
         "replicas": sum(integer_at(one, "status", "replicas") for one in everything),
@@ -33,7 +33,7 @@ def counts(new: JsonObject | None, olds: Sequence[JsonObject]) -> JsonObject:
 
 
 def is_complete(deployment: JsonObject, numbers: JsonObject) -> bool:
-    """Whether all pods are of the present template and available."""
+    """Whether all replicas are updated and available."""
     wanted = wanted_replicas(deployment)
     return all(
         integer_at(numbers, name) == wanted
@@ -49,16 +49,16 @@ def status(
     *,
     now: float,
 ) -> JsonObject:
-    """Return the status to write; `progress` is the step just done, if any."""
+    """Compute the new status. `progress` is the rollout step just performed, if any."""
     numbers = counts(new, olds)
     conditions = {
         string_at(one, "type"): one for one in list_at(deployment, "status", "conditions")
     }
     _set(conditions, _available(deployment, numbers), now)
-    said = progress or _progress(deployment, new, numbers, now=now)
-    if said is not None:
-        moved = progress is not None or said.reason == "ReplicaSetUpdated"
-        _set(conditions, _progressing(said), now, is_news=moved)
+    reported = progress or _progress(deployment, new, numbers, now=now)
+    if reported is not None:
+        moved = progress is not None or reported.reason == "ReplicaSetUpdated"
+        _set(conditions, _progressing(reported), now, has_progressed=moved)
     failure = condition(new or {}, "ReplicaFailure")
     if failure:
         _set(conditions, failure, now)
@@ -74,7 +74,7 @@ def status(
 
 
 def deadline(deployment: JsonObject) -> float | None:
-    """Return when the rollout will count as stuck, in seconds since 1970; None if it never will."""
+    """Return the Unix time at which the progress deadline expires; None if none applies."""
     seconds = integer_at(deployment, "spec", "progressDeadlineSeconds", default=600)
     progressing = condition(deployment, "Progressing")
     if seconds >= (1 << 31) - 1 or string_at(progressing, "status") != "True":
@@ -87,7 +87,7 @@ def deadline(deployment: JsonObject) -> float | None:
 def _progress(
     deployment: JsonObject, new: JsonObject | None, numbers: JsonObject, *, now: float
 ) -> Progress | None:
-    """Return the progress that the numbers show; None if there is nothing new."""
+    """Derive the Progressing condition from the replica counts; None if it is unchanged."""
     before = object_at(deployment, "status")
     name = string_at(new, "metadata", "name")
     what = (
@@ -144,17 +144,17 @@ def _progressing(progress: Progress) -> JsonObject:
 
 
 def _set(
-    conditions: dict[str, JsonObject], new: JsonObject, now: float, *, is_news: bool = False
+    conditions: dict[str, JsonObject], new: JsonObject, now: float, *, has_progressed: bool = False
 ) -> None:
-    """Write a condition; its times change only if its content changes.
+    """Set a condition, unless its status and reason are unchanged.
 
-    `is_news`: there was progress even if the content is the same, which restarts the deadline.
+    `has_progressed` refreshes `lastUpdateTime` regardless, which restarts the progress deadline.
     """
     kind = string_at(new, "type")
     old = conditions.get(kind, {})
     stamp = timestamp(now)
     is_same = all(old.get(name) == new.get(name) for name in ("status", "reason"))
-    if is_same and not is_news:
+    if is_same and not has_progressed:
         return
     turned = old.get("status") != new["status"]
     conditions[kind] = {

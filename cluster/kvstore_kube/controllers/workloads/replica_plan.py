@@ -1,7 +1,4 @@
-"""Decides how many pods to create and which to delete, and makes the status. Pure.
-
-ReplicationControllers and ReplicaSets share it.
-"""
+"""Computes the scaling and status of ReplicaSets and ReplicationControllers. Pure."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -39,7 +36,10 @@ def wanted_replicas(owner: JsonObject) -> int:
 def plan(
     owner: JsonObject, pods: Sequence[JsonObject], siblings: Sequence[JsonObject], *, now: float
 ) -> Plan:
-    """Decide. `siblings` are the active pods of all owners of the same family, `pods` included."""
+    """Decide how many pods to create, or which to delete.
+
+    `siblings` are the pods of all ReplicaSets with the same controller, including `pods`.
+    """
     active = [pod for pod in pods if is_active(pod)]
     surplus = len(active) - wanted_replicas(owner)
     if surplus <= 0:
@@ -54,7 +54,7 @@ def plan(
 
 
 def _rank(pod: JsonObject, per_node: dict[str, int], now: float) -> tuple[object, ...]:
-    """Sort key: the least valuable pods first. The name decides ties, not the list's order."""
+    """Sort key for scale-down: least valuable pods first, with ties broken by name."""
     node = string_at(pod, "spec", "nodeName")
     ready_for = now - ready_since(pod) if is_ready(pod) else 0.0
     return (
@@ -86,10 +86,10 @@ def status(
     is_acted_on: bool,
     now: float,
 ) -> JsonObject:
-    """Return the status to write; `failure` is the present ReplicaFailure condition.
+    """Compute the new status. `failure` is the current ReplicaFailure condition.
 
-    `is_acted_on`: whether the store shows all writes for the present spec. Only then is its
-    generation observed, so that a Deployment can rely on the numbers in the same status.
+    `is_acted_on` says that the cache reflects all writes for the current spec. Only then does
+    `observedGeneration` advance, so that a Deployment can rely on the counts in the same status.
     """
     generation = ("metadata", "generation") if is_acted_on else ("status", "observedGeneration")
     active = [pod for pod in pods if is_active(pod)]
@@ -118,7 +118,7 @@ def status(
 
 
 def next_available_at(owner: JsonObject, pods: Sequence[JsonObject], *, now: float) -> float | None:
-    """Return when the next ready pod will have been ready for long enough, if one is waiting."""
+    """Return when the next ready pod becomes available, if any is within `minReadySeconds`."""
     ready_for_s = integer_at(owner, "spec", "minReadySeconds")
     times = [
         ready_since(pod) + ready_for_s

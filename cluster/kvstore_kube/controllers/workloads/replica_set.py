@@ -1,4 +1,4 @@
-"""ReplicationController and ReplicaSet: keep a number of pods. One algorithm, two resources."""
+"""The ReplicaSet controller, which also serves ReplicationControllers."""
 
 from collections.abc import Sequence
 
@@ -15,9 +15,9 @@ from kvstore_kube.kube_api.selectors import LabelSelector, equality_selector, la
 
 
 def selector_of(owner: JsonObject) -> LabelSelector:
-    """Return the selector of an owner; a ReplicationController has a map of labels.
+    """Return the pod selector of a ReplicaSet or ReplicationController.
 
-    Without one, a ReplicationController selects by its template's labels.
+    A ReplicationController's selector is a label map, and defaults to its template's labels.
     """
     spec = object_at(owner, "spec")
     if owner.get("kind") == "ReplicationController":
@@ -27,25 +27,25 @@ def selector_of(owner: JsonObject) -> LabelSelector:
 
 
 class ReplicaSetController(PodOwnerController):
-    """Keeps the wanted number of pods for each ReplicaSet or ReplicationController."""
+    """Maintains the desired number of pods for each ReplicaSet or ReplicationController."""
 
     def __init__(self, environment: Environment, resource: Resource) -> None:
         super().__init__(environment, resource)
         self._owners.add_index("controller", controller_uids)
 
     def selector(self, owner: JsonObject) -> LabelSelector:
-        """Return the selector of an owner of either kind."""
+        """Return the pod selector of a ReplicaSet or ReplicationController."""
         return selector_of(owner)
 
     async def reconcile(self, key: str) -> None:
-        """Create, delete, and write the status."""
+        """Create or delete pods, and update the status."""
         owner = self._owners.get(key)
         if owner is None:
             self._expectations.forget(key)
             return
         pods = await self.claimed(owner)
         failure: Failure | None = None
-        if self.is_counted(key) and not is_deleting(owner):
+        if self.expectations_met(key) and not is_deleting(owner):
             failure = await self._scale(key, owner, pods)
         await self._write_status(owner, pods, failure)
         now = self.clock.unix()
@@ -67,7 +67,7 @@ class ReplicaSetController(PodOwnerController):
         return None
 
     def _siblings(self, owner: JsonObject) -> list[JsonObject]:
-        """Return the pods of all owners that share the owner's own controller."""
+        """Return the pods of all ReplicaSets that have the same controller as `owner`."""
         family = controller_of(owner)
         owners = (
             self._owners.by_index("controller", string_at(family, "uid")) if family else [owner]
@@ -91,7 +91,7 @@ class ReplicaSetController(PodOwnerController):
             )
 
     def _condition(self, owner: JsonObject, failure: Failure | None) -> JsonObject | None:
-        """Return the ReplicaFailure condition; it stays until the next try."""
+        """Return the ReplicaFailure condition, which persists until the next scaling attempt."""
         before = condition(owner, "ReplicaFailure")
         key = key_of(owner)
         if failure is None:
@@ -99,10 +99,10 @@ class ReplicaSetController(PodOwnerController):
             return before if before and waits else None
         if string_at(before, "reason") == failure.reason:
             return before
-        said: JsonObject = {
+        new_condition: JsonObject = {
             "type": "ReplicaFailure",
             "status": "True",
             "reason": failure.reason,
             "message": str(failure.error),
         }
-        return turned(said, None, self.clock.unix())
+        return turned(new_condition, None, self.clock.unix())

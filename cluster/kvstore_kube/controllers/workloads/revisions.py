@@ -1,4 +1,4 @@
-"""The templates that a StatefulSet or DaemonSet has had: each is a ControllerRevision.
+"""The template history of StatefulSets and DaemonSets, stored as ControllerRevisions.
 
 A pod's label names the revision of its template. Only `Revisions` does I/O.
 """
@@ -72,18 +72,18 @@ def name_of(revision: JsonObject) -> str:
 
 
 def digest_of(revision: JsonObject) -> str:
-    """Return the label of a DaemonSet's pods: a digest, since the name may be too long."""
+    """Return a revision's hash. DaemonSet pods use it as their label: the name may be too long."""
     labels = object_at(revision, "metadata", "labels")
     return string_at(labels, REVISION_LABEL) or string_at(labels, _HASH_LABEL)
 
 
 def number_of(revision: JsonObject) -> int:
-    """Return its place in the history; the highest is the newest."""
+    """Return the revision number; the highest is the newest."""
     return integer_at(revision, "revision")
 
 
 def in_order(revisions: Iterable[JsonObject]) -> list[JsonObject]:
-    """Return them oldest first."""
+    """Sort revisions, oldest first."""
     return sorted(revisions, key=lambda one: (number_of(one), name_of(one)))
 
 
@@ -96,18 +96,18 @@ def surplus(revisions: Sequence[JsonObject], used: Iterable[str], limit: int) ->
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """All revisions of an owner, and the one of its present template."""
+    """An owner's revisions; `update` is the revision of its current template."""
 
     update: JsonObject
     revisions: list[JsonObject]
 
     def named(self, name: str) -> JsonObject:
-        """Return a revision by its name; the present one if it is deleted."""
+        """Return the named revision, or `update` if it no longer exists."""
         return next((one for one in self.revisions if name_of(one) == name), self.update)
 
 
 class Revisions:
-    """Keeps the history of the owners of one resource."""
+    """Maintains the ControllerRevisions of all StatefulSets, or of all DaemonSets."""
 
     def __init__(self, environment: Environment, resource: Resource) -> None:
         self._api: Api = environment.api
@@ -116,10 +116,10 @@ class Revisions:
         self._store.add_index("controller", controller_uids)
 
     async def sync(self, owner: JsonObject) -> History | None:
-        """Make sure that the present template has the newest revision; return the history.
+        """Ensure that the current template is the newest revision, and return the history.
 
-        None if another template has the same hash, and so the name. The caller then raises
-        `status.collisionCount`, which changes the hash.
+        Returns None on a hash collision. The caller then increments `status.collisionCount`, which
+        changes the hash.
         """
         revisions = await self._claimed(owner)
         data = data_of(owner)
@@ -134,11 +134,11 @@ class Revisions:
                 kind=PatchKind.MERGE,
             )
             return History(again, [one for one in revisions if one != equal[-1]] + [again])
-        made = await self._create(owner, data, newest + 1)
-        return None if made is None else History(made, [*revisions, made])
+        created = await self._create(owner, data, newest + 1)
+        return None if created is None else History(created, [*revisions, created])
 
     async def prune(self, owner: JsonObject, history: History, used: Iterable[str]) -> None:
-        """Delete revisions beyond the history's limit."""
+        """Delete unused revisions beyond `revisionHistoryLimit`."""
         limit = integer_at(owner, "spec", "revisionHistoryLimit", default=10)
         kept = [*used, name_of(history.update)]
         for one in surplus(history.revisions, kept, limit):

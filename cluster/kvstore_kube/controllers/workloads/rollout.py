@@ -1,8 +1,8 @@
-"""Decides which ReplicaSet of a Deployment grows, and which shrinks. Pure.
+"""Computes how to scale a Deployment's ReplicaSets during a rollout. Pure.
 
-`new` is always the ReplicaSet with the Deployment's present template, `olds` are all others. During
-a rollout, there are at most `surge` more pods than wanted, and at most `unavailable` fewer
-available ones.
+`new` is the ReplicaSet of the Deployment's current template, and `olds` are all the others. During
+a rollout, pods exceed the desired count by at most `surge`, and available pods fall short of it by
+at most `unavailable`.
 """
 
 from collections.abc import Sequence
@@ -48,7 +48,7 @@ class Scale:
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """By how many pods a rollout may differ from the wanted number."""
+    """A rollout's `maxSurge` and `maxUnavailable`, as numbers of pods."""
 
     surge: int
     unavailable: int
@@ -64,12 +64,12 @@ def bounds(deployment: JsonObject) -> Bounds:
     surge = share(rolling.get("maxSurge", "25%"), wanted, rounds_up=True)
     unavailable = share(rolling.get("maxUnavailable", "25%"), wanted, rounds_up=False)
     if surge == unavailable == 0:
-        unavailable = 1  # or the rollout could not begin
+        unavailable = 1  # otherwise the rollout could not start
     return Bounds(surge, min(unavailable, wanted))
 
 
 def share(value: object, whole: int, *, rounds_up: bool) -> int:
-    """Return a number, or a percentage of `whole`."""
+    """Resolve an IntOrString: an integer, or a percentage of `whole`."""
     if isinstance(value, str) and value.endswith("%"):
         part = int(value[:-1]) * whole
         return -(-part // 100) if rounds_up else part // 100
@@ -77,9 +77,9 @@ def share(value: object, whole: int, *, rounds_up: bool) -> int:
 
 
 def template_hash(template: JsonObject, collisions: int) -> str:
-    """Return a short name for a template: 32-bit FNV-1a of its JSON, without vowels.
+    """Hash a pod template: 32-bit FNV-1a of its JSON, encoded without vowels.
 
-    It need not equal Kubernetes' own hash: ReplicaSets are found by comparing templates.
+    It need not equal Kubernetes' own hash, because ReplicaSets are matched by comparing templates.
     """
     number = 0x811C9DC5
     for byte in (compact(template) + (str(collisions) if collisions else "")).encode():
@@ -88,7 +88,7 @@ def template_hash(template: JsonObject, collisions: int) -> str:
 
 
 def same_template(deployment: JsonObject, replica_set: JsonObject) -> bool:
-    """Whether a ReplicaSet makes the pods that the Deployment wants; its hash label aside."""
+    """Whether a ReplicaSet has the Deployment's pod template, ignoring the hash label."""
     return same(
         _without_hash(object_at(deployment, "spec", "template")),
         _without_hash(object_at(replica_set, "spec", "template")),
@@ -105,7 +105,7 @@ def _without_hash(template: JsonObject) -> JsonObject:
 
 
 def by_age(replica_sets: Sequence[JsonObject]) -> list[JsonObject]:
-    """Return them oldest first."""
+    """Sort ReplicaSets, oldest first."""
     return sorted(
         replica_sets,
         key=lambda one: (
@@ -116,12 +116,12 @@ def by_age(replica_sets: Sequence[JsonObject]) -> list[JsonObject]:
 
 
 def find_new(deployment: JsonObject, replica_sets: Sequence[JsonObject]) -> JsonObject | None:
-    """Return the ReplicaSet of the present template; if there are several, the oldest."""
+    """Return the ReplicaSet of the current template; the oldest if there are several."""
     return next((one for one in by_age(replica_sets) if same_template(deployment, one)), None)
 
 
 def revision_of(value: JsonObject) -> int:
-    """Return the revision that an annotation gives; 0 for none."""
+    """Return the number in the revision annotation, or 0 if there is none."""
     text = string_at(object_at(value, "metadata", "annotations"), REVISION)
     return int(text) if text.isdecimal() else 0
 
@@ -129,7 +129,7 @@ def revision_of(value: JsonObject) -> int:
 def new_replica_set(
     deployment: JsonObject, *, revision: int, collisions: int, replicas: int
 ) -> JsonObject:
-    """Return the ReplicaSet to create for the present template."""
+    """Build the ReplicaSet for the current template."""
     template = object_at(deployment, "spec", "template")
     digest = template_hash(template, collisions)
     labels = {**object_at(template, "metadata", "labels"), HASH_LABEL: digest}
@@ -163,7 +163,7 @@ def new_replica_set(
 def annotations(
     deployment: JsonObject, present: JsonObject, *, revision: int | None
 ) -> dict[str, str]:
-    """Return the annotations of the new ReplicaSet; with None, its revision stays."""
+    """Return the new ReplicaSet's annotations. A `revision` of None keeps the current one."""
     wanted = wanted_replicas(deployment)
     own = object_at(deployment, "metadata", "annotations")
     result = {**present, **{name: text for name, text in own.items() if name not in _NOT_COPIED}}
@@ -177,20 +177,20 @@ def annotations(
 
 
 def size_annotations(deployment: JsonObject, wanted: int) -> dict[str, str]:
-    """Return the annotations that note the Deployment's size when a ReplicaSet is scaled."""
+    """Return the annotations that record the Deployment's size when a ReplicaSet is scaled."""
     return {DESIRED: str(wanted), MAXIMUM: str(wanted + bounds(deployment).surge)}
 
 
 def total(replica_sets: Sequence[JsonObject]) -> int:
-    """Return the wanted number of pods of all together."""
+    """Return the sum of the ReplicaSets' desired replicas."""
     return sum(map(wanted_replicas, replica_sets))
 
 
 def _ceiling(replica_sets: Sequence[JsonObject]) -> int | None:
-    """Return how many active pods they can have at most; None if unknown.
+    """Return an upper bound on the ReplicaSets' active pods; None if it is unknown.
 
-    A set that has to shrink keeps its pods until its controller has acted; `observedGeneration`
-    shows that.
+    A scaled-down ReplicaSet keeps its pods until its controller acts, as `observedGeneration`
+    shows.
     """
     if any(
         integer_at(one, "status", "observedGeneration") < integer_at(one, "metadata", "generation")
@@ -203,10 +203,10 @@ def _ceiling(replica_sets: Sequence[JsonObject]) -> int | None:
 
 
 def available(replica_sets: Sequence[JsonObject]) -> int:
-    """Return how many of their pods are available and will stay.
+    """Return the number of available pods that are not about to be scaled down.
 
-    A status may be older than the last scaling. So a shrinking set counts with no more pods than it
-    will keep.
+    A status may predate the last scaling, so each ReplicaSet counts for at most its
+    `spec.replicas`.
     """
     return sum(
         min(integer_at(one, "status", "availableReplicas"), wanted_replicas(one))
@@ -215,18 +215,18 @@ def available(replica_sets: Sequence[JsonObject]) -> int:
 
 
 def was_resized(deployment: JsonObject, replica_sets: Sequence[JsonObject]) -> bool:
-    """Whether the wanted number has changed since the ReplicaSets were last scaled."""
+    """Whether the Deployment's `spec.replicas` changed since its ReplicaSets were last scaled."""
     return any(_is_of_other_size(deployment, one) for one in replica_sets if wanted_replicas(one))
 
 
 def _is_of_other_size(deployment: JsonObject, replica_set: JsonObject) -> bool:
-    """Whether a ReplicaSet was scaled for another size of the Deployment."""
+    """Whether a ReplicaSet was last scaled for a different `spec.replicas` of the Deployment."""
     desired = member(replica_set, "metadata", "annotations", DESIRED)
     return desired is not None and desired != str(wanted_replicas(deployment))
 
 
 def initial_replicas(deployment: JsonObject, olds: Sequence[JsonObject]) -> int:
-    """Return the first number of replicas of the new ReplicaSet."""
+    """Return the initial replica count of the new ReplicaSet."""
     wanted = wanted_replicas(deployment)
     if string_at(deployment, "spec", "strategy", "type") == "Recreate":
         return wanted
@@ -237,38 +237,38 @@ def initial_replicas(deployment: JsonObject, olds: Sequence[JsonObject]) -> int:
 
 
 def grown(deployment: JsonObject, new: JsonObject, olds: Sequence[JsonObject]) -> Scale | None:
-    """Return the step that brings the new ReplicaSet nearer to its size, if there is room."""
+    """Return the step that scales the new ReplicaSet toward its target, within `maxSurge`."""
     wanted, present = wanted_replicas(deployment), wanted_replicas(new)
     if present > wanted:
         return Scale(new, wanted)
     others = _ceiling(olds)
     if others is None:
         return None
-    room = wanted + bounds(deployment).surge - present - others
-    step = min(room, wanted - present)
+    allowance = wanted + bounds(deployment).surge - present - others
+    step = min(allowance, wanted - present)
     return Scale(new, present + step) if step > 0 else None
 
 
 def shrunk(deployment: JsonObject, new: JsonObject, olds: Sequence[JsonObject]) -> list[Scale]:
-    """Return the steps that remove old replicas: unready ones first, then from the oldest sets.
+    """Return the steps that scale down old ReplicaSets: unready replicas first, then the oldest.
 
-    Fewer can go while new replicas are not available: a rollout that fails stops here.
+    Unavailable new replicas reduce the allowance, so a failing rollout stalls here.
     """
     least = wanted_replicas(deployment) - bounds(deployment).unavailable
     missing = wanted_replicas(new) - integer_at(new, "status", "availableReplicas")
-    room = total([new, *olds]) - least - missing
+    allowance = total([new, *olds]) - least - missing
     spare = available([new, *olds]) - least
     sizes = {uid_of(one): wanted_replicas(one) for one in olds}
     for one in by_age(olds):
         unready = sizes[uid_of(one)] - integer_at(one, "status", "availableReplicas")
-        step = max(min(unready, room), 0)
+        step = max(min(unready, allowance), 0)
         sizes[uid_of(one)] -= step
-        room -= step
-    room = min(room, spare)
+        allowance -= step
+    allowance = min(allowance, spare)
     for one in by_age(olds):
-        step = max(min(sizes[uid_of(one)], room), 0)
+        step = max(min(sizes[uid_of(one)], allowance), 0)
         sizes[uid_of(one)] -= step
-        room -= step
+        allowance -= step
     return [
         Scale(one, sizes[uid_of(one)])
         for one in by_age(olds)
@@ -279,9 +279,9 @@ def shrunk(deployment: JsonObject, new: JsonObject, olds: Sequence[JsonObject]) 
 def proportional(
     deployment: JsonObject, new: JsonObject | None, olds: Sequence[JsonObject]
 ) -> list[Scale]:
-    """Return the steps after the wanted number changed: every set keeps its share of the whole.
+    """Return the steps that scale all ReplicaSets proportionally after `spec.replicas` changed.
 
-    There is a step even for a set that keeps its size, since its annotation has to change.
+    A ReplicaSet that keeps its size also gets a step, because its annotations must be updated.
     """
 
     def is_due(one: JsonObject, size: int) -> bool:
@@ -324,7 +324,7 @@ def _is_saturated(deployment: JsonObject, new: JsonObject) -> bool:
 
 
 def surplus_history(deployment: JsonObject, olds: Sequence[JsonObject]) -> list[JsonObject]:
-    """Return old ReplicaSets beyond the history's limit."""
+    """Return the old, empty ReplicaSets beyond `revisionHistoryLimit`."""
     limit = integer_at(deployment, "spec", "revisionHistoryLimit", default=10)
     idle = [
         one

@@ -1,7 +1,7 @@
-"""Decides which pods of a StatefulSet to create and delete next, and makes its status. Pure.
+"""Computes which pods of a StatefulSet to create and delete, and its status. Pure.
 
-Pods have fixed names with numbers from `ordinals.start` on: NAME-0, NAME-1. With the policy
-OrderedReady, a number has to wait until all lower ones are available; with Parallel, none waits.
+Pods have stable names, with ordinals from `ordinals.start`: NAME-0, NAME-1. Under OrderedReady, a
+pod is created only when all lower ordinals are available; under Parallel, there is no such wait.
 """
 
 from collections.abc import Mapping, Sequence
@@ -24,8 +24,8 @@ POD_INDEX = "apps.kubernetes.io/pod-index"
 
 
 @dataclass(frozen=True, slots=True)
-class Make:
-    """A pod to create, from one of the revisions."""
+class NewPod:
+    """The ordinal and revision of a pod to create."""
 
     ordinal: int
     revision: str
@@ -33,40 +33,40 @@ class Make:
 
 @dataclass(slots=True)
 class Plan:
-    """Pods to create and to delete now; a number is never in both."""
+    """The pods to create and delete now. No ordinal is in both lists."""
 
-    create: list[Make] = field(default_factory=list)
+    create: list[NewPod] = field(default_factory=list)
     delete: list[JsonObject] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
 class Versions:
-    """The revisions before and after a rollout, by name."""
+    """The names of the StatefulSet's `currentRevision` and `updateRevision`."""
 
     current: str
     update: str
 
 
 def ordinal_of(owner: JsonObject, pod: JsonObject) -> int | None:
-    """Return a pod's number; None if its name is not one of the set's."""
+    """Return a pod's ordinal; None if its name does not belong to the StatefulSet."""
     name, prefix = string_at(pod, "metadata", "name"), f"{string_at(owner, 'metadata', 'name')}-"
     text = name.removeprefix(prefix)
     return int(text) if name.startswith(prefix) and text.isdecimal() else None
 
 
 def revision_of(pod: JsonObject) -> str:
-    """Return the name of the revision that a pod was made from."""
+    """Return the name of the revision that a pod was created from."""
     return string_at(object_at(pod, "metadata", "labels"), REVISION_LABEL)
 
 
 def wanted_ordinals(owner: JsonObject) -> range:
-    """Return the numbers of the wanted pods."""
+    """Return the ordinals of the desired pods."""
     start = integer_at(owner, "spec", "ordinals", "start")
     return range(start, start + wanted_replicas(owner))
 
 
 def plan(owner: JsonObject, pods: Sequence[JsonObject], versions: Versions, *, now: float) -> Plan:
-    """Decide. `pods` are those that the set owns."""
+    """Decide which pods to create and delete, given the pods that the StatefulSet owns."""
     by_ordinal = {number: pod for pod in pods if (number := ordinal_of(owner, pod)) is not None}
     result = Plan()
     is_held = _replace(owner, by_ordinal, versions, result, now=now)
@@ -87,15 +87,15 @@ def _replace(
     *,
     now: float,
 ) -> bool:
-    """Create missing pods and delete ended ones; return whether all other steps have to wait."""
+    """Create missing pods and delete terminated ones. Return whether later steps must wait."""
     is_ordered = string_at(owner, "spec", "podManagementPolicy") != "Parallel"
     for number in wanted_ordinals(owner):
         pod = by_ordinal.get(number)
         if pod is None:
-            result.create.append(Make(number, _version(owner, number, versions)))
+            result.create.append(NewPod(number, _version(owner, number, versions)))
         elif is_finished(pod) and not is_deleting(pod):
             result.delete.append(pod)
-        elif not is_ordered or _is_well(owner, pod, now=now):
+        elif not is_ordered or _is_available(owner, pod, now=now):
             continue
         if is_ordered:
             return True
@@ -103,7 +103,7 @@ def _replace(
 
 
 def _version(owner: JsonObject, number: int, versions: Versions) -> str:
-    """Return the revision for a number; below the partition, it is the old one."""
+    """Return the revision for an ordinal: the current one below the partition, else the update."""
     start = integer_at(owner, "spec", "ordinals", "start")
     partition = integer_at(owner, "spec", "updateStrategy", "rollingUpdate", "partition")
     return versions.current if number < start + partition else versions.update
@@ -112,9 +112,9 @@ def _version(owner: JsonObject, number: int, versions: Versions) -> str:
 def _shrink(
     owner: JsonObject, by_ordinal: Mapping[int, JsonObject], result: Plan, *, now: float
 ) -> bool:
-    """Delete surplus pods, the highest number first; return whether other steps have to wait.
+    """Delete excess pods, highest ordinal first. Return whether later steps must wait.
 
-    With OrderedReady, an unavailable pod stays until the other surplus pods are available.
+    Under OrderedReady, an unavailable pod stays until the other excess pods are available.
     """
     wanted = wanted_ordinals(owner)
     surplus = sorted((number for number in by_ordinal if number not in wanted), reverse=True)
@@ -126,8 +126,8 @@ def _shrink(
     highest, *rest = (by_ordinal[number] for number in surplus)
 
     def is_settled(pod: JsonObject) -> bool:
-        """Whether a pod is available or has ended: nobody has to wait for it."""
-        return is_finished(pod) or _is_well(owner, pod, now=now)
+        """Whether a pod is available or terminated, and so does not block the scale-down."""
+        return is_finished(pod) or _is_available(owner, pod, now=now)
 
     is_free = is_settled(highest) or all(map(is_settled, rest))
     if is_free and not is_deleting(highest):
@@ -143,9 +143,9 @@ def _update(
     *,
     now: float,
 ) -> None:
-    """Delete the highest pod of the old template, once all above it are available.
+    """Delete the outdated pod with the highest ordinal, once all pods above it are available.
 
-    Pods below it may be broken: perhaps the new template repairs them.
+    Pods below it may be unhealthy: the new template may be the fix.
     """
     strategy = object_at(owner, "spec", "updateStrategy")
     if string_at(strategy, "type") == "OnDelete":
@@ -157,32 +157,32 @@ def _update(
         if number >= lowest and revision_of(pod) != versions.update and not is_deleting(pod):
             result.delete.append(pod)
             return
-        if not _is_well(owner, pod, now=now):
+        if not _is_available(owner, pod, now=now):
             return
 
 
-def _is_well(owner: JsonObject, pod: JsonObject, *, now: float) -> bool:
+def _is_available(owner: JsonObject, pod: JsonObject, *, now: float) -> bool:
     ready_for_s = integer_at(owner, "spec", "minReadySeconds")
     is_settled = not is_deleting(pod) and not is_finished(pod)
     return is_settled and is_available(pod, ready_for_s=ready_for_s, now=now)
 
 
 def next_available_at(owner: JsonObject, pods: Sequence[JsonObject], *, now: float) -> float | None:
-    """Return when the next ready pod will have been ready for long enough, if one is waiting."""
+    """Return when the next ready pod becomes available, if any is within `minReadySeconds`."""
     ready_for_s = integer_at(owner, "spec", "minReadySeconds")
-    waiting = [pod for pod in pods if is_ready(pod) and not _is_well(owner, pod, now=now)]
+    waiting = [pod for pod in pods if is_ready(pod) and not _is_available(owner, pod, now=now)]
     dues = [ready_since(pod) + ready_for_s for pod in waiting if not is_deleting(pod)]
     return min((due for due in dues if due > now), default=None)
 
 
-def pod_of(owner: JsonObject, template: JsonObject, make: Make) -> JsonObject:
-    """Return a pod to create: the template's, with a name, a place in DNS and its own claims."""
-    name = f"{string_at(owner, 'metadata', 'name')}-{make.ordinal}"
+def pod_of(owner: JsonObject, template: JsonObject, new_pod: NewPod) -> JsonObject:
+    """Build a pod from the template, with its stable name, DNS identity and PVCs."""
+    name = f"{string_at(owner, 'metadata', 'name')}-{new_pod.ordinal}"
     labels = {
         **object_at(template, "metadata", "labels"),
-        REVISION_LABEL: make.revision,
+        REVISION_LABEL: new_pod.revision,
         POD_NAME: name,
-        POD_INDEX: str(make.ordinal),
+        POD_INDEX: str(new_pod.ordinal),
     }
     metadata: JsonObject = {
         "name": name,
@@ -200,7 +200,7 @@ def pod_of(owner: JsonObject, template: JsonObject, make: Make) -> JsonObject:
         spec["volumes"] = others + [
             {
                 "name": claim,
-                "persistentVolumeClaim": {"claimName": claim_name(owner, claim, make.ordinal)},
+                "persistentVolumeClaim": {"claimName": claim_name(owner, claim, new_pod.ordinal)},
             }
             for claim in sorted(own)
         ]
@@ -208,17 +208,17 @@ def pod_of(owner: JsonObject, template: JsonObject, make: Make) -> JsonObject:
 
 
 def claim_templates(owner: JsonObject) -> list[JsonObject]:
-    """Return the templates of the claims that each pod has for itself."""
+    """Return `spec.volumeClaimTemplates`."""
     return list_at(owner, "spec", "volumeClaimTemplates")
 
 
 def claim_name(owner: JsonObject, claim: str, ordinal: int) -> str:
-    """Return the name of a pod's own claim."""
+    """Return the name of the PVC for a claim template and an ordinal."""
     return f"{claim}-{string_at(owner, 'metadata', 'name')}-{ordinal}"
 
 
 def claims_of(owner: JsonObject, ordinal: int) -> list[JsonObject]:
-    """Return the claims of a pod, to create."""
+    """Build the PVCs of the pod with this ordinal."""
     labels = object_at(owner, "spec", "selector", "matchLabels")
     return [
         {
@@ -237,11 +237,11 @@ def claims_of(owner: JsonObject, ordinal: int) -> list[JsonObject]:
 
 
 def claim_owners(owner: JsonObject, pod: JsonObject, claim: JsonObject) -> list[JsonObject] | None:
-    """Return the owners that the set's retention policy gives a claim; None: do not change them.
+    """Return a PVC's ownerReferences under the retention policy; None if no update is needed.
 
-    A claim without owners is kept. With `whenDeleted: Delete` the set owns it, so it is deleted
-    with the set. With `whenScaled: Delete` its pod owns it once the pod is surplus, so it goes with
-    the pod.
+    A PVC without owners is retained. With `whenDeleted: Delete` the StatefulSet owns it, so it is
+    deleted with the StatefulSet. With `whenScaled: Delete` its pod owns it once the pod is scaled
+    down, so it is deleted with the pod.
     """
     controller = controller_of(claim)
     ours = (uid_of(owner), uid_of(pod))
@@ -261,8 +261,8 @@ def claim_owners(owner: JsonObject, pod: JsonObject, claim: JsonObject) -> list[
     return None if wanted == present else wanted
 
 
-def is_left_behind(claim: JsonObject, pod: str) -> bool:
-    """Whether a claim belongs to an earlier pod of this name, and will be deleted with it."""
+def is_stale_claim(claim: JsonObject, pod: str) -> bool:
+    """Whether a PVC is owned by an earlier pod of this name, and so is about to be deleted."""
     owners = list_at(claim, "metadata", "ownerReferences")
     return any((one.get("kind"), one.get("name")) == ("Pod", pod) for one in owners)
 
@@ -270,7 +270,7 @@ def is_left_behind(claim: JsonObject, pod: str) -> bool:
 def status(
     owner: JsonObject, pods: Sequence[JsonObject], versions: Versions, *, now: float
 ) -> JsonObject:
-    """Return the status to write."""
+    """Compute the StatefulSet's new status."""
     ready_for_s = integer_at(owner, "spec", "minReadySeconds")
     present = [pod for pod in pods if not is_finished(pod)]
     settled = [pod for pod in present if not is_deleting(pod)]

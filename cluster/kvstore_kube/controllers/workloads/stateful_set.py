@@ -1,4 +1,4 @@
-"""StatefulSet: pods with fixed names, created and deleted in order."""
+"""The StatefulSet controller."""
 
 from collections.abc import Sequence
 
@@ -7,7 +7,7 @@ from kvstore_kube.controllers.common.pod_owner import PodOwnerController, is_nam
 from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.controllers.workloads import stateful_plan
 from kvstore_kube.controllers.workloads.revisions import History, Revisions, name_of, template_of
-from kvstore_kube.controllers.workloads.stateful_plan import Make, Versions
+from kvstore_kube.controllers.workloads.stateful_plan import NewPod, Versions
 from kvstore_kube.informer.api import (
     ApiError,
     DeleteOptions,
@@ -21,14 +21,14 @@ from kvstore_kube.informer.resources import PERSISTENT_VOLUME_CLAIMS, PODS, STAT
 from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, object_at, string_at
 
-LEFT_BEHIND_S = 1.0
-"""How often to look whether an earlier pod's claim is gone."""
+STALE_CLAIM_POLL_S = 1.0
+"""The poll interval while waiting for an earlier pod's PVC to be deleted."""
 
 
 class StatefulSetController(PodOwnerController):
-    """Brings each StatefulSet's pods to its template and its wanted number, one after the other.
+    """Scales and updates each StatefulSet's pods in ordinal order.
 
-    Names are unique, so the API server itself prevents two pods with the same number.
+    Pod names are unique, so the API server itself prevents two pods with the same ordinal.
     """
 
     def __init__(self, environment: Environment) -> None:
@@ -37,13 +37,13 @@ class StatefulSetController(PodOwnerController):
         self._claims = environment.informers.store(PERSISTENT_VOLUME_CLAIMS)
 
     async def reconcile(self, key: str) -> None:
-        """Do the next step, and write the status."""
+        """Update the status, then create and delete pods as planned."""
         owner = self._owners.get(key)
         if owner is None or is_deleting(owner):
             return
         history = await self._revisions.sync(owner)
         if history is None:
-            await self._note_collision(owner)
+            await self._record_collision(owner)
             return
         pods = [
             pod
@@ -57,22 +57,22 @@ class StatefulSetController(PodOwnerController):
         plan = stateful_plan.plan(owner, pods, versions, now=now)
         await self._write_status(owner, pods, versions)
         await self._assign_claims(owner, pods)
-        for make in plan.create:
-            await self._create(owner, history, make)
+        for new_pod in plan.create:
+            await self._create(owner, history, new_pod)
         for pod in plan.delete:
-            await self._end(owner, pod)
+            await self._delete_pod(owner, pod)
         used = {stateful_plan.revision_of(pod) for pod in pods}
         await self._revisions.prune(owner, history, used | {current})
         due = stateful_plan.next_available_at(owner, pods, now=now)
         if due is not None:
             self.enqueue_after(key, due - now)
 
-    async def _create(self, owner: JsonObject, history: History, make: Make) -> None:
-        template = template_of(history.named(make.revision))
-        pod = stateful_plan.pod_of(owner, template, make)
-        for one in stateful_plan.claims_of(owner, make.ordinal):
+    async def _create(self, owner: JsonObject, history: History, new_pod: NewPod) -> None:
+        template = template_of(history.named(new_pod.revision))
+        pod = stateful_plan.pod_of(owner, template, new_pod)
+        for one in stateful_plan.claims_of(owner, new_pod.ordinal):
             if not await self._has_claim(one, string_at(pod, "metadata", "name")):
-                self.enqueue_after(key_of(owner), LEFT_BEHIND_S)
+                self.enqueue_after(key_of(owner), STALE_CLAIM_POLL_S)
                 return
         metadata = {**pod["metadata"], "ownerReferences": [controller_ref(owner)]}
         name = string_at(pod, "metadata", "name")
@@ -81,7 +81,7 @@ class StatefulSetController(PodOwnerController):
             await self._api.create(PODS, {**pod, "metadata": metadata})
         except ApiError as error:
             if is_already_exists(error) and await self._is_ours(owner, pod):
-                return  # the store does not show it yet
+                return  # the cache does not have it yet
             if not is_namespace_terminating(error):
                 text = f"create Pod {name} in {kind} failed error: {error.message}"
                 self._recorder.warning(owner, "FailedCreate", text)
@@ -107,9 +107,9 @@ class StatefulSetController(PodOwnerController):
         else:
             return True
         live = await self._api.get(ref_to(PERSISTENT_VOLUME_CLAIMS, body))
-        return not stateful_plan.is_left_behind(live, pod)
+        return not stateful_plan.is_stale_claim(live, pod)
 
-    async def _end(self, owner: JsonObject, pod: JsonObject) -> None:
+    async def _delete_pod(self, owner: JsonObject, pod: JsonObject) -> None:
         name = string_at(pod, "metadata", "name")
         if await delete_if_there(self._api, ref_to(PODS, pod), DeleteOptions(uid=uid_of(pod))):
             kind = f"StatefulSet {string_at(owner, 'metadata', 'name')}"
@@ -117,11 +117,11 @@ class StatefulSetController(PodOwnerController):
             self._recorder.normal(owner, "SuccessfulDelete", text)
 
     async def _assign_claims(self, owner: JsonObject, pods: Sequence[JsonObject]) -> None:
-        """Set the owners of claims, as the set's retention policy says."""
+        """Set the ownerReferences of PVCs according to the retention policy."""
         namespace = string_at(owner, "metadata", "namespace")
         for pod in pods:
             ordinal = stateful_plan.ordinal_of(owner, pod)
-            assert ordinal is not None, "only those with a number are looked at"
+            assert ordinal is not None, "pods without an ordinal were filtered out"
             for template in stateful_plan.claim_templates(owner):
                 own = string_at(template, "metadata", "name")
                 name = stateful_plan.claim_name(owner, own, ordinal)
@@ -144,7 +144,7 @@ class StatefulSetController(PodOwnerController):
         if wanted != object_at(owner, "status"):
             await self._api.update(STATEFUL_SETS, {**owner, "status": wanted}, subresource="status")
 
-    async def _note_collision(self, owner: JsonObject) -> None:
+    async def _record_collision(self, owner: JsonObject) -> None:
         collisions = integer_at(owner, "status", "collisionCount") + 1
         await self._api.patch(
             ref_to(STATEFUL_SETS, owner),

@@ -1,1 +1,9 @@
-"""Package."""
+"""The pure logic of admission control; the API server's plugins do the I/O.
+
+matching      admission requests, and the rules and selectors that match them
+webhooks      AdmissionReview requests and responses
+policies      ValidatingAdmissionPolicy
+pod_security  the Pod Security Standards
+limits        LimitRanger
+quotas        ResourceQuota
+"""

@@ -1,6 +1,6 @@
-"""Limit ranges: default resources of containers, and the least and most that objects may ask for.
+"""LimitRanges: default resources for containers, and minimum and maximum constraints.
 
-These are the rules and texts of Kubernetes' admission plugin LimitRanger.
+The rules and messages are those of Kubernetes' LimitRanger admission plugin.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,23 +17,23 @@ def _limits(limit_range: JsonObject, kind: str) -> list[JsonObject]:
     return [one for one in list_at(limit_range, "spec", "limits") if string_at(one, "type") == kind]
 
 
-def give_defaults(pod: JsonObject, limit_ranges: Iterable[JsonObject]) -> None:
+def set_defaults(pod: JsonObject, limit_ranges: Iterable[JsonObject]) -> None:
     """Set missing requests and limits of a pod's containers, in place."""
-    said: list[str] = []
+    applied: list[str] = []
     for limit in [one for found in limit_ranges for one in _limits(found, "Container")]:
         for field, word in (("containers", "container"), ("initContainers", "init container")):
             for container in list_at(pod, "spec", field):
-                said += _given(container, limit, word)
-    if said:
+                applied += _given(container, limit, word)
+    if applied:
         metadata = pod.setdefault("metadata", {})
         annotations = object_at(metadata, "annotations")
-        text = f"LimitRanger plugin set: {'; '.join(said)}"
+        text = f"LimitRanger plugin set: {'; '.join(applied)}"
         metadata["annotations"] = annotations | {ANNOTATION: text}
 
 
 def _given(container: JsonObject, limit: JsonObject, word: str) -> list[str]:
     resources = container.setdefault("resources", {})
-    said = []
+    applied = []
     for field, source, shown in (
         ("requests", "defaultRequest", "request"),
         ("limits", "default", "limit"),
@@ -43,12 +43,12 @@ def _given(container: JsonObject, limit: JsonObject, word: str) -> list[str]:
         if missing:
             resources[field] = {**stated, **missing}
             names = ", ".join(sorted(missing))
-            said.append(f"{names} {shown} for {word} {string_at(container, 'name')}")
-    return said
+            applied.append(f"{names} {shown} for {word} {string_at(container, 'name')}")
+    return applied
 
 
 def pod_violations(pod: JsonObject, limit_ranges: Iterable[JsonObject]) -> list[str]:
-    """Return an error for each amount of a pod or its containers that is out of bounds."""
+    """Return a message for each LimitRange constraint that a pod or its containers violate."""
     violations = []
     containers = [*list_at(pod, "spec", "containers"), *list_at(pod, "spec", "initContainers")]
     for found in limit_ranges:
@@ -62,9 +62,9 @@ def pod_violations(pod: JsonObject, limit_ranges: Iterable[JsonObject]) -> list[
 
 
 def claim_violations(claim: JsonObject, limit_ranges: Iterable[JsonObject]) -> list[str]:
-    """Return an error for each amount of a volume claim that is out of bounds."""
+    """Return a message for each LimitRange constraint that a PVC violates."""
     resources = object_at(claim, "spec", "resources")
-    asked = {
+    amounts = {
         "requests": object_at(resources, "requests"),
         "limits": object_at(resources, "requests"),
     }
@@ -72,15 +72,15 @@ def claim_violations(claim: JsonObject, limit_ranges: Iterable[JsonObject]) -> l
         one
         for found in limit_ranges
         for limit in _limits(found, "PersistentVolumeClaim")
-        for one in _violations(limit, "PersistentVolumeClaim", asked)
+        for one in _violations(limit, "PersistentVolumeClaim", amounts)
     ]
 
 
 def pod_resources(spec: JsonObject) -> JsonObject:
-    """Return the resources that a whole pod needs.
+    """Return a pod's effective requests and limits.
 
-    This is the sum of its containers, or more if an init container needs more. Init containers that
-    always restart run beside the others, so they count with them.
+    Each is the sum over its containers and sidecars, or the peak of an init container if that is
+    higher, plus the pod overhead.
     """
     return {field: _pod_amounts(spec, field) for field in ("requests", "limits")}
 
@@ -90,16 +90,16 @@ def _pod_amounts(spec: JsonObject, field: str) -> JsonObject:
     peak: dict[str, Quantity] = {}
     for container in list_at(spec, "containers"):
         _add(total, object_at(container, "resources", field))
-    beside: dict[str, Quantity] = {}
+    sidecars: dict[str, Quantity] = {}
     for container in list_at(spec, "initContainers"):
         amounts = object_at(container, "resources", field)
         if string_at(container, "restartPolicy") == "Always":
-            _add(beside, amounts)
+            _add(sidecars, amounts)
             continue
         for name, amount in amounts.items():
-            needed = parse_quantity(str(amount)) + beside.get(name, Quantity.of(0))
+            needed = parse_quantity(str(amount)) + sidecars.get(name, Quantity.of(0))
             peak[name] = max(peak.get(name, needed), needed)
-    for name, quantity in beside.items():
+    for name, quantity in sidecars.items():
         total[name] = total.get(name, Quantity.of(0)) + quantity
     for name, quantity in peak.items():
         total[name] = max(total.get(name, quantity), quantity)

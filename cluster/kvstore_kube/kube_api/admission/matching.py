@@ -10,16 +10,16 @@ from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.selectors import SelectorSyntaxError, label_selector
 
 GROUP = "admissionregistration.k8s.io"
-"""The API group of webhooks and policies. They are never asked about objects of this group."""
+"""The API group of webhooks and policies. Its own objects are exempt from both."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """A request on its way through admission."""
+    """The attributes of a request under admission."""
 
     uid: str
     resource: Resource
-    """The objects are in its version."""
+    """The resource whose version `obj` and `old` are in."""
     subresource: str
     name: str
     namespace: str
@@ -29,20 +29,20 @@ class Request:
     old: JsonObject | None
     is_dry_run: bool
     namespace_labels: Mapping[str, Any] | None
-    """The labels of the request's namespace; None for objects without a namespace."""
+    """The labels of the request's namespace; None for cluster-scoped objects."""
     equivalents: Sequence[Resource] = ()
     """Other versions of the resource to which its objects can be converted."""
     sent_as: Resource | None = None
-    """The resource that the client asked for, if the objects were converted from it."""
+    """The resource that the client requested, if the objects were converted from it."""
 
     @property
     def own(self) -> Resource:
-        """The resource that the client asked for."""
+        """The resource that the client requested."""
         return self.sent_as or self.resource
 
-    def told(self) -> JsonObject:
+    def to_json(self) -> JsonObject:
         """Return the AdmissionRequest, without the objects."""
-        told: JsonObject = {
+        review: JsonObject = {
             "uid": self.uid,
             "kind": _kind(self.resource, self.subresource),
             "resource": _plural(self.resource),
@@ -54,14 +54,14 @@ class Request:
             "options": None,
         }
         if options := _OPTIONS.get(self.operation):
-            told["options"] = {"kind": options, "apiVersion": "meta.k8s.io/v1"}
+            review["options"] = {"kind": options, "apiVersion": "meta.k8s.io/v1"}
         if self.name:
-            told["name"] = self.name
+            review["name"] = self.name
         if self.namespace:
-            told["namespace"] = self.namespace
+            review["namespace"] = self.namespace
         if self.subresource:
-            told |= {"subResource": self.subresource, "requestSubResource": self.subresource}
-        return told
+            review |= {"subResource": self.subresource, "requestSubResource": self.subresource}
+        return review
 
 
 def _kind(resource: Resource, subresource: str) -> JsonObject:
@@ -84,10 +84,10 @@ _OPTIONS = {
 
 
 def matched(rules: Sequence[JsonObject], matcher: JsonObject, request: Request) -> Resource | None:
-    """Return the resource as which the rules of a webhook or a policy match a request, or None.
+    """Return the resource through which a webhook's or policy's rules match a request, or None.
 
-    This is the request's own resource if a rule names it. Otherwise it is another version of that
-    resource, unless `matcher` has the `matchPolicy` Exact.
+    This is the request's own resource if a rule names it. Otherwise it is an equivalent version of
+    that resource, unless `matcher` has `matchPolicy: Exact`.
     """
     own = request.resource
     if any(_is_about(rule, request, own) for rule in rules):
@@ -99,7 +99,7 @@ def matched(rules: Sequence[JsonObject], matcher: JsonObject, request: Request) 
 
 
 def _is_about(rule: JsonObject, request: Request, resource: Resource) -> bool:
-    """Whether a rule would match the request if that were about `resource`."""
+    """Whether a rule would match the request if it were for `resource`."""
     names = list_at(rule, "resourceNames")
     if names and request.name not in names:
         return False
@@ -148,12 +148,12 @@ def _object_matches(matcher: JsonObject, request: Request) -> bool:
 
 
 class ConditionFailed(Exception):
-    """A condition could not be evaluated for this request."""
+    """A match condition could not be evaluated for this request."""
 
 
 def scope_of(request: Request, authorizer: Functions) -> Scope:
-    """Return what expressions about a request may use; see `authorizer_functions`."""
-    about = {"object": request.obj, "oldObject": request.old, "request": request.told()}
+    """Return the CEL variables and functions for expressions about a request."""
+    about = {"object": request.obj, "oldObject": request.old, "request": request.to_json()}
     resource = {
         "group": request.own.group,
         "resource": request.own.plural,
@@ -168,7 +168,7 @@ def meets_conditions(matcher: JsonObject, scope: Scope) -> bool:
     """Whether all `matchConditions` of a webhook or a policy hold.
 
     Raises:
-        ConditionFailed: one could not be evaluated, and no other one is false.
+        ConditionFailed: a condition could not be evaluated, and no other is false.
     """
     problem = ""
     for condition in list_at(matcher, "matchConditions"):

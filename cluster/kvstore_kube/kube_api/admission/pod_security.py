@@ -1,7 +1,7 @@
-"""The Pod Security Standards of Kubernetes 1.33: what each level forbids, with its texts.
+"""The Pod Security Standards of Kubernetes 1.33, with upstream's messages.
 
-Each check looks at a pod or a template, and returns a violation. A namespace chooses the level and
-the version of the standards by its labels.
+Each check inspects a pod or a pod template, and returns a violation or None. A namespace's labels
+select the level and the version of the standards.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -54,7 +54,7 @@ _SECCOMP_CONTAINER = "container.seccomp.security.alpha.kubernetes.io/"
 
 
 class Level(IntEnum):
-    """How strict a namespace is."""
+    """A Pod Security Standards level."""
 
     PRIVILEGED = 0
     BASELINE = 1
@@ -78,7 +78,7 @@ class Standard:
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """The standards that a namespace enforces, writes to the audit log, and warns about."""
+    """A namespace's standards for the enforce, audit and warn modes."""
 
     enforce: Standard = Standard()
     audit: Standard = Standard()
@@ -88,7 +88,7 @@ class Policy:
 
 
 def policy_of(labels: Mapping[str, Any]) -> Policy:
-    """Return the policy in a namespace's labels; a malformed level enforces the strictest."""
+    """Parse a namespace's labels into a policy. An invalid enforce level means `restricted`."""
     errors: list[FieldError] = []
     standards = {mode: _standard(labels, mode, errors) for mode in ("enforce", "audit", "warn")}
     return Policy(**standards, errors=errors)
@@ -117,7 +117,7 @@ def _standard(labels: Mapping[str, Any], mode: str, errors: list[FieldError]) ->
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """Something that a pod must not do; `detail` names the containers at fault."""
+    """A failed check. `detail` names the offending containers."""
 
     reason: str
     detail: str
@@ -128,7 +128,7 @@ class Violation:
 
 @dataclass(frozen=True, slots=True)
 class _Pod:
-    """A pod or a template, and the minor version of the standards for it."""
+    """A pod or pod template, and the minor version of the standards to apply."""
 
     obj: JsonObject
     minor: int
@@ -143,7 +143,7 @@ class _Pod:
 
     @property
     def is_exempt(self) -> bool:
-        """Whether rules about Linux do not apply."""
+        """Whether this is a Windows pod, which is exempt from Linux-only checks."""
         return self.minor >= 25 and string_at(self.spec, "os", "name") == "windows"  # noqa: PLR2004  1.25
 
     def containers(self) -> Iterator[JsonObject]:
@@ -152,7 +152,7 @@ class _Pod:
             yield from list_at(self.spec, kind)
 
     def bad(self, is_bad: Callable[[JsonObject], bool]) -> str:
-        """Name the containers with a bad security context: `container "a"`, or nothing."""
+        """List the containers whose security context fails `is_bad`: `container "a"`, or ""."""
         names = [
             string_at(one, "name")
             for one in self.containers()
@@ -161,7 +161,7 @@ class _Pod:
         return _some("container", names) if names else ""
 
     def setters(self, is_bad: Callable[[JsonObject], bool]) -> str:
-        """Name all that have a bad security context: `pod and container "a"`, or nothing."""
+        """Like `bad`, but including the pod's own context: `pod and container "a"`, or ""."""
         pod = "pod" if is_bad(object_at(self.spec, "securityContext")) else ""
         return " and ".join(filter(None, (pod, self.bad(is_bad))))
 
@@ -283,7 +283,7 @@ def _selinux(pod: _Pod) -> Violation | None:
 
 
 def _seccomp(pod: _Pod) -> Violation | None:
-    if pod.minor < 19:  # noqa: PLR2004  the field is of 1.19
+    if pod.minor < 19:  # noqa: PLR2004  # the field was added in 1.19
         return _seccomp_annotations(pod)
 
     def is_bad(context: JsonObject) -> bool:
@@ -388,7 +388,7 @@ _BASELINE: tuple[tuple[_Check, int], ...] = (
     (_sysctls, _NEWEST + 1),
     (_host_process, _NEWEST + 1),
 )
-"""The checks of `baseline`, and the minor version from which `restricted` has a stricter one."""
+"""The `baseline` checks, each with the minor version from which `restricted` overrides it."""
 _RESTRICTED: tuple[tuple[_Check, int], ...] = (
     (_escalation, 8),
     (_capabilities_dropped, 22),
@@ -397,7 +397,7 @@ _RESTRICTED: tuple[tuple[_Check, int], ...] = (
     (_user, 23),
     (_seccomp_set, 19),
 )
-"""The further checks of `restricted`, and the minor version from which each applies."""
+"""The additional `restricted` checks, each with the minor version that introduced it."""
 
 
 def violations(obj: JsonObject, standard: Standard) -> list[Violation]:

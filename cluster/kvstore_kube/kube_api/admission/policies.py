@@ -1,8 +1,7 @@
 """Evaluates the expressions of ValidatingAdmissionPolicies.
 
-See Kubernetes' documentation, "Validating Admission Policy". A policy takes effect through
-bindings. A binding also chooses the policy's `params`, and what happens to a request that breaks
-the policy.
+See "Validating Admission Policy" in the Kubernetes documentation. A policy takes effect through
+bindings, which also select its `params` and the actions to take when a request fails validation.
 """
 
 from collections.abc import Iterator, Mapping
@@ -33,7 +32,7 @@ CODES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Broken:
+class ValidationFailure:
     """A validation that a request did not pass."""
 
     message: str
@@ -42,9 +41,9 @@ class Broken:
 
 @dataclass(slots=True)
 class Verdict:
-    """The result of one policy for a request, with one object as its parameters."""
+    """The result of evaluating one policy against a request, with one `params` object."""
 
-    broken: list[Broken] = field(default_factory=list)
+    broken: list[ValidationFailure] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)
     """The annotations for the audit log."""
 
@@ -52,10 +51,11 @@ class Verdict:
 def applied_to(
     resources: JsonObject, request: Request, *, is_binding: bool = False
 ) -> Resource | None:
-    """Return the resource as which a policy or a binding matches a request, or None.
+    """Return the resource through which a policy or a binding matches a request, or None.
 
-    The policy sees the objects in this resource's version. Its rules are in `matchConstraints`,
-    those of a binding in `matchResources`. A binding without rules matches what its policy matches.
+    The policy sees the objects in this resource's version. `resources` is a policy's
+    `matchConstraints` or a binding's `matchResources`. A binding without rules matches whatever its
+    policy matches.
     """
     if matched(list_at(resources, "excludeResourceRules"), resources, request) is not None:
         return None
@@ -65,7 +65,7 @@ def applied_to(
     return request.resource if is_binding and not rules else matched(rules, resources, request)
 
 
-def judged(
+def evaluate(
     policy: JsonObject,
     request: Request,
     authorizer: Functions,
@@ -75,7 +75,7 @@ def judged(
 ) -> Verdict:
     """Evaluate a policy that matches a request.
 
-    An expression that cannot be evaluated breaks the policy, unless its `failurePolicy` is Ignore.
+    An evaluation error counts as a failed validation, unless `failurePolicy` is Ignore.
     """
     spec = object_at(policy, "spec")
     verdict = Verdict()
@@ -95,7 +95,7 @@ def judged(
         try:
             if scope.value(expression) is not True:
                 reason = string_at(validation, "reason") or "Invalid"
-                verdict.broken.append(Broken(_message(validation, scope), reason))
+                verdict.broken.append(ValidationFailure(_message(validation, scope), reason))
         except FAILURES as error:
             verdict.broken += _failed(policy, _why(expression, error, failures))
     for annotation in list_at(spec, "auditAnnotations"):
@@ -112,10 +112,10 @@ def judged(
 
 
 def _define_variables(spec: JsonObject, scope: Scope) -> Mapping[str, str]:
-    """Define `variables`; each may use those before it.
+    """Evaluate the policy's `variables` in order; each may use the earlier ones.
 
-    Returns the errors of those that could not be evaluated, by name. These count only if another
-    expression uses the variable.
+    Returns the evaluation errors by variable name. They matter only if another expression uses the
+    variable.
     """
     values: JsonObject = {}
     failures: dict[str, str] = {}
@@ -132,14 +132,14 @@ def _define_variables(spec: JsonObject, scope: Scope) -> Mapping[str, str]:
 
 
 def _why(expression: str, error: Exception, failures: Mapping[str, str]) -> str:
-    asked = (why for name, why in failures.items() if f"variables.{name}" in expression)
-    why = next(asked, str(error))
+    causes = (why for name, why in failures.items() if f"variables.{name}" in expression)
+    why = next(causes, str(error))
     return f"expression '{expression}' resulted in error: {why}"
 
 
-def _failed(policy: JsonObject, why: str) -> Iterator[Broken]:
+def _failed(policy: JsonObject, why: str) -> Iterator[ValidationFailure]:
     if string_at(policy, "spec", "failurePolicy") != "Ignore":
-        yield Broken(why)
+        yield ValidationFailure(why)
 
 
 def _message(validation: JsonObject, scope: Scope) -> str:
@@ -153,11 +153,11 @@ def _message(validation: JsonObject, scope: Scope) -> str:
             text = text.strip()
             if text and "\n" not in text and len(text.encode()) <= MESSAGE_BYTES_MAX:
                 return text
-    said = string_at(validation, "message").strip()
-    return said or f"failed expression: {string_at(validation, 'expression').strip()}"
+    message = string_at(validation, "message").strip()
+    return message or f"failed expression: {string_at(validation, 'expression').strip()}"
 
 
-def refusal(request: Request, policy: str, binding: str, broken: Broken) -> ApiError:
+def refusal(request: Request, policy: str, binding: str, broken: ValidationFailure) -> ApiError:
     """Return the error for a request that a policy denies."""
     where = f" with binding '{binding}'" if binding else ""
     message = f"ValidatingAdmissionPolicy '{policy}'{where} denied request: {broken.message}"

@@ -1,6 +1,6 @@
-"""Resource quotas: how much an object uses, and whether a quota allows that.
+"""ResourceQuotas: computes an object's usage, and checks it against a quota.
 
-These are the rules and texts of Kubernetes' admission plugin ResourceQuota.
+The rules and messages are those of Kubernetes' ResourceQuota admission plugin.
 """
 
 from collections.abc import Iterable, Mapping
@@ -29,7 +29,7 @@ _MANDATORY = ("cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", 
 
 
 def usage(resource: Resource, obj: JsonObject) -> Usage:
-    """Return how much an object uses, by the names in quotas."""
+    """Return an object's usage, keyed by quota resource name."""
     suffix = f".{resource.group}" if resource.group else ""
     used: Usage = {f"count/{resource.plural}{suffix}": _ONE}
     if resource.group:
@@ -85,14 +85,14 @@ def _claim_usage(spec: JsonObject) -> Usage:
 
 
 def difference(new: Usage, old: Usage) -> Usage:
-    """Return by how much `new` uses more than `old`."""
+    """Return the amounts by which `new` exceeds `old`."""
     zero = Quantity.of(0)
     grown = {name: amount - old.get(name, zero) for name, amount in new.items()}
     return {name: amount for name, amount in grown.items() if amount.nano > 0}
 
 
 def is_in_scope(quota: JsonObject, resource: Resource, obj: JsonObject) -> bool:
-    """Whether a quota counts an object: one with scopes counts only some pods."""
+    """Whether a quota applies to an object. A scoped quota applies only to matching pods."""
     scopes = [
         {"scopeName": scope, "operator": "Exists"} for scope in list_at(quota, "spec", "scopes")
     ]
@@ -118,17 +118,17 @@ def _is_in_one_scope(scope: JsonObject, pod: JsonObject) -> bool:
         "NotTerminating": not is_ending,
         "BestEffort": is_best_effort,
         "NotBestEffort": not is_best_effort,
-        "CrossNamespacePodAffinity": _looks_into_other_namespaces(spec),
+        "CrossNamespacePodAffinity": _has_cross_namespace_affinity(spec),
     }.get(name, False)
 
 
-def _looks_into_other_namespaces(spec: JsonObject) -> bool:
-    """Whether a pod has an affinity to pods of other namespaces, or against them."""
+def _has_cross_namespace_affinity(spec: JsonObject) -> bool:
+    """Whether a pod has an affinity or anti-affinity term that spans namespaces."""
     for kind in ("podAffinity", "podAntiAffinity"):
         affinity = object_at(spec, "affinity", kind)
         terms = list_at(affinity, "requiredDuringSchedulingIgnoredDuringExecution")
-        wishes = list_at(affinity, "preferredDuringSchedulingIgnoredDuringExecution")
-        for term in (*terms, *(object_at(wish, "podAffinityTerm") for wish in wishes)):
+        preferred = list_at(affinity, "preferredDuringSchedulingIgnoredDuringExecution")
+        for term in (*terms, *(object_at(weighted, "podAffinityTerm") for weighted in preferred)):
             if list_at(term, "namespaces") or member(term, "namespaceSelector") is not None:
                 return True
     return False
@@ -148,43 +148,43 @@ def _has_class(scope: JsonObject, name: str) -> bool:
 
 
 def unspecified(quota: JsonObject, pod: JsonObject) -> str:
-    """Return the limited amounts that containers do not set, as `cpu for: b,c; ...`."""
+    """List the quota's compute resources that containers leave unset: `cpu for: b,c; ...`."""
     hard = object_at(quota, "spec", "hard")
     containers = [*list_at(pod, "spec", "containers"), *list_at(pod, "spec", "initContainers")]
     missing = []
     for limited in sorted(name for name in _MANDATORY if name in hard):
-        kind, _, plain = limited.rpartition(".")
+        kind, _, resource_name = limited.rpartition(".")
         field = "limits" if kind == "limits" else "requests"
         without = sorted(
             string_at(container, "name")
             for container in containers
-            if plain not in object_at(container, "resources", field)
+            if resource_name not in object_at(container, "resources", field)
         )
         if without:
             missing.append(f"{limited} for: {','.join(without)}")
     return "; ".join(missing)
 
 
-def exceeded(quota: JsonObject, used: Mapping[str, Quantity], asked: Usage) -> str:
-    """Return the error if `asked` exceeds a quota of which `used` is taken; empty if it fits."""
+def exceeded(quota: JsonObject, used: Mapping[str, Quantity], delta: Usage) -> str:
+    """Return the error message if `used` plus `delta` exceeds the quota; otherwise ""."""
     hard = {name: parse_quantity(str(one)) for name, one in hard_of(quota).items()}
     over = [
         name
-        for name, amount in sorted(asked.items())
+        for name, amount in sorted(delta.items())
         if name in hard and hard[name] < used.get(name, Quantity.of(0)) + amount
     ]
     if not over:
         return ""
     zero = Quantity.of(0)
     name = string_at(quota, "metadata", "name")
-    requested = ",".join(f"{one}={asked[one]}" for one in over)
+    requested = ",".join(f"{one}={delta[one]}" for one in over)
     before = ",".join(f"{one}={used.get(one, zero)}" for one in over)
     limited = ",".join(f"{one}={hard[one]}" for one in over)
     return f"exceeded quota: {name}, requested: {requested}, used: {before}, limited: {limited}"
 
 
 def hard_of(quota: JsonObject) -> JsonObject:
-    """Return the limits of a quota."""
+    """Return a quota's `spec.hard`."""
     return object_at(quota, "spec", "hard")
 
 
@@ -197,7 +197,7 @@ def used_of(quota: JsonObject) -> Usage | None:
 
 
 def total(quota: JsonObject, objects: Iterable[tuple[Resource, JsonObject]]) -> Usage:
-    """Return how much all objects of a namespace use of the amounts that a quota limits."""
+    """Sum the usage of a namespace's objects, for the resources that a quota limits."""
     used: Usage = dict.fromkeys(hard_of(quota), Quantity.of(0))
     for resource, obj in objects:
         if is_in_scope(quota, resource, obj):
@@ -207,9 +207,9 @@ def total(quota: JsonObject, objects: Iterable[tuple[Resource, JsonObject]]) -> 
     return used
 
 
-def with_usage(quota: JsonObject, used: Usage, asked: Usage) -> JsonObject:
-    """Return a quota with `asked` added to the usage in its status."""
+def with_usage(quota: JsonObject, used: Usage, delta: Usage) -> JsonObject:
+    """Return the quota with `used` plus `delta` as its `status.used`."""
     hard = hard_of(quota)
     zero = Quantity.of(0)
-    counted = {name: str(used.get(name, zero) + asked.get(name, zero)) for name in hard}
+    counted = {name: str(used.get(name, zero) + delta.get(name, zero)) for name in hard}
     return quota | {"status": {"hard": dict(hard), "used": counted}}

@@ -1,4 +1,4 @@
-"""Admission webhooks: decides which to ask, makes their requests, and reads their answers."""
+"""Admission webhooks: matches them, builds their requests, and parses their responses."""
 
 import base64
 import binascii
@@ -22,10 +22,10 @@ _GROUP = "admission.k8s.io"
 _REVIEW_VERSIONS = ("v1", "v1beta1")
 
 
-def asked_about(webhook: JsonObject, request: Request) -> Resource | None:
-    """Return the resource as which a webhook matches a request; None if it is not asked.
+def matched_resource(webhook: JsonObject, request: Request) -> Resource | None:
+    """Return the resource through which a webhook matches a request; None if it does not match.
 
-    Webhooks are not asked about webhooks and policies, or one could lock everybody out.
+    Webhook and policy objects are exempt, so that a broken webhook cannot prevent its own removal.
     """
     if request.resource.group == GROUP:
         return None
@@ -35,14 +35,14 @@ def asked_about(webhook: JsonObject, request: Request) -> Resource | None:
 
 
 def review(webhook: JsonObject, request: Request) -> JsonObject:
-    """Return the AdmissionReview for a webhook, in the first supported version of its list.
+    """Build a webhook's AdmissionReview, in the first version of its list that we support.
 
     Raises:
-        CallFailed: none is supported.
+        CallFailed: none of its versions is supported.
     """
-    asked = request.told() | {"object": request.obj, "oldObject": request.old}
+    payload = request.to_json() | {"object": request.obj, "oldObject": request.old}
     version = f"{_GROUP}/{_review_version(webhook)}"
-    return {"kind": "AdmissionReview", "apiVersion": version, "request": asked}
+    return {"kind": "AdmissionReview", "apiVersion": version, "request": payload}
 
 
 def _review_version(webhook: JsonObject) -> str:
@@ -54,12 +54,12 @@ def _review_version(webhook: JsonObject) -> str:
 
 
 class CallFailed(Exception):
-    """A webhook was not reached, or its answer is invalid; its `failurePolicy` decides."""
+    """A webhook was unreachable or sent an invalid response, so its `failurePolicy` applies."""
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """The answer of a webhook."""
+class WebhookResponse:
+    """A webhook's parsed response."""
 
     is_allowed: bool
     obj: JsonObject | None
@@ -68,47 +68,46 @@ class Answer:
     refusal: ApiError | None
 
 
-def answered(webhook: JsonObject, request: Request, body: bytes) -> Answer:
-    """Read the answer of a webhook.
+def parse_response(webhook: JsonObject, request: Request, body: bytes) -> WebhookResponse:
+    """Parse a webhook's response.
 
     Raises:
-        CallFailed: it is not an AdmissionReview of this request, or its patch cannot be
-            applied.
+        CallFailed: it is not an AdmissionReview for this request, or its patch does not apply.
     """
     name, version = string_at(webhook, "name"), _review_version(webhook)
     try:
-        answer = json.loads(body)
+        document = json.loads(body)
     except (ValueError, RecursionError):
         raise CallFailed("couldn't get version/kind; json parse error") from None
-    response = object_at(answer, "response")
+    response = object_at(document, "response")
     if version == "v1":  # v1beta1 does not require the fields below
-        _check_head(answer, request)
+        _check_envelope(document, request)
     warnings = tuple(str(one) for one in list_at(response, "warnings"))
     if response.get("allowed") is not True:
-        return Answer(False, None, warnings, _refusal(name, object_at(response, "status")))  # noqa: FBT003
+        return WebhookResponse(False, None, warnings, _refusal(name, object_at(response, "status")))  # noqa: FBT003
     if version == "v1beta1":
         response = response | {"patchType": "JSONPatch"}
-    return Answer(True, _patched(response, request), warnings, None)  # noqa: FBT003
+    return WebhookResponse(True, _patched(response, request), warnings, None)  # noqa: FBT003
 
 
-def _check_head(answer: JsonObject, request: Request) -> None:
-    """Refuse an answer that is not an AdmissionReview of version 1, or is for another request."""
-    api_version, kind = string_at(answer, "apiVersion"), string_at(answer, "kind")
+def _check_envelope(document: JsonObject, request: Request) -> None:
+    """Reject a response that is not a v1 AdmissionReview, or has another request's UID."""
+    api_version, kind = string_at(document, "apiVersion"), string_at(document, "kind")
     if (api_version, kind) != (f"{_GROUP}/v1", "AdmissionReview"):
         raise CallFailed(
             f"expected webhook response of {_GROUP}/v1, Kind=AdmissionReview,"
             f" got {api_version}, Kind={kind}"
         )
-    uid = string_at(answer, "response", "uid")
+    uid = string_at(document, "response", "uid")
     if uid != request.uid:
         raise CallFailed(f'expected response.uid="{request.uid}", got "{uid}"')
 
 
 def _refusal(name: str, status: JsonObject) -> ApiError:
     reason = string_at(status, "reason")
-    said = string_at(status, "message") or reason
+    detail = string_at(status, "message") or reason
     denied = f'admission webhook "{name}" denied the request'
-    message = f"{denied}: {said}" if said else f"{denied} without explanation"
+    message = f"{denied}: {detail}" if detail else f"{denied} without explanation"
     code = status.get("code")
     if not isinstance(code, int) or not 400 <= code < 600:  # noqa: PLR2004
         code = 400
@@ -133,7 +132,7 @@ def _patched(response: JsonObject, request: Request) -> JsonObject | None:
 
 
 def check_dry_run(webhook: JsonObject, request: Request) -> None:
-    """Refuse a dry run if a webhook may have side effects.
+    """Reject a dry run if a webhook may have side effects.
 
     Raises:
         ApiError: 400.

@@ -1,12 +1,12 @@
-"""Server-side apply: which manager owns which field, and what a write changes about that.
+"""Server-side apply: tracks which manager owns which field, and how a write changes that.
 
-paths       a path of a field, sets of paths, and their form in `managedFields` (FieldsV1)
-structure   walks through objects: which fields they set, how two differ, merging, removing
-managers    the entries of `managedFields`
-ownership   the two entry points: an ordinary write, and an apply, which may conflict
-scales      who owns the replicas of a workload, as its Scale shows it
+    ownership  the two entry points: an update, and an apply, which may conflict
+    structure  schema-guided field sets, comparison, merging and removal
+    managers   the entries of `managedFields`
+    paths      field paths, sets of paths, and their FieldsV1 encoding
+    scales     ownership of a workload's replicas, as its Scale subresource shows it
 
-The rules are those of structured-merge-diff, as Kubernetes uses it: see `ownership`.
+The rules are those of structured-merge-diff, as Kubernetes uses it.
 """
 
 from kvstore_kube.kube_api.apply.managers import Manager

@@ -14,21 +14,20 @@ ANCIENT = "ancient-changes"
 
 @dataclass(frozen=True, slots=True, order=True)
 class Manager:
-    """An owner of fields. One name stands for two managers if it both updates and applies."""
+    """A field manager. The same name counts as two managers if it both updates and applies."""
 
     name: str
     operation: str
     api_version: str
-    """The version in which an updater wrote. An applier has none: it is the same in every version.
-    """
+    """The API version of an update; empty for an applier, which is the same in all versions."""
     subresource: str = ""
 
     def writing_in(self, api_version: str) -> "Manager":
-        """Return this manager as it writes objects of another version."""
+        """Return this manager's identity for a write in another API version."""
         return self if self.operation == APPLY else replace(self, api_version=api_version)
 
     def __str__(self) -> str:
-        """Return the manager as conflicts name it."""
+        """Format the manager for conflict messages."""
         shown = quoted(self.name)
         if self.subresource:
             shown += f" with subresource {quoted(self.subresource)}"
@@ -42,18 +41,18 @@ class Owned:
     paths: PathSet
     time: str = ""
     api_version: str = ""
-    """The version to which the paths belong."""
+    """The API version that the paths refer to."""
 
 
 Managers = dict[Manager, Owned]
 
 
 class ManagedFieldsError(ValueError):
-    """A client sent malformed entries."""
+    """A client sent malformed `managedFields`."""
 
 
 def read(entries: object) -> Managers:
-    """Return the managers of an object.
+    """Parse `managedFields`.
 
     Raises:
         ManagedFieldsError: an entry is malformed.
@@ -78,14 +77,14 @@ def read(entries: object) -> Managers:
 
 
 def is_reset(entries: object) -> bool:
-    """Whether a client asks to forget all managers, by `[]` or by one empty entry."""
+    """Whether a client is clearing `managedFields`, with `[]` or a single empty entry."""
     if not isinstance(entries, list):
         return False
     return not entries or (len(entries) == 1 and not any((entries[0] or {}).values()))
 
 
 def written(managers: Mapping[Manager, Owned]) -> list[JsonObject]:
-    """Return the entries, in Kubernetes' order: appliers first, then by time and name."""
+    """Encode `managedFields` in Kubernetes' order: appliers first, then by time and name."""
     in_order = sorted(
         managers.items(),
         key=lambda one: (one[0].operation, one[1].time, one[0].name, one[0]),
@@ -108,7 +107,7 @@ def _entry(manager: Manager, owned: Owned) -> JsonObject:
 
 
 def capped(managers: Managers) -> Managers:
-    """Limit the managers of updates: the oldest are merged into one for each version."""
+    """Cap the number of update managers by merging the oldest into one per API version."""
     updaters = [one for one in managers.items() if one[0].operation == UPDATE]
     surplus = len(updaters) - UPDATE_MANAGERS_MAX
     if surplus <= 0:

@@ -1,9 +1,9 @@
-"""Decides which manager owns which field after a write, and merges what an apply sends.
+"""Computes field ownership after a write, and merges applied configurations.
 
-An *update* (create, PUT, any patch but apply) takes ownership of all fields that it changes. An
-*apply* sends all that its manager wants. It conflicts with managers that own a field with another
-value, and shares fields with equal values. Fields that it no longer mentions are removed if nobody
-else owns them.
+An *update* (create, PUT, or any patch other than apply) takes ownership of the fields that it
+changes. An *apply* sends its manager's full intent. It conflicts with managers that own a field
+with a different value, and shares fields with equal values. Fields that it omits are removed unless
+another manager owns them.
 """
 
 import json
@@ -62,8 +62,8 @@ class Writer:
 def updated(new: JsonObject, live: JsonObject | None, schema: Schema, writer: Writer) -> JsonObject:
     """Return `new`, the result of an update, with its managedFields.
 
-    `live` is the stored object, or None for a create. An object without managers gets its first
-    ones with the first apply. A client may also set or clear managedFields itself.
+    `live` is the stored object, or None for a create. An existing object without managers stays
+    untracked until its first apply. A client may also set or clear managedFields itself.
     """
     sent = object_at(new, "metadata").get("managedFields")
     if live is not None and entries.is_reset(sent):
@@ -88,10 +88,10 @@ def applied(
     *,
     force: bool = False,
 ) -> JsonObject:
-    """Return the result of applying `config`, made by `configuration`, to `live` (None: a create).
+    """Apply `config`, a result of `configuration`, to `live`, which is None for a create.
 
     Raises:
-        ApiError: 409, other managers own fields with other values; 500, a list repeats a key.
+        ApiError: 409 on a conflict with other managers; 500 if a list has duplicate keys.
     """
     manager, now = writer.manager, writer.now
     kind = Kind(*_split(writer.api_version), string_at(config, "kind"))
@@ -103,7 +103,7 @@ def applied(
     last = managers.get(manager, Owned(frozenset()))
     managers[manager] = Owned(before, last.time, writer.api_version)
     result = merged(_bare(base), _bare(config), schema)
-    gone = _given_up(last.paths, managers.values())
+    gone = _abandoned(last.paths, managers.values())
     result = removed(result, gone, schema)
     changes = _tracked(difference(_bare(base), result, schema))
     conflicts = _conflicts(managers, changes, manager)
@@ -112,9 +112,9 @@ def applied(
     left = _after_changes(managers, changes, except_for=manager)
     if changes.taken or changes.removed:
         left[manager] = replace(left[manager], time=now)
-    made = _with_identity(result, config, base)
-    made = _with_managers(made, entries.capped(_not_empty(left)))
-    return _with_last_applied(made, live, config, manager)
+    obj = _with_identity(result, config, base)
+    obj = _with_managers(obj, entries.capped(_not_empty(left)))
+    return _with_last_applied(obj, live, config, manager)
 
 
 def configuration(
@@ -124,10 +124,10 @@ def configuration(
     status_leaves: Collection[str] | None = None,
     has_status: bool,
 ) -> JsonObject:
-    """Return the part of a body that is applied: the status, or else all but a separate status.
+    """Extract the part of a request body to apply: the status, or everything else.
 
-    `status_leaves` names the metadata that an apply of the status ignores. It is None if the status
-    is not applied. The order of the checks is that of Kubernetes.
+    For an apply to the status subresource, `status_leaves` names the metadata fields to ignore;
+    otherwise it is None. The checks run in the same order as in Kubernetes.
 
     Raises:
         ApiError: 400.
@@ -191,7 +191,7 @@ def _bare(obj: JsonObject) -> JsonObject:
 
 
 def _empty_like(new: JsonObject, schema: Schema) -> JsonObject:
-    """Return an object without fields: it has only the structs that Go always prints."""
+    """Return the zero value of the object's kind: only the structs that Go always serializes."""
     empty = _empty(new, schema)
     assert isinstance(empty, dict)
     return empty
@@ -254,7 +254,7 @@ def _with_managers(obj: JsonObject, managers: Managers) -> JsonObject:
 
 
 def _before_first_apply(live: JsonObject, schema: Schema, writer: Writer) -> Managers:
-    """Give all fields that had no manager to a manager of their own."""
+    """Assign all existing fields of an untracked object to `before-first-apply`."""
     changes = _tracked(difference(_empty_like(live, schema), _bare(live), schema))
     if not changes.added:
         return {}
@@ -262,8 +262,8 @@ def _before_first_apply(live: JsonObject, schema: Schema, writer: Writer) -> Man
     return {before: Owned(frozenset(changes.added), writer.now, writer.api_version)}
 
 
-def _given_up(last: PathSet, owned: Iterable[Owned]) -> set[Path]:
-    """Return the fields that a manager no longer applies and that nobody else owns."""
+def _abandoned(last: PathSet, owned: Iterable[Owned]) -> set[Path]:
+    """Return the fields that a manager no longer applies and that no other manager owns."""
     kept = paths.with_all_parents(union(owned)) | {_METADATA}
     return {path for path in paths.with_named_parents(last) if path not in kept}
 
@@ -292,7 +292,7 @@ def _are_from_client_side(
     schema: Schema,
     manager: Manager,
 ) -> bool:
-    """Whether kubectl conflicts only with fields that it has set before by client-side apply."""
+    """Whether kubectl conflicts only on fields that it set earlier by client-side apply."""
     if manager.name != _KUBECTL or live is None:
         return False
     text = object_at(live, "metadata", "annotations").get(LAST_APPLIED)
@@ -305,7 +305,7 @@ def _are_from_client_side(
 
 
 def _with_identity(result: JsonObject, config: JsonObject, live: JsonObject) -> JsonObject:
-    """Return the result with its type, and with the metadata that never has an owner."""
+    """Restore apiVersion, kind and the untracked metadata on a merge result."""
     metadata = {
         name: one
         for name, one in {
@@ -317,7 +317,7 @@ def _with_identity(result: JsonObject, config: JsonObject, live: JsonObject) -> 
     for name in ("uid", "resourceVersion"):
         if wanted := string_at(config, "metadata", name):
             metadata[name] = wanted
-    for name in ("name", "namespace"):  # the caller refuses those of another object
+    for name in ("name", "namespace"):  # the caller rejects a mismatch with the URL
         if name in object_at(config, "metadata"):
             metadata[name] = string_at(config, "metadata", name)
     head = {"apiVersion": config["apiVersion"], "kind": config["kind"]}
@@ -325,13 +325,13 @@ def _with_identity(result: JsonObject, config: JsonObject, live: JsonObject) -> 
 
 
 def _with_last_applied(
-    made: JsonObject, live: JsonObject | None, config: JsonObject, manager: Manager
+    obj: JsonObject, live: JsonObject | None, config: JsonObject, manager: Manager
 ) -> JsonObject:
-    """Update kubectl's annotation of client-side apply, if the object has one."""
+    """Update kubectl's last-applied-configuration annotation, if the object has one."""
     annotations = object_at(live or {}, "metadata", "annotations")
     if manager.name != _KUBECTL or manager.operation != APPLY or LAST_APPLIED not in annotations:
-        return made
+        return obj
     text = json.dumps(config, separators=(",", ":"), ensure_ascii=False) + "\n"
-    metadata = object_at(made, "metadata")
+    metadata = object_at(obj, "metadata")
     kept = object_at(metadata, "annotations") | {LAST_APPLIED: text}
-    return made | {"metadata": metadata | {"annotations": kept}}
+    return obj | {"metadata": metadata | {"annotations": kept}}

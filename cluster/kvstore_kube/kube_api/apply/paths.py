@@ -1,7 +1,7 @@
-"""Paths of fields, and sets of them.
+"""Field paths, and sets of them.
 
-An element of a path is written as in FieldsV1: `f:NAME` a field or a key of a map, `k:{...}` an
-element of a list by its keys, `v:VALUE` an element of a set. A set is just a set of paths.
+Path elements use the FieldsV1 notation: `f:NAME` is a field or a map key, `k:{...}` a list item
+identified by its keys, and `v:VALUE` an item of a set-typed list.
 """
 
 import json
@@ -18,22 +18,22 @@ _LEVELS_MAX = 200
 
 
 def field(name: str) -> str:
-    """Return the element of a named field."""
+    """Return the path element for a named field."""
     return f"f:{name}"
 
 
 def key(values: Mapping[str, JsonValue]) -> str:
-    """Return the element of an item of a list that has keys."""
+    """Return the path element for an item of an associative list."""
     return f"k:{json.dumps(dict(sorted(values.items())), separators=(',', ':'))}"
 
 
 def value(item: JsonValue) -> str:
-    """Return the element of an item of a set."""
+    """Return the path element for an item of a set-typed list."""
     return f"v:{json.dumps(item, separators=(',', ':'))}"
 
 
 def fields_v1(paths: Iterable[Path]) -> JsonObject:
-    """Return the FieldsV1 form of a set."""
+    """Encode a set of paths as FieldsV1."""
     root: JsonObject = {}
     for path in sorted(paths):
         node = root
@@ -44,14 +44,14 @@ def fields_v1(paths: Iterable[Path]) -> JsonObject:
 
 
 def _trimmed(node: JsonObject) -> JsonObject:
-    """Leave out the mark of a node that has nothing below it: the node itself says the same."""
+    """Drop the `.` marker from leaf nodes, where it is redundant."""
     if node.keys() == {_SELF}:
         return {}
     return {name: child if name == _SELF else _trimmed(child) for name, child in node.items()}
 
 
 def paths_of(fields: object) -> PathSet:
-    """Read a FieldsV1 object.
+    """Decode a FieldsV1 object.
 
     Raises:
         ValueError: it is malformed.
@@ -63,7 +63,7 @@ def paths_of(fields: object) -> PathSet:
 
 def _collect(node: object, path: Path, found: set[Path]) -> None:
     if not isinstance(node, dict) or len(path) > _LEVELS_MAX:
-        raise ValueError("no FieldsV1 object")
+        raise ValueError("not a FieldsV1 object")
     if not node and path:
         found.add(path)
     for name, child in node.items():
@@ -72,7 +72,7 @@ def _collect(node: object, path: Path, found: set[Path]) -> None:
         elif name[:2] in ("f:", "k:", "v:", "i:"):
             _collect(child, (*path, name), found)
         else:
-            raise ValueError(f"no path element: {name!r}")
+            raise ValueError(f"invalid path element: {name!r}")
 
 
 def text(path: Path) -> str:
@@ -92,7 +92,7 @@ def _element_text(element: str) -> str:
 
 
 def with_named_parents(paths: Iterable[Path]) -> set[Path]:
-    """Return `paths`, and the named fields that contain them."""
+    """Return `paths` plus those of their ancestors that are named fields."""
     found: set[Path] = set()
     for path in paths:
         found.add(path)
@@ -103,7 +103,7 @@ def with_named_parents(paths: Iterable[Path]) -> set[Path]:
 
 
 def with_all_parents(paths: Iterable[Path]) -> set[Path]:
-    """Return `paths`, and everything that contains them."""
+    """Return `paths` plus all their ancestors."""
     return {path[:length] for path in paths for length in range(1, len(path) + 1)}
 
 

@@ -1,7 +1,7 @@
-"""Converts the managers of a workload's replicas to those of its Scale, and back.
+"""Translates the ownership of `replicas` between a workload and its Scale subresource.
 
-A Scale is not stored. So its managedFields come from the workload: each manager that owns the
-replicas owns them in the Scale, under the Scale's path and version.
+A Scale is not stored, so its managedFields derive from the workload's: each manager that owns the
+replicas owns them in the Scale too, under the Scale's path and version.
 """
 
 from dataclasses import replace
@@ -30,9 +30,9 @@ def scale_managers(managed: JsonValue, replicas: Path) -> list[JsonObject]:
 def workload_managers(
     managed: JsonValue, scaled: JsonValue, replicas: Path, api_version: str
 ) -> list[JsonObject]:
-    """Return the managedFields of a workload (of `api_version`) after its Scale has changed.
+    """Return a workload's managedFields after a write to its Scale.
 
-    `managed` are the workload's entries before, `scaled` those of the Scale now.
+    `managed` holds the workload's previous entries, and `scaled` the Scale's new ones.
     """
     owners = {
         replace(manager, api_version=""): owned.time

@@ -1,8 +1,8 @@
-"""Walks through objects along a schema: finds which fields they set, compares, merges, removes.
+"""Schema-guided operations on objects: field sets, comparison, merging and removal.
 
-Objects and maps are granular unless their schema says atomic. Lists are atomic unless it says `map`
-(elements are known by their keys) or `set` (by their value). Of fields that the schema does not
-know, objects are granular and lists are atomic.
+Objects and maps are granular unless their schema marks them atomic. Lists are atomic unless their
+type is `map` (items identified by keys) or `set` (by value). Where there is no schema, objects are
+granular and lists are atomic.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -20,12 +20,12 @@ class StructureError(ValueError):
 
 
 class _Absent:
-    """Stands for a field that is missing, not even null."""
+    """The sentinel for a missing field, as distinct from null."""
 
 
 ABSENT = _Absent()
 _KEY_DEFAULTS: Mapping[str, JsonValue] = {"protocol": "TCP"}
-"""Defaults of list keys that authors may leave out. OpenAPI does not have these."""
+"""Defaults for list keys that clients may omit, which the OpenAPI schema lacks."""
 
 
 def child_schema(schema: Schema, name: str) -> Schema:
@@ -38,7 +38,7 @@ def child_schema(schema: Schema, name: str) -> Schema:
 
 
 def is_granular_object(value: object, schema: Schema) -> bool:
-    """Whether each field of an object has owners of its own."""
+    """Whether an object's fields are owned individually."""
     return isinstance(value, dict) and not schema.is_atomic and not _is_opaque(schema)
 
 
@@ -48,7 +48,7 @@ def _is_opaque(schema: Schema) -> bool:
 
 
 def is_granular_list(value: object, schema: Schema) -> bool:
-    """Whether each element of a list has owners of its own."""
+    """Whether a list's items are owned individually."""
     return isinstance(value, list) and schema.list_type in ("map", "set")
 
 
@@ -103,7 +103,7 @@ def _collect(value: JsonValue, schema: Schema, path: Path, found: set[Path]) -> 
             _collect(one, child_schema(schema, name), inner, found)
     elif is_granular_list(value, schema):
         if not value:
-            found.add(path)  # an applied empty list is itself a wish
+            found.add(path)  # applying an empty list claims the list itself
         seen: set[str] = set()
         for element, item in elements(value, schema, path):
             if element in seen:
@@ -118,10 +118,10 @@ def _collect(value: JsonValue, schema: Schema, path: Path, found: set[Path]) -> 
 
 
 def check_declared(value: JsonObject, schema: Schema) -> None:
-    """Refuse fields that are not in the schema.
+    """Reject fields that the schema does not declare.
 
     Raises:
-        StructureError: there are some.
+        StructureError: the object has undeclared fields.
     """
     problems = [f"{where}: field not declared in schema" for where in _undeclared(value, schema)]
     if problems:
@@ -131,9 +131,9 @@ def check_declared(value: JsonObject, schema: Schema) -> None:
 
 
 def _undeclared(value: JsonValue, schema: Schema, *, is_open: bool = False) -> Iterator[str]:
-    """Yield the paths of the fields that are not in the schema.
+    """Yield the paths of undeclared fields.
 
-    A schema that keeps unknown fields does so at every depth, but not in other definitions.
+    `x-kubernetes-preserve-unknown-fields` applies at every depth, except in referenced definitions.
     """
     is_open = schema.keeps_unknown or (is_open and not schema.name)
     if isinstance(value, dict) and not _is_opaque(schema):
@@ -267,7 +267,7 @@ def merged(live: JsonValue, config: JsonValue, schema: Schema) -> JsonValue:
 
 
 def _merged_list(live: list[Any], config: list[Any], schema: Schema) -> list[Any]:
-    """Merge two lists in the order of `config`; elements that only `live` has keep their places."""
+    """Merge two lists in the order of `config`; items only in `live` keep their positions."""
     mine = list(elements(config, schema, ()))
     wanted = {element for element, _ in mine}
     present = {element: items[0] for element, items in _by_element(live, schema, ()).items()}

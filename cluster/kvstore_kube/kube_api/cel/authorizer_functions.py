@@ -1,8 +1,8 @@
-"""The `authorizer` of expressions: it says whether a user may do something.
+"""The CEL `authorizer` variable, which checks a user's permissions.
 
     authorizer.group('apps').resource('deployments').namespace('a').check('create').allowed()
 
-Each call adds a detail to the question, and `check` asks it.
+Each call adds an attribute to the access check, and `check` performs it.
 """
 
 from collections.abc import Callable, Mapping
@@ -11,31 +11,34 @@ from typing import Any
 from kvstore_kube.kube_api.objects import JsonObject
 
 Allows = Callable[[JsonObject], bool]
-"""Answers a question about access. It has a `verb`, and either a `path` or `group`, `resource`,
-`subresource`, `namespace` and `name`. `account` is the [namespace, name] of a service account, if
-the question is not about the user of the request."""
+"""Authorizes an access check.
+
+The check has a `verb`, and either a `path` or `group`, `resource`, `subresource`, `namespace` and
+`name`. `account` is the [namespace, name] of a service account to check instead of the request's
+user.
+"""
 Step = Callable[..., Any]
 
 
 def _adding(name: str, *, is_needed: bool = False) -> Step:
-    def add(question: Mapping[str, Any], value: str) -> JsonObject:
+    def add(attributes: Mapping[str, Any], value: str) -> JsonObject:
         if is_needed and not value.strip():
             raise ValueError(f"{name} must not be empty")
-        return {**question, name: value}
+        return {**attributes, name: value}
 
     return add
 
 
-def _unused(question: JsonObject, _: str) -> JsonObject:
-    """Ignore a selector: roles do not know any."""
-    return question
+def _unused(attributes: JsonObject, _: str) -> JsonObject:
+    """Ignore a selector, as RBAC does."""
+    return attributes
 
 
 def functions(allows: Allows) -> Mapping[str, Step]:
-    """Return the functions, by name."""
+    """Return the authorizer's CEL functions, by name."""
 
-    def check(question: Mapping[str, Any], verb: str) -> JsonObject:
-        return {"allowed": allows({**question, "verb": verb})}
+    def check(attributes: Mapping[str, Any], verb: str) -> JsonObject:
+        return {"allowed": allows({**attributes, "verb": verb})}
 
     return _STEPS | {"check": check}
 
@@ -43,7 +46,10 @@ def functions(allows: Allows) -> Mapping[str, Step]:
 _STEPS: dict[str, Step] = {
     "path": _adding("path", is_needed=True),
     "group": _adding("group"),
-    "serviceAccount": lambda question, namespace, name: {**question, "account": [namespace, name]},
+    "serviceAccount": lambda attributes, namespace, name: {
+        **attributes,
+        "account": [namespace, name],
+    },
     "resource": _adding("resource", is_needed=True),
     "subresource": _adding("subresource"),
     "namespace": _adding("namespace"),

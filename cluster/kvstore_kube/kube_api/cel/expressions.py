@@ -1,8 +1,8 @@
-"""Evaluates expressions in CEL with the library common-expression-language.
+"""Evaluates CEL expressions with the common-expression-language library.
 
-Kubernetes' own functions are in `expression_functions`, and syntax that the library lacks is in
-`expression_syntax`. If an expression uses anything else, the object that holds it cannot be
-created: no expression is ever skipped.
+Kubernetes' extension functions are in `functions`, and syntax that the library lacks is in
+`syntax`. An object whose expression uses anything else is rejected at creation, so no expression is
+ever skipped.
 """
 
 import re
@@ -36,7 +36,7 @@ _TYPES = frozenset(
 )
 _KNOWN: Mapping[str, Callable[..., Any]] = {**FUNCTIONS, **FORMATS}
 FAILURES = (ValueError, TypeError, KeyError, RuntimeError, ArithmeticError)
-"""Errors of an evaluation: a missing field, or a function that does not take these types."""
+"""The exceptions that evaluation raises, for example on a missing field or a type mismatch."""
 Functions = Mapping[str, Callable[..., Any]]
 _NONE: Functions = {}
 
@@ -49,10 +49,10 @@ class ExpressionSyntaxError(ValueError):
 def compiled(
     text: str, variables: frozenset[str], functions: frozenset[str] = frozenset()
 ) -> "cel.Program":
-    """Return the compiled expression about `variables`, with `functions` beside the usual ones.
+    """Compile an expression that may use `variables`, and `functions` besides the standard ones.
 
     Raises:
-        ExpressionSyntaxError: it cannot be compiled.
+        ExpressionSyntaxError: it does not compile.
     """
     try:
         program: cel.Program = library().compile(desugared(text))
@@ -67,9 +67,9 @@ def compiled(
     return program
 
 
-def _refuse(strangers: set[str]) -> None:
-    if strangers:
-        names = ", ".join(sorted(strangers))
+def _refuse(undeclared: set[str]) -> None:
+    if undeclared:
+        names = ", ".join(sorted(undeclared))
         raise ExpressionSyntaxError(f"undeclared reference to '{names}' (in container '')")
 
 
@@ -84,7 +84,7 @@ def _check_patterns(text: str) -> None:
 
 
 def marked(text: str, start: int, problem: str) -> str:
-    """Return a problem as CEL's compiler prints it: with a mark at its place in the line."""
+    """Format an error as the CEL compiler does, with a caret under its position."""
     line = text.count("\n", 0, start) + 1
     column = start - text.rfind("\n", 0, start) - 1
     shown = f"{text.splitlines()[line - 1]}\n | {'.' * column}^"
@@ -92,7 +92,7 @@ def marked(text: str, start: int, problem: str) -> str:
 
 
 class Scope:
-    """The variables and functions of expressions, prepared once for many expressions."""
+    """An evaluation context: variables and functions, shared by many expressions."""
 
     def __init__(self, variables: Mapping[str, Any], functions: Functions = _NONE) -> None:
         self._context = library().Context()

@@ -1,4 +1,4 @@
-"""Formats of texts in CEL: `format.dns1123Label().validate(self.name)`, and `'%d'.format([1])`."""
+"""CEL string formats: `format.dns1123Label().validate(self.name)`, and `'%d'.format([1])`."""
 
 import base64
 import re
@@ -13,7 +13,7 @@ from kvstore_kube.kube_api.cel.library import optional
 from kvstore_kube.kube_api.objects import quoted
 
 NAMESPACE = "format"
-"""The prefix of the formats' names: the library takes it for a variable."""
+"""The namespace of the named formats, which the CEL library treats as a variable."""
 
 
 def _read_by(read: Callable[[str], object], problem: str) -> names.NameRule:
@@ -50,7 +50,7 @@ _FORMATS: Mapping[str, names.NameRule] = {
 
 
 def _validate(name: str, text: str) -> Any:
-    """Return what is wrong with a text, as an optional value: it is empty if nothing is."""
+    """Return a string's format errors as a CEL optional, which is empty if it is valid."""
     return optional(_FORMATS[name](text) or None)
 
 

@@ -1,6 +1,6 @@
-"""The functions that Kubernetes adds to CEL, as far as they need no types of their own.
+"""Kubernetes' CEL extension functions, except those that need custom types.
 
-Quantities, IP addresses and URLs are texts here. Other values are converted before a comparison.
+Quantities, IP addresses and URLs are represented as strings, and parsed for each operation.
 """
 
 import ipaddress

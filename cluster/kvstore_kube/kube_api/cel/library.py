@@ -1,4 +1,4 @@
-"""Loads the library that evaluates CEL, and makes its optional values."""
+"""Imports the CEL library lazily, and wraps values in its optional type."""
 
 from functools import cache
 from types import ModuleType
@@ -7,13 +7,13 @@ from typing import Any
 
 @cache
 def library() -> ModuleType:
-    """Return the library. Its import is slow, so that waits until an expression is used."""
-    import cel  # noqa: PLC0415  see above: a fifth of the API server's start
+    """Return the CEL library, importing it on first use because the import is slow."""
+    import cel  # noqa: PLC0415  # see the docstring
 
     return cel
 
 
 def optional(value: Any) -> Any:
-    """Return an optional value; for None an empty one."""
+    """Wrap a value in a CEL optional; None becomes `optional.none()`."""
     kind = library().OptionalValue
     return kind.none() if value is None else kind.of(value)

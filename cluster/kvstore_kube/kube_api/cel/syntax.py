@@ -1,8 +1,8 @@
-"""Translates syntax of CEL that the library does not have.
+"""Rewrites CEL syntax that the library does not support.
 
-The library has optional values, but no syntax for them (`object.?spec.?paused.orValue(false)`):
-`a.?b` and `a[?b]` become calls of `OPTIONAL_FIELD`. Its `matches` does not use RE2's patterns, and
-cannot be replaced: `a.matches(b)` becomes a call of `MATCHES`. Kubernetes uses neither name.
+The library has optional values but not their syntax (`object.?spec.?paused.orValue(false)`), so
+`a.?b` and `a[?b]` become calls to `OPTIONAL_FIELD`. Its `matches` does not use RE2 and cannot be
+overridden, so `a.matches(b)` becomes a call to `MATCHES`. Kubernetes uses neither name.
 """
 
 import re
@@ -26,7 +26,7 @@ _TOKEN = re.compile(
 
 
 def desugared(text: str) -> str:
-    """Translate an expression; malformed text stays as it is."""
+    """Rewrite an expression. Malformed input is left for the compiler to reject."""
     if "?" not in text and "matches" not in text:
         return text
     parts: list[str] = []
@@ -41,7 +41,7 @@ def desugared(text: str) -> str:
         elif token["index"] and follows_value:
             part = f".{OPTIONAL_FIELD}("
             closings.append(")")
-        elif part.startswith("["):  # the start of a list: the library refuses a `?` in it
+        elif part.startswith("["):  # a list literal: the library rejects a `?` in it
             closings.append("]")
         elif part == "]" and closings:
             part = closings.pop()
@@ -52,7 +52,7 @@ def desugared(text: str) -> str:
 
 
 def pattern_literals(text: str) -> Iterator[tuple[str, str, int]]:
-    """Yield (function, literal, start) for each call with a regular expression in quotes."""
+    """Yield (function, literal, offset) for each call with a literal regular expression."""
     function = ""
     for token in _TOKEN.finditer(text):
         if function and token["string"]:
@@ -64,9 +64,9 @@ def pattern_literals(text: str) -> Iterator[tuple[str, str, int]]:
 def selections(
     text: str, variables: Collection[str]
 ) -> Iterator[tuple[int, list[tuple[int, str]]]]:
-    """Yield the start of each variable, with (offset of the dot, name) of the fields after it.
+    """Yield each variable's offset, with the (dot offset, name) of the fields selected from it.
 
-    `self.a.b.size()` selects `a` and `b`: a name that is called is not a field.
+    `self.a.b.size()` selects `a` and `b`: a method name is not a field.
     """
     parts = [token for token in _TOKEN.finditer(text) if not token[0].isspace()]
     for at, token in enumerate(parts):

@@ -1,11 +1,15 @@
-"""Custom resources: the rules of CustomResourceDefinitions, and of the objects that they define.
+"""Custom resources: validates CustomResourceDefinitions (CRDs) and the objects that they define.
 
-definition   a definition's rules and status, and the resources that it defines
-structural   checks that schemas are structural, and that rules spell their fields correctly
-shaping      pruning and defaults of objects that clients send
-validation   checks objects; `values` compares single values with a schema
+definition   CRD validation and status, and the resources that a CRD defines
+structural   checks that schemas are structural, and that CEL rules name existing fields
+shaping      pruning and defaulting
+validation   validates custom objects
+values       validates values against their OpenAPI schema
 rules        CEL rules (x-kubernetes-validations)
-embedded     whole objects within others
+rule_values  converts objects to CEL values
+former       finds a field's old value, for ratcheting and transition rules
+embedded     embedded resources (x-kubernetes-embedded-resource)
+conversion   conversion webhooks
 """
 
 from kvstore_kube.kube_api.crd.definition import (

@@ -1,7 +1,7 @@
-"""Asks conversion webhooks, and checks their answers.
+"""Builds the requests of CRD conversion webhooks, and validates their responses.
 
-See Kubernetes' documentation, "Webhook conversion". A webhook may change everything but the
-identity of an object: of its metadata, only labels and annotations.
+See "Webhook conversion" in the Kubernetes documentation. A webhook may change everything except an
+object's identity: in the metadata, only labels and annotations.
 """
 
 import json
@@ -16,15 +16,15 @@ _IDENTITY = ("name", "namespace", "uid")
 
 
 class ConversionFailed(Exception):
-    """The webhook failed, or returned an invalid object; the text says why."""
+    """The webhook failed, or returned an invalid object."""
 
 
 def review(
     uid: str, api_version: str, objects: Sequence[JsonObject], versions: Sequence[str]
 ) -> JsonObject:
-    """Return the ConversionReview that asks for `objects` in `api_version`.
+    """Build the ConversionReview that requests `objects` in `api_version`.
 
-    `versions` are the versions of reviews that the webhook accepts, in its order of preference.
+    `versions` are the review versions that the webhook accepts, in order of preference.
 
     Raises:
         ConversionFailed: none of them is supported.
@@ -36,18 +36,18 @@ def review(
     return {"kind": "ConversionReview", "apiVersion": f"{GROUP}/{version}", "request": request}
 
 
-def converted(asked: JsonObject, body: bytes) -> list[JsonObject]:
-    """Return the objects in a webhook's answer to the review `asked`, in the same order.
+def converted(sent: JsonObject, body: bytes) -> list[JsonObject]:
+    """Return the objects in a webhook's response to the review `sent`, in the same order.
 
     Raises:
-        ConversionFailed: the answer is malformed, or is a failure.
+        ConversionFailed: the response is malformed, or reports a failure.
     """
-    request = asked["request"]
+    request = sent["request"]
     try:
-        answered = json.loads(body)
+        document = json.loads(body)
     except (ValueError, RecursionError) as error:
         raise ConversionFailed(f"couldn't get version/kind; json parse error: {error}") from None
-    response = member(answered, "response")
+    response = member(document, "response")
     if not isinstance(response, dict):
         raise ConversionFailed("no response provided")
     if string_at(response, "uid") != request["uid"]:
@@ -56,14 +56,14 @@ def converted(asked: JsonObject, body: bytes) -> list[JsonObject]:
         )
     status = string_at(response, "result", "status")
     if status != "Success":
-        said = string_at(response, "result", "message")
-        raise ConversionFailed(said or f"response.result.status was '{status}', not 'Success'")
-    made, originals = list_at(response, "convertedObjects"), request["objects"]
-    if len(made) != len(originals):
-        raise ConversionFailed(f"returned {len(made)} objects, expected {len(originals)}")
+        message = string_at(response, "result", "message")
+        raise ConversionFailed(message or f"response.result.status was '{status}', not 'Success'")
+    objects, originals = list_at(response, "convertedObjects"), request["objects"]
+    if len(objects) != len(originals):
+        raise ConversionFailed(f"returned {len(objects)} objects, expected {len(originals)}")
     return [
         _checked(obj, original, request["desiredAPIVersion"], index)
-        for index, (obj, original) in enumerate(zip(made, originals, strict=True))
+        for index, (obj, original) in enumerate(zip(objects, originals, strict=True))
     ]
 
 

@@ -1,4 +1,4 @@
-"""CustomResourceDefinitions: their rules, their status, and the resources that they define."""
+"""CustomResourceDefinitions: validation, status, and the resources that they define."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -38,7 +38,7 @@ CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 
 @dataclass(frozen=True, slots=True)
 class ScalePaths:
-    """The paths of the fields that an object's Scale shows; `label_selector` may be empty."""
+    """The field paths behind the scale subresource; `label_selector` may be empty."""
 
     spec_replicas: tuple[str, ...]
     status_replicas: tuple[str, ...]
@@ -50,9 +50,9 @@ class CustomResource(Resource):
     """One version of a custom resource."""
 
     schema: Schema
-    """The schema of whole objects, with their metadata."""
+    """The object schema, including apiVersion, kind and metadata."""
     open_api: JsonObject
-    """The schema as the definition has it."""
+    """The `openAPIV3Schema` as written in the CRD."""
     printer: Printer
     scale: ScalePaths | None = None
     is_served: bool = True
@@ -62,11 +62,11 @@ class CustomResource(Resource):
     deprecation: str = ""
     """The warning for clients if the version is deprecated."""
     generation: int = 0
-    """The generation of the definition: it grows when schemas or conversions change."""
-    is_going: bool = False
-    """Whether the definition is being deleted, so that no object may be created any more."""
+    """The CRD's generation, which increases when its schemas or conversion change."""
+    is_terminating: bool = False
+    """Whether the CRD is being deleted, which forbids creating objects."""
     conversion: JsonObject = field(default_factory=dict)
-    """How a webhook converts between versions; empty if only their apiVersion differs."""
+    """The CRD's `spec.conversion` if it uses a webhook; otherwise empty."""
 
 
 _VERBS = ("delete", "deletecollection", "get", "list", "patch", "create", "update", "watch")
@@ -74,9 +74,11 @@ _VERBS = ("delete", "deletecollection", "get", "list", "patch", "create", "updat
 
 
 def custom_resources(definition: JsonObject) -> list[CustomResource]:
-    """Return the versions that a definition has, in the order of preference of discovery."""
-    made = [_version(definition, version) for version in list_at(definition, "spec", "versions")]
-    return sorted(made, key=lambda one: version_priority(one.version))
+    """Return one resource for each version of a CRD, in discovery's priority order."""
+    versions = [
+        _version(definition, version) for version in list_at(definition, "spec", "versions")
+    ]
+    return sorted(versions, key=lambda one: version_priority(one.version))
 
 
 _VERSION = re.compile(r"v([1-9]\d*)(?:(alpha|beta)([1-9]\d*))?")
@@ -124,7 +126,7 @@ def _version(definition: JsonObject, version: JsonObject) -> CustomResource:
         conversion=_conversion(spec),
         generation=integer_at(definition, "metadata", "generation"),
         verbs=_VERBS,
-        is_going=member(definition, "metadata", "deletionTimestamp") is not None,
+        is_terminating=member(definition, "metadata", "deletionTimestamp") is not None,
     )
 
 
@@ -141,12 +143,12 @@ def _deprecation(version: JsonObject, kind: Kind) -> str:
 
 
 def _subresources(declared: JsonObject, kind: Kind) -> tuple[Subresource, ...]:
-    made = []
+    result = []
     if declared.get("scale") is not None:
-        made.append(Subresource("scale", READ_WRITE, SCALE))
+        result.append(Subresource("scale", READ_WRITE, SCALE))
     if declared.get("status") is not None:
-        made.append(Subresource("status", READ_WRITE, kind))
-    return tuple(made)
+        result.append(Subresource("status", READ_WRITE, kind))
+    return tuple(result)
 
 
 def _scale(paths: JsonObject) -> ScalePaths:
@@ -159,7 +161,7 @@ def _scale(paths: JsonObject) -> ScalePaths:
 
 
 def definition_errors(definition: JsonObject) -> list[FieldError]:
-    """Return what is wrong with a definition."""
+    """Validate a CRD."""
     spec = object_at(definition, "spec")
     group, plural = string_at(spec, "group"), string_at(spec, "names", "plural")
     errors = []
@@ -253,7 +255,7 @@ def _versions_errors(versions: list[Any]) -> list[FieldError]:
 
 
 def _schema_errors(versions: list[Any]) -> list[FieldError]:
-    """Return what is wrong with schemas; errors in a schema that all versions share come once."""
+    """Validate the versions' schemas. Errors in a schema shared by all are reported once."""
     schemas = [member(version, "schema", "openAPIV3Schema") for version in versions]
     if schemas and schemas[0] and all(same(schema, schemas[0]) for schema in schemas):
         return structural_errors(schemas[0], "spec.validation.openAPIV3Schema")
@@ -287,7 +289,7 @@ def _path_errors(version: JsonObject, path: str) -> list[FieldError]:
 
 
 def definition_update_errors(new: JsonObject, old: JsonObject) -> list[FieldError]:
-    """Return an error for each change that an established definition must not make."""
+    """Validate an update of a CRD."""
     errors = definition_errors(new)
     for path in (("group",), ("scope",), ("names", "plural"), ("names", "kind")):
         value = member(new, "spec", *path)
@@ -302,10 +304,9 @@ def definition_update_errors(new: JsonObject, old: JsonObject) -> list[FieldErro
 
 
 def established(definition: JsonObject, others: Iterable[JsonObject], now: str) -> JsonObject:
-    """Return a definition with its status, which says whether its names conflict with the `others`.
+    """Return a CRD with its status, after checking its names against the `others`.
 
-    An older definition keeps its names. A later one with the same names gets a condition that says
-    so.
+    An established CRD keeps its names; a later one with the same names gets NamesAccepted=False.
     """
     spec = object_at(definition, "spec")
     wanted = object_at(spec, "names")
@@ -322,7 +323,7 @@ def established(definition: JsonObject, others: Iterable[JsonObject], now: str) 
             "NamesAccepted": ("False", "KindConflict", clash),
             "Established": ("False", "NotAccepted", "not all names are accepted"),
         }
-    conditions = [_condition(before, (kind, *said), now) for kind, said in accepted.items()]
+    conditions = [_condition(before, (kind, *values), now) for kind, values in accepted.items()]
     kept = [one for one in list_at(before, "conditions") if one.get("type") not in accepted]
     status = {
         "conditions": conditions + kept,
@@ -333,20 +334,20 @@ def established(definition: JsonObject, others: Iterable[JsonObject], now: str) 
 
 
 def is_established(definition: JsonObject) -> bool:
-    """Whether a definition's resources are served."""
+    """Whether a CRD is established, so that its resources are served."""
     return any(
         one.get("type") == "Established" and one.get("status") == "True"
         for one in list_at(definition, "status", "conditions")
     )
 
 
-def _condition(before: JsonObject, said: tuple[str, str, str, str], now: str) -> JsonObject:
-    """Return a condition (type, status, reason, message) with the time of its last change."""
+def _condition(before: JsonObject, values: tuple[str, str, str, str], now: str) -> JsonObject:
+    """Build a condition from (type, status, reason, message), keeping its transition time."""
     names = ("type", "status", "reason", "message")
     for one in list_at(before, "conditions"):
-        if (one.get("type"), one.get("status")) == said[:2]:
+        if (one.get("type"), one.get("status")) == values[:2]:
             now = string_at(one, "lastTransitionTime") or now
-    return dict(zip(names, said, strict=True)) | {"lastTransitionTime": now}
+    return dict(zip(names, values, strict=True)) | {"lastTransitionTime": now}
 
 
 def _clash(definition: JsonObject, others: Iterable[JsonObject]) -> str:

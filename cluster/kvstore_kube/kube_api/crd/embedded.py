@@ -1,7 +1,7 @@
-"""Whole objects within custom ones, marked by x-kubernetes-embedded-resource.
+"""Embedded resources: full objects inside custom objects (x-kubernetes-embedded-resource).
 
-Their type and metadata are known, so the schema need not describe them. What it says about
-`metadata` is ignored: authors write `metadata: {type: object}` and mean all metadata.
+Their apiVersion, kind and metadata are implicit. The schema's own `metadata` is ignored, because
+authors write `metadata: {type: object}` to mean all of ObjectMeta.
 """
 
 from collections.abc import Iterator, Mapping
@@ -22,26 +22,28 @@ TYPE_META = {
 
 
 def is_embedded(schema: Mapping[str, Any]) -> bool:
-    """Whether a schema describes whole objects."""
+    """Whether a schema describes an embedded resource."""
     return schema.get("x-kubernetes-embedded-resource") is True
 
 
 def with_type_meta(schema: Mapping[str, Any], *, is_root: bool = False) -> JsonObject:
-    """Add type and metadata to the schemas of whole objects, at the root, too."""
-    made = dict(schema)
-    properties = {name: with_type_meta(one) for name, one in object_at(made, "properties").items()}
-    if is_root or is_embedded(made):
+    """Add apiVersion, kind and metadata to embedded resources' schemas, and to the root's."""
+    result = dict(schema)
+    properties = {
+        name: with_type_meta(one) for name, one in object_at(result, "properties").items()
+    }
+    if is_root or is_embedded(result):
         properties |= TYPE_META
     if properties:
-        made["properties"] = properties
+        result["properties"] = properties
     for name in ("items", "additionalProperties"):
-        if isinstance(made.get(name), Mapping):
-            made[name] = with_type_meta(made[name])
-    return made
+        if isinstance(result.get(name), Mapping):
+            result[name] = with_type_meta(result[name])
+    return result
 
 
 def embedded_errors(value: JsonValue, schema: Mapping[str, Any], path: str) -> list[FieldError]:
-    """Return what is wrong with the types and metadata of objects within a value."""
+    """Validate the apiVersion, kind and metadata of the embedded resources in a value."""
     return list(_errors(value, schema, path))
 
 

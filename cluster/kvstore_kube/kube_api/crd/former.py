@@ -1,4 +1,4 @@
-"""Finds the former value of a field before a change: by names, and by the keys of lists."""
+"""Correlates the fields of an updated object with their old values, by name and list key."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -6,16 +6,16 @@ from typing import Any
 from kvstore_kube.kube_api.objects import JsonValue, compact, list_at, same
 
 ABSENT = object()
-"""There was no value before, or it cannot be told which one it was."""
+"""There is no old value, or it cannot be correlated."""
 
 
 def former_member(old: Any, name: str) -> Any:
-    """Return the former value of a member of an object."""
+    """Return the old value of an object's field."""
     return old.get(name, ABSENT) if isinstance(old, dict) else ABSENT
 
 
 def former_elements(value: list[JsonValue], old: Any, schema: Mapping[str, Any]) -> list[Any]:
-    """Return the former value of each element; only elements with keys have one."""
+    """Return the old value of each list item. Only `map` lists can be correlated."""
     is_keyed = isinstance(old, list) and schema.get("x-kubernetes-list-type") == "map"
     keys = list_at(schema, "x-kubernetes-list-map-keys")
     by_key = {_keys_of(one, keys): one for one in old} if is_keyed else {}
@@ -27,5 +27,5 @@ def _keys_of(element: JsonValue, keys: list[str]) -> str:
 
 
 def is_unchanged(value: JsonValue, old: Any) -> bool:
-    """Whether a value equals the former one."""
+    """Whether a value equals its old value."""
     return old is not ABSENT and same(value, old)

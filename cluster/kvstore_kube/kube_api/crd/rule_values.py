@@ -1,4 +1,4 @@
-"""Converts custom objects for their rules: to the types and field names of CEL."""
+"""Converts custom objects to the types and field names that CEL rules see."""
 
 import base64
 import binascii
@@ -23,17 +23,17 @@ _ESCAPES = {"__": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__sl
 
 
 def escaped(name: str) -> str:
-    """Return the name that a field has in rules: CEL has no names with `-`, `.` or `/`."""
+    """Escape a field name for CEL, whose identifiers exclude keywords, `-`, `.` and `/`."""
     if name in _RESERVED:
         return f"__{name}__"
     return re.sub(r"__|[-./]", lambda found: _ESCAPES[found[0]], name)
 
 
 def in_rules(value: JsonValue, schema: Mapping[str, Any], *, is_root: bool = False) -> Any:
-    """Return a value as rules see it; the metadata of an object has only its names.
+    """Convert a value for CEL rules. Of a resource's metadata, only the names are visible.
 
     Raises:
-        ValueError: a text does not have the format that its schema requires.
+        ValueError: a string does not have the format that its schema requires.
     """
     if isinstance(value, dict):
         return _object(value, schema, is_resource=is_root or is_embedded(schema))

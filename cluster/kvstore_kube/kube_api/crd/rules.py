@@ -47,37 +47,37 @@ def has_rules(schema: Mapping[str, Any]) -> bool:
 
 
 def rules_errors(obj: JsonObject, schema: Mapping[str, Any], old: Any = ABSENT) -> list[FieldError]:
-    """Return an error for each rule that an object breaks.
+    """Return an error for each CEL rule that an object violates.
 
-    Rules about changes apply only where there was a value before. Other rules do not apply to
-    values that have not changed.
+    Transition rules apply only where an old value exists. Other rules are ratcheted: they do not
+    fail on unchanged values.
     """
-    return list(_broken(_Place(obj, old, "", (obj, old), is_root=True), schema))
+    return list(_broken(_Node(obj, old, "", (obj, old), is_root=True), schema))
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
-    """A value in an object, and its former value."""
+class _Node:
+    """A value in an object, with its path and its old value."""
 
     value: JsonValue
     old: Any
     path: str
     nearest: tuple[JsonValue, Any]
-    """The closest enclosing value whose former value is known, and that former value."""
+    """The nearest enclosing value whose old value is known, paired with that old value."""
     is_root: bool = False
 
-    def below(self, value: JsonValue, old: Any, name: str) -> "_Place":
-        """Return the place of a member or an element."""
+    def below(self, value: JsonValue, old: Any, name: str) -> "_Node":
+        """Return the node of a field or list item."""
         path = f"{self.path}{name}" if self.path else name.removeprefix(".")
-        return _Place(value, old, path, self.nearest if old is ABSENT else (value, old))
+        return _Node(value, old, path, self.nearest if old is ABSENT else (value, old))
 
 
-def _broken(place: _Place, schema: Mapping[str, Any]) -> Iterator[FieldError]:
-    value, old = place.value, place.old
+def _broken(node: _Node, schema: Mapping[str, Any]) -> Iterator[FieldError]:
+    value, old = node.value, node.old
     if value is None:
         return
     if schema.get("x-kubernetes-validations"):
-        yield from _broken_here(place, schema)
+        yield from _broken_here(node, schema)
     if isinstance(value, dict):
         properties, values = object_at(schema, "properties"), schema.get("additionalProperties")
         is_atomic = schema.get("x-kubernetes-map-type") == "atomic"
@@ -85,16 +85,16 @@ def _broken(place: _Place, schema: Mapping[str, Any]) -> Iterator[FieldError]:
             child = properties.get(name, values)
             if isinstance(child, Mapping):
                 before = ABSENT if is_atomic else former_member(old, name)
-                yield from _broken(place.below(one, before, f".{name}"), child)
+                yield from _broken(node.below(one, before, f".{name}"), child)
     elif isinstance(value, list) and isinstance(schema.get("items"), Mapping):
         for index, before in enumerate(former_elements(value, old, schema)):
-            yield from _broken(place.below(value[index], before, f"[{index}]"), schema["items"])
+            yield from _broken(node.below(value[index], before, f"[{index}]"), schema["items"])
 
 
-def _broken_here(place: _Place, schema: Mapping[str, Any]) -> Iterator[FieldError]:
-    variables = {"self": in_rules(place.value, schema, is_root=place.is_root)}
-    has_old = place.old is not ABSENT and place.old is not None
-    old = in_rules(place.old, schema, is_root=place.is_root) if has_old else None
+def _broken_here(node: _Node, schema: Mapping[str, Any]) -> Iterator[FieldError]:
+    variables = {"self": in_rules(node.value, schema, is_root=node.is_root)}
+    has_old = node.old is not ABSENT and node.old is not None
+    old = in_rules(node.old, schema, is_root=node.is_root) if has_old else None
     for rule in list_at(schema, "x-kubernetes-validations"):
         text = string_at(rule, "rule")
         is_about_changes = "oldSelf" in compiled(text).variables()
@@ -110,10 +110,10 @@ def _broken_here(place: _Place, schema: Mapping[str, Any]) -> Iterator[FieldErro
             message = _message(rule, variables)
         except FAILURES as error:
             message = f"rule evaluation error: {error}"
-        if is_about_changes or not is_unchanged(*place.nearest):
+        if is_about_changes or not is_unchanged(*node.nearest):
             problem = _REASONS.get(string_at(rule, "reason"), Problem.INVALID)
             kind = string_at(schema, "type") or "object"
-            yield FieldError(problem, f"{place.path}{string_at(rule, 'fieldPath')}", kind, message)
+            yield FieldError(problem, f"{node.path}{string_at(rule, 'fieldPath')}", kind, message)
 
 
 def _message(rule: Mapping[str, Any], variables: Mapping[str, JsonValue]) -> str:

@@ -1,4 +1,4 @@
-"""Prepares custom objects that clients send: prunes unknown fields, and sets defaults."""
+"""Prunes and defaults the custom objects that clients send."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -47,10 +47,10 @@ class _Pruner:
 
     kind: Kind
     unknown: list[str]
-    """The paths of fields that were dropped because no schema has them."""
+    """The paths of the unknown fields that were pruned."""
 
     def pruned(self, value: JsonValue, schema: Mapping[str, Any], path: str) -> Any:
-        """Return a value without the fields that have no place in its schema."""
+        """Return a value without the fields that its schema does not allow."""
         if isinstance(value, dict):
             return self._object(value, schema, path)
         items = schema.get("items")
@@ -83,9 +83,9 @@ class _Pruner:
 
 def custom_defaulted(obj: JsonObject, resource: CustomResource) -> JsonObject:
     """Return a copy of an object with the defaults of its schema, which also replace nulls."""
-    made = _defaulted(obj, resource.open_api)
-    assert isinstance(made, dict)
-    return made
+    result = _defaulted(obj, resource.open_api)
+    assert isinstance(result, dict)
+    return result
 
 
 def _defaulted(value: JsonValue, schema: Mapping[str, Any]) -> JsonValue:
@@ -101,12 +101,12 @@ def _defaulted(value: JsonValue, schema: Mapping[str, Any]) -> JsonValue:
 
 def _defaulted_object(value: JsonObject, schema: Mapping[str, Any]) -> JsonObject:
     properties, values = object_at(schema, "properties"), schema.get("additionalProperties")
-    made = dict(value)
+    result = dict(value)
     for name, child in properties.items():
-        if "default" in child and name not in made:
-            made[name] = copied(child["default"])
-    for name, one in made.items():
+        if "default" in child and name not in result:
+            result[name] = copied(child["default"])
+    for name, one in result.items():
         child = properties.get(name, values)
         if isinstance(child, Mapping):
-            made[name] = _defaulted(one, child)
-    return made
+            result[name] = _defaulted(one, child)
+    return result

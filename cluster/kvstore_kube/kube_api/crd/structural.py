@@ -1,7 +1,7 @@
-"""Checks that schemas are structural: every node has a type, and conditions define no fields.
+"""Checks that CRD schemas are structural: every node has a type, and junctors define no fields.
 
-See Kubernetes' documentation, "Specifying a structural schema". All that pruning and defaults need
-is outside of allOf, anyOf, oneOf and not.
+See "Specifying a structural schema" in the Kubernetes documentation. Everything that pruning and
+defaulting need must be outside allOf, anyOf, oneOf and not.
 """
 
 from collections.abc import Mapping
@@ -44,7 +44,7 @@ _TYPE_META: Mapping[str, Any] = {"apiVersion": _TEXT, "kind": _TEXT, "metadata":
 def structural_errors(
     schema: Mapping[str, Any], path: str, *, is_root: bool = True
 ) -> list[FieldError]:
-    """Return an error for each place at which a schema is not structural."""
+    """Return an error for each violation of the structural schema rules."""
     errors = _type_errors(schema, path, is_root=is_root)
     errors += [
         forbidden(f"{path}.{name}", f"{name} is not supported")
@@ -161,7 +161,7 @@ def _rule_errors(schema: Mapping[str, Any], path: str, *, is_root: bool) -> list
 
 
 def _default_errors(schema: Mapping[str, Any], path: str) -> list[FieldError]:
-    """Return what is wrong with a default: every object would have the same errors."""
+    """Validate a schema's default, whose errors would otherwise affect every object."""
     default = schema.get("default")
     if default is None:
         return []
@@ -192,9 +192,10 @@ def _logic_errors(schema: Mapping[str, Any], path: str) -> list[FieldError]:
 
 
 def undefined_field(text: str, schema: Mapping[str, Any], *, is_root: bool) -> str:
-    """Return CEL's error for the first field that a rule misspells, or an empty text.
+    """Return CEL's error for the first undefined field that a rule selects, or "".
 
-    Only `self.a.b` is followed: results of loops and functions have no type here.
+    Only chains such as `self.a.b` are checked: the results of macros and functions are untyped
+    here.
     """
     for start, names in selections(text, ("self", "oldSelf")):
         at: Mapping[str, Any] = schema

@@ -1,4 +1,4 @@
-"""Validates custom objects: their values, the keys of their lists, and their rules."""
+"""Validates custom objects: schema constraints, list keys and CEL rules."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -20,16 +20,16 @@ _BLOCKING = {
     Problem.TOO_MANY,
     Problem.TYPE_INVALID,
 }
-"""After these errors no rule is evaluated: it could not rely on the types of the values."""
+"""Errors that prevent the evaluation of CEL rules, which rely on well-typed values."""
 
 
 def custom_errors(
     obj: JsonObject, resource: CustomResource, old: JsonObject | None = None
 ) -> list[FieldError]:
-    """Return what is wrong with an object: values, keys of lists, and rules, those of changes too.
+    """Validate a custom object against its schema, list keys and CEL rules.
 
-    Values that were wrong before and have not changed are accepted: a stricter schema must not
-    prevent changes of other fields.
+    Validation ratchets: unchanged invalid values are accepted, so that a stricter schema does not
+    block updates to other fields.
     """
     raw, before = resource.open_api, ABSENT if old is None else old
     errors = value_errors(obj, raw, "", before) + embedded_errors(obj, raw, "")
@@ -47,7 +47,7 @@ def custom_errors(
 
 
 def _list_errors(value: JsonValue, schema: Schema, path: str) -> list[FieldError]:
-    """Return an error for each repeated element of a set or of a list with keys."""
+    """Return an error for each duplicate item in a `set` or `map` list."""
     errors: list[FieldError] = []
     if isinstance(value, dict):
         for name, one in value.items():
@@ -70,7 +70,7 @@ def _repeated(value: list[Any], schema: Schema, path: str) -> list[FieldError]:
         try:
             ((element, _),) = elements([one], schema, ())
         except StructureError:
-            continue  # a key without a value is an error of `required`
+            continue  # the `required` check reports a missing key
         if element in seen:
             shown = one
             if schema.list_type == "map":

@@ -1,4 +1,4 @@
-"""Checks values against the schemas of custom resources, with the texts of Kubernetes."""
+"""Validates values against CRD schemas, with Kubernetes' messages."""
 
 import ipaddress
 import re
@@ -43,7 +43,7 @@ def _json_type(value: JsonValue) -> str:
 def value_errors(
     value: JsonValue, schema: Mapping[str, Any], path: str, old: Any = ABSENT
 ) -> list[FieldError]:
-    """Return what is wrong with a value, unless it has not changed and was wrong before."""
+    """Validate a value. Errors in a value that equals `old` are ignored (ratcheting)."""
     if value is None and schema.get("nullable"):
         return []
     errors = _type_error(value, schema, path)
@@ -86,7 +86,7 @@ def _enum_errors(value: JsonValue, schema: Mapping[str, Any], path: str) -> list
     return [not_supported(path, value, shown)]
 
 
-def _said(path: str, value: JsonValue, why: str) -> FieldError:
+def _invalid_in_body(path: str, value: JsonValue, why: str) -> FieldError:
     return invalid(path, value, f"{path} in body {why}")
 
 
@@ -97,15 +97,15 @@ def _number_errors(value: Any, schema: Mapping[str, Any], path: str) -> list[Fie
         is_open = schema.get("exclusiveMinimum") is True
         if value < least or (is_open and value == least):
             bound = "greater than" if is_open else "greater than or equal to"
-            errors.append(_said(path, value, f"should be {bound} {compact(least)}"))
+            errors.append(_invalid_in_body(path, value, f"should be {bound} {compact(least)}"))
     if most is not None:
         is_open = schema.get("exclusiveMaximum") is True
         if value > most or (is_open and value == most):
             bound = "less than" if is_open else "less than or equal to"
-            errors.append(_said(path, value, f"should be {bound} {compact(most)}"))
+            errors.append(_invalid_in_body(path, value, f"should be {bound} {compact(most)}"))
     unit = schema.get("multipleOf")
     if unit and value % unit:
-        errors.append(_said(path, value, f"should be a multiple of {compact(unit)}"))
+        errors.append(_invalid_in_body(path, value, f"should be a multiple of {compact(unit)}"))
     return errors
 
 
@@ -113,15 +113,15 @@ def _string_errors(value: str, schema: Mapping[str, Any], path: str) -> list[Fie
     errors = []
     least, most = schema.get("minLength"), schema.get("maxLength")
     if least is not None and len(value) < least:
-        errors.append(_said(path, value, f"should be at least {least} chars long"))
+        errors.append(_invalid_in_body(path, value, f"should be at least {least} chars long"))
     if most is not None and len(value) > most:
         errors.append(too_long(path, most))
     pattern = schema.get("pattern")
     if pattern and not patterns.matches(value, pattern):
-        errors.append(_said(path, value, f"should match '{pattern}'"))
+        errors.append(_invalid_in_body(path, value, f"should match '{pattern}'"))
     form = schema.get("format")
     if form in _FORMATS and not _FORMATS[form](value):
-        errors.append(_said(path, value, f"must be of type {form}: {compact(value)}"))
+        errors.append(_invalid_in_body(path, value, f"must be of type {form}: {compact(value)}"))
     return errors
 
 
@@ -165,7 +165,7 @@ def _object_errors(
     ]
     least, most = schema.get("minProperties"), schema.get("maxProperties")
     if least is not None and len(value) < least:
-        errors.append(_said(path, value, f"should have at least {least} properties"))
+        errors.append(_invalid_in_body(path, value, f"should have at least {least} properties"))
     if most is not None and len(value) > most:
         errors.append(too_many(path, len(value), most))
     for name, one in value.items():
@@ -176,7 +176,7 @@ def _object_errors(
 
 
 def inner_path(path: str, name: str) -> str:
-    """Return the path of a member."""
+    """Append a field name to a path."""
     return f"{path}.{name}" if path else name
 
 
@@ -186,7 +186,7 @@ def _array_errors(
     errors = []
     least, most = schema.get("minItems"), schema.get("maxItems")
     if least is not None and len(value) < least:
-        errors.append(_said(path, value, f"should have at least {least} items"))
+        errors.append(_invalid_in_body(path, value, f"should have at least {least} items"))
     if most is not None and len(value) > most:
         errors.append(too_many(path, len(value), most))
     items = schema.get("items")

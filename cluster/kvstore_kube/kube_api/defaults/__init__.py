@@ -1,8 +1,9 @@
-"""Defaults for fields that an author left out: one file a topic, one function a kind.
+"""Defaulting for built-in kinds: one module per topic, one function per kind.
 
-Defaults are many and small, so the functions of this package change an object in place; only
-`defaulted` copies it first. Decoding has already made the structs that are always there. The
-strategies of the API server set what depends on the cluster (addresses, ports, accounts).
+The topics are `pods`, `workloads`, `network`, `storage`, `policy` and `configuration`; `setting`
+has their helpers. These functions mutate an object in place; only `defaulted` copies it first.
+Decoding has already added the structs that are always present. The API server's strategies set the
+values that depend on the cluster: addresses, ports and service accounts.
 """
 
 from collections.abc import Mapping
@@ -50,19 +51,19 @@ _STATUS: Mapping[tuple[str, str], JsonObject] = {
     },
     ("storage.k8s.io", "VolumeAttachment"): {"attached": False},
 }
-"""The status that objects of some kinds have until a controller sets it."""
+"""The initial status of some kinds, until a controller updates it."""
 
 
 def defaulted(kind: Kind, obj: Mapping[str, Any]) -> JsonObject:
     """Return a decoded object with the defaults of its kind."""
-    made: JsonObject = copied(dict(obj))
+    result: JsonObject = copied(dict(obj))
     status = _STATUS.get((kind.group, kind.kind))
-    if status is not None and made.get("status") is None:
-        made["status"] = dict(status)
+    if status is not None and result.get("status") is None:
+        result["status"] = dict(status)
     setter = _SETTERS.get((kind.group, kind.kind))
     if setter is not None:
-        setter(made)
-    return made
+        setter(result)
+    return result
 
 
 __all__ = ["defaulted"]

@@ -1,4 +1,4 @@
-"""Defaults of secrets, nodes, and of the API's own objects."""
+"""Defaults for Secrets, Namespaces, Nodes, and the kinds that configure the API server."""
 
 import base64
 

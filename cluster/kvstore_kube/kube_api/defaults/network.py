@@ -1,4 +1,4 @@
-"""Defaults of services and related kinds. The server assigns addresses and node ports."""
+"""Defaults for Services and related kinds. The API server allocates IPs and node ports."""
 
 from kvstore_kube.kube_api.defaults.setting import default, each, struct
 from kvstore_kube.kube_api.objects import JsonObject

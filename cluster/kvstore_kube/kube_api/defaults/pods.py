@@ -1,4 +1,4 @@
-"""Defaults of pods, and of the templates from which controllers make them."""
+"""Defaults for pods and pod templates."""
 
 from kvstore_kube.kube_api.defaults.setting import default, each, struct
 from kvstore_kube.kube_api.objects import JsonObject
@@ -71,7 +71,7 @@ def _set_container(container: JsonObject, *, is_on_host: bool) -> None:
 
 
 def _pull_policy(image: str) -> str:
-    """Return Always for an image whose tag may move, else IfNotPresent."""
+    """Return Always for an untagged or `latest` image, otherwise IfNotPresent."""
     if "@" in image or not image:
         return "IfNotPresent"
     _, colon, tag = image.rpartition("/")[2].partition(":")
@@ -110,7 +110,7 @@ _MODED = ("secret", "configMap", "downwardAPI", "projected")
 
 
 def set_volume(volume: JsonObject) -> None:
-    """Set the defaults of a volume; without a source it is an empty directory."""
+    """Set the defaults of a volume; one without a source becomes an emptyDir."""
     if set(volume) <= {"name"}:
         volume["emptyDir"] = {}
     for name in _MODED:

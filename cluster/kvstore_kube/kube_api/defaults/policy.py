@@ -1,4 +1,4 @@
-"""Defaults of rights, limits, autoscalers and admission."""
+"""Defaults for RBAC, LimitRanges, autoscalers, PriorityClasses and admission configuration."""
 
 from kvstore_kube.kube_api.defaults.setting import default, each, struct
 from kvstore_kube.kube_api.objects import JsonObject
@@ -48,7 +48,7 @@ def _autoscaler(obj: JsonObject) -> None:
 
 
 def _behavior(behavior: JsonObject) -> None:
-    """Set the missing parts of how fast an autoscaler adds and removes replicas."""
+    """Default an autoscaler's scale-up and scale-down behavior."""
     doubling = {"type": "Percent", "value": 100, "periodSeconds": _PERIOD_S}
     by_four = {"type": "Pods", "value": 4, "periodSeconds": _PERIOD_S}
     up, down = struct(behavior, "scaleUp"), struct(behavior, "scaleDown")

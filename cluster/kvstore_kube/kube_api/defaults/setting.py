@@ -15,7 +15,7 @@ def default(obj: JsonObject, **values: JsonValue) -> None:
 
 
 def struct(obj: JsonObject, name: str) -> JsonObject:
-    """Return the struct `name` of `obj`; make it if it is absent."""
+    """Return the struct `name` of `obj`, creating it if it is absent."""
     found = obj.get(name)
     if not isinstance(found, dict):
         found = obj[name] = {}

@@ -1,4 +1,4 @@
-"""Defaults of volumes, claims, classes and drivers."""
+"""Defaults for PersistentVolumes, their claims, StorageClasses and CSIDrivers."""
 
 from kvstore_kube.kube_api.defaults.pods import struct_or_none
 from kvstore_kube.kube_api.defaults.setting import default, struct

@@ -1,4 +1,4 @@
-"""Defaults of the kinds whose controllers make pods."""
+"""Defaults for the workload kinds."""
 
 from kvstore_kube.kube_api.defaults.pods import set_pod_spec
 from kvstore_kube.kube_api.defaults.setting import default, each, struct

@@ -1,7 +1,10 @@
-"""The tables of `kubectl get`: one file a topic; `table` puts rows together.
+"""Server-side printing: the tables that `kubectl get` shows.
 
-Each kind has columns, and a function that returns the cells of an object. It returns those of wide
-columns, too, which kubectl hides. Other kinds have the columns Name and Created At.
+Each kind has columns, and a function that returns an object's cells, including those that only `-o
+wide` shows. Kinds without a printer have the columns Name and Created At.
+
+`table` assembles tables. `pods`, `workloads`, `network`, `storage` and `policy` hold the printers,
+`cells` their helpers, and `json_path` evaluates the printer columns of CRDs.
 """
 
 from kvstore_kube.kube_api.tables.table import custom_printer, partial_object, printer_of, table

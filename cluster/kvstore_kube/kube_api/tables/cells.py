@@ -1,4 +1,4 @@
-"""Parts that many tables share: columns, ages, lists, selectors."""
+"""Helpers shared by the table printers: columns, ages, lists and selectors."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -13,8 +13,8 @@ _NAMES = frozenset({"Name", "Attacher"})
 """Columns with the format `name`."""
 
 Cells = list[JsonValue]
-Cutter = Callable[[JsonObject, datetime], Cells]
-"""Returns the cells of an object at an instant."""
+CellsFunction = Callable[[JsonObject, datetime], Cells]
+"""Returns an object's cells, given the current time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class Printer:
     """How a kind is printed."""
 
     columns: tuple[Column, ...]
-    cells: Cutter
+    cells: CellsFunction
     conditions: Callable[[JsonObject], list[JsonObject]] | None = None
     """Returns the conditions of a row, such as that a pod has finished."""
     order: Callable[[JsonObject], Any] | None = None
@@ -51,7 +51,7 @@ class Printer:
 
 
 def columns(text: str) -> tuple[Column, ...]:
-    """Read columns such as `Name, Ready int, Node w`; `w` is wide, `date` an instant."""
+    """Parse a column list such as `Name, Ready int, Node w`; `w` marks a wide column."""
     return tuple(_column(word.strip()) for word in text.split(","))
 
 
@@ -100,7 +100,7 @@ _STEPS = (
 
 
 def instant(text: JsonValue) -> datetime | None:
-    """Read an instant of an object; None if it is missing or malformed."""
+    """Parse a timestamp; None if it is missing or malformed."""
     if not isinstance(text, str) or not text:
         return None
     try:
@@ -110,7 +110,7 @@ def instant(text: JsonValue) -> datetime | None:
 
 
 def since(text: JsonValue, now: datetime) -> str:
-    """Return the time since an instant."""
+    """Format the time elapsed since a timestamp."""
     moment = instant(text)
     return UNKNOWN if moment is None else duration_text((now - moment).total_seconds())
 
@@ -126,17 +126,17 @@ def name_of(obj: JsonObject) -> str:
 
 
 def or_none(text: str) -> str:
-    """Return `<none>` for an empty text."""
+    """Return `text`, or `<none>` if it is empty."""
     return text or NONE
 
 
 def joined(texts: Iterable[str], separator: str = ",") -> str:
-    """Join the texts that are not empty."""
+    """Join the non-empty strings."""
     return separator.join(filter(None, texts))
 
 
 def first_few(texts: Sequence[str], empty: str = NONE, *, shown_max: int = SHOWN_MAX) -> str:
-    """Return the first texts, and the number of the others."""
+    """Join the first few strings, followed by a count of the rest."""
     if not texts:
         return empty
     shown = ",".join(texts[:shown_max])

@@ -1,7 +1,8 @@
-"""The JSON paths of printer columns, with the syntax of kubectl's JSONPath.
+"""Evaluates the JSONPath expressions of printer columns, in kubectl's syntax.
 
-A path is a list of steps, each of which leads from a value to others: `.spec.replicas`, `.list[0]`,
-`[-1:]`, `['key']`, `.*`, `..name`, `[?(@.type=="Ready")]`. In names a backslash escapes a dot.
+A path is a list of steps, each mapping a value to zero or more values: `.spec.replicas`,
+`.list[0]`, `[-1:]`, `['key']`, `.*`, `..name`, `[?(@.type=="Ready")]`. In names, a backslash
+escapes a dot.
 """
 
 import operator
@@ -16,21 +17,21 @@ from kvstore_kube.kube_api.objects import JsonValue
 
 
 class PathSyntaxError(ValueError):
-    """The text is not a path."""
+    """The text is not a valid JSONPath expression."""
 
 
 class PathFailed(Exception):
-    """A path does not fit a value: an index is too large, or a filter is applied to a scalar."""
+    """A path does not apply to a value, as with an index out of range or a filter on a scalar."""
 
 
 class Step(Protocol):
     """One step of a path."""
 
     def follow(self, value: JsonValue) -> Iterator[JsonValue]:
-        """Return the values to which the step leads from a value.
+        """Yield the values that this step selects from `value`.
 
         Raises:
-            PathFailed: the step does not fit the value.
+            PathFailed: the step does not apply to the value.
         """
 
 
@@ -38,10 +39,10 @@ Path = tuple[Step, ...]
 
 
 def found_at(value: JsonValue, path: Sequence[Step]) -> list[JsonValue]:
-    """Return all values to which a path leads.
+    """Return all values that a path selects.
 
     Raises:
-        PathFailed: the path does not fit the value.
+        PathFailed: the path does not apply to the value.
     """
     values = [value]
     for step in path:
@@ -72,7 +73,7 @@ class _All:
 
 @dataclass(frozen=True, slots=True)
 class _Descent:
-    """Leads to a value and all objects and lists within it."""
+    """Recursive descent (`..`): selects a value and all objects and lists nested in it."""
 
     def follow(self, value: JsonValue) -> Iterator[JsonValue]:
         if inside := _inside(value):
@@ -125,10 +126,10 @@ class _Slice:
         yield from islice(value, start, stop, self.step)
 
     @staticmethod
-    def _place(said: int | None, default: int, value: list[JsonValue]) -> int:
-        if said is None:
+    def _place(given: int | None, default: int, value: list[JsonValue]) -> int:
+        if given is None:
             return default
-        return said + len(value) if said < 0 else said
+        return given + len(value) if given < 0 else given
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,9 +153,9 @@ _COMPARISONS: Mapping[str, Callable[[JsonValue, JsonValue], bool]] = {
 
 @dataclass(frozen=True, slots=True)
 class _Filter:
-    """Leads to the elements that meet a condition.
+    """Selects the list items that satisfy a condition.
 
-    Their value at `left` compares with `right`; without `compare` it only has to exist.
+    The item's value at `left` is compared with `right`; without `compare`, it only has to exist.
     """
 
     left: Path
@@ -204,7 +205,7 @@ _ESCAPED = re.compile(r"\\(.)")
 
 @lru_cache(maxsize=4096)
 def parse_path(text: str) -> Path:
-    """Read a path; the leading dot may be missing, and it may be in braces.
+    """Parse a path. The leading dot and enclosing braces are optional.
 
     Raises:
         PathSyntaxError: it is malformed.
@@ -258,12 +259,12 @@ def _in_brackets(text: str) -> list[Step]:
     if "," in text:
         return [_Union(tuple(tuple(_in_brackets(one.strip())) for one in text.split(",")))]
     if key := _KEY.fullmatch(text):
-        return list(_parsed(f".{key[1]}"))  # an unescaped dot in the key separates two
+        return list(_parsed(f".{key[1]}"))  # an unescaped dot splits the key
     return [_places(":" if text == "*" else text)]
 
 
 def _places(text: str) -> Step:
-    """Read an index, or a slice `start:stop:step` in which each part may be missing."""
+    """Parse an index, or a slice `start:stop:step` whose parts are optional."""
     places = text.split(":")
     try:
         if len(places) == 1:

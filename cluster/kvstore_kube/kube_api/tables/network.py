@@ -1,4 +1,4 @@
-"""Rows of services and related kinds."""
+"""Table printers for Services and related kinds."""
 
 from datetime import datetime
 

@@ -1,4 +1,4 @@
-"""The row of a pod; its status comes from its containers."""
+"""The table printer for pods, whose Status column derives from their containers."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -86,10 +86,10 @@ def _summary(pod: JsonObject) -> _Summary:
     summary = _Summary(string_at(pod, "status", "reason") or string_at(pod, "status", "phase"))
     if condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
         summary.reason = "SchedulingGated"
-    is_initializing, sidecars = _look_at_init_containers(pod, summary)
+    is_initializing, sidecars = _summarize_init_containers(pod, summary)
     if not is_initializing or is_true(pod, "Initialized"):
         summary.restarts, summary.restarted_at = sidecars.restarts, sidecars.restarted_at
-        _look_at_containers(pod, summary)
+        _summarize_containers(pod, summary)
     if member(pod, "metadata", "deletionTimestamp") is not None:
         if string_at(pod, "status", "reason") == "NodeLost":
             summary.reason = "Unknown"
@@ -98,7 +98,7 @@ def _summary(pod: JsonObject) -> _Summary:
     return summary
 
 
-def _look_at_init_containers(pod: JsonObject, summary: _Summary) -> tuple[bool, _Summary]:
+def _summarize_init_containers(pod: JsonObject, summary: _Summary) -> tuple[bool, _Summary]:
     """Return whether an init container is unfinished, and the restarts of sidecars."""
     declared = list_at(pod, "spec", "initContainers")
     stays = {string_at(one, "name"): _is_sidecar(one) for one in declared}
@@ -132,7 +132,7 @@ def _end_of(terminated: JsonObject) -> str:
     return f"Signal:{signal}" if signal else f"ExitCode:{integer_at(terminated, 'exitCode')}"
 
 
-def _look_at_containers(pod: JsonObject, summary: _Summary) -> None:
+def _summarize_containers(pod: JsonObject, summary: _Summary) -> None:
     is_any_running = False
     for status in reversed(list_at(pod, "status", "containerStatuses")):
         summary.count_restarts(status)

@@ -1,4 +1,4 @@
-"""Rows of accounts, rights, limits, budgets, autoscalers, events and the API's own objects."""
+"""Table printers for RBAC, quotas, budgets, autoscalers, events and configuration kinds."""
 
 from datetime import datetime
 

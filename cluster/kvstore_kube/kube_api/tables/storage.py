@@ -1,4 +1,4 @@
-"""Rows of volumes, claims, classes and drivers."""
+"""Table printers for PersistentVolumes, their claims, StorageClasses and CSI kinds."""
 
 from datetime import datetime
 
@@ -18,8 +18,8 @@ def _modes(modes: list[str]) -> str:
 
 
 def _phase(obj: JsonObject) -> str:
-    is_going = member(obj, "metadata", "deletionTimestamp") is not None
-    return "Terminating" if is_going else string_at(obj, "status", "phase")
+    is_terminating = member(obj, "metadata", "deletionTimestamp") is not None
+    return "Terminating" if is_terminating else string_at(obj, "status", "phase")
 
 
 def _claim(obj: JsonObject, now: datetime) -> Cells:

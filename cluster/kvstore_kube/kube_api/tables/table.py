@@ -1,4 +1,4 @@
-"""Makes tables of objects, and knows the printer of each resource."""
+"""Builds Table responses, and maps each resource to its printer."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
@@ -32,12 +32,12 @@ from kvstore_kube.kube_api.tables.json_path import (
 )
 
 
-def _plain(obj: JsonObject, _: datetime) -> Cells:
+def _default_cells(obj: JsonObject, _: datetime) -> Cells:
     return [name_of(obj), object_at(obj, "metadata").get("creationTimestamp")]
 
 
 _AGE_ONLY = ({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"},)
-_PLAIN = Printer(columns("Name, Created At date"), _plain)
+_DEFAULT_PRINTER = Printer(columns("Name, Created At date"), _default_cells)
 _PRINTERS: Mapping[tuple[str, str], Printer] = {
     ("", "Pod"): pods.PODS,
     **workloads.PRINTERS,
@@ -49,7 +49,7 @@ _PRINTERS: Mapping[tuple[str, str], Printer] = {
 
 def printer_of(resource: Resource) -> Printer:
     """Return the printer of a built-in kind."""
-    return _PRINTERS.get((resource.group, resource.kind), _PLAIN)
+    return _PRINTERS.get((resource.group, resource.kind), _DEFAULT_PRINTER)
 
 
 def custom_printer(definitions: Sequence[JsonObject]) -> Printer:
@@ -114,7 +114,7 @@ def table(
 
 
 def partial_object(obj: JsonObject) -> JsonObject:
-    """Return the metadata of an object as an object of its own."""
+    """Return an object's PartialObjectMetadata."""
     return {
         "kind": "PartialObjectMetadata",
         "apiVersion": "meta.k8s.io/v1",
@@ -123,7 +123,7 @@ def partial_object(obj: JsonObject) -> JsonObject:
 
 
 def custom_cell(obj: JsonObject, path: Sequence[Step], kind: str, now: datetime) -> JsonValue:
-    """Return the cell of a printer column of type `kind`, or None if the value does not fit."""
+    """Return the cell of a printer column; None if the path has no value of type `kind`."""
     try:
         found = found_at(obj, path)
     except PathFailed:

@@ -1,4 +1,4 @@
-"""Rows of workloads and nodes."""
+"""Table printers for workloads and Nodes."""
 
 from datetime import datetime
 

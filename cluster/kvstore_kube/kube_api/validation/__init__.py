@@ -1,8 +1,14 @@
-"""The rules for objects of built-in kinds, and for updates of them.
+"""Validates objects of built-in kinds, on create and on update.
 
-There is one file a topic, and two tables by kind. Objects are already decoded and have their
-defaults. Metadata has its own rules in `metadata`. Rules that depend on the cluster (is that port
-free?) are not here.
+Objects have already been decoded and defaulted. Metadata is validated in `metadata`. Checks that
+depend on cluster state, such as whether a port is free, belong to the API server.
+
+    pods, pod_updates, placement, volumes   pods and pod templates
+    workloads                               Deployments, Jobs and the other workload kinds
+    network, ingresses, addresses           Services, Ingresses, IPAddresses and related kinds
+    storage, configuration, policy          PVs and PVCs; Secrets, Nodes; RBAC, quotas
+    admission, api_server                   webhooks, policies; APIServices, flow control
+    checks                                  shared helpers
 """
 
 from collections.abc import Callable, Mapping
@@ -14,9 +20,9 @@ from kvstore_kube.kube_api.resource import Kind
 from kvstore_kube.kube_api.validation import (
     addresses,
     admission,
+    api_server,
     configuration,
     network,
-    own,
     pod_updates,
     pods,
     policy,
@@ -38,7 +44,7 @@ _CHECKS: Mapping[tuple[str, str], Check] = {
     **policy.CHECKS,
     **admission.CHECKS,
     **configuration.CHECKS,
-    **own.CHECKS,
+    **api_server.CHECKS,
 }
 _UPDATE_CHECKS: Mapping[tuple[str, str], UpdateCheck] = {
     ("", "Pod"): pod_updates.pod_update_errors,
@@ -54,11 +60,11 @@ _PART_CHECKS: Mapping[str, UpdateCheck] = {
     "ephemeralcontainers": pod_updates.ephemeral_errors,
     "resize": pod_updates.resize_errors,
 }
-"""By subresource: the rules of those that change fields which the object's own URL does not."""
+"""The update checks of subresources that change fields which the main resource cannot."""
 
 
 def create_errors(kind: Kind, obj: JsonObject) -> list[FieldError]:
-    """Return what is wrong with a new object, except for its metadata."""
+    """Validate a new object, except for its metadata."""
     check = _CHECKS.get((kind.group, kind.kind))
     return check(obj) if check is not None else []
 
@@ -66,10 +72,10 @@ def create_errors(kind: Kind, obj: JsonObject) -> list[FieldError]:
 def update_errors(
     kind: Kind, new: JsonObject, old: JsonObject, *, subresource: str = ""
 ) -> list[FieldError]:
-    """Return what is wrong with an update of an object or a part of it, except for its metadata.
+    """Validate an update of an object or a subresource, except for its metadata.
 
-    Older rules may have accepted an object that breaks today's. So an update that leaves the spec
-    alone may still change its metadata and status.
+    A stored object may predate today's rules. An update that changes only metadata and status is
+    therefore not validated against them.
     """
     if subresource in _PART_CHECKS:
         return _PART_CHECKS[subresource](new, old)

@@ -1,4 +1,4 @@
-"""The rules of IPAddresses and ServiceCIDRs, which hold the addresses of services."""
+"""Validates IPAddresses and ServiceCIDRs, which track the IPs of Services."""
 
 from collections.abc import Callable, Mapping
 from ipaddress import ip_network
@@ -50,7 +50,7 @@ def _network(obj: JsonObject) -> list[FieldError]:
 
 
 def _network_update(new: JsonObject, old: JsonObject) -> list[FieldError]:
-    """Ranges must not change; a second one, of the other IP family, may be added."""
+    """Existing CIDRs are immutable; a second one, of the other IP family, may be added."""
     ranges, before = list_at(new, "spec", "cidrs"), list_at(old, "spec", "cidrs")
     if len(ranges) != len(before) and (len(before), len(ranges)) != (1, _CIDRS_MAX):
         return [invalid(_CIDRS, ranges, IMMUTABLE)]

@@ -1,4 +1,4 @@
-"""The rules of webhooks, admission policies and their bindings."""
+"""Validates webhook configurations, admission policies and their bindings."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -138,29 +138,29 @@ def _policy(obj: JsonObject) -> list[FieldError]:
             errors.append(invalid(f"{where}.name", name, "name is not a valid CEL identifier"))
         text = string_at(variable, "expression")
         errors += _expression_errors(text, f"{where}.expression", variables)
-    validations, notes = list_at(spec, "validations"), list_at(spec, "auditAnnotations")
-    if not validations and not notes:
+    validations, annotations = list_at(spec, "validations"), list_at(spec, "auditAnnotations")
+    if not validations and not annotations:
         errors += [required("spec.validations", _EMPTY), required("spec.auditAnnotations", _EMPTY)]
     for index, validation in enumerate(validations):
         errors += _validation_errors(validation, f"spec.validations[{index}]", variables)
-    return errors + _annotation_errors(notes, "spec.auditAnnotations", variables)
+    return errors + _annotation_errors(annotations, "spec.auditAnnotations", variables)
 
 
 def _validation_errors(
     validation: JsonObject, path: str, variables: frozenset[str]
 ) -> list[FieldError]:
-    text, said = string_at(validation, "expression"), string_at(validation, "message")
+    text, message = string_at(validation, "expression"), string_at(validation, "message")
     errors = _expression_errors(text, f"{path}.expression", variables)
-    telling = string_at(validation, "messageExpression")
-    if telling.strip():
-        errors += _expression_errors(telling, f"{path}.messageExpression", variables)
-    elif telling:
+    message_expression = string_at(validation, "messageExpression")
+    if message_expression.strip():
+        errors += _expression_errors(message_expression, f"{path}.messageExpression", variables)
+    elif message_expression:
         why = "must be non-empty if specified"
-        errors.append(invalid(f"{path}.messageExpression", telling, why))
-    if said and not said.strip():
-        errors.append(invalid(f"{path}.message", said, "message must be non-empty if specified"))
-    elif "\n" in said.strip():
-        errors.append(invalid(f"{path}.message", said, "message must not contain line breaks"))
+        errors.append(invalid(f"{path}.messageExpression", message_expression, why))
+    if message and not message.strip():
+        errors.append(invalid(f"{path}.message", message, "message must be non-empty if specified"))
+    elif "\n" in message.strip():
+        errors.append(invalid(f"{path}.message", message, "message must not contain line breaks"))
     return errors + choice_errors(validation, path, "reason", sorted(CODES), is_required=False)
 
 

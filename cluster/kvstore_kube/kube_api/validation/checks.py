@@ -23,7 +23,7 @@ NEGATIVE = "must be greater than or equal to 0"
 
 
 def named_errors(items: Iterable[JsonObject], path: str, rule: names.NameRule) -> list[FieldError]:
-    """Return what is wrong with the names of a list's items: missing, malformed or repeated."""
+    """Check that the names of a list's items are present, valid and unique."""
     errors, seen = [], set()
     for index, item in enumerate(items):
         name, where = string_at(item, "name"), f"{path}[{index}].name"
@@ -59,7 +59,7 @@ def count_errors(obj: object, path: str, *fields: str) -> list[FieldError]:
 
 
 def port_errors(port: Any, path: str) -> list[FieldError]:
-    """Return what is wrong with a port, which is a number or a name."""
+    """Validate a port, which is a number or a name."""
     if isinstance(port, str):
         return [invalid(path, port, problem) for problem in names.port_name(port)]
     number = port if isinstance(port, int) else 0
@@ -67,7 +67,7 @@ def port_errors(port: Any, path: str) -> list[FieldError]:
 
 
 def address_errors(text: str, path: str) -> list[FieldError]:
-    """Return an error if a text is not an IP address."""
+    """Return an error if a string is not an IP address."""
     try:
         ip_address(text)
     except ValueError:
@@ -77,7 +77,7 @@ def address_errors(text: str, path: str) -> list[FieldError]:
 
 
 def network_errors(text: str, path: str) -> list[FieldError]:
-    """Return an error if a text is not a range of IP addresses, such as `10.9.8.0/24`."""
+    """Return an error if a string is not a CIDR, such as `10.9.8.0/24`."""
     _, slash, bits = text.partition("/")
     try:
         ip_network(text if slash and bits.isdecimal() else "", strict=False)
@@ -102,7 +102,7 @@ def share_errors(obj: Any, path: str, *fields: str) -> list[FieldError]:
 
 
 def selector_errors(selector: Any, path: str) -> list[FieldError]:
-    """Return what is wrong with a LabelSelector object."""
+    """Validate a LabelSelector object."""
     errors = label_errors(f"{path}.matchLabels", object_at(selector, "matchLabels"))
     return errors + expression_errors(
         list_at(selector, "matchExpressions"), f"{path}.matchExpressions"
@@ -112,7 +112,7 @@ def selector_errors(selector: Any, path: str) -> list[FieldError]:
 def expression_errors(
     expressions: Iterable[Any], path: str, *, of_labels: bool = True, knows_operators: bool = True
 ) -> list[FieldError]:
-    """Return what is wrong with requirements on labels, or on fields (only their keys)."""
+    """Validate label selector requirements, or the keys and operators of field requirements."""
     errors = []
     for index, one in enumerate(expressions):
         where = f"{path}[{index}]"

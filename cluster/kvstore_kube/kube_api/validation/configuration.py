@@ -1,4 +1,4 @@
-"""The rules of secrets, config maps, nodes and leases."""
+"""Validates Secrets, ConfigMaps, Nodes, Events, Leases and RuntimeClasses."""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""The rules of ingresses and their classes."""
+"""Validates Ingresses and IngressClasses."""
 
 from typing import Any
 
@@ -12,7 +12,7 @@ _PATH_TYPES = ("Exact", "ImplementationSpecific", "Prefix")
 
 
 def ingress_errors(obj: JsonObject) -> list[FieldError]:
-    """Return what is wrong with an Ingress."""
+    """Validate an Ingress."""
     spec = object_at(obj, "spec")
     rules, backend = member(spec, "rules"), member(spec, "defaultBackend")
     errors = []
@@ -39,7 +39,7 @@ def ingress_errors(obj: JsonObject) -> list[FieldError]:
 
 
 def _host_errors(host: str, path: str) -> list[FieldError]:
-    """Return what is wrong with a host, whose first label may be `*`."""
+    """Validate a host, whose first label may be `*`."""
     return [invalid(path, host, one) for one in names.dns_subdomain(host.removeprefix("*."))]
 
 
@@ -84,7 +84,7 @@ def _service_errors(service: JsonObject, path: str) -> list[FieldError]:
 
 
 def ingress_class_errors(obj: JsonObject) -> list[FieldError]:
-    """Return what is wrong with an IngressClass."""
+    """Validate an IngressClass."""
     controller = string_at(obj, "spec", "controller")
     if not controller:
         return [required("spec.controller")]

@@ -1,4 +1,4 @@
-"""The rules of services and related kinds; which addresses are free is checked elsewhere."""
+"""Validates Services and related kinds. IP and port allocation is checked elsewhere."""
 
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -50,7 +50,7 @@ def _service(obj: JsonObject) -> list[FieldError]:
 
 
 def _traffic_errors(spec: JsonObject, kind: str) -> list[FieldError]:
-    """Return what is wrong with the fields that decide from where a service can be reached."""
+    """Validate a Service's external traffic fields."""
     errors, policy = [], string_at(spec, "externalTrafficPolicy")
     if policy and kind not in ("NodePort", "LoadBalancer") and not list_at(spec, "externalIPs"):
         why = "may only be set for externally-accessible services"

@@ -1,4 +1,4 @@
-"""The rules of what decides on a pod's node: affinity, spread, tolerations, taints."""
+"""Validates scheduling constraints: affinity, topology spread, tolerations and taints."""
 
 from collections.abc import Iterable
 
@@ -29,7 +29,7 @@ _EMPTY = "can not be empty"
 
 
 def affinity_errors(affinity: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with an Affinity."""
+    """Validate an Affinity."""
     errors = _node_errors(object_at(affinity, "nodeAffinity"), f"{path}.nodeAffinity")
     for kind in ("podAffinity", "podAntiAffinity"):
         terms, where = object_at(affinity, kind), f"{path}.{kind}"
@@ -101,7 +101,7 @@ def _node_term_errors(term: JsonObject, path: str) -> list[FieldError]:
 
 
 def spread_errors(constraints: Iterable[JsonObject], path: str) -> list[FieldError]:
-    """Return what is wrong with topologySpreadConstraints."""
+    """Validate topologySpreadConstraints."""
     errors, seen = [], set()
     for index, one in enumerate(constraints):
         where, skew = f"{path}[{index}]", integer_at(one, "maxSkew")
@@ -122,7 +122,7 @@ def spread_errors(constraints: Iterable[JsonObject], path: str) -> list[FieldErr
 
 
 def toleration_errors(tolerations: Iterable[JsonObject], path: str) -> list[FieldError]:
-    """Return what is wrong with tolerations."""
+    """Validate tolerations."""
     errors = []
     for index, one in enumerate(tolerations):
         where, operator = f"{path}[{index}]", string_at(one, "operator") or "Equal"
@@ -150,7 +150,7 @@ def toleration_errors(tolerations: Iterable[JsonObject], path: str) -> list[Fiel
 
 
 def taint_errors(taints: Iterable[JsonObject], path: str) -> list[FieldError]:
-    """Return what is wrong with the taints of a node."""
+    """Validate the taints of a node."""
     errors, seen = [], set()
     for index, taint in enumerate(taints):
         where, key = f"{path}[{index}]", string_at(taint, "key")

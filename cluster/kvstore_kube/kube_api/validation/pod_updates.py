@@ -1,4 +1,4 @@
-"""The changes that an existing pod allows, on its own URL and on those of its parts."""
+"""Validates updates of a pod, directly and through its subresources."""
 
 from kvstore_kube.kube_api.field_errors import FieldError, forbidden, not_found
 from kvstore_kube.kube_api.objects import JsonObject, list_at, object_at, same, string_at
@@ -64,7 +64,7 @@ _RESIZED = frozenset({"cpu", "memory"})
 
 
 def resize_errors(new: JsonObject, old: JsonObject) -> list[FieldError]:
-    """Return what is wrong with a resize, which may change only cpu and memory."""
+    """Validate a resize, which may change only cpu and memory."""
     after, before = object_at(new, "spec"), object_at(old, "spec")
     if same(after, before):
         return []
@@ -95,7 +95,7 @@ _NOT_EPHEMERAL = (
 
 
 def ephemeral_errors(new: JsonObject, old: JsonObject) -> list[FieldError]:
-    """Return what is wrong with ephemeral containers, which can only be added."""
+    """Validate ephemeral containers, which can only be added."""
     path = "spec.ephemeralContainers"
     spec, containers = object_at(new, "spec"), list_at(new, "spec", "ephemeralContainers")
     by_name = {string_at(one, "name"): one for one in containers}

@@ -1,4 +1,4 @@
-"""The rules of pods, of containers, and of the templates of pods."""
+"""Validates pods, containers and pod templates."""
 
 import re
 from typing import Any
@@ -53,17 +53,17 @@ _IN_ENVIRONMENT = (
 
 
 def pod_errors(pod: JsonObject) -> list[FieldError]:
-    """Return what is wrong with a pod."""
+    """Validate a pod."""
     return pod_spec_errors(object_at(pod, "spec"), "spec")
 
 
 def pod_template_errors(obj: JsonObject) -> list[FieldError]:
-    """Return what is wrong with a PodTemplate."""
+    """Validate a PodTemplate."""
     return template_errors(object_at(obj, "template"), "template")
 
 
 def template_errors(template: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with the template of a controller."""
+    """Validate the template of a controller."""
     metadata = object_at(template, "metadata")
     return metadata_errors(metadata, path) + pod_spec_errors(
         object_at(template, "spec"), f"{path}.spec"
@@ -71,13 +71,13 @@ def template_errors(template: JsonObject, path: str) -> list[FieldError]:
 
 
 def metadata_errors(metadata: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with the labels and annotations in a template."""
+    """Validate the labels and annotations in a template."""
     errors = label_errors(f"{path}.labels", object_at(metadata, "labels"))
     return errors + annotation_errors(f"{path}.annotations", object_at(metadata, "annotations"))
 
 
 def pod_spec_errors(spec: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with the spec of a pod or of a template."""
+    """Validate the spec of a pod or of a template."""
     errors, known = volumes_errors(list_at(spec, "volumes"), f"{path}.volumes")
     containers = list_at(spec, "containers")
     if not containers:
@@ -114,7 +114,7 @@ def pod_spec_errors(spec: JsonObject, path: str) -> list[FieldError]:
 
 
 def _user_errors(context: JsonObject, path: str) -> list[FieldError]:
-    """Return an error for each user or group whose number is out of range."""
+    """Return an error for each UID or GID that is out of range."""
     return [
         invalid(f"{path}.{name}", value, "must be between 0 and 2147483647, inclusive")
         for name in ("fsGroup", "runAsUser", "runAsGroup")
@@ -184,7 +184,7 @@ def shared_names(containers: list[Any], others: list[Any], path: str) -> list[Fi
 
 
 def containers_errors(containers: list[Any], path: str, volumes: set[str]) -> list[FieldError]:
-    """Return what is wrong with containers; `volumes` are the names that they may mount."""
+    """Validate containers; `volumes` are the names that they may mount."""
     errors = named_errors(containers, path, names.dns_label)
     for index, container in enumerate(containers):
         errors += _container_errors(container, f"{path}[{index}]", volumes)
@@ -261,7 +261,7 @@ def _environment_errors(variables: list[Any], path: str) -> list[FieldError]:
 
 
 def _source_errors(source: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with the source of a variable's value."""
+    """Validate the source of a variable's value."""
     ((name, reference),) = source.items()
     where = f"{path}.{name}"
     if name == "fieldRef":
@@ -333,7 +333,7 @@ def _probe_errors(probe: JsonObject, path: str, name: str) -> list[FieldError]:
 
 
 def _handler_errors(owner: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with the action of a probe or a hook."""
+    """Validate the action of a probe or a hook."""
     handlers = [one for one in _HANDLERS if member(owner, one) is not None]
     errors = [] if handlers else [required(path, "must specify a handler type")]
     errors += [

@@ -1,4 +1,4 @@
-"""The rules of rights, limits, budgets, autoscalers and priorities."""
+"""Validates RBAC, quotas, LimitRanges, disruption budgets, autoscalers and PriorityClasses."""
 
 from collections.abc import Callable, Mapping
 

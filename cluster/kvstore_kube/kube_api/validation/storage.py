@@ -1,4 +1,4 @@
-"""The rules of volumes, claims and classes."""
+"""Validates PersistentVolumes, their claims and StorageClasses."""
 
 from collections.abc import Callable, Mapping
 

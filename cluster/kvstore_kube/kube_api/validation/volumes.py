@@ -1,4 +1,4 @@
-"""The rules of a pod's volumes, and of references that volumes and variables share."""
+"""Validates a pod's volumes, and the references that volumes and environment variables share."""
 
 import re
 from typing import Any
@@ -38,7 +38,7 @@ _RESOURCES = tuple(
 
 
 def volumes_errors(volumes: list[Any], path: str) -> tuple[list[FieldError], set[str]]:
-    """Return what is wrong with volumes, and the names of the valid ones."""
+    """Validate a pod's volumes; return the errors, and the names of the valid volumes."""
     errors, sound = named_errors(volumes, path, names.dns_label), set()
     for index, volume in enumerate(volumes):
         found = _volume_errors(volume, f"{path}[{index}]")
@@ -86,7 +86,7 @@ def _items_errors(source: JsonObject, path: str) -> list[FieldError]:
 
 
 def _path_errors(text: str, path: str) -> list[FieldError]:
-    """Return what is wrong with the path of a file in a volume."""
+    """Validate the path of a file in a volume."""
     if not text:
         return [required(path)]
     errors = []
@@ -101,7 +101,7 @@ def _path_errors(text: str, path: str) -> list[FieldError]:
 
 def _downward(source: JsonObject, path: str) -> list[FieldError]:
     errors = []
-    for item in list_at(source, "items"):  # errors do not say which one
+    for item in list_at(source, "items"):  # as in Kubernetes, errors omit the index
         errors += _path_errors(string_at(item, "path"), f"{path}.path")
         fields, resources = member(item, "fieldRef"), member(item, "resourceFieldRef")
         if fields is not None and resources is not None:
@@ -144,7 +144,7 @@ _SOURCES = {
 def field_reference_errors(
     reference: JsonObject, path: str, allowed: tuple[str, ...]
 ) -> list[FieldError]:
-    """Return what is wrong with a `fieldRef`; it may also name a single label or annotation."""
+    """Validate a `fieldRef`; it may also name a single label or annotation."""
     text, where = string_at(reference, "fieldPath"), f"{path}.fieldPath"
     if not text:
         return [required(where)]
@@ -159,7 +159,7 @@ def field_reference_errors(
 
 
 def resource_reference_errors(reference: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with a `resourceFieldRef`."""
+    """Validate a `resourceFieldRef`."""
     name, where = string_at(reference, "resource"), f"{path}.resource"
     if not name:
         return [required(where)]
@@ -169,7 +169,7 @@ def resource_reference_errors(reference: JsonObject, path: str) -> list[FieldErr
 
 
 def key_reference_errors(reference: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with a reference to a key of a ConfigMap or Secret."""
+    """Validate a reference to a key of a ConfigMap or Secret."""
     name, key = string_at(reference, "name"), string_at(reference, "key")
     errors = [invalid(f"{path}.name", name, one) for one in names.dns_subdomain(name)]
     if not key:

@@ -1,4 +1,4 @@
-"""The rules of the kinds whose controllers make pods."""
+"""Validates the workload kinds."""
 
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -30,7 +30,7 @@ _CRON_NAME_CHARS_MAX = 52
 
 
 def _template(spec: JsonObject) -> list[FieldError]:
-    """Return what is wrong with the template of a controller whose pods always restart."""
+    """Validate the template of a controller whose pods always restart."""
     template = object_at(spec, "template")
     return template_errors(template, "spec.template") + _policy_errors(template)
 
@@ -45,7 +45,7 @@ def _policy_errors(template: JsonObject) -> list[FieldError]:
 def _selector(
     spec: JsonObject, *, kind: str = "deployment", bad: str = "invalid label selector"
 ) -> list[FieldError]:
-    """Return what is wrong with a selector: it is required, and must match the template.
+    """Validate a selector: it is required, and must match the template.
 
     `kind` is the controller's name in messages, `bad` the message for a malformed selector.
     """
@@ -138,7 +138,7 @@ def _stateful_set(obj: JsonObject) -> list[FieldError]:
     if service:
         errors += [invalid("spec.serviceName", service, one) for one in names.dns_label(service)]
     errors += _selector(spec, kind="statefulset", bad="")
-    template = object_at(spec, "template")  # its containers are checked when pods are made of it
+    template = object_at(spec, "template")  # its containers are validated at pod creation
     errors += metadata_errors(object_at(template, "metadata"), "spec.template")
     return errors + _policy_errors(template)
 
@@ -189,7 +189,7 @@ def _job(obj: JsonObject) -> list[FieldError]:
 
 
 def job_spec_errors(spec: JsonObject, path: str) -> list[FieldError]:
-    """Return what is wrong with the spec of a Job, or of a template of Jobs."""
+    """Validate the spec of a Job, or of a template of Jobs."""
     fields = ("parallelism", "completions", "activeDeadlineSeconds", "backoffLimit")
     errors = count_errors(spec, path, *fields, "ttlSecondsAfterFinished")
     errors += template_errors(object_at(spec, "template"), f"{path}.template")

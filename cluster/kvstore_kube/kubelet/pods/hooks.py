@@ -1,4 +1,4 @@
-"""Lifecycle hooks: postStart, right after a container's start, and preStop, before its end."""
+"""Runs container lifecycle hooks: postStart and preStop."""
 
 import asyncio
 import logging
@@ -15,16 +15,16 @@ _HOUR_S = 3600.0
 
 
 async def run_hook(hook: JsonObject, prober: NetworkProber, execute: Exec) -> str | None:
-    """Run a hook without a time limit; return why it failed, or None.
+    """Run a hook without a timeout. Return its error message, or None on success.
 
-    A request succeeds if there is an answer, with any status.
+    An HTTP hook succeeds on any response, whatever its status.
     """
     try:
         return await _run(hook, prober, execute)
     except (OSError, aiohttp.ClientError) as error:
         return str(error) or type(error).__name__
-    except Exception as error:  # no error of a hook may stop the worker
-        logger.exception("a lifecycle hook failed in a way that nobody foresaw")
+    except Exception as error:  # a failing hook must not crash the worker
+        logger.exception("unexpected error in a lifecycle hook")
         return str(error) or type(error).__name__
 
 

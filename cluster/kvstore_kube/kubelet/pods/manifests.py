@@ -1,7 +1,7 @@
-"""Static pods, which files on a node describe, and their mirrors in the API. Pure.
+"""Parses static pod manifests, and builds their mirror pods. Pure.
 
-A static pod's uid is a hash of its file. So after a restart of the kubelet, the same file is the
-same pod; a changed file is a new pod with the same name.
+A static pod's UID is a hash of its file. An unchanged file is therefore the same pod after a
+kubelet restart, and a changed file is a new pod with the same name.
 """
 
 import json
@@ -29,16 +29,16 @@ _UID_DIGITS = 32
 
 
 class BadManifest(Exception):
-    """A file does not describe a pod; the text says why."""
+    """A manifest does not contain a valid pod."""
 
 
 def static_pod(text: bytes, path: str, node_name: str) -> JsonObject:
-    """Return the pod that a manifest, YAML or JSON, describes.
+    """Parse a YAML or JSON manifest into a static pod.
 
-    Its name is NAME-NODE. It tolerates all NoExecute taints, so nothing evicts it.
+    The pod is named NAME-NODE. It tolerates all NoExecute taints, so it is never evicted.
 
     Raises:
-        BadManifest: the text is no pod, or no valid one.
+        BadManifest: the text is not a valid pod.
     """
     body = _parsed(text)
     if (body.get("apiVersion"), body.get("kind")) != ("v1", "Pod"):
@@ -83,12 +83,12 @@ def _parsed(text: bytes) -> dict[str, Any]:
 
 
 def is_mirror(pod: JsonObject) -> bool:
-    """Whether a pod in the API is the mirror of a static one."""
+    """Whether a pod in the API is a mirror pod."""
     return MIRROR in object_at(pod, "metadata", "annotations")
 
 
 def mirror_of(pod: JsonObject, node: JsonObject) -> JsonObject:
-    """Return the mirror of a static pod, which the node owns."""
+    """Build the mirror pod of a static pod, owned by the Node."""
     metadata = object_at(pod, "metadata")
     owner = {
         "apiVersion": "v1",
@@ -109,11 +109,11 @@ class MirrorPlan(NamedTuple):
     create: list[JsonObject]
     """Static pods without a mirror."""
     delete: list[JsonObject]
-    """Mirrors without a pod, and deleted ones, which are then created again."""
+    """Mirror pods that are orphaned, outdated or being deleted."""
 
 
 def plan_mirrors(pods: Mapping[str, JsonObject], mirrors: Iterable[JsonObject]) -> MirrorPlan:
-    """Decide; `pods` are the static ones by namespace and name."""
+    """Decide which mirror pods to create and delete. `pods` maps keys to static pods."""
     by_key = {key_of(mirror): mirror for mirror in mirrors}
     return MirrorPlan(
         [pod for key, pod in pods.items() if key not in by_key and not _is_ending(pod)],

@@ -1,8 +1,8 @@
 """Decides which containers of a pod to start and stop next. Pure.
 
-Init containers run one after the other; sidecars, which are init containers that always restart,
-run beside the others. An ended container restarts as its restart policy says, each time after a
-longer delay. When a pod ends, the main containers stop first, and the sidecars last.
+Init containers run in sequence; sidecars (init containers that always restart) keep running
+alongside the others. An exited container restarts according to the restart policy, with exponential
+backoff. When a pod terminates, the main containers stop first and the sidecars last.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,24 +14,24 @@ from kvstore_kube.kubelet.runtime.interface import Phase, Run
 BACKOFF_FIRST_S = 10.0
 BACKOFF_MAX_S = 300.0
 GRACE_MIN_S = 2.0
-"""The least time between SIGTERM and SIGKILL."""
+"""The minimum time between SIGTERM and SIGKILL."""
 _STEADY_AFTER_S = 600.0
-"""After running this long, a container begins again with the shortest delay."""
+"""A container that has run this long has its backoff reset."""
 
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """The results of a running container's probes; without probes, it is healthy."""
+    """The probe results of a running container; one without probes is healthy."""
 
     is_started: bool = True
     is_ready: bool = True
     is_failed: bool = False
-    """Whether to kill it, because its liveness or startup probe has failed."""
+    """Whether the container must be killed because its liveness or startup probe failed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Waiting:
-    """The reason in the status why a container does not run."""
+class WaitingState:
+    """The reason and message of a container's `waiting` state."""
 
     reason: str
     message: str = ""
@@ -47,36 +47,36 @@ class Start:
 
 @dataclass(slots=True)
 class Step:
-    """What to do now, and when to look again."""
+    """The actions to take now, and the time of the next sync."""
 
     start: list[Start] = field(default_factory=list)
     stop: list[str] = field(default_factory=list)
-    waiting: dict[str, Waiting] = field(default_factory=dict)
-    look_again_at: float | None = None
+    waiting: dict[str, WaitingState] = field(default_factory=dict)
+    resync_at: float | None = None
     is_over: bool = False
     """Whether no container will run again: the pod has succeeded, failed or is deleted."""
 
-    def look_at(self, due: float) -> None:
-        """Look again at `due` at the latest."""
-        self.look_again_at = due if self.look_again_at is None else min(self.look_again_at, due)
+    def resync_by(self, due: float) -> None:
+        """Schedule the next sync for no later than `due`."""
+        self.resync_at = due if self.resync_at is None else min(self.resync_at, due)
 
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """Everything on which a step depends."""
+    """The inputs of `next_step`."""
 
     pod: JsonObject
     runs: Mapping[str, Run]
     """The latest run of each container that ever ran, by name."""
     health: Mapping[str, Health] = field(default_factory=dict)
     failures: Mapping[str, int] = field(default_factory=dict)
-    """How often in a row a container ended before it was steady, by name."""
+    """The number of consecutive exits that count toward backoff, by container name."""
     is_ending: bool = False
-    """Whether the pod has to end: it is deleted, evicted, or past its deadline."""
+    """Whether the pod must terminate: it is deleted, evicted, or past its deadline."""
 
 
 def has_ended(pod: JsonObject) -> bool:
-    """Whether a pod has succeeded or failed, by its status; that is final."""
+    """Whether the pod's status is in a terminal phase: Succeeded or Failed."""
     return string_at(pod, "status", "phase") in ("Succeeded", "Failed")
 
 
@@ -86,7 +86,7 @@ def restart_policy(pod: JsonObject) -> str:
 
 
 def is_sidecar(container: JsonObject) -> bool:
-    """Whether an init container runs for the pod's whole life."""
+    """Whether an init container is a sidecar, which runs for the pod's whole lifetime."""
     return string_at(container, "restartPolicy") == "Always"
 
 
@@ -96,20 +96,20 @@ def names(containers: Sequence[JsonObject]) -> list[str]:
 
 
 def backoff_s(failures: int) -> float:
-    """Return how long to wait after the nth end in a row: none after the first."""
+    """Return the restart delay after `failures` consecutive exits; the first has none."""
     if failures <= 1:
         return 0.0
     return min(BACKOFF_FIRST_S * 2.0 ** (failures - 2), BACKOFF_MAX_S)
 
 
 def failures_after(run: Run, before: int) -> int:
-    """Return how often in a row a container has ended, `run` included."""
+    """Return a container's number of consecutive exits, including `run`."""
     is_steady = run.started_at > 0 and run.finished_at - run.started_at >= _STEADY_AFTER_S
     return 1 if is_steady else before + 1
 
 
 def next_step(seen: Observation, now: float) -> Step:
-    """Decide."""
+    """Decide which containers to start and stop."""
     if seen.is_ending:
         return _stop_all(seen)
     step = Step()
@@ -124,17 +124,17 @@ def next_step(seen: Observation, now: float) -> Step:
     if _advance_inits(seen, step, inits, now, is_past=started_mains):
         _advance_mains(seen, step, mains, now)
     # Ephemeral containers are added to a running pod, for debugging, and run once.
-    guests = names(list_at(seen.pod, "spec", "ephemeralContainers")) if started_mains else []
-    step.start += [Start(name, 0) for name in guests if name not in seen.runs]
+    ephemeral = names(list_at(seen.pod, "spec", "ephemeralContainers")) if started_mains else []
+    step.start += [Start(name, 0) for name in ephemeral if name not in seen.runs]
     return step
 
 
 def _advance_inits(
     seen: Observation, step: Step, inits: Sequence[JsonObject], now: float, *, is_past: bool
 ) -> bool:
-    """Advance the init containers; return whether the main ones may run.
+    """Advance the init containers, and return whether the main containers may run.
 
-    `is_past`: the main ones run already, so only sidecars are restarted here.
+    If `is_past`, the main containers have already started, so only sidecars are restarted.
     """
     for init in inits:
         if not _advance_init(seen, step, init, now, is_past=is_past) and not is_past:
@@ -181,12 +181,12 @@ def _restart(seen: Observation, step: Step, run: Run, now: float) -> None:
     if due <= now:
         step.start.append(Start(name, run.id.attempt + 1))
         return
-    step.look_at(due)
+    step.resync_by(due)
     namespace = string_at(seen.pod, "metadata", "namespace")
     pod = f"{string_at(seen.pod, 'metadata', 'name')}_{namespace}"
     uid = string_at(seen.pod, "metadata", "uid")
     text = f"back-off {_duration(wait_s)} restarting failed container={name} pod={pod}({uid})"
-    step.waiting[name] = Waiting("CrashLoopBackOff", text)
+    step.waiting[name] = WaitingState("CrashLoopBackOff", text)
 
 
 def _duration(seconds: float) -> str:
@@ -201,7 +201,7 @@ def _restarts(pod: JsonObject, run: Run) -> bool:
 
 
 def _is_outdated(pod: JsonObject, run: Run) -> bool:
-    """Whether the pod now names another image for a main container."""
+    """Whether the spec's image for a main container differs from the one that was started."""
     return bool(run.image) and any(
         string_at(one, "name") == run.id.name and string_at(one, "image") != run.image
         for one in list_at(pod, "spec", "containers")
@@ -216,7 +216,7 @@ def _has_failed_init(seen: Observation, inits: Sequence[JsonObject]) -> bool:
 
 
 def _are_over(seen: Observation, mains: Sequence[JsonObject]) -> bool:
-    """Whether all main containers have ended and none will be started again."""
+    """Whether all main containers have exited and none will restart."""
     runs = [seen.runs.get(name) for name in names(mains)]
     return all(
         run is not None and run.phase is Phase.EXITED and not _restarts(seen.pod, run)
@@ -225,7 +225,7 @@ def _are_over(seen: Observation, mains: Sequence[JsonObject]) -> bool:
 
 
 def _stop_some(seen: Observation, step: Step, containers: Sequence[JsonObject]) -> None:
-    """Stop containers that are unhealthy, or run another image than the pod names."""
+    """Stop the containers that are unhealthy or run an outdated image."""
     for name in names(containers):
         run = seen.runs.get(name)
         if run is None or run.phase is not Phase.RUNNING:
@@ -235,7 +235,7 @@ def _stop_some(seen: Observation, step: Step, containers: Sequence[JsonObject]) 
 
 
 def _end(seen: Observation, step: Step) -> Step:
-    """Stop the sidecars of a pod whose main containers have all ended."""
+    """Stop the sidecars of a pod whose main containers have all exited."""
     stopping = _stop_all(seen)
     stopping.is_over = True
     stopping.waiting = step.waiting
@@ -243,7 +243,7 @@ def _end(seen: Observation, step: Step) -> Step:
 
 
 def _stop_all(seen: Observation) -> Step:
-    """Stop the main containers; once they have ended, the sidecars, in reverse order."""
+    """Stop the main containers, and after they exit, the sidecars in reverse order."""
     step = Step(is_over=True)
     alive = {name for name, run in seen.runs.items() if run.phase is not Phase.EXITED}
     inits = list_at(seen.pod, "spec", "initContainers")
@@ -257,14 +257,14 @@ def _stop_all(seen: Observation) -> Step:
 
 
 def grace_s(pod: JsonObject, probe: JsonObject | None = None) -> float:
-    """Return the seconds between SIGTERM and SIGKILL.
+    """Return the grace period between SIGTERM and SIGKILL, in seconds.
 
-    `probe`: the failed probe that ends the container. Its own grace period counts, unless the pod
-    is deleted.
+    `probe` is the failed probe that kills the container, if any. Its own grace period takes
+    precedence, unless the pod is being deleted.
     """
-    said = (
+    periods = (
         member(pod, "metadata", "deletionGracePeriodSeconds"),
         member(probe or {}, "terminationGracePeriodSeconds"),
         integer_at(pod, "spec", "terminationGracePeriodSeconds", default=30),
     )
-    return max(next(float(one) for one in said if isinstance(one, int)), GRACE_MIN_S)
+    return max(next(float(one) for one in periods if isinstance(one, int)), GRACE_MIN_S)

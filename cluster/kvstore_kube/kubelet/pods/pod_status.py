@@ -1,4 +1,4 @@
-"""Makes a pod's status from the state of its containers. Pure."""
+"""Computes a pod's status from the state of its containers. Pure."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ from kvstore_kube.kubelet.pods.pod_lifecycle import (
     Health,
     Observation,
     Step,
-    Waiting,
+    WaitingState,
     has_ended,
     is_sidecar,
     names,
@@ -26,21 +26,21 @@ from kvstore_kube.kubelet.runtime.interface import UNKNOWN_END, UNKNOWN_EXIT_COD
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The facts for the status that are not in the observation and the step."""
+    """The inputs of a pod's status that are not part of `Observation` or `Step`."""
 
     pod_ip: str
     host_ip: str
     previous: Mapping[str, Run] = field(default_factory=dict)
-    """The run before the latest, by name."""
+    """The previous run of each container, by name."""
     reason: str = ""
     message: str = ""
-    """Why the pod was ended, if the kubelet ended it."""
+    """Why the kubelet terminated the pod, if it did."""
     started_at: float = 0.0
     """When the kubelet first saw the pod."""
 
 
 def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObject:
-    """Return what the kubelet says in the status; conditions of others are theirs to change."""
+    """Return the status fields that the kubelet owns, without other components' conditions."""
     pod = seen.pod
     inits = list_at(pod, "spec", "initContainers")
     mains = list_at(pod, "spec", "containers")
@@ -60,8 +60,8 @@ def status(seen: Observation, step: Step, report: Report, now: float) -> JsonObj
         result |= {"podIP": report.pod_ip, "podIPs": [{"ip": report.pod_ip}]}
     if inits:
         result["initContainerStatuses"] = init_statuses
-    if guests := list_at(pod, "spec", "ephemeralContainers"):
-        statuses = [_container(seen, step, report, one) for one in guests]
+    if ephemeral := list_at(pod, "spec", "ephemeralContainers"):
+        statuses = [_container(seen, step, report, one) for one in ephemeral]
         result["ephemeralContainerStatuses"] = [{**one, "ready": False} for one in statuses]
     former = object_at(pod, "status") if has_ended(pod) else {}
     if reason := report.reason or string_at(former, "reason"):
@@ -116,7 +116,7 @@ def _container(seen: Observation, step: Step, report: Report, container: JsonObj
         )
         if last is not None:
             found["lastState"] = {"terminated": _terminated(last)}
-        elif former.get("restartCount") == run.id.attempt:  # an earlier kubelet has written it
+        elif former.get("restartCount") == run.id.attempt:  # written before a kubelet restart
             found["lastState"] = object_at(former, "lastState")
     is_finished_init = (
         run is not None and run.phase is Phase.EXITED and run.exit_code == 0 and waiting is None
@@ -127,7 +127,7 @@ def _container(seen: Observation, step: Step, report: Report, container: JsonObj
 
 
 def _former(pod: JsonObject, name: str) -> JsonObject:
-    """Return a container's present status in the API; empty if it has none."""
+    """Return a container's status as stored in the API; empty if it has none."""
     for kind in ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"):
         for one in list_at(pod, "status", kind):
             if string_at(one, "name") == name:
@@ -136,7 +136,7 @@ def _former(pod: JsonObject, name: str) -> JsonObject:
 
 
 def _lost(former: JsonObject) -> JsonObject:
-    """Return the status of a container without a record here, in a pod that ends."""
+    """Return the status of a terminating pod's container that the runtime has no record of."""
     if not object_at(former, "state", "running"):
         return {**former, "ready": False, "started": False}
     ended = {
@@ -149,7 +149,7 @@ def _lost(former: JsonObject) -> JsonObject:
     return {**former, "ready": False, "started": False, "state": {"terminated": ended}}
 
 
-def _state(run: Run | None, waiting: Waiting | None, *, is_init_done: bool) -> JsonObject:
+def _state(run: Run | None, waiting: WaitingState | None, *, is_init_done: bool) -> JsonObject:
     if waiting is not None:
         message = {"message": waiting.message} if waiting.message else {}
         return {"waiting": {"reason": waiting.reason, **message}}
@@ -207,29 +207,29 @@ def _conditions(
     before = {string_at(one, "type"): one for one in list_at(seen.pod, "status", "conditions")}
     is_gated = any(string_at(before.get(gate, {}), "status") != "True" for gate in gates)
     pending = f"containers with incomplete status: [{' '.join(uninitialized)}]"
-    said = [
-        _Said("PodReadyToStartContainers", not is_over),
-        _Said(
+    conditions = [
+        _Condition("PodReadyToStartContainers", not is_over),
+        _Condition(
             "Initialized",
             _are_inits_done(seen) or phase == "Succeeded",
             "ContainersNotInitialized",
             pending if uninitialized else "",
         ),
-        _Said(
+        _Condition(
             "Ready",
             not unready and not is_over and not is_gated,
             reason or "ReadinessGatesNotReady",
             message,
         ),
-        _Said("ContainersReady", not unready and not is_over, reason, message),
-        _Said("PodScheduled", is_true=True),
+        _Condition("ContainersReady", not unready and not is_over, reason, message),
+        _Condition("PodScheduled", is_true=True),
     ]
-    return [one.condition(before.get(one.kind, {}), now) for one in said]
+    return [one.condition(before.get(one.kind, {}), now) for one in conditions]
 
 
 @dataclass(frozen=True, slots=True)
-class _Said:
-    """A wanted condition; reason and message count if it is false."""
+class _Condition:
+    """A desired condition. The reason and message apply only if it is false."""
 
     kind: str
     is_true: bool
@@ -237,7 +237,7 @@ class _Said:
     message: str = ""
 
     def condition(self, before: JsonObject, now: float) -> JsonObject:
-        """Return the condition; its time is that of the last change."""
+        """Build the condition, keeping `lastTransitionTime` unless its status changes."""
         new: JsonObject = {
             "type": self.kind,
             "status": "True" if self.is_true else "False",
@@ -254,16 +254,16 @@ class _Said:
 def quality_of_service(pod: JsonObject) -> str:
     """Return the pod's QoS class: Guaranteed, Burstable or BestEffort."""
     containers = list_at(pod, "spec", "containers") + list_at(pod, "spec", "initContainers")
-    asked = [
+    resources = [
         (one.get("resources") or {}).get(kind) or {}
         for one in containers
         for kind in ("requests", "limits")
     ]
-    if not any(amounts.get(name) for amounts in asked for name in ("cpu", "memory")):
+    if not any(amounts.get(name) for amounts in resources for name in ("cpu", "memory")):
         return "BestEffort"
     is_sure = all(
         requests.get(name, limits.get(name)) == limits.get(name) is not None
-        for requests, limits in zip(asked[::2], asked[1::2], strict=True)
+        for requests, limits in zip(resources[::2], resources[1::2], strict=True)
         for name in ("cpu", "memory")
     )
     return "Guaranteed" if is_sure else "Burstable"

@@ -1,4 +1,4 @@
-"""One pod: observe, plan, act, report, and again when something has changed."""
+"""The pod worker: a loop that syncs one pod's containers and reports its status."""
 
 import asyncio
 import json
@@ -34,7 +34,7 @@ from kvstore_kube.kubelet.pods.pod_lifecycle import (
     Observation,
     Start,
     Step,
-    Waiting,
+    WaitingState,
     backoff_s,
     failures_after,
     grace_s,
@@ -55,10 +55,10 @@ from kvstore_kube.kubelet.runtime.interface import (
 
 logger = logging.getLogger(__name__)
 
-_LOOK_AT_LEAST_EVERY_S = 60.0
-_VOLUMES_AGAIN_S = 2.0
-_CONFIG_AGAIN_S = 10.0
-"""After this time, a container that could not be configured is tried again."""
+_RESYNC_S = 60.0
+_VOLUMES_RETRY_S = 2.0
+_CONFIG_RETRY_S = 10.0
+"""The retry delay after a container's configuration could not be built."""
 _VOLUMES_FRESH_S = 60.0
 """How often the files of ConfigMaps, Secrets and tokens are updated."""
 
@@ -67,25 +67,25 @@ class Preparation(Protocol):
     """Prepares what a pod needs from the node before its containers start."""
 
     async def prepare(self, pod: JsonObject) -> None:
-        """Make its volumes, or bring them up to date.
+        """Create or refresh the pod's volumes.
 
         Raises:
-            CannotStart: one of them is not available yet.
+            CannotStart: a volume is not available yet.
         """
         ...
 
     def config(self, pod: JsonObject, container: JsonObject, image: str) -> ContainerConfig:
-        """Decide what a container runs.
+        """Build a container's runtime configuration.
 
         Raises:
-            CannotStart: the image, or something for its environment, is missing.
+            CannotStart: the image, or a source of its environment, is missing.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """The objects that all workers of a node share."""
+    """The dependencies that all pod workers of a node share."""
 
     api: Api
     runtime: Runtime
@@ -104,7 +104,7 @@ class _StartFailure:
 
 
 class PodWorker:
-    """Manages one pod on this node; `run` ends when nothing of it is left."""
+    """Manages one pod on this node. `run` returns when the pod is fully cleaned up."""
 
     def __init__(
         self, node: Node, pod: JsonObject, pod_ip: str, *, is_static: bool = False
@@ -113,9 +113,9 @@ class PodWorker:
         self._pod = pod
         self._uid = string_at(pod, "metadata", "uid")
         self.is_static = is_static
-        """Whether a file describes the pod; the API then shows a mirror of it."""
+        """Whether this is a static pod, which the API represents by a mirror pod."""
         self._shown_uid = "" if is_static else self._uid
-        """The uid of the pod in the API that shows the status; empty while there is none."""
+        """The UID of the API object that receives the status; empty until a mirror pod exists."""
         self._pod_ip = pod_ip
         self._wake = asyncio.Event()
         self._runs: Mapping[str, Run] = {}
@@ -128,19 +128,19 @@ class PodWorker:
         self._graces: dict[ContainerId, float] = {}
         """The grace periods of runs that are being stopped, in seconds."""
         self._unsettled: set[ContainerId] = set()
-        """Runs whose postStart hook has not succeeded: they count as starting."""
+        """Runs whose postStart hook has not succeeded yet; they count as starting."""
         self._start_failures: dict[str, _StartFailure] = {}
         self._is_evicted = ("", "")
         self._is_gone = False
         self.has_ended = False
-        """Whether its containers have ended for good, so that its address is free."""
+        """Whether all containers have terminated permanently, so the pod IP can be released."""
         self._started_at = unix_of(string_at(pod, "status", "startTime")) or node.clock.unix()
         self._prepared_until: float | None = None
-        """When to update its volumes; None: they do not exist yet."""
-        self._look_again_at = 0.0
+        """When to refresh the volumes; None until they are created."""
+        self._resync_at = 0.0
         self._written: JsonObject | None = None
         self._newest = 0
-        """The newest state in the API that is known, by its resourceVersion."""
+        """The highest resourceVersion seen for the pod."""
 
     @property
     def pod(self) -> JsonObject:
@@ -149,19 +149,19 @@ class PodWorker:
 
     @property
     def pod_ip(self) -> str:
-        """Its address."""
+        """The pod's IP address."""
         return self._pod_ip
 
     def update(self, pod: JsonObject) -> None:
-        """Take the pod's new state."""
-        if self.is_static:  # its file has changed
+        """Handle an update of the pod."""
+        if self.is_static:  # its manifest has changed
             self._pod = pod
         else:
             self._take(pod)
         self._wake.set()
 
     def mirrored(self, mirror: JsonObject | None) -> None:
-        """Take the new state of this static pod's mirror; None if it is gone."""
+        """Handle an update of this static pod's mirror pod; None means that it was deleted."""
         uid = string_at(mirror, "metadata", "uid")
         if uid != self._shown_uid:
             self._shown_uid = uid
@@ -171,10 +171,10 @@ class PodWorker:
         self._wake.set()
 
     def _take(self, shown: JsonObject) -> None:
-        """Take what the API shows, unless it is older than what is known.
+        """Accept a pod from the API, unless a newer resourceVersion is already known.
 
-        A watch may tell of states from before our last write. A status made from one of them would
-        differ from what was written, and be written, and so on for ever.
+        The watch may deliver versions from before our last write. A status computed from one would
+        differ from the status written, and cause another write, in an endless loop.
         """
         version = int(string_at(shown, "metadata", "resourceVersion") or self._newest)
         if version >= self._newest:
@@ -183,23 +183,23 @@ class PodWorker:
             self._pod = {**self._pod, **status} if self.is_static else shown
 
     def end(self, now: float) -> None:
-        """End a static pod whose file is gone, like a pod that is deleted at `now`."""
+        """Terminate a static pod whose manifest was removed, as if it were deleted at `now`."""
         if not self._is_deleting:
             metadata = {**object_at(self._pod, "metadata"), "deletionTimestamp": timestamp(now)}
             self.update({**self._pod, "metadata": metadata})
 
     def vanish(self) -> None:
-        """End a pod at once that is gone from the API."""
+        """Kill a pod that no longer exists in the API, without a grace period."""
         self._is_gone = True
         self._wake.set()
 
     def evict(self, reason: str, message: str) -> None:
-        """End the pod, with a reason for its status."""
+        """Terminate the pod, and report this reason and message in its status."""
         self._is_evicted = (reason, message)
         self._wake.set()
 
     def runs_changed(self, runs: Mapping[str, Run]) -> None:
-        """Take the present state of the containers."""
+        """Handle the runtime's latest view of the pod's containers."""
         if runs != self._runs:
             for name, run in runs.items():
                 before = self._runs.get(name)
@@ -209,9 +209,9 @@ class PodWorker:
             self._wake.set()
 
     async def run(self) -> None:
-        """Manage the pod until it has ended and is deleted."""
+        """Sync the pod until it has terminated and is deleted."""
         try:
-            while not await self._turn():
+            while not await self._sync():
                 await self._wait()
         finally:
             for task in (*self._tasks.values(), *self._stopping.values()):
@@ -219,27 +219,27 @@ class PodWorker:
         self._node.runtime.forget(self._uid)
 
     async def _wait(self) -> None:
-        due = self._look_again_at
+        due = self._resync_at
         now = self._node.clock.unix()
         try:
-            async with asyncio.timeout(min(max(due - now, 0.0), _LOOK_AT_LEAST_EVERY_S)):
+            async with asyncio.timeout(min(max(due - now, 0.0), _RESYNC_S)):
                 await self._wake.wait()
         except TimeoutError:
             return
 
-    async def _turn(self) -> bool:
-        """Do all steps that are possible now; return whether the pod is finished."""
+    async def _sync(self) -> bool:
+        """Run one sync, and return whether the worker is done."""
         self._wake.clear()
         now = self._node.clock.unix()
-        self._look_again_at = now + _LOOK_AT_LEAST_EVERY_S
+        self._resync_at = now + _RESYNC_S
         self._check_deadline(now)
         self._count_ends()
         step = next_step(self._observation(), now)
         if not step.is_over:
             await self._act(step, now)
         self._stop(step)
-        if step.look_again_at is not None:
-            self._look_again_at = min(self._look_again_at, step.look_again_at)
+        if step.resync_at is not None:
+            self._resync_at = min(self._resync_at, step.resync_at)
         is_alive = any(run.phase is not Phase.EXITED for run in self._runs.values())
         has_run = bool(self._runs) or bool(self._is_evicted[0])
         self.has_ended = step.is_over and not is_alive and has_run
@@ -283,16 +283,16 @@ class PodWorker:
             text = "Pod was active on the node longer than the specified deadline"
             self._is_evicted = ("DeadlineExceeded", text)
         else:
-            self._look_again_at = min(self._look_again_at, due)
+            self._resync_at = min(self._resync_at, due)
 
     def _count_ends(self) -> None:
-        """Count each end of a container once, and stop its probes."""
+        """Start the probes of running containers; count each exit once and cancel its tasks."""
         for name, run in self._runs.items():
             if run.phase is Phase.RUNNING and run.id not in self._tasks:
                 if run.id in self._unsettled:
-                    self._tasks[run.id] = asyncio.ensure_future(self._settle(run))
+                    self._tasks[run.id] = asyncio.ensure_future(self._run_post_start(run))
                 else:
-                    self._watch_over(run)
+                    self._start_probes(run)
             if run.phase is Phase.EXITED and run.id not in self._counted:
                 self._counted.add(run.id)
                 before = max(self._failures.get(name, 0), run.id.attempt)
@@ -305,17 +305,17 @@ class PodWorker:
                     if task is not None:
                         task.cancel()
 
-    async def _settle(self, run: Run) -> None:
-        """Run the postStart hook, then begin to probe; a container whose hook fails is stopped."""
+    async def _run_post_start(self, run: Run) -> None:
+        """Run the postStart hook, then start the probes. If the hook fails, stop the container."""
         hook = object_at(self._container(run.id.name), "lifecycle", "postStart")
         why = await self._run_hook(run, hook)
         if why is None:
             self._unsettled.discard(run.id)
-            self._watch_over(run)
+            self._start_probes(run)
             self._wake.set()
             return
         logger.info("postStart failed", extra={"pod": self._uid, "why": why})
-        # The event leaves out the reason: it may contain secrets, and everybody reads events.
+        # The event omits the error: it may contain secrets, and events are widely readable.
         self._node.recorder.warning(self._pod, "FailedPostStartHook", "PostStartHook failed")
         if run.id not in self._stopping:
             self._begin_stop(run)
@@ -326,7 +326,7 @@ class PodWorker:
 
         return execute
 
-    def _watch_over(self, run: Run) -> None:
+    def _start_probes(self, run: Run) -> None:
         container = self._container(run.id.name)
 
         def failed(kind: str, why: str) -> None:
@@ -360,25 +360,25 @@ class PodWorker:
                 self._start(step, start, now)
 
     async def _prepare(self, now: float) -> None:
-        """Make the pod's volumes, and update them from time to time."""
+        """Create the pod's volumes, and refresh them periodically."""
         if self._prepared_until is None or self._prepared_until <= now:
             try:
                 await self._node.preparation.prepare(self._pod)
             except (CannotStart, ApiError, Unreachable) as error:
                 self._node.recorder.warning(self._pod, "FailedMount", str(error))
                 if self._prepared_until is None:
-                    self._look_again_at = min(self._look_again_at, now + _VOLUMES_AGAIN_S)
+                    self._resync_at = min(self._resync_at, now + _VOLUMES_RETRY_S)
                     return
             self._prepared_until = now + _VOLUMES_FRESH_S
-        self._look_again_at = min(self._look_again_at, self._prepared_until)
+        self._resync_at = min(self._resync_at, self._prepared_until)
 
     def _start(self, step: Step, start: Start, now: float) -> None:
         node, name = self._node, start.name
         container = self._container(name)
         failure = self._start_failures.get(name)
         if failure is not None and failure.due > now:
-            step.waiting[name] = Waiting(failure.reason, failure.message)
-            self._look_again_at = min(self._look_again_at, failure.due)
+            step.waiting[name] = WaitingState(failure.reason, failure.message)
+            self._resync_at = min(self._resync_at, failure.due)
             return
         try:
             run_id = ContainerId(self._uid, name, start.attempt)
@@ -406,14 +406,14 @@ class PodWorker:
         failure = self._start_failures.get(name)
         times = (failure.times if failure is not None else 0) + 1
         is_pull = error.reason in ("ErrImagePull", "InvalidImageName")
-        due = now + (max(backoff_s(times + 1), 1.0) if is_pull else _CONFIG_AGAIN_S)
+        due = now + (max(backoff_s(times + 1), 1.0) if is_pull else _CONFIG_RETRY_S)
         reason, message = error.reason, error.message
-        if reason == "ErrImagePull":  # until the next try
+        if reason == "ErrImagePull":  # until the next attempt
             reason = "ImagePullBackOff"
             message = f'Back-off pulling image "{image}"'
         self._start_failures[name] = _StartFailure(due, times, reason, message)
-        self._look_again_at = min(self._look_again_at, due)
-        step.waiting[name] = Waiting(error.reason, error.message)
+        self._resync_at = min(self._resync_at, due)
+        step.waiting[name] = WaitingState(error.reason, error.message)
         self._node.recorder.warning(self._pod, "Failed", f"Error: {error.message}")
 
     # --- stop
@@ -425,14 +425,14 @@ class PodWorker:
                 why = f"Stopping container {name}" if step.is_over else self._why_stopped(run)
                 self._node.recorder.normal(self._pod, "Killing", why)
                 self._begin_stop(run)
-            elif self._grace(run) < self._graces[run.id]:  # somebody has shortened the grace period
+            elif self._grace(run) < self._graces[run.id]:  # the grace period was shortened
                 self._stopping[run.id].cancel()
                 self._begin_stop(run)
 
     def _why_stopped(self, run: Run) -> str:
-        """Say why a container of a pod that goes on is stopped."""
+        """Return the event message for stopping a container of a pod that keeps running."""
         health, why = self._health.get(run.id), "definition changed"
-        if health is not None and health.gave_up is not None:
+        if health is not None and health.failed_probe is not None:
             why = f"failed {'liveness' if health.health.is_started else 'startup'} probe"
             if restart_policy(self._pod) == "Never":
                 return f"Container {run.id.name} {why}"
@@ -445,7 +445,7 @@ class PodWorker:
     def _grace(self, run: Run) -> float:
         """Return a container's grace period, in seconds."""
         health = self._health.get(run.id)
-        probe = health.gave_up if health is not None else None
+        probe = health.failed_probe if health is not None else None
         return 0.0 if self._is_gone else grace_s(self._pod, probe)
 
     async def _stop_one(self, run: Run, grace: float) -> None:
@@ -459,7 +459,7 @@ class PodWorker:
                     why = await self._run_hook(run, hook)
                 if why is not None:
                     logger.info("preStop failed", extra={"pod": self._uid, "why": why})
-                    # Without the reason, as above.
+                    # As for postStart, the event omits the error.
                     self._node.recorder.warning(
                         self._pod, "FailedPreStopHook", "PreStopHook failed"
                     )
@@ -473,7 +473,7 @@ class PodWorker:
             await asyncio.sleep(1.0)
 
     async def _run_hook(self, run: Run, hook: JsonObject) -> str | None:
-        """Run a hook; return why it failed, or None."""
+        """Run a hook. Return its error message, or None on success."""
         execute = self._exec(run)
         prober = NetworkProber(self._pod_ip, self._container(run.id.name), execute)
         return await run_hook(hook, prober, execute)
@@ -508,19 +508,19 @@ class PodWorker:
             if is_not_found(error):
                 self.vanish()
                 return
-            self._try_again(error, now)
+            self._retry(error, now)
         except Unreachable as error:
-            self._try_again(error, now)
+            self._retry(error, now)
         else:
             self._written = wanted
             self._take(shown)
 
-    def _try_again(self, error: Exception, now: float) -> None:
+    def _retry(self, error: Exception, now: float) -> None:
         logger.warning("status not written", extra={"pod": self._uid, "error": str(error)})
-        self._look_again_at = min(self._look_again_at, now + 1.0)
+        self._resync_at = min(self._resync_at, now + 1.0)
 
     async def _finish(self) -> bool:
-        """Delete the ended pod from the API, if it is still the same one."""
+        """Delete the terminated pod from the API, with its UID as a precondition."""
         if not self._shown_uid:
             return True
         options = DeleteOptions(uid=self._shown_uid, grace_s=0)
@@ -528,16 +528,16 @@ class PodWorker:
             await self._node.api.delete(ref_to(PODS, self._pod), options)
         except ApiError as error:
             if not is_not_found(error) and error.reason != "Conflict":
-                self._try_again(error, self._node.clock.unix())
+                self._retry(error, self._node.clock.unix())
                 return False
         except Unreachable as error:
-            self._try_again(error, self._node.clock.unix())
+            self._retry(error, self._node.clock.unix())
             return False
         return True
 
 
 def _status_patch(wanted: JsonObject) -> JsonObject:
-    """Return a strategic patch that also removes former reasons and messages."""
+    """Return a strategic merge patch that also clears stale reasons and messages."""
     nothing = {"reason": None, "message": None}
     conditions = [nothing | one for one in list_at(wanted, "conditions")]
     return nothing | wanted | {"conditions": conditions}

@@ -1,4 +1,4 @@
-"""Probes containers: are they started, ready and alive? Counting results is pure."""
+"""Startup, readiness and liveness probes."""
 
 import asyncio
 import logging
@@ -62,7 +62,7 @@ def probe_of(container: JsonObject, kind: str) -> Probe | None:
 
 
 class Tally:
-    """Counts the results of one probe; `is_good` changes after enough equal ones in a row."""
+    """Counts one probe's consecutive results; `is_good` flips when a threshold is reached."""
 
     def __init__(self, probe: Probe, *, is_good: bool) -> None:
         self.probe = probe
@@ -73,7 +73,7 @@ class Tally:
         """Whether the probe has ever reached its failure threshold."""
 
     def count(self, *, succeeded: bool) -> None:
-        """Take one result."""
+        """Record one result."""
         self._successes = self._successes + 1 if succeeded else 0
         self._failures = 0 if succeeded else self._failures + 1
         if self._successes >= self.probe.successes:
@@ -84,15 +84,15 @@ class Tally:
 
 
 class Prober(Protocol):
-    """Probes a container; returns why it failed, or None."""
+    """Executes probes against one container."""
 
-    async def ask(self, probe: Probe) -> str | None:
-        """Probe once, for `probe.timeout_s` at most."""
+    async def probe(self, probe: Probe) -> str | None:
+        """Probe once, within `probe.timeout_s`. Return the error message, or None on success."""
         ...
 
 
 class ContainerHealth:
-    """The probes of one run of a container, from its start to its end."""
+    """Runs the probes of one container run, and tracks their results."""
 
     def __init__(
         self,
@@ -122,8 +122,8 @@ class ContainerHealth:
         self._startup_probe = startup
 
     @property
-    def gave_up(self) -> JsonObject | None:
-        """The probe because of which the container has to be killed, if any."""
+    def failed_probe(self) -> JsonObject | None:
+        """The spec of the failed probe that requires killing the container, if any."""
         if self._startup is not None and self._startup.has_failed:
             return self._startup.probe.spec
         if self._liveness is not None and not self._liveness.is_good:
@@ -132,13 +132,13 @@ class ContainerHealth:
 
     @property
     def health(self) -> Health:
-        """The present results."""
+        """The current probe results."""
         is_started = self._startup is None or self._startup.is_good
         is_ready = is_started and (self._readiness is None or self._readiness.is_good)
-        return Health(is_started, is_ready, self.gave_up is not None)
+        return Health(is_started, is_ready, self.failed_probe is not None)
 
     async def run(self) -> None:
-        """Probe until cancelled: first the startup probe, and after its success the others."""
+        """Run the startup probe until it passes, then the other probes until canceled."""
         if self._startup_probe is not None and self._startup is not None:
             await self._loop("Startup", self._startup_probe, self._startup, until_good=True)
         async with asyncio.TaskGroup() as tasks:
@@ -151,7 +151,7 @@ class ContainerHealth:
         await asyncio.sleep(probe.delay_s)
         while True:
             before = self.health
-            why = await self._prober.ask(probe)
+            why = await self._prober.probe(probe)
             tally.count(succeeded=why is None)
             if why is not None:
                 self._failed(kind, why)
@@ -167,29 +167,29 @@ Exec = Callable[[list[str], float], Awaitable[tuple[int, str]]]
 
 
 class NetworkProber:
-    """Probes over the network, or by a command in the container."""
+    """Executes HTTP, TCP, gRPC and exec probes."""
 
     def __init__(self, pod_ip: str, container: JsonObject, execute: Exec) -> None:
         self._pod_ip = pod_ip
         self._container = container
         self._execute = execute
 
-    async def ask(self, probe: Probe) -> str | None:
+    async def probe(self, probe: Probe) -> str | None:
         """Probe once."""
         try:
             async with asyncio.timeout(probe.timeout_s):
-                return await self._ask(probe)
+                return await self._probe(probe)
         except TimeoutError:
             return f"timed out after {probe.timeout_s}s"
         except aiohttp.ClientConnectorError as error:
             return str(error.os_error)
         except (OSError, aiohttp.ClientError) as error:
             return str(error) or type(error).__name__
-        except Exception as error:  # no error may stop the probes
-            logger.exception("a probe failed in a way that nobody foresaw")
+        except Exception as error:  # no error may stop the probe loop
+            logger.exception("unexpected error in a probe")
             return str(error) or type(error).__name__
 
-    async def _ask(self, probe: Probe) -> str | None:
+    async def _probe(self, probe: Probe) -> str | None:
         if action := object_at(probe.spec, "exec"):
             command = [str(one) for one in list_at(action, "command")]
             code, output = await self._execute(command, probe.timeout_s)
@@ -208,14 +208,14 @@ class NetworkProber:
         )
 
     def host(self, action: JsonObject) -> str:
-        """Return the host of an action; by default, it is the pod's address."""
+        """Return an action's host, which defaults to the pod IP."""
         return string_at(action, "host") or self._pod_ip
 
     def port(self, action: JsonObject) -> int:
-        """Return the port of an action, by number or by the name of a container's port.
+        """Return an action's port number, resolving a named container port.
 
         Raises:
-            OSError: the container has none of that name.
+            OSError: the container has no port of that name.
         """
         wanted: JsonValue = action.get("port")
         if isinstance(wanted, int):
@@ -227,12 +227,12 @@ class NetworkProber:
 
 
 async def http_status(action: JsonObject, host: str, port: int) -> int:
-    """Send the GET of a probe or a hook, and return the status; certificates are not verified.
+    """Send the GET request of a probe or hook, and return the response status.
 
-    Redirects are followed on the same host only.
+    Certificates are not verified, and only redirects to the same host are followed.
 
     Raises:
-        OSError, aiohttp.ClientError: there was no answer, or too many redirects.
+        OSError, aiohttp.ClientError: there was no response, or too many redirects.
     """
     scheme = (string_at(action, "scheme") or "HTTP").lower()
     path = string_at(action, "path") or "/"
@@ -248,8 +248,11 @@ async def http_status(action: JsonObject, host: str, port: int) -> int:
         connector=connector, headers={"User-Agent": _USER_AGENT}
     ) as http:
         for _ in range(_REDIRECTS_MAX + 1):
-            async with http.get(url, headers=headers, allow_redirects=False) as answer:
-                status, further = answer.status, urljoin(url, answer.headers.get("Location", ""))
+            async with http.get(url, headers=headers, allow_redirects=False) as response:
+                status, further = (
+                    response.status,
+                    urljoin(url, response.headers.get("Location", "")),
+                )
             if status not in _REDIRECTS or urlsplit(further).hostname != urlsplit(url).hostname:
                 return status
             url = further
@@ -257,14 +260,14 @@ async def http_status(action: JsonObject, host: str, port: int) -> int:
 
 
 async def _grpc_check(address: str, service: str) -> str | None:
-    """Call grpc.health.v1.Health/Check; its small messages are encoded here."""
+    """Call grpc.health.v1.Health/Check, encoding its small messages by hand."""
     if len(service.encode()) > _GRPC_SERVICE_BYTES_MAX:
         return f"the name of the service has more than {_GRPC_SERVICE_BYTES_MAX} bytes"
     request = b"\x0a" + bytes([len(service.encode())]) + service.encode() if service else b""
     async with aio.insecure_channel(address) as channel:
         check: aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(_GRPC_METHOD)
         try:
-            answer = await check(request)
+            response = await check(request)
         except grpc.RpcError as error:
             return str(error)
-    return None if answer == _SERVING else "service unhealthy (responded with NOT_SERVING)"
+    return None if response == _SERVING else "service unhealthy (responded with NOT_SERVING)"

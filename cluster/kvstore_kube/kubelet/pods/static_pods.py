@@ -1,4 +1,4 @@
-"""The static pods of a node: its directory of manifests, and their mirrors in the API."""
+"""Static pods: reads the manifest directory, and maintains the mirror pods."""
 
 import logging
 from collections.abc import Mapping
@@ -21,7 +21,7 @@ logger = logging.getLogger(__name__)
 
 
 class StaticPods:
-    """Reads manifests, and keeps the mirrors of their pods in the API."""
+    """Reads static pod manifests, and keeps their mirror pods in the API."""
 
     def __init__(self, directory: Path, node_name: str, api: Api, pods: Store) -> None:
         self._directory = directory
@@ -29,13 +29,13 @@ class StaticPods:
         self._api = api
         self._pods = pods
         self._valid: dict[Path, JsonObject] = {}
-        self._complaints: dict[str, str] = {}
+        self._logged: dict[str, str] = {}
 
     def read(self) -> dict[str, JsonObject]:
-        """Return the pods that the files describe, by uid.
+        """Return the pods in the manifest directory, by UID.
 
-        If a file becomes invalid, its last valid content counts, so that a mistake ends no pod. If
-        two pods have one name, that of the first file counts.
+        A file that becomes invalid keeps its last valid content, so a typo does not terminate a
+        pod. If two manifests have the same pod name, the first file wins.
         """
         found = sorted(self._directory.glob("[!.]*")) if self._directory.is_dir() else []
         self._valid = {path: pod for path in found if (pod := self._read(path)) is not None}
@@ -50,20 +50,20 @@ class StaticPods:
         except FileNotFoundError:
             return None
         except (OSError, BadManifest) as error:
-            self._complain(str(path), str(error))
+            self._log_once(str(path), str(error))
             return self._valid.get(path)
-        self._complaints.pop(str(path), None)
+        self._logged.pop(str(path), None)
         return pod
 
     def mirror_of(self, pod: JsonObject) -> JsonObject | None:
-        """Return a static pod's mirror in the API; None if it has none, or an earlier pod's."""
+        """Return a static pod's mirror pod; None if it is missing or outdated."""
         found = self._pods.get(key_of(pod))
         return found if found is not None and shows(found, pod) else None
 
     async def mirror(self, pods: Mapping[str, JsonObject]) -> None:
-        """Bring the mirrors up to date with the running static pods, by namespace and name.
+        """Sync the mirror pods with the running static pods, which `pods` maps by key.
 
-        After a failure, a later call tries again.
+        Failures are logged, and retried by the next call.
         """
         plan = plan_mirrors(pods, [one for one in self._pods.all() if is_mirror(one)])
         for mirror in plan.delete:
@@ -71,16 +71,16 @@ class StaticPods:
             try:
                 await self._api.delete(ref_to(PODS, mirror), options)
             except (ApiError, Unreachable) as error:
-                self._complain(key_of(mirror), str(error))
+                self._log_once(key_of(mirror), str(error))
         for pod in plan.create:
             try:
                 node = await self._api.get(Ref(NODES, "", self._node_name))
                 await self._api.create(PODS, mirror_of(pod, node))
             except (ApiError, Unreachable) as error:
-                self._complain(key_of(pod), str(error))
+                self._log_once(key_of(pod), str(error))
 
-    def _complain(self, about: str, why: str) -> None:
+    def _log_once(self, about: str, why: str) -> None:
         """Log a problem once."""
-        if self._complaints.get(about) != why:
-            self._complaints[about] = why
-            logger.warning("static pod", extra={"about": about, "why": why})
+        if self._logged.get(about) != why:
+            self._logged[about] = why
+            logger.warning("static pod sync failed", extra={"about": about, "why": why})

@@ -1,7 +1,7 @@
-"""Limits containers by control groups (cgroup v2), if this process may create them.
+"""Enforces container limits with cgroup v2, if this process may create cgroups.
 
-Each run has its own group. Its first process joins the group before it becomes the container; the
-witness removes the group when the run has ended.
+Each run has its own cgroup. The container's first process joins it before exec, and the shim
+removes it when the run exits.
 """
 
 from collections.abc import Mapping
@@ -16,16 +16,16 @@ _QUOTA_US_MIN = 1_000
 
 
 class ControlGroups:
-    """Groups below one directory, which limits cpu and memory of its children."""
+    """Creates cgroups under a parent that has the cpu and memory controllers enabled."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
-    def make(self, container: ContainerId, config: ContainerConfig) -> Path:
-        """Make the group of a run, with its limits.
+    def create(self, container: ContainerId, config: ContainerConfig) -> Path:
+        """Create a run's cgroup, and set its limits.
 
         Raises:
-            OSError: the kernel refuses it.
+            OSError: the kernel rejected the cgroup or a limit.
         """
         group = self._directory / ".".join(map(str, container))
         group.mkdir(exist_ok=True)
@@ -35,19 +35,19 @@ class ControlGroups:
 
 
 def limits(config: ContainerConfig) -> Mapping[str, str]:
-    """Return what to write into the files of a run's group."""
+    """Return the contents of a run's cgroup files, by file name."""
     found = {}
     if config.cpu_milli_max:
         quota = max(config.cpu_milli_max * _PERIOD_US // 1000, _QUOTA_US_MIN)
         found["cpu.max"] = f"{quota} {_PERIOD_US}"
     if config.memory_bytes_max:
         found["memory.max"] = str(config.memory_bytes_max)
-        found["memory.oom.group"] = "1"  # a container ends as a whole
+        found["memory.oom.group"] = "1"  # an OOM kill takes the whole container
     return found
 
 
 def control_groups(parent: Path) -> ControlGroups | None:
-    """Return groups below `parent`; None if there are none that can limit cpu and memory."""
+    """Set up a cgroup under `parent`; None if the cpu and memory controllers are unavailable."""
     directory = parent / "kvstore"
     try:
         if not set(_NEEDED) <= set((parent / "cgroup.controllers").read_text().split()):

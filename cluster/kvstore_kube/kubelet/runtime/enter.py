@@ -1,8 +1,8 @@
-"""Runs a command beside a container, with its files and network: `enter.py PID CONFIG ARGV`.
+"""Runs a command in a container's namespaces: `enter.py PID CONFIG ARGV`.
 
 CONFIG is the container's configuration file. The kubelet uses this script for `kubectl exec`, exec
-probes and hooks. Only the command gets the container's environment, after rights are dropped. If
-the input is a terminal, it becomes the session's.
+probes and hooks. Only the command gets the container's environment, after privileges are dropped.
+If stdin is a terminal, it becomes the controlling terminal.
 """
 
 import ctypes
@@ -11,11 +11,11 @@ import json
 import os
 import sys
 import termios
-import warnings  # noqa: F401 - exec needs it, when the library may be out of reach
+import warnings  # noqa: F401  # execvpe imports it, possibly after a mount hides the stdlib
 
-if not __package__:  # as a script, it finds only the standard library
+if not __package__:  # run as a script, with only the standard library on the path
     sys.path.append(__file__.rpartition("/kvstore_kube/")[0])
-from kvstore_kube.kubelet.runtime.privileges import take_rights
+from kvstore_kube.kubelet.runtime.privileges import drop_privileges
 
 _CLONE_NEWNS = 0x00020000
 _CLONE_NEWUTS = 0x04000000
@@ -25,7 +25,7 @@ _CLONE_NEWNET = 0x40000000
 
 
 def main(pid: str, config_file: str, argv: list[str]) -> None:
-    """Become the command."""
+    """Join the container, drop privileges, and exec the command."""
     with open(config_file) as file:
         config = json.load(file)
     if group := config.get("control_group", ""):
@@ -36,7 +36,7 @@ def main(pid: str, config_file: str, argv: list[str]) -> None:
     if os.isatty(0):
         environment = {"TERM": "xterm", **environment}
         fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-    take_rights(config)
+    drop_privileges(config)
     os.chdir(config["working_directory"])
     try:
         os.execvpe(argv[0], argv, environment)  # noqa: S606 - that is its job
@@ -46,10 +46,10 @@ def main(pid: str, config_file: str, argv: list[str]) -> None:
 
 
 def _enter_namespaces(pid: str, *, has_user_namespace: bool) -> None:
-    """Enter the container's network, host name, memory and files, where it has its own."""
+    """Enter those namespaces of the container that differ from this process's."""
     libc = ctypes.CDLL(None, use_errno=True)
     for kind, flag in (
-        *([("user", _CLONE_NEWUSER)] if has_user_namespace else []),  # it owns the others
+        *([("user", _CLONE_NEWUSER)] if has_user_namespace else []),  # first: it owns the rest
         ("net", _CLONE_NEWNET),
         ("uts", _CLONE_NEWUTS),
         ("ipc", _CLONE_NEWIPC),

@@ -1,4 +1,4 @@
-"""The port to containers: start, stop, inspect. The adapter decides what a container is."""
+"""The container runtime interface: start, signal and inspect containers."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,7 +20,7 @@ class ContainerId(NamedTuple):
 
 UNKNOWN_EXIT_CODE = 137
 UNKNOWN_END = "The container could not be located when the pod was terminated"
-"""The message for a container whose end was not recorded."""
+"""The status message of a container whose exit was not recorded."""
 
 
 class Phase(Enum):
@@ -33,7 +33,7 @@ class Phase(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """The state of one run. Times are in seconds since 1970; 0 if it has not happened."""
+    """The state of one run of a container. Times are Unix seconds, or 0 if not yet reached."""
 
     id: ContainerId
     phase: Phase
@@ -44,54 +44,54 @@ class Run:
     reason: str = ""
     message: str = ""
     image: str = ""
-    """What it was started from; empty if a release before this field has started it."""
+    """The image that the run was started from; empty if an older release started it."""
 
 
 @dataclass(frozen=True, slots=True)
 class ContainerConfig:
-    """The configuration of a run, complete before it starts."""
+    """The complete configuration of a run. Field names are the keys of its `config.json`."""
 
     argv: Sequence[str]
     env: Mapping[str, str]
     working_directory: str
     image: str = ""
     mounts: Mapping[str, str] = field(default_factory=dict)
-    """By path in the container: the directory or file that it sees there."""
+    """Maps each path in the container to the host file or directory mounted there."""
     read_only: Sequence[str] = ()
-    """The paths among these that are read-only."""
+    """The mount paths that are read-only."""
     own_directories: Sequence[str] = ()
-    """Where it has an empty directory of its own, unless something is mounted there."""
+    """The image's volumes: paths that get a private empty directory unless mounted over."""
     has_user_namespace: bool = False
-    """Whether its mounts are made in a user namespace, because the kubelet has no privileges."""
+    """Whether to mount in a user namespace, because the kubelet is unprivileged."""
     has_fixed_root: bool = False
-    """Whether it can write only to its volumes, /dev, /proc and /sys."""
+    """`readOnlyRootFilesystem`: only volumes, /dev, /proc and /sys are writable."""
     gains_nothing: bool = False
-    """Whether its programs cannot gain privileges (no_new_privs)."""
+    """Whether to set no_new_privs (`allowPrivilegeEscalation: false`)."""
     capabilities: Sequence[int] | None = None
-    """The rights of root that its processes may have, by the kernel's numbers; None: all."""
+    """The capability bounding set, as kernel capability numbers; None keeps all."""
     kernel_settings: Mapping[str, str] = field(default_factory=dict)
-    """Settings of the kernel for its network and its shared memory, by name (`net.ipv4.x`)."""
+    """Network and IPC sysctls, by dotted name (`net.ipv4.x`)."""
     identity: Sequence[int] = ()
-    """User, group and further groups; empty: those of the kubelet."""
+    """The UID, GID and supplementary groups; empty keeps the kubelet's."""
     log: str = ""
     termination_log: str = ""
-    """The file for its message why it ended; empty: it has none."""
+    """The container's `terminationMessagePath`; empty if it has none."""
     log_explains: bool = False
-    """Whether the end of its log is the message, if it failed and that file is empty."""
+    """`FallbackToLogsOnError`: use the log's tail if a failed run left no termination message."""
     memory_bytes_max: int = 0
-    """0 for no limit."""
+    """The memory limit; 0 for none."""
     cpu_milli_max: int = 0
-    """Thousandths of a processor; 0 for no limit."""
+    """The CPU limit in millicores; 0 for none."""
     stdin: bool = False
-    """Whether attached clients can send it input; otherwise it has no input."""
+    """Whether attached clients can write to stdin; otherwise stdin is /dev/null."""
     stdin_once: bool = False
-    """Whether its input ends when the first attached client leaves."""
+    """Whether stdin closes when the first attached client disconnects."""
     tty: bool = False
-    """Whether it has a terminal."""
+    """Whether to allocate a terminal."""
     hostname: str = ""
-    """Its host name; empty: this machine's."""
+    """The container's hostname; empty keeps the host's."""
     network: str = ""
-    """The file of its network namespace; empty: this machine's network."""
+    """The path of the pod's network namespace; empty for the host network."""
 
 
 class Channel(IntEnum):
@@ -115,19 +115,19 @@ class Size(NamedTuple):
 Sink = Callable[[Channel, bytes], Awaitable[None]]
 
 
-class Conversation(Protocol):
-    """Input and output of a container, or of a command beside it."""
+class Session(Protocol):
+    """The I/O of an attach session with a container, or of an exec session in it."""
 
     async def copy_output(self, sink: Sink) -> None:
-        """Pass on all output until its end."""
+        """Copy all output to `sink` until EOF."""
         ...
 
     async def write(self, data: bytes) -> None:
-        """Send input; it is lost if nothing reads it."""
+        """Write to stdin. The data is dropped if stdin is closed."""
         ...
 
     async def end_input(self) -> None:
-        """End the input."""
+        """Close stdin."""
         ...
 
     def resize(self, size: Size) -> None:
@@ -135,16 +135,16 @@ class Conversation(Protocol):
         ...
 
     async def ended(self) -> int:
-        """Wait for the end; return the exit code, or 0 if it is unknown."""
+        """Wait for the session to end, and return the exit code, or 0 if it is unknown."""
         ...
 
     def hang_up(self) -> None:
-        """Stop, because the client has gone."""
+        """Abort the session because the client has disconnected."""
         ...
 
 
 class CannotStart(Exception):
-    """A container cannot be run; `reason` is the word for its status."""
+    """A container cannot start. `reason` becomes the reason of its `waiting` state."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)
@@ -153,51 +153,51 @@ class CannotStart(Exception):
 
 
 class Runtime(Protocol):
-    """Containers of this node."""
+    """Manages the containers of this node."""
 
     def runs(self, pod_uid: str = "") -> Sequence[Run]:
         """Return the latest run of each container of a pod, or of all pods."""
         ...
 
     def start(self, container: ContainerId, config: ContainerConfig) -> None:
-        """Start a run, unless it was started before.
+        """Start a run. Idempotent.
 
         Raises:
-            CannotStart: the program is missing, or cannot be run.
+            CannotStart: the executable is missing or cannot be run.
         """
         ...
 
     def signal(self, container: ContainerId, number: int) -> None:
-        """Send a signal to the first process of a run, if it still runs.
+        """Send a signal to a run's main process, if it is still running.
 
-        SIGKILL ends all of them.
+        SIGKILL goes to all its processes.
         """
         ...
 
     async def execute(
         self, container: ContainerId, command: Sequence[str], timeout_s: float
     ) -> tuple[int, str]:
-        """Run a command beside a run; return its exit code and the beginning of its output."""
+        """Run a command in a container, and return its exit code and truncated output."""
         ...
 
     async def command(
-        self, container: ContainerId, argv: Sequence[str], *, hears: bool, tty: bool
-    ) -> Conversation | None:
-        """Start an interactive command beside a run; None if the run has ended."""
+        self, container: ContainerId, argv: Sequence[str], *, stdin: bool, tty: bool
+    ) -> Session | None:
+        """Start an exec session in a container; None if the container has exited."""
         ...
 
-    async def attach(self, container: ContainerId) -> Conversation | None:
-        """Attach to a run itself; None if it has ended."""
+    async def attach(self, container: ContainerId) -> Session | None:
+        """Attach to a container's stdio; None if the container has exited."""
         ...
 
     def forget(self, pod_uid: str) -> None:
-        """Remove all files of a pod, whose containers must have ended."""
+        """Remove all files of a pod, whose containers must have exited."""
         ...
 
     def directory(self, pod_uid: str) -> Path:
-        """Return the directory of a pod's files, which exists."""
+        """Return a pod's directory, creating it if necessary."""
         ...
 
     def log_path(self, container: ContainerId) -> Path:
-        """Return where the output of a run is, in the CRI's log format."""
+        """Return the path of a run's log, which is in the CRI log format."""
         ...

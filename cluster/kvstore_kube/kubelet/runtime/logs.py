@@ -15,11 +15,11 @@ _POLL_S = 0.1
 _END_LINES = 80
 _END_BYTES = 2048
 _END_READ_BYTES = 16384
-"""Enough for these lines with their marks, unless they are very short."""
+"""Enough for `_END_BYTES` of output plus the CRI prefixes, unless lines are very short."""
 
 
 class BadLogOptions(Exception):
-    """The options are invalid; the text says why."""
+    """The log options are invalid."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,13 +29,13 @@ class LogOptions:
     follows: bool = False
     tail_lines: int | None = None
     since: float = 0.0
-    """Seconds since 1970; lines before it are left out."""
+    """A Unix time; earlier lines are omitted."""
     bytes_max: int | None = None
     has_timestamps: bool = False
 
 
 def read_options(query: Mapping[str, str], now: float) -> LogOptions:
-    """Read a query string.
+    """Parse the query parameters of a log request.
 
     Raises:
         BadLogOptions: a number is invalid or negative.
@@ -61,7 +61,7 @@ def read_options(query: Mapping[str, str], now: float) -> LogOptions:
 
 
 def shown(line: bytes, options: LogOptions) -> bytes | None:
-    """Return a line of the file as the reader sees it; None if it is not selected."""
+    """Convert a CRI log line to client output; None if the options exclude it."""
     stamp, _, rest = line.partition(b" ")
     _, _, rest = rest.partition(b" ")
     tag, _, text = rest.partition(b" ")
@@ -73,7 +73,7 @@ def shown(line: bytes, options: LogOptions) -> bytes | None:
 
 
 def end_of(path: Path) -> bytes:
-    """Return the last lines of a log, which explain why a container ended."""
+    """Return the tail of a log, for use as a termination message."""
     with path.open("rb") as file:
         file.seek(max(path.stat().st_size - _END_READ_BYTES, 0))
         found = [text for line in file if (text := shown(line, LogOptions())) is not None]
@@ -83,12 +83,12 @@ def end_of(path: Path) -> bytes:
 async def lines(
     path: Path, options: LogOptions, is_running: Callable[[], bool]
 ) -> AsyncIterator[bytes]:
-    """Yield the selected lines; with `follows`, until the container has ended.
+    """Yield the selected lines; with `follows`, keep going until the container exits.
 
-    When a log has grown long, it goes on in a new file, and the old one is kept as `PATH.1`.
+    Rotation renames a full log to `PATH.1`, which is read first.
 
     Raises:
-        FileNotFoundError: the container has no output yet, or its log is gone.
+        FileNotFoundError: the container has no output yet, or its log was removed.
     """
     left = options.bytes_max
     with ExitStack() as opened:
@@ -118,7 +118,7 @@ async def _follow(
                     yield text
                 continue
             rest += chunk
-            if was_over:  # the old file is read to its end
+            if was_over:  # the rotated file is fully read
                 file = opened.enter_context(path.open("rb"))
             elif not was_running:
                 return
@@ -131,13 +131,13 @@ def _open(path: Path) -> list[BufferedReader]:
     file, before = path.open("rb"), path.with_name(f"{path.name}.1")
     if not before.exists():
         return [file]
-    if _is_same(file, before):  # a new file has just begun
+    if _is_same(file, before):  # the log was just rotated
         return [file, path.open("rb")]
     return [before.open("rb"), file]
 
 
 def _is_same(file: BufferedReader, path: Path) -> bool:
-    """Whether the file at a path is the open one, or is missing for a moment."""
+    """Whether `path` is still the open file. A path missing during rotation counts as such."""
     try:
         return path.stat().st_ino == os.fstat(file.fileno()).st_ino
     except FileNotFoundError:
@@ -145,14 +145,14 @@ def _is_same(file: BufferedReader, path: Path) -> bool:
 
 
 def _present(files: Iterable[BufferedReader], options: LogOptions) -> Iterator[bytes]:
-    """Yield the present lines of files; only the last ones if the options say so."""
+    """Yield the lines currently in the files, limited by `tail_lines`."""
     whole = (line for file in files for line in _whole_lines(file))
     found = (text for line in whole if (text := shown(line, options)) is not None)
     return found if options.tail_lines is None else iter(deque(found, options.tail_lines))
 
 
 def _whole_lines(file: BufferedReader) -> Iterator[bytes]:
-    """Yield whole lines; a line that is being written is left for later."""
+    """Yield complete lines, leaving a partially written one for later."""
     while (line := file.readline()).endswith(b"\n"):
         yield line
     file.seek(-len(line), SEEK_CUR)

@@ -1,10 +1,10 @@
-"""Gives a container its own view of the machine: network, host name, files.
+"""Sets up a container's network, UTS, IPC and mount namespaces.
 
-It runs in the process that then becomes the container, with the standard library only.
+This runs in the process that then execs the container, and uses only the standard library.
 
-A volume may need a mount point that the machine does not have, and must not get. So the container
-gets a private copy of the parent directory, in which all existing entries are mounted again. Files
-that the container adds there are seen by nobody else.
+A volume may need a mount point that does not exist on the host and must not be created there. The
+container then gets a private copy of the parent directory, with all existing entries bind-mounted
+into it. Files that the container adds there are invisible outside.
 """
 
 import ctypes
@@ -28,27 +28,24 @@ _MS_PRIVATE = 1 << 18
 _MS_BIND_READ_ONLY = _MS_BIND | 32 | 1
 _MOUNT_OPTIONS = {b"nosuid": 2, b"nodev": 4, b"noexec": 8, b"noatime": 1024, b"relatime": 1 << 21}
 _LOCKED_OPTIONS = os.ST_NOSUID | os.ST_NODEV | os.ST_NOEXEC
-"""A remount in a user namespace has to repeat these; mount(2) has the same numbers for them."""
+"""A remount in a user namespace must repeat these flags; mount(2) uses the same values."""
 _KERNEL = ("/dev", "/proc", "/sys")
 
 
 def enter_network(file: str) -> None:
-    """Enter a pod's network namespace; `file` is its file."""
+    """Enter the network namespace at the path `file`."""
     with open(file, "rb") as opened:
         _check(_LIBC.setns(opened.fileno(), _CLONE_NEWNET))
 
 
-def take_name(hostname: str) -> None:
-    """Set another host name for this process and its children."""
+def set_hostname(hostname: str) -> None:
+    """Set the hostname in a new UTS namespace."""
     _check(_LIBC.unshare(_CLONE_NEWUTS))
     socket.sethostname(hostname)
 
 
-def take_settings(settings: Mapping[str, str]) -> None:
-    """Change the kernel's settings for this process: for its network, and shared memory of its own.
-
-    They are known by names with dots.
-    """
+def set_sysctls(settings: Mapping[str, str]) -> None:
+    """Set sysctls by dotted name, in a new IPC namespace if any is not a `net.` sysctl."""
     if any(not name.startswith("net.") for name in settings):
         _check(_LIBC.unshare(_CLONE_NEWIPC))
     for name, value in settings.items():
@@ -57,9 +54,9 @@ def take_settings(settings: Mapping[str, str]) -> None:
 
 
 def unshare_mounts(*, in_user_namespace: bool) -> None:
-    """Give this process mounts of its own.
+    """Move this process to a new mount namespace with private propagation.
 
-    In a new user namespace that takes no privileges; user and group keep their numbers there.
+    With `in_user_namespace`, this needs no privileges; the UID and GID map to themselves.
     """
     if in_user_namespace:
         user, group = os.geteuid(), os.getegid()
@@ -75,27 +72,27 @@ def unshare_mounts(*, in_user_namespace: bool) -> None:
     _mount("none", "/", _MS_REC | _MS_PRIVATE)
 
 
-class View:
-    """Changes the files that this process and its children see."""
+class MountNamespace:
+    """Builds the filesystem view of this process and its children, in a new mount namespace."""
 
     def __init__(self, drafts: str, *, in_user_namespace: bool = False) -> None:
-        """Keep private directories in `drafts`, which may be missing."""
+        """Use `drafts`, which is created if missing, as the staging directory."""
         self._aside = 0
         self._owned: set[str] = set()
         self._volumes: set[str] = set()
         self._in_user_namespace = in_user_namespace
         unshare_mounts(in_user_namespace=in_user_namespace)
         os.makedirs(drafts, exist_ok=True)
-        # With a descriptor, it is found even if a volume hides it.
+        # The descriptor keeps the directory reachable even if a volume is mounted over it.
         self._drafts = f"/proc/self/fd/{os.open(drafts, os.O_RDONLY)}"
 
     def mount(self, mounts: Mapping[str, str], read_only: Iterable[str]) -> None:
-        """Mount files and directories at other paths, parents first."""
-        # Every source is mounted aside before the first takes its place, where it may hide another.
+        """Bind-mount files and directories at their target paths, parents first."""
+        # Stage every source first, because mounting one target may hide another's source.
         aside = {target: self._mount_aside(source) for target, source in mounts.items()}
         for target in sorted(mounts, key=lambda one: os.path.normpath(one).count("/")):
             source, place = aside[target], os.path.normpath(target)
-            self.make_room(place, is_directory=os.path.isdir(source))
+            self.ensure_mount_point(place, is_directory=os.path.isdir(source))
             _mount(source, place, _MS_MOVE)
             _mount("none", place, _MS_PRIVATE)
             self._volumes.add(os.path.realpath(place))
@@ -103,12 +100,12 @@ class View:
                 kept = os.statvfs(place).f_flag & _LOCKED_OPTIONS
                 _mount("none", place, _MS_BIND_READ_ONLY | kept)
 
-    def make_room(self, place: str, *, is_directory: bool) -> None:
-        """Make sure that there is a directory, or a file, at a path."""
+    def ensure_mount_point(self, place: str, *, is_directory: bool) -> None:
+        """Ensure that a directory or file exists at `place`, without modifying the host."""
         if os.path.exists(place) and os.path.isdir(place) == is_directory:
             return
         above, name = os.path.split(place)
-        self.make_room(above, is_directory=True)
+        self.ensure_mount_point(above, is_directory=True)
         above = os.path.realpath(above)
         if not self._is_ours(above):
             self._own(above, without=name)
@@ -119,7 +116,7 @@ class View:
         else:
             os.mknod(place, 0o644)
 
-    def fix(self) -> None:
+    def make_read_only(self) -> None:
         """Make everything read-only except volumes, /dev, /proc and /sys."""
         with open("/proc/self/mountinfo", "rb") as file:
             mounts = [line.split()[4:6] for line in file]
@@ -135,7 +132,7 @@ class View:
                     raise
 
     def _is_ours(self, directory: str) -> bool:
-        """Whether only this container's pod sees what is added to a directory."""
+        """Whether entries added to a directory are visible only to this pod."""
         above = directory
         while above not in self._owned and above not in self._volumes:
             if above == "/":
@@ -144,28 +141,28 @@ class View:
         return above in self._volumes or above == directory
 
     def _mount_aside(self, source: str) -> str:
-        """Mount a file or directory among the drafts; return where."""
+        """Bind-mount a file or directory in the staging directory, and return that path."""
         self._aside += 1
         place = f"{self._drafts}/volume-{self._aside}"
         (os.mkdir if os.path.isdir(source) else os.mknod)(place)
         _mount(source, place, _MS_BIND | _MS_REC)
-        _mount("none", place, _MS_UNBINDABLE)  # the next one may hold this very place
+        _mount("none", place, _MS_UNBINDABLE)  # the next source may contain this path
         return place
 
     def _own(self, directory: str, *, without: str) -> None:
-        """Replace a directory by a private one with the same content."""
+        """Replace a directory with a private copy that has the same entries, except `without`."""
         draft = f"{self._drafts}/{len(self._owned)}"
         os.mkdir(draft)
         _mount(draft, draft, _MS_BIND)
-        _mount("none", draft, _MS_UNBINDABLE)  # it may be inside a directory that is mounted again
+        _mount("none", draft, _MS_UNBINDABLE)  # it may be inside a directory that is bind-mounted
         facts = os.stat(directory)
-        if not self._in_user_namespace:  # no other user exists there, and ours has to clean up
+        if not self._in_user_namespace:  # other UIDs are unmapped there, and ours must clean up
             os.chown(draft, facts.st_uid, facts.st_gid)
             os.chmod(draft, stat.S_IMODE(facts.st_mode))
         with os.scandir(directory) as entries:
             for entry in entries:
                 if entry.name != without:
-                    _show_again(entry, f"{draft}/{entry.name}")
+                    _bind_entry(entry, f"{draft}/{entry.name}")
         os.chdir(draft)
         _mount(draft, directory, _MS_MOVE)
         if directory == "/":
@@ -174,7 +171,7 @@ class View:
         self._owned.add(directory)
 
 
-def _show_again(entry: os.DirEntry[str], place: str) -> None:
+def _bind_entry(entry: os.DirEntry[str], place: str) -> None:
     if entry.is_symlink():
         os.symlink(os.readlink(entry.path), place)
         return
@@ -194,7 +191,7 @@ def _mount(source: str, target: str, how: int) -> None:
 
 
 def _check(result: int) -> None:
-    """Raise the error of a failed call of the C library."""
+    """Raise OSError if a libc call failed."""
     if result:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))

@@ -1,4 +1,4 @@
-"""Takes rights from a process before it becomes a container's. With the standard library only."""
+"""Drops a process's privileges before it execs in a container. Standard library only."""
 
 import ctypes
 import os
@@ -10,15 +10,15 @@ _PR_SET_NO_NEW_PRIVS = 38
 _LAST = "/proc/sys/kernel/cap_last_cap"
 
 
-def take_rights(config: Mapping[str, Any]) -> None:
-    """Leave this process the capabilities, user and groups of a container's configuration.
+def drop_privileges(config: Mapping[str, Any]) -> None:
+    """Apply a container's capability bounding set, user, groups and no_new_privs.
 
-    They count from the next program on that this process runs.
+    The bounding set and no_new_privs take effect at the next exec.
     """
     libc = ctypes.CDLL(None, use_errno=True)
     kept = config.get("capabilities")
     if kept is not None:
-        with open(_LAST) as file:  # noqa: PTH123 - pathlib takes long to load
+        with open(_LAST) as file:  # noqa: PTH123  # pathlib is slow to import
             last = int(file.read())
         for number in range(last + 1):
             if number not in kept and libc.prctl(_PR_CAPBSET_DROP, number, 0, 0, 0):

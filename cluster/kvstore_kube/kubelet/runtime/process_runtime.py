@@ -1,9 +1,9 @@
-"""Containers as processes of this machine, each with a witness that outlives the kubelet.
+"""Runs containers as host processes, each under a shim that outlives the kubelet.
 
-Each run has a directory, `pods/UID/containers/NAME/ATTEMPT`, with its whole state: `config.json` is
-written before the start, `running.json` names the process, `exited.json` says how it ended. The
-witness has a lock on `lock` from its start to its end. If there is no witness, no process and no
-`exited.json`, the run has ended for an unknown reason.
+A run's entire state is in its directory, `pods/UID/containers/NAME/ATTEMPT`: `config.json` is
+written before the start, `running.json` identifies the process, and `exited.json` records its exit.
+The shim holds a lock on `lock` for its whole lifetime. A run with no shim, no process and no
+`exited.json` has exited for an unknown reason.
 """
 
 import asyncio
@@ -29,28 +29,28 @@ from kvstore_kube.kubelet.runtime.interface import (
     Channel,
     ContainerConfig,
     ContainerId,
-    Conversation,
     Phase,
     Run,
+    Session,
 )
 from kvstore_kube.kubelet.runtime.logs import end_of
 from kvstore_kube.kubelet.runtime.namespaces import unshare_mounts
 from kvstore_kube.kubelet.runtime.sessions import Attachment, Command, Ends
-from kvstore_kube.kubelet.sandbox.volumes import leave_memory
 
-_LAST_WORDS = "termination-log"
-_LAST_WORDS_MAX = 4096
+_TERMINATION_LOG = "termination-log"
+_TERMINATION_MESSAGE_MAX = 4096
 _OUTPUT_BYTES_MAX = 10240
 _CLONE_NEWNS = 0x00020000
+_MNT_DETACH = 2
 
 
 class ProcessRuntime:
-    """The adapter; `root` is the kubelet's directory, used by no other."""
+    """Implements `Runtime`. `root` is the kubelet's directory, and must not be shared."""
 
     def __init__(self, root: Path, groups: ControlGroups | None = None) -> None:
         self._root = root / "pods"
         self._root.mkdir(parents=True, exist_ok=True)
-        self._root.chmod(0o700)  # there are tokens below, which containers' users can read
+        self._root.chmod(0o700)  # it holds tokens, whose own modes let any user read them
         self._groups = groups
         self._shims: dict[ContainerId, subprocess.Popen[bytes]] = {}
         self._ended: dict[ContainerId, Run] = {}
@@ -63,7 +63,7 @@ class ProcessRuntime:
         return [self._run(container) for container in self._latest(pod_uid or "*")]
 
     def start(self, container: ContainerId, config: ContainerConfig) -> None:
-        """Write the configuration to disk, then let a witness start it."""
+        """Write the configuration to disk, then start a shim for it."""
         if shutil.which(config.argv[0], path=config.env.get("PATH")) is None:
             raise CannotStart("StartError", f'exec: "{config.argv[0]}": executable file not found')
         directory = self._directory(container)
@@ -75,10 +75,10 @@ class ProcessRuntime:
         Path(log).parent.mkdir(parents=True, exist_ok=True)
         mounts = {**_own_directories(config, directory / "volumes"), **config.mounts}
         if config.termination_log:
-            words = directory / _LAST_WORDS
-            words.touch()
-            words.chmod(0o666)  # the container may run as any user
-            mounts[config.termination_log] = str(words)
+            message_file = directory / _TERMINATION_LOG
+            message_file.touch()
+            message_file.chmod(0o666)  # the container may run as any user
+            mounts[config.termination_log] = str(message_file)
         draft = directory / ".config.json"
         group = self._group(container, config)
         own = {"log": log, "mounts": mounts, "control_group": group}
@@ -87,7 +87,7 @@ class ProcessRuntime:
         draft.rename(directory / "config.json")
         with (directory / "lock").open("wb") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            self._shims[container] = subprocess.Popen(  # noqa: S603 - our own program
+            self._shims[container] = subprocess.Popen(  # noqa: S603  # our own script
                 [sys.executable, "-I", "-S", shim.__file__, str(directory)],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
@@ -105,28 +105,28 @@ class ProcessRuntime:
                 self._ended.pop(latest._replace(attempt=int(old.name)), None)
 
     def _group(self, container: ContainerId, config: ContainerConfig) -> str:
-        """Make the run's control group, if there are any here; return its directory."""
+        """Create the run's cgroup and return its path; empty if cgroups are unavailable."""
         if self._groups is None:
             return ""
         try:
-            return str(self._groups.make(container, config))
+            return str(self._groups.create(container, config))
         except OSError as error:
             raise CannotStart("CreateContainerError", f"no control group: {error}") from error
 
     def signal(self, container: ContainerId, number: int) -> None:
-        """Send a signal to the run's first process; SIGKILL to its whole group."""
+        """Send a signal to the run's main process, or SIGKILL to its whole process group."""
         running = _read(self._directory(container) / "running.json")
         if running is not None and _is_alive(running):
             try:
                 send = os.killpg if number == signal.SIGKILL else os.kill
                 send(int(running["pid"]), number)
             except ProcessLookupError:
-                return  # it has just ended
+                return  # it has just exited
 
     async def execute(
         self, container: ContainerId, command: Sequence[str], timeout_s: float
     ) -> tuple[int, str]:
-        """Run a command beside a run, in its environment and its view of the file system."""
+        """Run a command in a container's namespaces and environment, with a timeout."""
         nothing, piped = asyncio.subprocess.DEVNULL, asyncio.subprocess.PIPE
         process = await self.open(container, command, nothing, piped, asyncio.subprocess.STDOUT)
         if process is None:
@@ -151,37 +151,37 @@ class ProcessRuntime:
         stdout: int,
         stderr: int,
     ) -> asyncio.subprocess.Process | None:
-        """Start a command beside a run, with the given pipes; None if the run has ended."""
+        """Start a command in a container with the given stdio; None if the run has exited."""
         directory = self._directory(container)
         running, config = _read(directory / "running.json"), _read(directory / "config.json")
         if running is None or config is None or not _is_alive(running):
             return None
-        program = [sys.executable, "-I", "-S", enter.__file__]
+        script = [sys.executable, "-I", "-S", enter.__file__]
         return await asyncio.create_subprocess_exec(
-            *program,
+            *script,
             str(running["pid"]),
             str(directory / "config.json"),
             *command,
             stdin=stdin,
             stdout=stdout,
             stderr=stderr,
-            env={},  # it starts with the kubelet's rights, and the loader obeys LD_PRELOAD
+            env={},  # the script starts privileged, and the loader honors LD_PRELOAD
             start_new_session=True,
         )
 
     async def command(
-        self, container: ContainerId, argv: Sequence[str], *, hears: bool, tty: bool
-    ) -> Conversation | None:
-        """Start a command with pipes, or with a terminal of its own."""
+        self, container: ContainerId, argv: Sequence[str], *, stdin: bool, tty: bool
+    ) -> Session | None:
+        """Start an exec session, over pipes or a new terminal."""
         if tty:
             ours, theirs = os.openpty()
             ends = Ends({Channel.STDOUT: ours}, os.dup(ours), is_terminal=True)
             given = (theirs, theirs, theirs)
         else:
             out, err = os.pipe(), os.pipe()
-            heard = os.pipe() if hears else (os.open(os.devnull, os.O_RDONLY), None)
-            ends = Ends({Channel.STDOUT: out[0], Channel.STDERR: err[0]}, heard[1])
-            given = (heard[0], out[1], err[1])
+            stdin_pipe = os.pipe() if stdin else (os.open(os.devnull, os.O_RDONLY), None)
+            ends = Ends({Channel.STDOUT: out[0], Channel.STDERR: err[0]}, stdin_pipe[1])
+            given = (stdin_pipe[0], out[1], err[1])
         try:
             process = await self.open(container, argv, *given)
         finally:
@@ -194,8 +194,8 @@ class ProcessRuntime:
             return None
         return await Command.over(process, ends)
 
-    async def attach(self, container: ContainerId) -> Conversation | None:
-        """Connect to the witness."""
+    async def attach(self, container: ContainerId) -> Session | None:
+        """Connect to the shim's attach socket."""
         directory = os.open(self._directory(container), os.O_RDONLY)
         try:
             path = f"/proc/self/fd/{directory}/attach"
@@ -206,18 +206,18 @@ class ProcessRuntime:
             os.close(directory)
 
     def end_all(self) -> None:
-        """End every container for good; volumes in memory are lost."""
+        """Kill every container, and unmount all tmpfs volumes."""
         for run in self.runs():
             if run.phase is not Phase.EXITED:
                 self.signal(run.id, signal.SIGKILL)
         for directory in self._root.iterdir():
-            leave_memory(directory)
+            unmount_tmpfs(directory)
 
     def forget(self, pod_uid: str) -> None:
         """Remove a pod's directory."""
         for container in [one for one in self._ended if one.pod_uid == pod_uid]:
             del self._ended[container]
-        leave_memory(self._root / pod_uid)
+        unmount_tmpfs(self._root / pod_uid)
         shutil.rmtree(self._root / pod_uid, ignore_errors=True)
 
     def directory(self, pod_uid: str) -> Path:
@@ -253,7 +253,7 @@ class ProcessRuntime:
             if _is_locked(directory) or (running is not None and _is_alive(running)):
                 phase = Phase.STARTING if running is None else Phase.RUNNING
                 return Run(container, phase, started_at, image=image)
-            exited = _read(directory / "exited.json")  # it may have ended since the first look
+            exited = _read(directory / "exited.json")  # it may have exited since the first read
         if exited is None:
             run = Run(
                 container,
@@ -275,27 +275,27 @@ class ProcessRuntime:
                 code,
                 number,
                 reason=_reason(exited),
-                message=self._last_words(container, has_failed=code != 0),
+                message=self._termination_message(container, has_failed=code != 0),
                 image=image,
             )
         self._ended[container] = run
         return run
 
-    def _last_words(self, container: ContainerId, *, has_failed: bool) -> str:
-        """Return the container's own message why it ended."""
+    def _termination_message(self, container: ContainerId, *, has_failed: bool) -> str:
+        """Return the container's termination message."""
         directory = self._directory(container)
         try:
-            said = (directory / _LAST_WORDS).read_bytes()[-_LAST_WORDS_MAX:]
+            message = (directory / _TERMINATION_LOG).read_bytes()[-_TERMINATION_MESSAGE_MAX:]
         except FileNotFoundError:
-            said = b""
+            message = b""
         config = _read(directory / "config.json") or {}
-        if not said and has_failed and config.get("log_explains"):
-            said = end_of(self.log_path(container))
-        return said.decode(errors="replace")
+        if not message and has_failed and config.get("log_explains"):
+            message = end_of(self.log_path(container))
+        return message.decode(errors="replace")
 
 
 def can_mount() -> bool:
-    """Whether this process may mount directories for containers, which needs privileges."""
+    """Whether this process has the privileges to create mount namespaces."""
     pid = os.fork()
     if pid == 0:
         os._exit(0 if ctypes.CDLL(None).unshare(_CLONE_NEWNS) == 0 else 1)
@@ -303,7 +303,7 @@ def can_mount() -> bool:
 
 
 def can_mount_in_user_namespace() -> bool:
-    """Whether the kernel lets this process mount without privileges; many machines forbid it."""
+    """Whether this process can mount in an unprivileged user namespace; many hosts forbid it."""
     pid = os.fork()
     if pid == 0:
         code = 1
@@ -315,6 +315,13 @@ def can_mount_in_user_namespace() -> bool:
     return os.waitpid(pid, 0)[1] == 0
 
 
+def unmount_tmpfs(pod_directory: Path) -> None:
+    """Unmount a pod's tmpfs volumes."""
+    for place in pod_directory.glob("volumes/*"):
+        if not place.is_symlink() and place.is_mount():
+            ctypes.CDLL(None).umount2(os.fsencode(place), _MNT_DETACH)
+
+
 def _reason(exited: dict[str, Any]) -> str:
     if exited.get("is_out_of_memory"):
         return "OOMKilled"
@@ -322,7 +329,7 @@ def _reason(exited: dict[str, Any]) -> str:
 
 
 def _is_locked(directory: Path) -> bool:
-    """Whether the witness lives: it has the lock from its start to its end."""
+    """Whether the shim is alive: it holds this lock for its whole lifetime."""
     try:
         with (directory / "lock").open("rb") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -334,9 +341,9 @@ def _is_locked(directory: Path) -> bool:
 
 
 def _is_alive(running: dict[str, Any]) -> bool:
-    """Whether the pid still belongs to the process that was started, and it is no zombie."""
+    """Whether the PID still belongs to the container's process, and is not a zombie."""
     try:
-        return shim.born(int(running["pid"])) == running["born"] and not _is_zombie(running)
+        return shim.start_time(int(running["pid"])) == running["born"] and not _is_zombie(running)
     except (FileNotFoundError, ProcessLookupError):
         return False
 
@@ -354,7 +361,7 @@ def _read(path: Path) -> dict[str, Any] | None:
 
 
 def _own_directories(config: ContainerConfig, parent: Path) -> dict[str, str]:
-    """Make a run's own directories; return them by the paths where it sees them."""
+    """Create the directories of an image's volumes, and return them by mount path."""
     found = {}
     for number, place in enumerate(config.own_directories):
         own, machines = parent / str(number), Path(place)

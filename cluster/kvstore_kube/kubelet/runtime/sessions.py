@@ -1,4 +1,4 @@
-"""Sends input to processes and reads their output: by pipes, a terminal, or a witness."""
+"""The I/O of exec and attach sessions, over pipes, a terminal or the shim's socket."""
 
 import asyncio
 import fcntl
@@ -13,9 +13,8 @@ from typing import Self
 from kvstore_kube.kubelet.runtime.interface import Channel, Sink, Size
 
 _CHUNK_BYTES = 32 * 1024
-_LEFT_BEHIND_S = 0.2
-"""When a command has ended, its output counts as over after this silence: other processes may
-hold it open for ever."""
+_DRAIN_IDLE_S = 0.2
+"""How long to wait for more output after a command exits; its children may keep the pipes open."""
 _FRAME = struct.Struct(">BI")
 
 
@@ -29,19 +28,19 @@ def _kill(process: asyncio.subprocess.Process) -> None:
         try:
             os.killpg(process.pid, signal.SIGKILL)
         except ProcessLookupError:
-            return  # it ended just now
+            return  # it has just exited
 
 
 async def _copy(
     channel: Channel, reader: asyncio.StreamReader, sink: Sink, ending: asyncio.Task[int]
 ) -> None:
-    """Pass on output until its end, or until the command has ended and nothing more comes."""
+    """Copy output until EOF, or until the command has exited and the stream is idle."""
     while True:
         reading = asyncio.ensure_future(reader.read(_CHUNK_BYTES))
         await asyncio.wait([reading, ending], return_when=asyncio.FIRST_COMPLETED)
         try:
-            data = await asyncio.wait_for(reading, _LEFT_BEHIND_S if ending.done() else None)
-        except (TimeoutError, OSError):  # a terminal fails when no process has it open
+            data = await asyncio.wait_for(reading, _DRAIN_IDLE_S if ending.done() else None)
+        except (TimeoutError, OSError):  # reading a terminal fails once no process has it open
             return
         if not data:
             return
@@ -50,7 +49,7 @@ async def _copy(
 
 @dataclass(frozen=True, slots=True)
 class Ends:
-    """Our ends of a command's input and output; they are closed with the command."""
+    """The kubelet's file descriptors for a command's stdio; they are closed with the command."""
 
     outputs: Mapping[Channel, int]
     input: int | None = None
@@ -58,7 +57,7 @@ class Ends:
 
 
 class Command:
-    """A command with pipes, or with a terminal of its own."""
+    """An exec session: a command connected through pipes or its own terminal."""
 
     def __init__(
         self,
@@ -77,7 +76,7 @@ class Command:
 
     @classmethod
     async def over(cls, process: asyncio.subprocess.Process, ends: Ends) -> Self:
-        """Use `ends`, and close them at the end."""
+        """Create a session that takes ownership of `ends`."""
         loop = asyncio.get_running_loop()
         readers: dict[Channel, asyncio.StreamReader] = {}
         transports: list[asyncio.BaseTransport] = []
@@ -96,37 +95,37 @@ class Command:
         return cls(process, ends, readers, transports, writer)
 
     async def copy_output(self, sink: Sink) -> None:
-        """Pass on its output."""
+        """Copy the command's output to `sink`."""
         await asyncio.gather(*(_copy(*pair, sink, self._ending) for pair in self._readers.items()))
 
     async def write(self, data: bytes) -> None:
-        """Send input."""
+        """Write to the command's stdin."""
         if self._writer is not None:
             try:
                 self._writer.write(data)
                 await self._writer.drain()
             except ConnectionError:
-                return  # it has closed its input
+                return  # the command closed its stdin
 
     async def end_input(self) -> None:
-        """Close its input; at a terminal, only typing Ctrl-D ends the input."""
+        """Close stdin, unless it is a terminal, where only Ctrl-D signals EOF."""
         if self._writer is not None and not self._ends.is_terminal:
             self._writer.close()
 
     def resize(self, size: Size) -> None:
-        """Set the size of the terminal, which signals its processes."""
+        """Resize the terminal, which sends SIGWINCH to its processes."""
         if self._ends.is_terminal and not self._transports[0].is_closing():
             window = struct.pack("HHHH", size.height, size.width, 0, 0)
             fcntl.ioctl(self._ends.outputs[Channel.STDOUT], termios.TIOCSWINSZ, window)
 
     async def ended(self) -> int:
-        """Wait for its end."""
+        """Wait for the command to exit, and return its exit code."""
         await self._ending
         self._close()
         return _exit_code(self._process)
 
     def hang_up(self) -> None:
-        """End the command: its client has gone."""
+        """Kill the command because its client has disconnected."""
         _kill(self._process)
         self._close()
 
@@ -136,28 +135,28 @@ class Command:
 
 
 class Attachment:
-    """Input and output of a container itself, through its witness."""
+    """An attach session: a container's own stdio, reached through its shim."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
 
     async def copy_output(self, sink: Sink) -> None:
-        """Pass on the container's output until its end."""
+        """Copy the container's output to `sink` until EOF."""
         try:
             while True:
                 head = await self._reader.readexactly(_FRAME.size)
                 channel, size = _FRAME.unpack(head)
                 await sink(Channel(channel), await self._reader.readexactly(size))
         except (asyncio.IncompleteReadError, ConnectionError):
-            return  # the container has ended
+            return  # the container has exited
 
     async def write(self, data: bytes) -> None:
-        """Send input."""
+        """Write to the container's stdin."""
         await self._send(Channel.STDIN, data)
 
     async def end_input(self) -> None:
-        """End the input."""
+        """Close the container's stdin."""
         await self._send(Channel.CLOSE, b"")
 
     def resize(self, size: Size) -> None:
@@ -166,12 +165,12 @@ class Attachment:
         self._writer.write(_FRAME.pack(Channel.RESIZE, len(window)) + window)
 
     async def ended(self) -> int:
-        """Detach; the pod's status shows how the container ended."""
+        """Detach and return 0; the pod's status reports the container's exit code."""
         self._writer.close()
         return 0
 
     def hang_up(self) -> None:
-        """Detach; the container goes on."""
+        """Detach, leaving the container running."""
         self._writer.close()
 
     async def _send(self, channel: Channel, data: bytes) -> None:
@@ -179,4 +178,4 @@ class Attachment:
             self._writer.write(_FRAME.pack(channel, len(data)) + data)
             await self._writer.drain()
         except ConnectionError:
-            return  # the container has ended
+            return  # the container has exited

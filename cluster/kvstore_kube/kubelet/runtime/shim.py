@@ -1,10 +1,9 @@
-"""The witness of one run of a container: starts it, writes its log, and records how it ended.
+"""The shim of one container run: starts the container, writes its log, and records its exit.
 
-It is a script, `shim.py DIRECTORY`, that outlives the kubelet. Each container has one, so it
-imports little, and runs without site packages. It reads `config.json` in the directory, and writes
-`running.json`, and at the end `exited.json`; each is written under another name first, so that
-readers never see a part. Clients that connect to the socket `attach` get the container's output
-from then on, and can send it input if it has one.
+This is a script, `shim.py DIRECTORY`, that outlives the kubelet. Every container has one, so it
+imports little and runs without site-packages. It reads `config.json` from the directory, and writes
+`running.json` and finally `exited.json`, each atomically by rename. Clients that connect to the
+`attach` socket receive the container's subsequent output, and can write to its stdin if it has one.
 """
 
 import ctypes
@@ -19,36 +18,41 @@ import struct
 import sys
 import termios
 import time
-import warnings  # noqa: F401 - exec needs it, when the library may be out of reach
+import warnings  # noqa: F401  # execvpe imports it, possibly after a mount hides the stdlib
 from datetime import UTC, datetime
 from typing import Any
 
-if not __package__:  # as a script, it finds only the standard library
+if not __package__:  # run as a script, with only the standard library on the path
     sys.path.append(__file__.rpartition("/kvstore_kube/")[0])
-from kvstore_kube.kubelet.runtime.namespaces import View, enter_network, take_name, take_settings
-from kvstore_kube.kubelet.runtime.privileges import take_rights
+from kvstore_kube.kubelet.runtime.namespaces import (
+    MountNamespace,
+    enter_network,
+    set_hostname,
+    set_sysctls,
+)
+from kvstore_kube.kubelet.runtime.privileges import drop_privileges
 
 _PR_SET_CHILD_SUBREAPER = 36
 _LINE_BYTES_MAX = 16384
 _LOG_BYTES_MAX = 10 << 20
 _UNSENT_BYTES_MAX = 1 << 20
-_LAST_WORDS_S = 5.0
-"""How long attached clients have to read the rest at the end."""
+_DRAIN_TIMEOUT_S = 5.0
+"""The timeout for flushing attached clients, and for removing the cgroup, after the exit."""
 _FRAME = struct.Struct(">BI")
-"""The head of a message between the witness and attached clients: channel and size."""
+"""The frame header on the attach socket: channel and payload size."""
 _STDIN, _RESIZE, _CLOSE = 0, 4, 255
 _FILES_MAX = 256
-"""The witness has no file open from this number on."""
+"""An upper bound on the shim's file descriptor numbers."""
 _CHANNELS = {b"stdout": 1, b"stderr": 2}
 
 
 def main(directory: str) -> None:
-    """Be the witness of the run that `directory` describes."""
+    """Start and supervise the run that `directory` describes."""
     with open(os.path.join(directory, "config.json")) as file:
         config = json.load(file)
     streams = _Streams(config)
     listener = _listen(directory)
-    # Processes that the container leaves behind become children of this one.
+    # As a subreaper, the shim adopts the container's orphaned processes.
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     begun, end_of_setup = os.pipe()
     pid = os.fork()
@@ -56,23 +60,23 @@ def main(directory: str) -> None:
         fcntl.fcntl(end_of_setup, fcntl.F_DUPFD_CLOEXEC, _FILES_MAX)
         _become_container(config, streams, directory)
     streams.close_theirs()
-    # It closes when the container's program runs. A command that joins the container before that
-    # would find this machine's files, network and rights.
+    # Wait until exec closes the pipe. A command that joined the container earlier would get the
+    # host's files, network and privileges.
     os.close(end_of_setup)
     os.read(begun, 1)
     os.close(begun)
-    # A kubelet that ran before an upgrade gives no image, but starts the new witness.
+    # During an upgrade, an old kubelet, which writes no `image`, may start the new shim.
     image = config.get("image", "")
-    running = {"pid": pid, "born": born(pid), "started_at": time.time(), "image": image}
+    running = {"pid": pid, "born": start_time(pid), "started_at": time.time(), "image": image}
     _write(directory, "running.json", running)
     log = _Log(config["log"])
-    ended = _Pump(streams, log, pid, listener, hears_once=config["stdin_once"]).run()
-    listener.close()  # who knows that the container has ended cannot attach to it any more
+    ended = _Pump(streams, log, pid, listener, stdin_once=config["stdin_once"]).run()
+    listener.close()  # before recording the exit, so that no client can attach after seeing it
     code, number = os.waitstatus_to_exitcode(ended), 0
     if code < 0:
         code, number = 128 - code, -code
     group = config.get("control_group", "")
-    is_out_of_memory = number == signal.SIGKILL and bool(group) and _lacked_memory(group)
+    is_out_of_memory = number == signal.SIGKILL and bool(group) and _was_oom_killed(group)
     if group:
         _remove_group(group)
     exited = {"exit_code": code, "signal": number, "finished_at": time.time()}
@@ -80,7 +84,7 @@ def main(directory: str) -> None:
 
 
 class _Streams:
-    """The container's input and output, as pipes or a terminal: our ends and its ends."""
+    """Both ends of the container's stdio, as pipes or a terminal."""
 
     def __init__(self, config: dict[str, Any]) -> None:
         if config["tty"]:
@@ -90,9 +94,9 @@ class _Streams:
             self.outputs = {ours: b"stdout"}
         else:
             out, err = os.pipe(), os.pipe()
-            heard = os.pipe() if config["stdin"] else (os.open(os.devnull, os.O_RDONLY), None)
-            self.theirs = (heard[0], out[1], err[1])
-            self.input = heard[1]
+            stdin_pipe = os.pipe() if config["stdin"] else (os.open(os.devnull, os.O_RDONLY), None)
+            self.theirs = (stdin_pipe[0], out[1], err[1])
+            self.input = stdin_pipe[1]
             self.outputs = {out[0]: b"stdout", err[0]: b"stderr"}
         self.is_terminal = bool(config["tty"])
         if self.input is not None:
@@ -104,7 +108,7 @@ class _Streams:
 
 
 def _listen(directory: str) -> socket.socket:
-    """Listen for clients that attach. The path uses a descriptor, since it may be too long."""
+    """Listen on the attach socket, via /proc/self/fd because the real path may be too long."""
     listener = socket.socket(socket.AF_UNIX)
     descriptor = os.open(directory, os.O_RDONLY)
     listener.bind(f"/proc/self/fd/{descriptor}/attach")
@@ -114,14 +118,14 @@ def _listen(directory: str) -> socket.socket:
     return listener
 
 
-def born(pid: int) -> int:
-    """Return when a process was started, in ticks since the boot: a pid may be used again."""
+def start_time(pid: int) -> int:
+    """Return a process's start time in ticks since boot, which detects PID reuse."""
     with open(f"/proc/{pid}/stat", "rb") as file:
         return int(file.read().rpartition(b")")[2].split()[19])
 
 
 def _become_container(config: dict[str, Any], streams: _Streams, directory: str) -> None:
-    """Turn this process into the container's first one; errors go to its output."""
+    """Set up this child process and exec the container. Errors go to the container's stderr."""
     os.setsid()
     for number, descriptor in enumerate(streams.theirs):
         os.dup2(descriptor, number)
@@ -134,11 +138,11 @@ def _become_container(config: dict[str, Any], streams: _Streams, directory: str)
         if group := config.get("control_group", ""):
             with open(os.path.join(group, "cgroup.procs"), "w") as file:
                 file.write("0")  # this process
-        _take_view(config, directory)
+        _set_up_namespaces(config, directory)
         if config["memory_bytes_max"] and not group:
             limit = config["memory_bytes_max"]
             resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
-        take_rights(config)
+        drop_privileges(config)
         os.chdir(config["working_directory"])
         os.execvpe(config["argv"][0], config["argv"], config["env"])  # noqa: S606 - that is its job
     except OSError as error:
@@ -146,29 +150,31 @@ def _become_container(config: dict[str, Any], streams: _Streams, directory: str)
         os._exit(127 if isinstance(error, FileNotFoundError) else 126)
 
 
-def _take_view(config: dict[str, Any], directory: str) -> None:
-    """Enter the pod's network, host name and files, as far as it has its own."""
+def _set_up_namespaces(config: dict[str, Any], directory: str) -> None:
+    """Set up the container's network, sysctls, hostname and mounts, as configured."""
     if config["network"]:
         enter_network(config["network"])
     settings = {
         name: value
         for name, value in config["kernel_settings"].items()
-        if config["network"] or not name.startswith("net.")  # the machine's network is not its own
+        if config["network"] or not name.startswith("net.")  # never change the host's network
     }
     if settings:
-        take_settings(settings)
+        set_sysctls(settings)
     if config["hostname"]:
-        take_name(config["hostname"])
+        set_hostname(config["hostname"])
     if config["mounts"]:
-        view = View(f"{directory}/view", in_user_namespace=config.get("has_user_namespace", False))
+        view = MountNamespace(
+            f"{directory}/view", in_user_namespace=config.get("has_user_namespace", False)
+        )
         view.mount(config["mounts"], config["read_only"])
-        view.make_room(config["working_directory"], is_directory=True)
+        view.ensure_mount_point(config["working_directory"], is_directory=True)
         if config["has_fixed_root"]:
-            view.fix()
+            view.make_read_only()
 
 
-def _lacked_memory(group: str) -> bool:
-    """Whether the kernel killed a process of the control group because memory ran out."""
+def _was_oom_killed(group: str) -> bool:
+    """Whether the OOM killer has killed a process in the cgroup."""
     try:
         with open(os.path.join(group, "memory.events")) as file:
             return int(dict(line.split() for line in file).get("oom_kill", 0)) > 0
@@ -177,8 +183,8 @@ def _lacked_memory(group: str) -> bool:
 
 
 def _remove_group(group: str) -> None:
-    """Kill the remaining processes of the container, and remove its control group."""
-    deadline = time.monotonic() + _LAST_WORDS_S
+    """Kill the container's remaining processes, and remove its cgroup."""
+    deadline = time.monotonic() + _DRAIN_TIMEOUT_S
     while time.monotonic() < deadline:
         try:
             with open(os.path.join(group, "cgroup.kill"), "w") as file:
@@ -186,12 +192,12 @@ def _remove_group(group: str) -> None:
             os.rmdir(group)
         except FileNotFoundError:
             return
-        except OSError:  # they have not ended yet
+        except OSError:  # the processes have not exited yet
             time.sleep(0.01)
 
 
 class _Client:
-    """An attached client, which gets the container's output from then on."""
+    """An attached client, with its receive and send buffers."""
 
     def __init__(self, connection: socket.socket) -> None:
         connection.settimeout(0)
@@ -200,7 +206,7 @@ class _Client:
         self.unsent = bytearray()
 
     def receive(self) -> list[tuple[int, bytes]] | None:
-        """Return whole frames (channel, content) that have come; None at the end."""
+        """Return the complete frames received, as (channel, payload); None at EOF."""
         try:
             data = self.connection.recv(65536)
         except BlockingIOError:
@@ -220,7 +226,7 @@ class _Client:
         return found
 
     def flush(self) -> bool:
-        """Send what can be sent; return whether the connection lives."""
+        """Send buffered output without blocking; return whether the connection is still open."""
         try:
             del self.unsent[: self.connection.send(self.unsent)]
         except BlockingIOError:
@@ -231,15 +237,14 @@ class _Client:
 
 
 class _Pump:
-    """Copies between the container, its log and attached clients, until the container ends.
+    """Copies data between the container, its log and attached clients until the container exits.
 
-    Remaining processes may keep the pipes open. So output from before the end is read, and no more
-    is awaited. An attached client that does not read slows the container down, so that it loses
-    nothing.
+    Orphaned processes may keep the pipes open, so after the exit only pending output is drained. A
+    slow attached client applies back-pressure to the container instead of losing output.
     """
 
     def __init__(
-        self, streams: _Streams, log: "_Log", pid: int, listener: socket.socket, *, hears_once: bool
+        self, streams: _Streams, log: "_Log", pid: int, listener: socket.socket, *, stdin_once: bool
     ) -> None:
         self._names = streams.outputs
         self._pipes = dict(streams.outputs)
@@ -248,26 +253,26 @@ class _Pump:
         self._log = log
         self._pid = pid
         self._listener = listener
-        self._hears_once = hears_once
+        self._stdin_once = stdin_once
         self._clients: list[_Client] = []
-        self._unheard = bytearray()
-        self._is_all_said = False
+        self._pending_input = bytearray()
+        self._is_input_closing = False
         self._rest = dict.fromkeys(self._pipes, b"")
 
     def run(self) -> int:
-        """Return the container's wait status."""
+        """Copy until the container exits, and return its wait status."""
         status: int | None = None
         while status is None or _is_readable(self._pipes):
-            self._turn(0.05 if self._pipes else 0.0)
+            self._poll(0.05 if self._pipes else 0.0)
             if status is None:
-                is_quiet = not self._pipes and not self._clients and not self._unheard
+                is_quiet = not self._pipes and not self._clients and not self._pending_input
                 status = _ended(self._pid, 0 if is_quiet else os.WNOHANG)
                 if status is not None:
                     _end_children()
         for descriptor, name in self._names.items():
             if self._rest[descriptor]:  # its last line has no newline
                 self._log.write(name, b"P", self._rest[descriptor])
-        deadline = time.monotonic() + _LAST_WORDS_S
+        deadline = time.monotonic() + _DRAIN_TIMEOUT_S
         while (waiting := [one for one in self._clients if one.unsent]) and (
             time.monotonic() < deadline
         ):
@@ -275,30 +280,34 @@ class _Pump:
             self._clients = [one for one in self._clients if one.flush()]
         return status
 
-    def _turn(self, patience_s: float) -> None:
+    def _poll(self, timeout_s: float) -> None:
         by_socket = {one.connection: one for one in self._clients}
-        is_heard = len(self._unheard) < _UNSENT_BYTES_MAX
+        accepts_input = len(self._pending_input) < _UNSENT_BYTES_MAX
         is_read = all(len(one.unsent) < _UNSENT_BYTES_MAX for one in self._clients)
         readable, writable, _ = select.select(
-            [self._listener, *(by_socket if is_heard else ()), *(self._pipes if is_read else ())],
+            [
+                self._listener,
+                *(by_socket if accepts_input else ()),
+                *(self._pipes if is_read else ()),
+            ],
             [one.connection for one in self._clients if one.unsent]
-            + ([self._input] if self._unheard and self._input is not None else []),
+            + ([self._input] if self._pending_input and self._input is not None else []),
             [],
-            patience_s,
+            timeout_s,
         )
         for descriptor in [one for one in self._pipes if one in readable]:
-            self._hand_on(descriptor)
+            self._copy_output(descriptor)
         for connection, client in by_socket.items():
             if connection in readable:
-                self._hear(client)
+                self._receive(client)
             if connection in writable and not client.flush():
                 self._drop(client)
         if self._input is not None and self._input in writable:
-            self._tell()
+            self._write_input()
         if self._listener in readable:
             self._clients.append(_Client(self._listener.accept()[0]))
 
-    def _hand_on(self, descriptor: int) -> None:
+    def _copy_output(self, descriptor: int) -> None:
         try:
             chunk = os.read(descriptor, 65536)
         except OSError:  # no process has the terminal open any more
@@ -312,48 +321,48 @@ class _Pump:
         for client in self._clients:
             client.unsent += frame
 
-    def _hear(self, client: _Client) -> None:
+    def _receive(self, client: _Client) -> None:
         frames = client.receive()
         if frames is None:
             self._drop(client)
             return
         for channel, content in frames:
-            if channel == _STDIN and self._input is not None and not self._is_all_said:
-                self._unheard += content
+            if channel == _STDIN and self._input is not None and not self._is_input_closing:
+                self._pending_input += content
             elif channel == _RESIZE and self._is_terminal and self._input is not None:
                 fcntl.ioctl(self._input, termios.TIOCSWINSZ, content[:8].ljust(8, b"\0"))
             elif channel == _CLOSE:
                 self._end_input()
 
-    def _tell(self) -> None:
-        assert self._input is not None, "there is something to tell"
+    def _write_input(self) -> None:
+        assert self._input is not None, "stdin is open while input is pending"
         try:
-            del self._unheard[: os.write(self._input, self._unheard)]
+            del self._pending_input[: os.write(self._input, self._pending_input)]
         except BlockingIOError:
             return
-        except OSError:  # it has closed its input
-            self._unheard.clear()
-        self._close_if_heard()
+        except OSError:  # the container closed its stdin
+            self._pending_input.clear()
+        self._close_input_if_drained()
 
     def _drop(self, client: _Client) -> None:
         client.connection.close()
         self._clients.remove(client)
-        if self._hears_once:
+        if self._stdin_once:
             self._end_input()
 
     def _end_input(self) -> None:
-        """Close the container's input after what was sent, if it is a pipe."""
-        self._is_all_said = not self._is_terminal
-        self._close_if_heard()
+        """Close the container's stdin once pending input is written, unless it is a terminal."""
+        self._is_input_closing = not self._is_terminal
+        self._close_input_if_drained()
 
-    def _close_if_heard(self) -> None:
-        if self._is_all_said and not self._unheard and self._input is not None:
+    def _close_input_if_drained(self) -> None:
+        if self._is_input_closing and not self._pending_input and self._input is not None:
             os.close(self._input)
             self._input = None
 
 
 def _ended(pid: int, how: int) -> int | None:
-    """Return the wait status of a child if it has ended; also reap all other children."""
+    """Reap exited children, and return the wait status of `pid` if it is among them."""
     while True:
         found, status = os.waitpid(-1, how)
         if found == pid:
@@ -363,7 +372,7 @@ def _ended(pid: int, how: int) -> int | None:
 
 
 def _end_children() -> None:
-    """Kill the processes that the container's first one left behind."""
+    """Kill the processes that the container's main process left behind."""
     while True:
         try:
             if os.waitpid(-1, os.WNOHANG)[0]:
@@ -377,7 +386,7 @@ def _end_children() -> None:
 
 
 def _parent(pid: str) -> int:
-    """Return the parent of a process; 0 if it has ended."""
+    """Return a process's parent PID; 0 if the process is gone."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             return int(file.read().rpartition(b")")[2].split()[1])
@@ -390,7 +399,7 @@ def _is_readable(pipes: dict[int, bytes]) -> bool:
 
 
 class _Log:
-    """A container's log in the CRI's format: the present file and the one before."""
+    """Writes a container's log in the CRI format, keeping one rotated file."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -401,7 +410,7 @@ class _Log:
         self._size = os.fstat(self._file).st_size
 
     def add(self, name: bytes, text: bytes) -> bytes:
-        """Write whole lines, and long ones in parts; return the unfinished rest."""
+        """Write complete lines, splitting overlong partial ones, and return the remainder."""
         *lines, rest = text.split(b"\n")
         for line in lines:
             self.write(name, b"F", line)
@@ -411,7 +420,7 @@ class _Log:
         return rest
 
     def write(self, name: bytes, tag: bytes, line: bytes) -> None:
-        """Write a line; begin another file if this one is long enough."""
+        """Write one log record, rotating the file first if it is full."""
         if self._size >= _LOG_BYTES_MAX:
             os.close(self._file)
             os.replace(self._path, f"{self._path}.1")

@@ -1,1 +1,11 @@
-"""Package."""
+"""Pod sandbox setup: everything that a pod needs before its containers start.
+
+preparation       fetches the objects that a pod references, and coordinates the rest
+pod_networks      network namespaces and veth pairs
+host_ports        `hostPort` forwarding rules (pure)
+dns               resolv.conf and the hosts file (pure)
+volumes           volumes, as host directories
+images            resolves image names to local executables
+security          capabilities and sysctls (pure)
+container_config  a container's command, environment and mounts (pure)
+"""

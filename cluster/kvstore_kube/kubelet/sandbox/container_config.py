@@ -1,4 +1,4 @@
-"""Makes the configuration of a container: command, environment, directories. Pure."""
+"""Builds a container's runtime configuration: command, environment and mounts. Pure."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -21,34 +21,34 @@ class Sources(Protocol):
     """ConfigMaps and Secrets of a pod's namespace."""
 
     def config_map(self, name: str) -> Mapping[str, str] | None:
-        """Return its texts, for variables, or None if there is none of that name."""
+        """Return a ConfigMap's `data`, or None if it does not exist."""
         ...
 
     def config_files(self, name: str) -> Mapping[str, bytes] | None:
-        """Return all its data, for files, or None if there is none of that name."""
+        """Return a ConfigMap's `data` and `binaryData` as bytes, or None if it does not exist."""
         ...
 
     def secret(self, name: str) -> Mapping[str, bytes] | None:
-        """Return its data, decoded, or None if there is none of that name."""
+        """Return a Secret's decoded data, or None if it does not exist."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class PodFacts:
-    """Facts about a pod that are not in its object."""
+    """A pod, with the node-side state that its containers' configuration depends on."""
 
     pod: JsonObject
     pod_ip: str
     host_ip: str
     allocatable: Mapping[str, str] = field(default_factory=dict)
     services: Iterable[JsonObject] = ()
-    """The services of its namespace, and `default/kubernetes`."""
+    """The Services in the pod's namespace, and `default/kubernetes`."""
     mounts: Mapping[str, str] = field(default_factory=dict)
-    """The path of each of its volumes, by name."""
+    """The host path of each volume, by name."""
     can_mount: bool = True
     """Whether the kubelet is privileged; otherwise volumes need a user namespace."""
     files: Mapping[str, str] = field(default_factory=dict)
-    """Files that its processes see instead of the machine's, by path."""
+    """Maps container paths, such as /etc/hosts, to the generated files that replace them."""
 
 
 def expanded(text: str, env: Mapping[str, str]) -> str:
@@ -64,7 +64,7 @@ def expanded(text: str, env: Mapping[str, str]) -> str:
 def container_config(
     container: JsonObject, image: Image, facts: PodFacts, sources: Sources
 ) -> ContainerConfig:
-    """Decide.
+    """Build the runtime configuration of a container.
 
     Raises:
         CannotStart: something that the container needs is missing (CreateContainerConfigError).
@@ -126,7 +126,7 @@ def _mounts(container: JsonObject, facts: PodFacts, env: Mapping[str, str]) -> d
 
 
 def _mount_path(mount: JsonObject) -> str:
-    """Return where a volume is mounted; a relative path begins at the root, as in Kubernetes."""
+    """Return a volume's mount path. As in Kubernetes, a relative path starts at the root."""
     path = string_at(mount, "mountPath")
     return path if path.startswith("/") else f"/{path}"
 
@@ -141,7 +141,7 @@ def _sub_path(text: str, env: Mapping[str, str]) -> str:
 
 
 def environment(container: JsonObject, facts: PodFacts, sources: Sources) -> dict[str, str]:
-    """Return a container's variables: services, envFrom, env; later ones replace earlier ones."""
+    """Build a container's environment from Services, `envFrom` and `env`; later entries win."""
     env = service_variables(facts)
     for one in list_at(container, "envFrom"):
         env |= _from_source(one, sources)
@@ -209,10 +209,10 @@ def _value_from(
 
 
 def field_value(path: str, facts: PodFacts) -> str:
-    """Return a field of the pod, as the downward API gives it.
+    """Return the downward API value of a pod field.
 
     Raises:
-        CannotStart: the downward API does not have this path.
+        CannotStart: the downward API does not support this field path.
     """
     known = {
         "status.podIP": facts.pod_ip,
@@ -249,7 +249,7 @@ def resource_value(reference: JsonObject, container: JsonObject, facts: PodFacts
 
 
 def service_variables(facts: PodFacts) -> dict[str, str]:
-    """Return the variables with the addresses of the namespace's services."""
+    """Return the service link variables, such as `NAME_SERVICE_HOST`."""
     links = member(facts.pod, "spec", "enableServiceLinks") is not False
     namespace = string_at(facts.pod, "metadata", "namespace")
     env: dict[str, str] = {}
@@ -289,20 +289,20 @@ def _text(value: bytes) -> str:
 
 
 def identity_of(pod: JsonObject, container: JsonObject) -> tuple[int, ...]:
-    """Return user, group and further groups; nothing if it runs as root.
+    """Return a container's UID, GID and supplementary groups; empty if it specifies none.
 
     Raises:
-        CannotStart: it must not be root, and would be.
+        CannotStart: `runAsNonRoot` is set, but the container would run as root.
     """
     general = object_at(pod, "spec", "securityContext")
-    said = {**general, **object_at(container, "securityContext")}
-    user = said.get("runAsUser")
-    if said.get("runAsNonRoot") is True and not user:
+    context = {**general, **object_at(container, "securityContext")}
+    user = context.get("runAsUser")
+    if context.get("runAsNonRoot") is True and not user:
         name = string_at(container, "name")
         text = f"container has runAsNonRoot and would run as root (container: {name})"
         raise CannotStart("CreateContainerConfigError", text)
     groups = [*list_at(general, "supplementalGroups"), member(general, "fsGroup")]
     more = [group for group in groups if group is not None]
-    if user is None and said.get("runAsGroup") is None and not more:
+    if user is None and context.get("runAsGroup") is None and not more:
         return ()
-    return (user or 0, said.get("runAsGroup") or 0, *more)
+    return (user or 0, context.get("runAsGroup") or 0, *more)

@@ -1,4 +1,4 @@
-"""Makes a pod's `/etc/resolv.conf` and `/etc/hosts`. Pure."""
+"""Generates a pod's `/etc/resolv.conf` and `/etc/hosts`. Pure."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at
 RESOLV_CONF = "/etc/resolv.conf"
 HOSTS = "/etc/hosts"
 SERVERS_MAX = 3
-"""Resolvers use no more servers than this."""
+"""Resolvers ignore name servers beyond this number."""
 _DOTS = "ndots:5"
 _HOSTNAME_MAX = 63
 
@@ -22,7 +22,7 @@ class Resolver:
     options: Sequence[str] = ()
 
     def text(self) -> str:
-        """Return the file."""
+        """Render the resolv.conf file."""
         lines = [f"nameserver {one}" for one in self.servers[:SERVERS_MAX]]
         if self.searches:
             lines.append(f"search {' '.join(self.searches)}")
@@ -32,7 +32,7 @@ class Resolver:
 
 
 def read(text: str) -> Resolver:
-    """Read the machine's own file."""
+    """Parse a resolv.conf file."""
     servers: list[str] = []
     searches: list[str] = []
     options: list[str] = []
@@ -48,10 +48,10 @@ def read(text: str) -> Resolver:
 
 
 def resolver_of(pod: JsonObject, cluster: str, domain: str, machine: Resolver) -> Resolver | None:
-    """Return the pod's resolv.conf; None: it uses the machine's.
+    """Return the pod's resolver configuration; None if it uses the host's file unchanged.
 
-    `cluster` is the address of the cluster's DNS server, which answers for `domain`, and asks the
-    machine's servers about other names. Without one, only `dnsConfig` changes the machine's file.
+    `cluster` is the address of the cluster DNS server, which serves `domain` and forwards other
+    queries. Without cluster DNS, the pod gets the host's configuration plus its `dnsConfig`.
     """
     policy = string_at(pod, "spec", "dnsPolicy") or "ClusterFirst"
     is_host = member(pod, "spec", "hostNetwork") is True
@@ -74,13 +74,13 @@ def resolver_of(pod: JsonObject, cluster: str, domain: str, machine: Resolver) -
 
 
 def hostname_of(pod: JsonObject) -> str:
-    """Return a pod's host name: its name, cut to the length of a host name."""
+    """Return `spec.hostname` or else the pod's name, truncated to 63 characters."""
     name = string_at(pod, "spec", "hostname") or string_at(pod, "metadata", "name")
     return name[:_HOSTNAME_MAX].rstrip("-.")
 
 
 def hosts_of(pod: JsonObject, address: str, domain: str, machine: str) -> str:
-    """Return a pod's hosts file: its own names, or the machine's file, with its aliases."""
+    """Return a pod's hosts file, with `hostAliases`. With `hostNetwork`, it extends the host's."""
     lines = ["# Kubernetes-managed hosts file (host network).", machine.rstrip("\n")]
     if member(pod, "spec", "hostNetwork") is not True:
         own, subdomain = hostname_of(pod), string_at(pod, "spec", "subdomain")
@@ -99,7 +99,7 @@ def _unique(texts: Iterable[str]) -> list[str]:
 
 
 def _options(base: Sequence[str], more: Sequence[JsonObject]) -> list[str]:
-    """Return all options; the pod's own ones replace others of the same name."""
+    """Merge resolver options; the pod's override those of the same name."""
     found = {one.partition(":")[0]: one for one in base}
     for one in more:
         name, value = string_at(one, "name"), string_at(one, "value")

@@ -1,4 +1,4 @@
-"""Ports of the node that lead to a pod (`hostPort`). Pure."""
+"""Forwarding of `hostPort`s from the node to pods. Pure."""
 
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -27,17 +27,17 @@ table ip {table} {{
 
 
 class HostPort(NamedTuple):
-    """A port of the node, and the pod's port that it leads to."""
+    """A mapping from a host port to a container port."""
 
     protocol: str
     number: int
     address: str
-    """Empty: the node's own."""
+    """The `hostIP`; empty means the node's address."""
     target: int
 
 
 def host_ports(pod: JsonObject) -> list[HostPort]:
-    """Return the ports of the node that a pod wants."""
+    """Return the host ports that a pod requests."""
     return [
         HostPort(
             string_at(port, "protocol") or "TCP",
@@ -62,10 +62,10 @@ def _is_same(one: HostPort, other: HostPort) -> bool:
 
 
 def forwarding(table: str, ports: Iterable[HostPort], *, pod: str, node: str) -> str:
-    """Return the transaction of nftables that leads ports of the node to the pod's address.
+    """Return the nftables transaction that DNATs host ports to the pod IP.
 
-    What comes from the loopback, or from the pod itself, gets the node's address as its sender:
-    the answer would not find back.
+    Traffic from loopback or from the pod itself is SNATed to the node's address, because replies
+    could not be routed back otherwise.
     """
     rules = [
         f"ip daddr {one.address or node} {one.protocol.lower()} dport {one.number}"
@@ -77,5 +77,5 @@ def forwarding(table: str, ports: Iterable[HostPort], *, pod: str, node: str) ->
 
 
 def removal(table: str) -> str:
-    """Return the transaction that removes a table, if it is there."""
+    """Return the transaction that deletes a table if it exists."""
     return f"add table ip {table}\ndelete table ip {table}\n"

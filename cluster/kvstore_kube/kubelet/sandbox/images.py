@@ -1,16 +1,16 @@
-"""Finds the program for an image name on this node. There is no registry.
+"""Resolves image names to executables on this node. There is no registry.
 
-The first rule that matches counts:
+The first matching rule applies:
 
-1. A directory `IMAGES/REPOSITORY/TAG` with an `image.json`, whose members are those of an OCI image
-   configuration: `Entrypoint`, `Cmd`, `Env` (a list of `NAME=value`), `WorkingDir`, `Volumes`.
-   Programs are looked up in the directory's own `bin` first.
+1. A directory `IMAGES/REPOSITORY/TAG` with an `image.json`, which has the fields of an OCI image
+   configuration: `Entrypoint`, `Cmd`, `Env` (a list of `NAME=value`), `WorkingDir`, `Volumes`. The
+   directory's `bin` comes first on the PATH.
 2. A name that ends in `python` or `python:X` is the interpreter that runs the kubelet.
-3. `busybox`, `alpine`, `debian` and `ubuntu` stand for this machine: its shell, its programs.
-4. `pause` does nothing until it is stopped.
-5. All other images are missing: ErrImagePull, and later ImagePullBackOff.
+3. `busybox`, `alpine`, `debian` and `ubuntu` use the host's shell and binaries.
+4. `pause` sleeps until it is stopped.
+5. Any other image is missing: ErrImagePull, then ImagePullBackOff.
 
-`REPOSITORY` is the name without registry, tag and digest; `TAG` is `latest` if none is given.
+`REPOSITORY` is the name without registry, tag and digest. `TAG` defaults to `latest`.
 """
 
 import json
@@ -29,14 +29,14 @@ _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """The defaults of a container, which its pod can change."""
+    """An image's configuration: defaults that the pod spec can override."""
 
     entrypoint: Sequence[str] = ()
     command: Sequence[str] = ()
     env: Mapping[str, str] = field(default_factory=dict)
     working_directory: str = "/"
     volumes: Sequence[str] = ()
-    """Where each container has an empty directory of its own, unless its pod mounts another."""
+    """Paths at which each container gets a private empty directory, unless a volume is mounted."""
 
 
 def split_image(name: str) -> tuple[str, str]:
@@ -52,7 +52,7 @@ def split_image(name: str) -> tuple[str, str]:
 
 
 class Images:
-    """The images of a node; `directory` may be missing."""
+    """The node's image store, in `directory`, which need not exist."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -61,7 +61,7 @@ class Images:
         """Return the image called `name`.
 
         Raises:
-            CannotStart: there is none; the reason is ErrImagePull, or InvalidImageName.
+            CannotStart: with the reason ErrImagePull or InvalidImageName.
         """
         repository, tag = split_image(name)
         if not repository or ".." in repository.split("/") or tag in (".", ".."):
@@ -85,7 +85,7 @@ def _read(directory: Path) -> Image:
     try:
         config = json.loads((directory / "image.json").read_text())
     except ValueError as error:
-        text = f"{directory.name}: image.json is no JSON: {error}"
+        text = f"{directory.name}: image.json is not valid JSON: {error}"
         raise CannotStart("ErrImagePull", text) from error
     env = dict(str(one).partition("=")[::2] for one in list_at(config, "Env"))
     path = env.get("PATH") or os.environ.get("PATH") or _PATH

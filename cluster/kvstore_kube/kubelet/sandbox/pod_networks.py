@@ -1,8 +1,8 @@
-"""A network namespace for each pod, joined to this machine by a pair of virtual interfaces.
+"""Gives each pod a network namespace, connected to the host by a veth pair.
 
-The machine has a route to each pod, and a pod sends all packets to the machine. The machine's end
-of the pair has a fixed hardware address, so that pods need no ARP. Namespaces have names, so that
-they outlive the kubelet and the pod's containers.
+The host has a route to each pod, and a pod's default route points to the host. The host's end of
+the pair has a fixed MAC address, so pods need no ARP. Namespaces are named, so they outlive the
+kubelet and the pod's containers.
 """
 
 import asyncio
@@ -28,30 +28,30 @@ _INTERFACES = Path("/sys/class/net")
 _SETTINGS = Path("/proc/sys/net/ipv4/conf")
 _FIRST_PORT = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 _GATEWAY = "169.254.1.1"
-"""The next hop of pods. No machine has this address: it only leads to the hardware address."""
+"""The pods' next hop: a dummy address that only resolves to the fixed MAC address."""
 _HARDWARE = "ee:ee:ee:ee:ee:ee"
 _COMPLETE = "joined"
-"""The alias of an interface that is completely set up: a kubelet may be killed before that."""
+"""The interface alias that marks a finished setup; the kubelet may be killed midway."""
 _PUBLIC = "+ports"
-"""Its end if ports of the node lead to the pod, by a table of nftables."""
+"""The alias suffix of a pod that has an nftables table for host ports."""
 _CLONE_NEWNET = 0x40000000
 
 
 class PodNetworks:
-    """Makes and removes pods' networks; `node` is this machine's address for pods."""
+    """Creates and removes pod networks. `node` is the host's address as pods see it."""
 
     def __init__(self, node: str) -> None:
         self._node = node
 
     def namespace(self, address: str) -> Path:
-        """Return the file of the namespace of the pod with this address."""
+        """Return the path of the network namespace of the pod with this IP."""
         return _NAMESPACES / f"{_NAME}{address}"
 
     async def join(self, address: str, ports: Sequence[HostPort] = ()) -> None:
-        """Make the network of a pod, unless it exists; `ports` of the node lead to it.
+        """Create a pod's network unless it exists, and forward the host `ports` to it.
 
         Raises:
-            CannotStart: the machine does not allow it.
+            CannotStart: the network cannot be set up.
         """
         interface = _interface(address)
         if _alias(interface).startswith(_COMPLETE):
@@ -82,7 +82,7 @@ class PodNetworks:
         await _ip(f"link set {interface} alias {_COMPLETE}{_PUBLIC if ports else ''}")
 
     async def leave(self, address: str) -> None:
-        """Remove the network of a pod, if there is one; after a failure, `join` tries again."""
+        """Remove a pod's network, if any. After a failure, the next `join` retries the removal."""
         interface, namespace = _interface(address), self.namespace(address)
         try:
             if _alias(interface).endswith(_PUBLIC):
@@ -92,38 +92,38 @@ class PodNetworks:
             if namespace.exists():
                 await _ip(f"netns del {namespace.name}")
         except CannotStart as error:
-            logger.warning("a network is left: %s", error.message)
+            logger.warning("failed to remove a pod network: %s", error.message)
 
     async def keep_only(self, pods: str, addresses: Collection[str]) -> None:
-        """Remove the networks of the range `pods` that an earlier kubelet left, except these."""
+        """Remove the leftover networks in the CIDR `pods`, except those of `addresses`."""
         for address in addresses_in(pods):
             if address not in addresses:
                 await self.leave(address)
 
 
 def addresses_in(pods: str) -> list[str]:
-    """Return the addresses of the range `pods` whose pods have networks."""
+    """Return the IPs in the CIDR `pods` that have a network namespace."""
     found = [one.name.removeprefix(_NAME) for one in _NAMESPACES.glob(f"{_NAME}*")]
     return [address for address in found if ip_address(address) in ip_network(pods)]
 
 
 async def connect_inside(namespace: Path, port: int) -> socket.socket:
-    """Return a socket that is connected to a port of the loopback of a namespace.
+    """Connect to a loopback port inside a network namespace.
 
     Raises:
-        OSError: nobody listens there.
+        OSError: the connection failed.
     """
-    made = await _inside(namespace, _new_socket)
+    sock = await _inside(namespace, _new_socket)
     try:
-        await asyncio.get_running_loop().sock_connect(made, ("127.0.0.1", port))
+        await asyncio.get_running_loop().sock_connect(sock, ("127.0.0.1", port))
     except BaseException:
-        made.close()
+        sock.close()
         raise
-    return made
+    return sock
 
 
 async def _inside(namespace: Path, do: Callable[[], T]) -> T:
-    """Return what a function returns in a thread that has entered a namespace."""
+    """Call a function in a thread that has entered a network namespace."""
 
     def entered() -> T:
         with namespace.open("rb") as file:
@@ -132,23 +132,23 @@ async def _inside(namespace: Path, do: Callable[[], T]) -> T:
                 raise OSError(number, os.strerror(number))
         return do()
 
-    with ThreadPoolExecutor(1) as thread:  # it stays in the namespace, and ends there
+    with ThreadPoolExecutor(1) as thread:  # a throwaway thread: it never leaves the namespace
         return await asyncio.wrap_future(thread.submit(entered))
 
 
 def _free_low_ports() -> None:
-    """Let every user listen at ports below 1024, as containerd does: they are the pod's own."""
+    """Let unprivileged users bind ports below 1024 in the pod, as containerd does."""
     _FIRST_PORT.write_text("0")
 
 
 def _new_socket() -> socket.socket:
-    made = socket.socket()
-    made.setblocking(False)  # noqa: FBT003 - its name
-    return made
+    sock = socket.socket()
+    sock.setblocking(False)  # noqa: FBT003  # positional-only
+    return sock
 
 
 def _interface(address: str) -> str:
-    """Return the name of this machine's end, in at most 15 letters."""
+    """Return the name of the host's veth interface, within the limit of 15 characters."""
     return f"pod{int(IPv4Address(address)):08x}"
 
 
@@ -176,7 +176,7 @@ async def _run(*command: str, script: str) -> None:
         )
     except FileNotFoundError as error:
         raise CannotStart("ContainerCreating", f"no network for the pod: {error}") from error
-    _, complaints = await process.communicate(script.encode())
+    _, stderr = await process.communicate(script.encode())
     if process.returncode:
-        text = f"no network for the pod: {complaints.decode(errors='replace').strip()}"
+        text = f"no network for the pod: {stderr.decode(errors='replace').strip()}"
         raise CannotStart("ContainerCreating", text)

@@ -29,23 +29,23 @@ from kvstore_kube.kubelet.sandbox.images import Images
 from kvstore_kube.kubelet.sandbox.pod_networks import PodNetworks
 from kvstore_kube.kubelet.sandbox.volumes import FailedMount
 
-_TOKEN_LIFE_USED = 0.8
+_TOKEN_RENEWAL_FRACTION = 0.8
 
 
 class LoadedSources:
-    """ConfigMaps and Secrets that were read before."""
+    """Implements `Sources` with prefetched ConfigMaps and Secrets."""
 
     def __init__(self) -> None:
         self.config_maps: dict[str, JsonObject | None] = {}
         self.secrets: dict[str, JsonObject | None] = {}
 
     def config_map(self, name: str) -> Mapping[str, str] | None:
-        """Return its texts; None if there is none of that name."""
+        """Return a ConfigMap's `data`, or None if it does not exist."""
         found = self.config_maps.get(name)
         return None if found is None else object_at(found, "data")
 
     def config_files(self, name: str) -> Mapping[str, bytes] | None:
-        """Return its texts and its binary data; None if there is none of that name."""
+        """Return a ConfigMap's `data` and `binaryData` as bytes, or None if it does not exist."""
         found = self.config_maps.get(name)
         if found is None:
             return None
@@ -54,7 +54,7 @@ class LoadedSources:
         return texts | {key: base64.b64decode(encoded) for key, encoded in binary}
 
     def secret(self, name: str) -> Mapping[str, bytes] | None:
-        """Return its data, decoded."""
+        """Return a Secret's decoded data, or None if it does not exist."""
         found = self.secrets.get(name)
         if found is None:
             return None
@@ -70,9 +70,9 @@ class ClusterDns:
 
 
 class NodePreparation:
-    """The adapter of `pod_worker.Preparation` over the API and a directory."""
+    """Implements `pod_worker.Preparation` with the API server and the pod's directory."""
 
-    def __init__(  # noqa: PLR0913 - one of each
+    def __init__(  # noqa: PLR0913  # injected dependencies
         self,
         api: Api,
         runtime: Runtime,
@@ -100,10 +100,10 @@ class NodePreparation:
         self._prepared: dict[str, tuple[PodFacts, LoadedSources]] = {}
         self._tokens: dict[tuple[str, str], tuple[float, str]] = {}
         self.pod_ips: dict[str, str] = {}
-        """The addresses that the kubelet gave to pods, by uid."""
+        """The IPs that the kubelet has allocated, by pod UID."""
 
     async def prepare(self, pod: JsonObject) -> None:
-        """Make the pod's network, read what it refers to, and make its volumes."""
+        """Set up the pod's network, fetch its referenced objects, and create its volumes."""
         uid = string_at(pod, "metadata", "uid")
         if self._networks is not None and self._has_network(uid):
             await self._networks.join(self.pod_ips[uid], host_ports(pod))
@@ -138,16 +138,16 @@ class NodePreparation:
         self._prepared[uid] = (facts, sources)
 
     async def _with_claimed(self, pod: JsonObject) -> JsonObject:
-        """Return the pod with the bound volumes in place of its claims.
+        """Return the pod with each PVC volume replaced by the source of its bound PV.
 
         Raises:
-            FailedMount: one is not bound yet.
+            FailedMount: a claim is not bound yet.
         """
         found = []
         for volume in list_at(pod, "spec", "volumes"):
             if name := claim_of(pod, volume):
                 source = await self._claimed(string_at(pod, "metadata", "namespace"), name)
-                volume = {"name": volume["name"], **source}  # noqa: PLW2901 - it stands for it
+                volume = {"name": volume["name"], **source}  # noqa: PLW2901  # replaces the claim
             found.append(volume)
         return {**pod, "spec": {**object_at(pod, "spec"), "volumes": found}}
 
@@ -178,7 +178,7 @@ class NodePreparation:
         files = {path: directory / Path(path).name for path in texts}
         for path, file in files.items():
             if not file.exists() or file.read_text() != texts[path]:
-                file.write_text(texts[path])  # do not replace it: containers have this file mounted
+                file.write_text(texts[path])  # in place: containers have this file bind-mounted
         return {path: str(file) for path, file in files.items()}
 
     def config(self, pod: JsonObject, container: JsonObject, image: str) -> ContainerConfig:
@@ -194,7 +194,7 @@ class NodePreparation:
         return replace(config, network=str(self.namespace(uid) or ""))
 
     def namespace(self, uid: str) -> Path | None:
-        """Return the file of a pod's network namespace; None if it sees this machine's network."""
+        """Return the path of a pod's network namespace; None if it uses the host network."""
         if self._networks is None or not self._has_network(uid):
             return None
         return self._networks.namespace(self.pod_ips[uid])
@@ -202,19 +202,19 @@ class NodePreparation:
     def _has_network(self, uid: str) -> bool:
         return self.pod_ips.get(uid, self._host_ip) != self._host_ip
 
-    async def forget_strangers(self, pods: str) -> None:
-        """Remove networks in the range `pods` that an earlier kubelet made for deleted pods."""
+    async def remove_orphaned_networks(self, pods: str) -> None:
+        """Remove the networks in the CIDR `pods` whose pods no longer exist."""
         if self._networks is not None:
             await self._networks.keep_only(pods, set(self.pod_ips.values()))
 
     async def release(self, uid: str) -> None:
-        """Remove the network of a pod whose containers have ended, so that its address is free."""
+        """Remove the network of a terminated pod, so that its IP can be reused."""
         address = self.pod_ips.pop(uid, "")
         if self._networks is not None and address not in ("", self._host_ip):
             await self._networks.leave(address)
 
     def forget(self, uid: str) -> None:
-        """Remove everything that was prepared for a pod that is gone."""
+        """Drop the cached state of a deleted pod."""
         self._prepared.pop(uid, None)
         for key in [key for key in self._tokens if key[0] == uid]:
             del self._tokens[key]
@@ -228,13 +228,13 @@ class NodePreparation:
             raise
 
     def _services_for(self, namespace: str) -> list[JsonObject]:
-        """Return the services that a pod's variables tell of."""
+        """Return the Services for which pods in a namespace get environment variables."""
         api = self._services.get("default/kubernetes")
         others = self._services.in_namespace(namespace)
         return others if namespace == "default" or api is None else [*others, api]
 
     async def _load_tokens(self, pod: JsonObject) -> dict[str, str]:
-        """Return a token for each projection; renew tokens when most of their time is over."""
+        """Return a token for each projection, renewing those past 80% of their lifetime."""
         uid = string_at(pod, "metadata", "uid")
         account = string_at(pod, "spec", "serviceAccountName") or "default"
         ref = Ref(SERVICE_ACCOUNTS, string_at(pod, "metadata", "namespace"), account)
@@ -243,11 +243,13 @@ class NodePreparation:
             key = _token_key(wanted)
             known = self._tokens.get((uid, key))
             if known is None or known[0] <= self._clock.unix():
-                known = self._tokens[uid, key] = await self._ask_token(ref, pod, wanted)
+                known = self._tokens[uid, key] = await self._request_token(ref, pod, wanted)
             found[key] = known[1]
         return found
 
-    async def _ask_token(self, ref: Ref, pod: JsonObject, wanted: JsonObject) -> tuple[float, str]:
+    async def _request_token(
+        self, ref: Ref, pod: JsonObject, wanted: JsonObject
+    ) -> tuple[float, str]:
         audience = string_at(wanted, "audience")
         request = {
             "apiVersion": "authentication.k8s.io/v1",
@@ -263,10 +265,12 @@ class NodePreparation:
                 },
             },
         }
-        answer = await self._api.post(ref, "token", request)
+        response = await self._api.post(ref, "token", request)
         now = self._clock.unix()
-        expires = unix_of(string_at(answer, "status", "expirationTimestamp"))
-        return now + (expires - now) * _TOKEN_LIFE_USED, string_at(answer, "status", "token")
+        expires = unix_of(string_at(response, "status", "expirationTimestamp"))
+        return now + (expires - now) * _TOKEN_RENEWAL_FRACTION, string_at(
+            response, "status", "token"
+        )
 
 
 def _address(node: JsonObject) -> str:

@@ -1,4 +1,4 @@
-"""Says what a pod may do on the machine: capabilities of root, settings of the kernel. Pure."""
+"""Computes a pod's Linux capabilities and sysctls. Pure."""
 
 from collections.abc import Mapping
 
@@ -12,15 +12,15 @@ _CAPABILITIES = (
     *("LEASE", "AUDIT_WRITE", "AUDIT_CONTROL", "SETFCAP", "MAC_OVERRIDE", "MAC_ADMIN", "SYSLOG"),
     *("WAKE_ALARM", "BLOCK_SUSPEND", "AUDIT_READ", "PERFMON", "BPF", "CHECKPOINT_RESTORE"),
 )
-"""By the kernel's numbers."""
-_USUAL = frozenset(
+"""The capability names, indexed by their kernel numbers."""
+_DEFAULT_CAPABILITIES = frozenset(
     {
         *("AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_RAW"),
         *("NET_BIND_SERVICE", "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"),
     }
 )
-"""What containers of containerd and Docker have."""
-_OF_THE_NETWORK = frozenset(
+"""The default capabilities of containerd and Docker."""
+_SAFE_NETWORK_SYSCTLS = frozenset(
     f"net.ipv4.{name}"
     for name in (
         *("ip_local_port_range", "ip_local_reserved_ports", "ip_unprivileged_port_start"),
@@ -28,12 +28,12 @@ _OF_THE_NETWORK = frozenset(
         *("tcp_keepalive_time", "tcp_rmem", "tcp_syncookies", "tcp_wmem"),
     )
 )
-_OF_SHARED_MEMORY = frozenset({"kernel.shm_rmid_forced"})
+_SAFE_IPC_SYSCTLS = frozenset({"kernel.shm_rmid_forced"})
 _SWAPPED = str.maketrans("./", "/.")
 
 
 def capabilities_of(container: JsonObject) -> tuple[int, ...] | None:
-    """Return the capabilities that a container keeps if it runs as root; None: all there are."""
+    """Return a container's capability bounding set; None if it is privileged."""
     security = object_at(container, "securityContext")
     if security.get("privileged") is True:
         return None
@@ -44,7 +44,7 @@ def capabilities_of(container: JsonObject) -> tuple[int, ...] | None:
         }
         for change in ("add", "drop")
     }
-    kept = frozenset(_CAPABILITIES) if "ALL" in changes["add"] else _USUAL
+    kept = frozenset(_CAPABILITIES) if "ALL" in changes["add"] else _DEFAULT_CAPABILITIES
     if "ALL" in changes["drop"]:
         kept = frozenset()
     kept = (kept | changes["add"]) - changes["drop"]
@@ -52,7 +52,7 @@ def capabilities_of(container: JsonObject) -> tuple[int, ...] | None:
 
 
 def settings_of(pod: JsonObject) -> Mapping[str, str]:
-    """Return the kernel's settings for a pod, by their names with dots."""
+    """Return a pod's sysctls, by dotted name."""
     return {
         _dotted(string_at(one, "name")): string_at(one, "value")
         for one in list_at(pod, "spec", "securityContext", "sysctls")
@@ -60,20 +60,20 @@ def settings_of(pod: JsonObject) -> Mapping[str, str]:
 
 
 def why_forbidden(pod: JsonObject) -> str:
-    """Return which of a pod's settings would change more than the pod; empty: none would."""
+    """Return an error message if a pod sets a sysctl that is not safe, otherwise ""."""
     for name in settings_of(pod):
         for names, host, kind in (
-            (_OF_THE_NETWORK, "hostNetwork", "net"),
-            (_OF_SHARED_MEMORY, "hostIPC", "ipc"),
+            (_SAFE_NETWORK_SYSCTLS, "hostNetwork", "net"),
+            (_SAFE_IPC_SYSCTLS, "hostIPC", "ipc"),
         ):
             if name in names and member(pod, "spec", host) is True:
                 return f'forbidden sysctl: "{name}" not allowed with host {kind} enabled'
-        if name not in _OF_THE_NETWORK | _OF_SHARED_MEMORY:
+        if name not in _SAFE_NETWORK_SYSCTLS | _SAFE_IPC_SYSCTLS:
             return f'forbidden sysctl: "{name}" not allowlisted'
     return ""
 
 
 def _dotted(name: str) -> str:
-    """Return the name in its form with dots, if the first separator is a slash."""
+    """Convert a slash-separated sysctl name to its dotted form."""
     slash, dot = name.find("/"), name.find(".")
     return name.translate(_SWAPPED) if slash >= 0 and (dot < 0 or slash < dot) else name

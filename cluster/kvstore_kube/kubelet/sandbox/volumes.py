@@ -1,8 +1,8 @@
-"""Makes a pod's volumes, as directories of this machine.
+"""Creates a pod's volumes as host directories.
 
-Files made from objects (ConfigMaps, Secrets, the pod itself, tokens) are replaced all at once: as
-in every kubelet, they are in a directory behind the link `..data`, so that a reader sees either the
-old files or the new ones.
+Files projected from API objects (ConfigMaps, Secrets, the downward API, tokens) are replaced
+atomically. As in the upstream kubelet, they live behind the symlink `..data`, so a reader sees
+either all old files or all new ones.
 """
 
 import ctypes
@@ -32,7 +32,6 @@ from kvstore_kube.kubelet.sandbox.container_config import (
 _MODE = 0o644
 _DATA = "..data"
 _LIBC = ctypes.CDLL(None, use_errno=True)
-_MNT_DETACH = 2
 _HOST_PATH_KINDS: Mapping[str, Callable[[Path], bool]] = {
     "Directory": Path.is_dir,
     "DirectoryOrCreate": Path.is_dir,
@@ -46,14 +45,14 @@ _HOST_PATH_KINDS: Mapping[str, Callable[[Path], bool]] = {
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """The wanted content and mode of a file."""
+    """The desired content and mode of a file."""
 
     content: bytes
     mode: int = _MODE
 
 
 Token = Callable[[JsonObject], str]
-"""Returns a service account's token for a projection: audience and expirationSeconds."""
+"""Returns the service account token for a `serviceAccountToken` projection."""
 
 
 class FailedMount(CannotStart):
@@ -66,12 +65,12 @@ class FailedMount(CannotStart):
 def prepare(
     pod: JsonObject, directory: Path, facts: PodFacts, sources: Sources, token: Token
 ) -> dict[str, str]:
-    """Make every volume of a pod below `directory`; return their paths by name.
+    """Create a pod's volumes under `directory`, and return their paths by name.
 
-    Call it again to update the files that are made from objects.
+    Calling it again refreshes the projected files.
 
     Raises:
-        FailedMount: one of them is not available; those before it are.
+        FailedMount: a volume is not available; the preceding ones have been set up.
     """
     found: dict[str, str] = {}
     wanted = member(pod, "spec", "securityContext", "fsGroup")
@@ -85,14 +84,14 @@ def prepare(
         if "local" in volume:
             path = _host_path({**object_at(volume, "local"), "type": "Directory"}, name)
             if group is not None and not place.exists():  # only once, since it may have many files
-                _give(Path(path), group)
+                _apply_fs_group(Path(path), group)
             place.mkdir(parents=True, exist_ok=True)
             found[name] = path
             continue
         place.mkdir(parents=True, exist_ok=True)
         if "emptyDir" in volume:
             if string_at(volume, "emptyDir", "medium") == "Memory" and facts.can_mount:
-                _keep_in_memory(place, string_at(volume, "emptyDir", "sizeLimit"))
+                _mount_tmpfs(place, string_at(volume, "emptyDir", "sizeLimit"))
             _open_to(place, 0o777, group)
         else:
             write_all(place, contents(volume, facts, sources, token), group)
@@ -100,8 +99,8 @@ def prepare(
     return found
 
 
-def _give(directory: Path, group: int) -> None:
-    """Let a group read and write everything in a directory, including future files."""
+def _apply_fs_group(directory: Path, group: int) -> None:
+    """Apply `fsGroup` recursively: the group can read and write current and future files."""
     for folder, _, names in os.walk(directory):
         for path in (Path(folder), *(Path(folder) / name for name in names)):
             os.chown(path, -1, group, follow_symlinks=False)
@@ -109,8 +108,8 @@ def _give(directory: Path, group: int) -> None:
                 _open_to(path, path.stat().st_mode & 0o7777 | 0o660, group)
 
 
-def _keep_in_memory(place: Path, size: str) -> None:
-    """Mount a file system in memory at a directory, with a maximum size."""
+def _mount_tmpfs(place: Path, size: str) -> None:
+    """Mount a tmpfs at a directory, with an optional size limit."""
     if place.is_mount():
         return
     limit = parse_quantity(size).units if size else 0
@@ -120,18 +119,11 @@ def _keep_in_memory(place: Path, size: str) -> None:
         raise FailedMount(f'volume "{place.name}" cannot be in memory: {why}')
 
 
-def leave_memory(pod_directory: Path) -> None:
-    """Unmount a pod's volumes in memory."""
-    for place in pod_directory.glob("volumes/*"):
-        if not place.is_symlink() and place.is_mount():
-            _LIBC.umount2(os.fsencode(place), _MNT_DETACH)
-
-
 def without_mounts(config: ContainerConfig) -> ContainerConfig:
-    """Return the configuration for a node that cannot mount: mount paths show the machine's files.
+    """Strip the mounts for a node that cannot mount; the container sees the host's paths.
 
     Raises:
-        CannotStart: the container could change such files, and take them for its volume.
+        CannotStart: the container could mistake an existing host path for its volume and modify it.
     """
     for path in (*config.mounts, *config.own_directories):
         source = config.mounts.get(path)
@@ -147,12 +139,12 @@ def without_mounts(config: ContainerConfig) -> ContainerConfig:
 
 
 def make_sub_path(path: str, places: Iterable[str]) -> None:
-    """Make a directory inside one of the volumes at `places`, with the volume's mode.
+    """Create a `subPath` directory in one of the volumes at `places`, with the volume's mode.
 
-    Nothing happens if the path exists, or is in none of them.
+    Does nothing if the path exists, or is in none of the volumes.
 
     Raises:
-        CannotStart: a link leads out of the volume.
+        CannotStart: a symlink leads out of the volume.
     """
     place = next((Path(one) for one in places if path.startswith(f"{one}/")), None)
     if place is None:
@@ -171,7 +163,7 @@ def make_sub_path(path: str, places: Iterable[str]) -> None:
 def contents(
     volume: JsonObject, facts: PodFacts, sources: Sources, token: Token
 ) -> dict[str, File]:
-    """Return the files of a volume made from objects."""
+    """Return the files of a configMap, secret, downwardAPI or projected volume."""
     for kind in ("configMap", "secret", "downwardAPI"):
         if kind in volume:
             source = object_at(volume, kind)
@@ -249,7 +241,7 @@ def _host_path(source: JsonObject, name: str) -> str:
 
 
 def _open_to(path: Path, mode: int, group: int | None) -> None:
-    """Set the mode, and the group, which also owns new files in a directory."""
+    """Set a path's mode and group; a directory also gets the setgid bit for that group."""
     if group is not None:
         os.chown(path, -1, group)
         mode |= 0o2110 if path.is_dir() else 0
@@ -257,7 +249,7 @@ def _open_to(path: Path, mode: int, group: int | None) -> None:
 
 
 def write_all(place: Path, files: Mapping[str, File], group: int | None = None) -> None:
-    """Replace the files of a directory, all at once, if any differs; `group` may read them.
+    """Atomically replace a directory's files if any differs, and let `group` read them.
 
     Raises:
         FailedMount: a path leads out of the directory.
@@ -292,7 +284,7 @@ def write_all(place: Path, files: Mapping[str, File], group: int | None = None) 
 
 
 def _show(place: Path, names: set[str]) -> None:
-    """Link each top-level name to the present files, and remove obsolete links."""
+    """Symlink each top-level name into `..data`, and remove obsolete symlinks."""
     for path in place.iterdir():
         if path.is_symlink() and path.name != _DATA and path.name not in names:
             path.unlink()

@@ -1,1 +1,8 @@
-"""Package."""
+"""The kubelet's HTTP API, which the API server calls.
+
+server            routes and authorization
+streaming_server  upgrades exec, attach and port-forward requests
+remote_command    exec and attach sessions, and their WebSocket protocols
+port_forward      port-forward sessions
+spdy_connection   SPDY streams, and exec and attach over them
+"""

@@ -1,4 +1,4 @@
-"""`kubectl port-forward`: connections to a pod's ports, each a pair of streams, data and error."""
+"""`kubectl port-forward`: proxies connections to a pod's ports."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -19,7 +19,7 @@ Read = Callable[[], Awaitable[bytes]]
 
 
 class CannotConnect(Exception):
-    """Nothing listens at a pod's port; the text is that of kubelets."""
+    """Connecting to a pod's port failed. The message matches the upstream kubelet's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,20 +29,18 @@ class Destination:
     pod: str
     address: str
     namespace: Path | None = None
-    """The file of its network namespace, if it has one; then its loopback is reached, too."""
+    """The path of the pod's network namespace, if any, which makes its loopback reachable."""
 
     async def connect(self, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Connect to a port.
+        """Connect to one of the pod's ports.
 
         Raises:
-            CannotConnect: nothing listens there.
+            CannotConnect: the connection failed or timed out.
         """
         try:
             async with asyncio.timeout(_DIAL_TIMEOUT_S):
                 if self.namespace is not None:
-                    with suppress(
-                        ConnectionRefusedError
-                    ):  # perhaps it listens only at the pod's address
+                    with suppress(ConnectionRefusedError):  # it may listen only on the pod IP
                         inside = await connect_inside(self.namespace, port)
                         return await asyncio.open_connection(sock=inside, limit=BUFFER_BYTES)
                 return await asyncio.open_connection(self.address, port, limit=BUFFER_BYTES)
@@ -54,7 +52,7 @@ class Destination:
 async def carry(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, read: Read, write: Write
 ) -> None:
-    """Copy between a connection and a client until the pod's side has ended."""
+    """Copy data in both directions until the pod closes its connection."""
 
     async def to_pod() -> None:
         with suppress(ConnectionError):
@@ -76,7 +74,7 @@ async def carry(
 
 
 async def forward_streams(connection: SpdyConnection, destination: Destination) -> None:
-    """Serve pairs of streams until the client hangs up."""
+    """Serve pairs of SPDY streams until the client disconnects."""
     waiting: dict[str, dict[str, Stream]] = {}
 
     async def accept(tasks: asyncio.TaskGroup) -> None:
@@ -96,7 +94,7 @@ async def forward_streams(connection: SpdyConnection, destination: Destination) 
 
 async def _forward(data: Stream, error: Stream, destination: Destination) -> None:
     try:
-        with suppress(ConnectionError):  # the client has hung up
+        with suppress(ConnectionError):  # the client has disconnected
             try:
                 reader, writer = await destination.connect(_port(data))
             except CannotConnect as failure:
@@ -114,12 +112,12 @@ async def _forward(data: Stream, error: Stream, destination: Destination) -> Non
 def _port(data: Stream) -> int:
     text = data.headers.get("port", "")
     if not text.isdecimal() or not 0 < int(text) <= _PORT_MAX:
-        raise CannotConnect(f"error forwarding port {text!r}: it is none")
+        raise CannotConnect(f"error forwarding port {text!r}: invalid port number")
     return int(text)
 
 
-class MessageForwarding:
-    """A WebSocket with two channels for each port, as Python's client opens it."""
+class WebSocketForwarder:
+    """Port forwarding over a WebSocket with two channels per port, as the Python client uses."""
 
     def __init__(self, socket: ChannelSocket, ports: list[int], destination: Destination) -> None:
         self._socket = socket
@@ -128,7 +126,7 @@ class MessageForwarding:
         self._inboxes = [Inbox() for _ in ports]
 
     async def run(self) -> None:
-        """Serve until every port's connection has ended, or the client has hung up."""
+        """Serve until every port's connection has closed, or the client disconnects."""
         serving = asyncio.ensure_future(self._serve_all())
         receiving = asyncio.ensure_future(self._receive())
         try:
@@ -146,7 +144,7 @@ class MessageForwarding:
 
     async def _serve(self, index: int, port: int) -> None:
         data, error = 2 * index, 2 * index + 1
-        for channel in (data, error):  # the first message of each names its port
+        for channel in (data, error):  # each channel starts with its port number
             await self._socket.send(channel, port.to_bytes(2, "little"))
         try:
             reader, writer = await self._destination.connect(port)

@@ -1,4 +1,4 @@
-"""The client's side of exec and attach: input, output and result, over a WebSocket."""
+"""The remote command protocol of exec and attach, and its WebSocket transport."""
 
 import asyncio
 import base64
@@ -10,15 +10,15 @@ from typing import Protocol
 from aiohttp import WSMsgType, web
 
 from kvstore_kube.kube_api.objects import JsonObject, integer_at, string_at
-from kvstore_kube.kubelet.runtime.interface import Channel, Conversation, Size
+from kvstore_kube.kubelet.runtime.interface import Channel, Session, Size
 
 MESSAGE_PROTOCOLS = ("v4.channel.k8s.io", "v4.base64.channel.k8s.io")
-"""Those that carry messages of channels, for any purpose."""
+"""The channel subprotocols that port forwarding also uses."""
 _FIRST_PROTOCOLS = ("channel.k8s.io", "base64.channel.k8s.io")
-"""They tell of a failure in plain text, and of success by the end alone."""
+"""The v1 subprotocols, which report a failure as text, and success only by closing."""
 PROTOCOLS = ("v5.channel.k8s.io", *MESSAGE_PROTOCOLS, *_FIRST_PROTOCOLS)
 _PENDING_MAX = 16
-"""If this many messages of input wait, no more is read from the client."""
+"""Back-pressure: reading from the client pauses while this many messages are queued."""
 
 
 class Channels(Protocol):
@@ -27,37 +27,37 @@ class Channels(Protocol):
     resized: Callable[[Size], None]
 
     async def read(self) -> bytes:
-        """Return the next input; nothing at its end."""
+        """Return the next chunk of stdin; empty at EOF."""
         ...
 
     async def write(self, channel: Channel, data: bytes) -> None:
-        """Send output; drop it if the client did not ask for this channel."""
+        """Send output, or drop it if the client did not request this channel."""
         ...
 
     async def finish(self, status: JsonObject) -> None:
-        """Send the result, and close."""
+        """Send the final Status, and close."""
         ...
 
     async def gone(self) -> None:
-        """Wait until the client has hung up."""
+        """Wait until the client disconnects."""
         ...
 
 
 class Inbox:
-    """Pieces of input, in order, and their end."""
+    """A bounded queue of input chunks, terminated by EOF."""
 
     def __init__(self) -> None:
         self._pending: asyncio.Queue[bytes] = asyncio.Queue(_PENDING_MAX)
         self._is_over = False
 
     async def put(self, data: bytes) -> None:
-        """Add a piece; an empty one is the end. Waits while too many are pending."""
+        """Queue a chunk, waiting while the queue is full. An empty chunk means EOF."""
         if not self._is_over:
             self._is_over = not data
             await self._pending.put(data)
 
     async def read(self) -> bytes:
-        """Return the next piece; nothing at the end."""
+        """Return the next chunk; empty at EOF."""
         return await self._pending.get()
 
 
@@ -71,9 +71,10 @@ def size_of(message: bytes) -> Size | None:
 
 
 class ChannelSocket:
-    """A WebSocket each of whose messages begins with its channel.
+    """A WebSocket whose messages are prefixed with a channel number.
 
-    That is a byte; in the protocols for base64, a digit, and text stands for the content.
+    The prefix is one byte. In the base64 subprotocols it is an ASCII digit, and the payload is
+    base64.
     """
 
     def __init__(self, socket: web.WebSocketResponse) -> None:
@@ -82,7 +83,7 @@ class ChannelSocket:
         self._is_text = "base64" in self.protocol
 
     async def messages(self) -> AsyncIterator[tuple[int, bytes]]:
-        """Yield channel and content of the client's messages, until it hangs up."""
+        """Yield the channel and payload of each message until the client disconnects."""
         async for message in self._socket:
             if message.type not in (WSMsgType.BINARY, WSMsgType.TEXT) or not message.data:
                 continue
@@ -103,12 +104,12 @@ class ChannelSocket:
             await self._socket.send_bytes(bytes([channel]) + data)
 
     async def close(self) -> None:
-        """Hang up."""
+        """Close the WebSocket."""
         await self._socket.close()
 
 
 class WebSocketChannels:
-    """Exec and attach over a WebSocket; in v5, clients can end their input."""
+    """Exec and attach over a WebSocket. In v5, clients can close stdin."""
 
     def __init__(self, socket: ChannelSocket) -> None:
         self._socket = socket
@@ -116,7 +117,7 @@ class WebSocketChannels:
         self.resized: Callable[[Size], None] = lambda _: None
 
     async def gone(self) -> None:
-        """Take messages until the client hangs up."""
+        """Dispatch incoming messages until the client disconnects."""
         async for channel, content in self._socket.messages():
             await self._take(channel, content)
         await self._input.put(b"")
@@ -132,7 +133,7 @@ class WebSocketChannels:
                 self.resized(size)
 
     async def read(self) -> bytes:
-        """Return the next input."""
+        """Return the next chunk of stdin; empty at EOF."""
         return await self._input.read()
 
     async def write(self, channel: Channel, data: bytes) -> None:
@@ -140,7 +141,7 @@ class WebSocketChannels:
         await self._socket.send(channel, data)
 
     async def finish(self, status: JsonObject) -> None:
-        """Send the outcome and close."""
+        """Send the final Status, and close."""
         if self._socket.protocol not in ("", *_FIRST_PROTOCOLS):
             await self.write(Channel.ERROR, json.dumps(status).encode())
         elif failure := string_at(status, "message"):
@@ -161,15 +162,15 @@ def outcome(code: int) -> JsonObject:
     }
 
 
-async def converse(channels: Channels, process: Conversation, *, hears: bool) -> None:
-    """Connect a client with processes until these have ended, or the client has hung up.
+async def run_session(channels: Channels, process: Session, *, stdin: bool) -> None:
+    """Connect a client to a session until the process exits or the client disconnects.
 
-    `hears`: whether the client sends input; if not, the processes' input ends at once.
+    Without `stdin`, the process's stdin is closed immediately.
     """
     channels.resized = process.resize
 
     async def listen() -> None:
-        while hears and (data := await channels.read()):
+        while stdin and (data := await channels.read()):
             await process.write(data)
         await process.end_input()
 

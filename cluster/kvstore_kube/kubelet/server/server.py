@@ -1,7 +1,7 @@
-"""The kubelet's server for the API server: health, pods, logs, exec, attach and port-forward.
+"""The kubelet's HTTP server: health, pods, logs, exec, attach and port-forward.
 
-With TLS, clients need a certificate of the cluster's authority with the group `system:masters`, as
-the API server has. The API server has already checked what its own client may do.
+With TLS, clients need a certificate from the cluster CA in the group `system:masters`, as the API
+server has. The API server has already authorized its own client.
 """
 
 import ssl
@@ -22,9 +22,9 @@ from kvstore_kube.kubelet.runtime.interface import ContainerId, Phase, Run, Runt
 from kvstore_kube.kubelet.runtime.logs import BadLogOptions, lines, read_options
 from kvstore_kube.kubelet.server.port_forward import Destination
 from kvstore_kube.kubelet.server.streaming_server import (
-    read_wanted,
-    serve_conversation,
+    read_stream_options,
     serve_port_forward,
+    serve_session,
 )
 
 _ALLOWED = "system:masters"
@@ -40,9 +40,9 @@ class ServingFiles:
 
 
 class KubeletServer:
-    """Serves one kubelet at its node's address."""
+    """Serves the kubelet API on the node's address."""
 
-    def __init__(  # noqa: PLR0913 - one of each
+    def __init__(  # noqa: PLR0913  # injected dependencies
         self,
         kubelet: Kubelet,
         runtime: Runtime,
@@ -61,10 +61,10 @@ class KubeletServer:
         self._runner: web.AppRunner | None = None
 
     async def start(self) -> None:
-        """Listen.
+        """Start listening.
 
         Raises:
-            OSError: the address is taken, or a file cannot be read.
+            OSError: the address is in use, or a TLS file cannot be read.
         """
         app = web.Application(middlewares=[_authorized] if self._files is not None else [])
         app.router.add_get("/healthz", self._health)
@@ -81,7 +81,7 @@ class KubeletServer:
         await web.TCPSite(self._runner, self._address, self._port, ssl_context=tls).start()
 
     async def stop(self) -> None:
-        """Listen no more."""
+        """Stop listening."""
         if self._runner is not None:
             await self._runner.cleanup()
 
@@ -100,22 +100,22 @@ class KubeletServer:
         return worker
 
     async def _exec(self, request: web.Request) -> web.StreamResponse:
-        wanted = read_wanted(request)
+        wanted = read_stream_options(request)
         run = self._running(request)
         argv = request.query.getall("command", [])
         if not argv:
             raise web.HTTPBadRequest(text="no command was given")
-        process = await self._runtime.command(run.id, argv, hears=wanted.stdin, tty=wanted.tty)
+        process = await self._runtime.command(run.id, argv, stdin=wanted.stdin, tty=wanted.tty)
         if process is None:
             raise self._not_running(request)
-        return await serve_conversation(request, wanted, process)
+        return await serve_session(request, wanted, process)
 
     async def _attach(self, request: web.Request) -> web.StreamResponse:
-        wanted = read_wanted(request)
+        wanted = read_stream_options(request)
         process = await self._runtime.attach(self._running(request).id)
         if process is None:
             raise self._not_running(request)
-        return await serve_conversation(request, wanted, process)
+        return await serve_session(request, wanted, process)
 
     async def _port_forward(self, request: web.Request) -> web.StreamResponse:
         worker = self._worker(request)
@@ -157,13 +157,13 @@ class KubeletServer:
             latest = self._run(uid, wanted.name)
             return latest is not None and latest.id == wanted and latest.phase is not Phase.EXITED
 
-        answer = web.StreamResponse(headers={"Content-Type": "text/plain"})
-        await answer.prepare(request)
+        response = web.StreamResponse(headers={"Content-Type": "text/plain"})
+        await response.prepare(request)
         path = self._runtime.log_path(wanted)
         if path.exists():
             async for line in lines(path, options, is_running):
-                await answer.write(line)
-        return answer
+                await response.write(line)
+        return response
 
     def _run(self, uid: str, name: str) -> Run | None:
         found: Iterator[Run] = (run for run in self._runtime.runs(uid) if run.id.name == name)
@@ -189,6 +189,6 @@ async def _authorized(request: web.Request, handler: Any) -> web.StreamResponse:
     }
     if _ALLOWED not in groups:
         raise web.HTTPForbidden(text="Forbidden")
-    answer = await handler(request)
-    assert isinstance(answer, web.StreamResponse), "what handlers return"
-    return answer
+    response = await handler(request)
+    assert isinstance(response, web.StreamResponse), "handlers return responses"
+    return response

@@ -1,4 +1,4 @@
-"""SPDY over a socket, or within a WebSocket: the streams that a client opens."""
+"""The server side of SPDY streams, over a socket or tunneled through a WebSocket."""
 
 import asyncio
 import json
@@ -23,7 +23,7 @@ class BytePipe(Protocol):
     """The connection that carries SPDY."""
 
     async def read(self) -> bytes:
-        """Return some bytes; none at the end."""
+        """Return the next bytes; empty at EOF."""
         ...
 
     async def write(self, data: bytes) -> None:
@@ -32,7 +32,7 @@ class BytePipe(Protocol):
 
 
 class WebSocketPipe:
-    """Bytes in the binary messages of a WebSocket."""
+    """A byte stream carried in the binary messages of a WebSocket."""
 
     def __init__(self, socket: web.WebSocketResponse) -> None:
         self._socket = socket
@@ -61,7 +61,7 @@ class Stream:
         self.inbox = Inbox()
 
     async def read(self) -> bytes:
-        """Return the next bytes; none at the end."""
+        """Return the next bytes; empty at EOF."""
         return await self.inbox.read()
 
     async def write(self, data: bytes) -> None:
@@ -69,16 +69,16 @@ class Stream:
         await self._connection.send(self._number, data)
 
     async def finish(self) -> None:
-        """End the output."""
+        """Half-close the stream by sending FIN."""
         await self._connection.send(self._number, b"", is_last=True)
 
     async def reset(self) -> None:
-        """Give the stream up, both ways."""
+        """Abort the stream in both directions."""
         await self._connection.reset(self._number)
 
 
 class SpdyConnection:
-    """Hands out streams as the client opens them; `run` reads until the client has hung up."""
+    """A SPDY connection. `run` reads frames, and queues new streams in `opened`."""
 
     def __init__(self, pipe: BytePipe) -> None:
         self._pipe = pipe
@@ -86,10 +86,10 @@ class SpdyConnection:
         self._streams: dict[int, Stream] = {}
         self._writing = asyncio.Lock()
         self.opened: asyncio.Queue[Stream] = asyncio.Queue()
-        """Its length is limited by the session's number of open streams."""
+        """Bounded by the session's limit on open streams."""
 
     async def run(self) -> None:
-        """Read until the end, then end every stream's input."""
+        """Read frames until the connection closes, then signal EOF on every stream."""
         try:
             while data := await self._pipe.read():
                 for event in self._session.receive(data):
@@ -107,7 +107,7 @@ class SpdyConnection:
         await self._flush()
 
     async def reset(self, number: int) -> None:
-        """Give a stream up."""
+        """Abort a stream with RST_STREAM."""
         self._session.reset(number)
         self._streams.pop(number, None)
         await self._flush()
@@ -127,7 +127,7 @@ class SpdyConnection:
                 if number in self._streams:
                     await self._streams.pop(number).inbox.put(b"")
             case GoneAway():
-                pass  # open streams go on
+                pass  # open streams continue
 
     async def _flush(self) -> None:
         async with self._writing:
@@ -137,7 +137,7 @@ class SpdyConnection:
 
 
 class SpdyChannels:
-    """Input, output and result, each in its own stream, which the header `streamtype` names."""
+    """Exec and attach over SPDY: one stream per channel, named by its `streamtype` header."""
 
     def __init__(self, connection: SpdyConnection, reading: "asyncio.Future[None]") -> None:
         self._connection = connection
@@ -157,7 +157,7 @@ class SpdyChannels:
         return True
 
     async def read(self) -> bytes:
-        """Return the next input."""
+        """Return the next chunk of stdin; empty at EOF."""
         return await self._streams["stdin"].read()
 
     async def write(self, channel: Channel, data: bytes) -> None:
@@ -167,13 +167,13 @@ class SpdyChannels:
             await stream.write(data)
 
     async def finish(self, status: JsonObject) -> None:
-        """Send the result, and end every stream."""
+        """Send the final Status, and close every stream."""
         await self.write(Channel.ERROR, json.dumps(status).encode())
         for stream in self._streams.values():
             await stream.finish()
 
     async def gone(self) -> None:
-        """Handle changes of the terminal's size until the client hangs up."""
+        """Handle terminal resize messages until the client disconnects."""
         resize = self._streams.get("resize")
         rest = b""
         while resize is not None and (data := await resize.read()):

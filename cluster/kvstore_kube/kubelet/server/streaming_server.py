@@ -7,14 +7,18 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from kvstore_kube.kubelet.runtime.interface import Conversation
-from kvstore_kube.kubelet.server.port_forward import Destination, MessageForwarding, forward_streams
+from kvstore_kube.kubelet.runtime.interface import Session
+from kvstore_kube.kubelet.server.port_forward import (
+    Destination,
+    WebSocketForwarder,
+    forward_streams,
+)
 from kvstore_kube.kubelet.server.remote_command import (
     MESSAGE_PROTOCOLS,
     PROTOCOLS,
     ChannelSocket,
     WebSocketChannels,
-    converse,
+    run_session,
 )
 from kvstore_kube.kubelet.server.spdy_connection import (
     EXEC_PROTOCOL,
@@ -36,8 +40,8 @@ _UPGRADED = (
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
-    """The streams that a client asked for."""
+class StreamOptions:
+    """The streams that a client requested."""
 
     stdin: bool
     stdout: bool
@@ -45,34 +49,34 @@ class Wanted:
     tty: bool
 
     def kinds(self) -> set[str]:
-        """Return the streams of SPDY that the client will open."""
-        said = {"stdin": self.stdin, "stdout": self.stdout, "stderr": self.stderr and not self.tty}
-        return {"error"} | {kind for kind, is_wanted in said.items() if is_wanted}
+        """Return the SPDY stream types that the client will open."""
+        flags = {"stdin": self.stdin, "stdout": self.stdout, "stderr": self.stderr and not self.tty}
+        return {"error"} | {kind for kind, is_wanted in flags.items() if is_wanted}
 
 
-def read_wanted(request: web.Request) -> Wanted:
-    """Read a query string, as API servers write it.
+def read_stream_options(request: web.Request) -> StreamOptions:
+    """Parse the stream options of an exec or attach request.
 
     Raises:
-        web.HTTPBadRequest: no stream is asked for.
+        web.HTTPBadRequest: no stream is requested.
     """
-    said = [
+    flags = [
         request.query.get(name) in ("1", "true") for name in ("input", "output", "error", "tty")
     ]
-    if not any(said[:3]):
+    if not any(flags[:3]):
         raise web.HTTPBadRequest(text="you must specify at least 1 of stdin, stdout, stderr")
-    return Wanted(*said)
+    return StreamOptions(*flags)
 
 
-async def serve_conversation(
-    request: web.Request, wanted: Wanted, process: Conversation
+async def serve_session(
+    request: web.Request, wanted: StreamOptions, process: Session
 ) -> web.StreamResponse:
-    """Upgrade, and connect the client with the process."""
+    """Upgrade the connection, and run an exec or attach session over it."""
     try:
         if _is_websocket(request):
             socket = _socket(request, PROTOCOLS)
             await socket.prepare(request)
-            await converse(WebSocketChannels(ChannelSocket(socket)), process, hears=wanted.stdin)
+            await run_session(WebSocketChannels(ChannelSocket(socket)), process, stdin=wanted.stdin)
             return socket
         protocol = _spdy_protocol(request, EXEC_PROTOCOL)
         async with taken_over(request) as pipe:
@@ -82,7 +86,7 @@ async def serve_conversation(
             try:
                 channels = SpdyChannels(connection, reading)
                 if await channels.expect(wanted.kinds() | ({"resize"} if wanted.tty else set())):
-                    await converse(channels, process, hears=wanted.stdin)
+                    await run_session(channels, process, stdin=wanted.stdin)
             finally:
                 reading.cancel()
                 await asyncio.gather(reading, return_exceptions=True)
@@ -92,7 +96,7 @@ async def serve_conversation(
 
 
 async def serve_port_forward(request: web.Request, destination: Destination) -> web.StreamResponse:
-    """Upgrade, and connect the client with ports of a pod."""
+    """Upgrade the connection, and forward it to a pod's ports."""
     if not _is_websocket(request):
         protocol = _spdy_protocol(request, FORWARD_PROTOCOL)
         async with taken_over(request) as pipe:
@@ -111,7 +115,7 @@ async def serve_port_forward(request: web.Request, destination: Destination) -> 
     socket = _socket(request, MESSAGE_PROTOCOLS)
     await socket.prepare(request)
     with suppress(ConnectionError):
-        await MessageForwarding(ChannelSocket(socket), ports, destination).run()
+        await WebSocketForwarder(ChannelSocket(socket), ports, destination).run()
     return socket
 
 
@@ -133,10 +137,12 @@ def _offered(request: web.Request) -> list[str]:
 
 
 def _socket(request: web.Request, protocols: Iterable[str]) -> web.WebSocketResponse:
-    """Return the WebSocket, with the first protocol of the client's, if any, that we have."""
+    """Create a WebSocket response that negotiates one of `protocols`, if the client offers any."""
     served, offered = tuple(protocols), _offered(request)
     if offered and not set(served) & set(offered):
-        raise web.HTTPForbidden(text=f"unable to upgrade: served are {', '.join(served)}")
+        raise web.HTTPForbidden(
+            text=f"unable to upgrade: supported protocols are {', '.join(served)}"
+        )
     return web.WebSocketResponse(
         protocols=served, heartbeat=_HEARTBEAT_S, max_msg_size=_MESSAGE_BYTES_MAX, compress=False
     )
@@ -147,5 +153,5 @@ def _spdy_protocol(request: web.Request, served: str) -> str:
         raise web.HTTPBadRequest(text="Upgrade request required")
     offered = ",".join(request.headers.getall("X-Stream-Protocol-Version", [])).split(",")
     if served not in [one.strip() for one in offered]:
-        raise web.HTTPForbidden(text=f"unable to upgrade: served is {served}")
+        raise web.HTTPForbidden(text=f"unable to upgrade: the supported protocol is {served}")
     return served

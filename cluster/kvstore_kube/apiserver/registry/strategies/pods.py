@@ -20,7 +20,7 @@ class PodStrategy(Strategy):
     async def prepare_create(self, call: RegistryCall, obj: JsonObject) -> None:
         """Set the Pending phase and QoS class, merge label keys, and sync the AppArmor settings."""
         compare_label_keys(obj)
-        call.warnings += apparmor.agree(obj)
+        call.warnings += apparmor.sync_profiles(obj)
         obj["status"] = {"phase": "Pending", "qosClass": qos_class(object_at(obj, "spec"))}
         if list_at(obj, "spec", "schedulingGates"):
             obj["status"]["conditions"] = [

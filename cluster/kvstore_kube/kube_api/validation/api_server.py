@@ -1,4 +1,4 @@
-"""The rules of kinds that configure the API server: APIServices, flow schemas, priority levels."""
+"""Validates the kinds that configure the API server: APIServices and flow control."""
 
 import math
 from collections.abc import Callable, Mapping
@@ -27,7 +27,7 @@ GROUP_PRIORITY_MAX, VERSION_PRIORITY_MAX = 20000, 1000
 PRECEDENCE_MAX = 10000
 QUEUES_MAX = 10_000_000
 HASH_BITS_MAX = 60
-"""The size of the hash that assigns queues to a flow."""
+"""The hash bits available for shuffle sharding."""
 _EXEMPT = "exempt"
 _VERBS = (
     "create",
@@ -68,17 +68,17 @@ def _api_service(obj: JsonObject) -> list[FieldError]:
 
 def _service_errors(spec: JsonObject) -> list[FieldError]:
     service = member(spec, "service")
-    is_careless = member(spec, "insecureSkipTLSVerify") is True
+    skips_tls_verify = member(spec, "insecureSkipTLSVerify") is True
     path = "spec.insecureSkipTLSVerify"
     if service is None:
         if member(spec, "caBundle"):
             return [invalid("spec.caBundle", "", "local APIServices may not have a caBundle")]
         why = "local APIServices may not have insecureSkipTLSVerify"
-        return [invalid(path, value=True, detail=why)] if is_careless else []
+        return [invalid(path, value=True, detail=why)] if skips_tls_verify else []
     errors = [
         required(f"spec.service.{name}") for name in ("namespace", "name") if not service.get(name)
     ]
-    if is_careless and member(spec, "caBundle"):
+    if skips_tls_verify and member(spec, "caBundle"):
         errors.append(invalid(path, value=True, detail="may not be true if caBundle is present"))
     return errors
 
@@ -219,12 +219,12 @@ def _path_rule_errors(rule: JsonObject, path: str) -> list[FieldError]:
     return errors + [
         invalid(f"{where}[{index}]", url, why)
         for index, url in enumerate(urls)
-        if (why := _wrong_with_path(url))
+        if (why := _url_error(url))
     ]
 
 
-def _wrong_with_path(url: str) -> str:
-    """Return the first error of a path, or an empty text."""
+def _url_error(url: str) -> str:
+    """Return the first error in a non-resource URL, or ""."""
     if not url:
         return "must not be empty"
     if not url.startswith("/"):
