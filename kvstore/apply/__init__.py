@@ -1,18 +1,18 @@
-"""The replicated state machine: takes entries, makes answers and events, equal on every member.
+"""The replicated state machine: applies log entries with the same results on every member.
 
-* **Entries:** `command` has their bytes. `state_machine` applies them, a turn in one transaction.
-  `permits` checks permissions.
-* **Requests on keys:** `operations` carries them out, and `txn` whole transactions. `requests`
-  and `deep_txn` decode them, and `plain_txn` knows the form of older members. `reply` makes the
-  answers; the ranges in them are read after the turn (`deferred`). `slicing` says when to yield.
-  Fast paths are in `fast`.
-* **Beside the keys:** `alarms`; `auth_operations` for users and roles; `meta` for the applied index
+* **Entries:** `command` defines their format, `state_machine` applies them in transactions, and
+  `permits` checks permissions. `demand` estimates their disk space before they are proposed.
+* **KV requests:** `operations` applies single requests and `txn` transactions; this is the slow
+  path, and the model for the batch path in `fast`. `requests` and `deep_txn` decode requests, and
+  `mapped_txn` handles the transaction format of version 0.1.0. `reply` encodes responses, whose
+  ranges are read after the commit (`deferred`). `slicing` decides when long work yields.
+* **Other state:** `alarms`; `auth_operations` for users and roles; `meta` for the applied index
   and the membership.
-* **The whole state:** `snapshot` makes it a stream for another member, and a keyspace again;
-  `backup_file` keeps that stream as a file for people.
+* **Snapshots:** `snapshot` converts the whole state to a stream and back; `backup_file` stores that
+  stream in a file.
 
-Everything here is a function of the state and the entry: the proposer has chosen ids and times. A
-refusal is an outcome, equal on every member; any other exception stops the member.
+Apply is deterministic: the proposer has already chosen IDs and times. A refused request is an
+outcome, the same on every member; any other exception stops the member.
 
 Reading order: `command`, `state_machine`, `operations`, `txn`, `reply`.
 """

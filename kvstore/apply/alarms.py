@@ -1,4 +1,4 @@
-"""Alarms: replicated, persistent statements that a member is out of space or corrupt."""
+"""Alarms: replicated, persistent flags that mark a member as out of space or corrupt."""
 
 from struct import Struct
 
@@ -16,12 +16,12 @@ _NONE = int(rpc_pb2.NONE)
 
 
 class Alarms:
-    """The alarms that are raised; the copy in memory always equals Tree.ALARMS."""
+    """The raised alarms; the in-memory copy always equals Tree.ALARMS."""
 
     def __init__(self, stored: ReadTxn) -> None:
         self._raised = {_ALARM.unpack(key) for key, _ in stored.scan(Tree.ALARMS)}
         self.any_raised = bool(self._raised)
-        """Whether any alarm is raised; every operation asks."""
+        """Whether any alarm is raised; checked for every operation."""
 
     def is_raised(self, alarm: int) -> bool:
         """Whether any member raised this kind of alarm."""
@@ -36,7 +36,7 @@ class Alarms:
         ]
 
     def apply(self, request: rpc_pb2.AlarmRequest, txn: WriteTxn) -> bytes:
-        """Carry out an AlarmRequest; return AlarmResponse without its header."""
+        """Apply an AlarmRequest; return the AlarmResponse without its header."""
         alarm = (request.memberID, int(request.alarm))
         match request.action:
             case rpc_pb2.AlarmRequest.GET:

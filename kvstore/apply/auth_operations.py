@@ -1,6 +1,6 @@
-"""Changes of users and roles, carried out in the turn's transaction (rpc.proto Auth).
+"""Applies changes to users and roles (rpc.proto Auth) in the apply transaction.
 
-Passwords are hashed before they come here, so the log never holds one.
+Passwords are hashed before they are proposed, so the log never contains one.
 """
 
 from collections.abc import Callable
@@ -17,7 +17,7 @@ _TOKEN_FIELD = 2
 
 
 class AuthOperations:
-    """The operations of one turn on `store`; `current` returns (store revision, entry's index)."""
+    """Applies auth operations to `store`; `current` returns (store revision, entry index)."""
 
     def __init__(
         self, txn: WriteTxn, store: AuthStore, current: Callable[[], tuple[int, int]]
@@ -27,7 +27,7 @@ class AuthOperations:
         self._current = current
 
     def methods(self) -> dict[int, Callable[[bytes], Reply]]:
-        """Return the method that carries out each kind of operation."""
+        """Return the handler for each kind of operation."""
         return {
             OperationKind.AUTH_ENABLE: self._enable,
             OperationKind.AUTH_DISABLE: self._disable,

@@ -1,10 +1,10 @@
-"""A backup: a file with the stream of `snapshot`, framed and sealed.
+"""The backup file: a `snapshot` stream with framing and a checksum.
 
     file   = "kvst-bak" (8) format version (4) frame* 0 (4) padding SHA-256 (32)
     frame  = length (4) chunk                                 little endian; chunks of `snapshot`
 
-The padding makes everything before the checksum a multiple of 512 bytes, which etcdctl checks. The
-checksum covers all of it.
+The padding makes the part before the checksum a multiple of 512 bytes, which etcdctl checks. The
+checksum covers all of that part.
 """
 
 import hashlib
@@ -50,10 +50,10 @@ def framed(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def check_digest(path: Path, progress: Progress) -> None:
-    """Compare a file with its checksum.
+    """Verify the checksum of a backup file.
 
     Raises:
-        CorruptSnapshot: they differ, or there is no checksum.
+        CorruptSnapshot: the checksum is wrong or missing.
     """
     size = path.stat().st_size
     if size % _BLOCK_BYTES != DIGEST_BYTES:
@@ -74,10 +74,10 @@ def check_digest(path: Path, progress: Progress) -> None:
 
 
 def chunks_of(path: Path) -> Iterator[bytes]:
-    """Yield the chunks in a file.
+    """Yield the snapshot chunks of a backup file.
 
     Raises:
-        CorruptSnapshot: it is not a backup of kvstore's, or is cut short.
+        CorruptSnapshot: the file is not a kvstore backup, or is truncated.
     """
     with path.open("rb") as file:
         head = file.read(_HEAD.size)

@@ -1,4 +1,4 @@
-"""The bytes of a log entry: batches of requests, each as its client sent it.
+"""The log entry format: batches of requests, each as its client sent it.
 
     entry     := format (u8 = 1) batch*
     batch     := origin (u64) incarnation (u64) sequence (u64)
@@ -8,11 +8,11 @@
 
     as user   := auth revision (u64) length of name (u16) kind (u8) name payload
 
-Little endian. A batch has the requests that one member collected in one turn; (origin, incarnation,
-sequence) is its identity, by which the origin finds the waiting callers. The second form holds
-several operations of one kind, and is read in a third of the time. The payload of an operation is
-the request's protobuf message. The origin has already put in all values that members could choose
-differently, such as a lease id.
+All integers are little endian. A batch holds the requests that one member collected in one loop
+iteration. (origin, incarnation, sequence) identifies the batch, so that the origin can find the
+waiting callers. The second form of `operation` holds several operations of one kind and is faster
+to decode. The payload is the request's protobuf message. The origin has already filled in every
+nondeterministic value, such as a lease ID.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -42,7 +42,7 @@ BATCH_OVERHEAD_BYTES: Final = _BATCH.size
 
 
 class OperationKind(IntEnum):
-    """The kinds of operations; their numbers are stored and never reused."""
+    """Operation kinds. The numbers are stored in the log and never reused."""
 
     PUT = 1
     DELETE_RANGE = 2
@@ -54,13 +54,13 @@ class OperationKind(IntEnum):
     MEMBER_ATTRIBUTES = 8
     """kvstorepb.MemberAttributes, preceded by the member's id (u64)."""
     PLAIN_PUT = 9
-    """A put for which `requests.are_plain_puts` holds. Those with long keys are stored as `PUT`."""
+    """A put for which `requests.are_plain_puts` holds; see `stored_kind` for long keys."""
     PLAIN_TXN = 10
-    """A transaction after a map of it: see `plain_txn`."""
+    """A transaction preceded by a map of its fields: see `mapped_txn`."""
     LEASE_EXPIRE = 16
-    """A revoke for which a leader asks, not a client: the time of the lease is over."""
+    """A revoke that the leader proposes because the lease has expired."""
     AS_USER = 17
-    """Another operation, and the user who asked for it: see `as_user`."""
+    """Wraps another operation with the user who requested it: see `as_user`."""
     AUTH_ENABLE = 20
     AUTH_DISABLE = 21
     AUTH_ASSIGN_TOKEN = 22
@@ -77,7 +77,7 @@ class OperationKind(IntEnum):
 
 
 class BatchId(NamedTuple):
-    """The member that collected a batch, the start of its process, and the batch's number."""
+    """Identifies a batch: the member that collected it, its incarnation, and a sequence number."""
 
     origin: MemberId
     incarnation: int
@@ -85,14 +85,14 @@ class BatchId(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """A decoded batch: kinds and the payloads of each, in the order in which they are applied."""
+    """A decoded batch: (kind, payloads) groups in the order in which they are applied."""
 
     id: BatchId
     operations: list[tuple[int, list[bytes]]]
 
 
 def as_user(user: Identity, kind: int, payload: bytes) -> bytes:
-    """Return the payload of `AS_USER`: an operation, and the user who asked for it."""
+    """Return the payload of `AS_USER`: an operation and the user who requested it."""
     name = user.name.encode()
     if len(name) > _USER_BYTES_MAX:
         name, user = b"", ANONYMOUS  # no user has a name of this length
@@ -100,10 +100,10 @@ def as_user(user: Identity, kind: int, payload: bytes) -> bytes:
 
 
 def decode_as_user(payload: bytes) -> tuple[Identity, int, bytes]:
-    """Return the user of an operation, its kind and its payload.
+    """Return the user, kind and payload of a wrapped operation.
 
     Raises:
-        CorruptWal: `as_user` did not make these bytes. The member must stop.
+        CorruptWal: the payload is malformed. The member must stop.
     """
     try:
         revision, name_bytes, kind = _AS_USER.unpack_from(payload)
@@ -115,9 +115,9 @@ def decode_as_user(payload: bytes) -> tuple[Identity, int, bytes]:
 
 
 def stored_kind(kind: int, payloads: Sequence[bytes]) -> int:
-    """Return the kind by which all members know these requests.
+    """Return the kind under which members of every version can apply these requests.
 
-    Members up to version 0.1 take no key of more than 127 bytes in a plain put.
+    Version 0.1.0 does not accept keys longer than 127 bytes in a simple put.
     """
     if kind == OperationKind.PLAIN_PUT:
         for raw in payloads:
@@ -127,8 +127,8 @@ def stored_kind(kind: int, payloads: Sequence[bytes]) -> int:
 
 
 def encode_batch(batch_id: BatchId, operations: Sequence[tuple[int, Sequence[bytes]]]) -> bytes:
-    """Return the bytes of one batch, as it travels to the leader and stands in the entry."""
-    parts = [b""]  # for the head: a batch may have a megabyte, and is copied only once
+    """Encode one batch, as it is forwarded to the leader and stored in the entry."""
+    parts = [b""]  # reserved for the header, so that a large batch is copied only once
     count = 0
     for kind, payloads in operations:
         count += len(payloads)
@@ -149,10 +149,10 @@ def encode_entry(batches: Sequence[bytes]) -> bytes:
 
 
 def batch_id_of(encoded: bytes) -> BatchId:
-    """Return the identity of an encoded batch, after checking that its frame is whole.
+    """Return the ID of an encoded batch, after checking its length.
 
     Raises:
-        ValueError: these bytes are not one batch.
+        ValueError: the bytes are not exactly one batch.
     """
     if len(encoded) < _BATCH.size:
         raise ValueError("batch is cut short")
@@ -163,7 +163,7 @@ def batch_id_of(encoded: bytes) -> BatchId:
 
 
 def count_operations(entry: bytes) -> int:
-    """Return how many operations an entry of `encode_entry` holds; looks at its batches' heads."""
+    """Return the number of operations in an entry, reading only the batch headers."""
     position, found = len(ENTRY_FORMAT), 0
     while position < len(entry):
         _, _, _, count, body_bytes = _unpack_batch(entry, position)
@@ -173,10 +173,10 @@ def count_operations(entry: bytes) -> int:
 
 
 def check_batch(encoded: bytes) -> BatchId:
-    """Return the identity of a batch that came from a peer, after checking all of its frame.
+    """Validate the framing of a batch from a peer, and return its ID.
 
     Raises:
-        ValueError: these bytes are not one batch of known operations.
+        ValueError: the bytes are not exactly one batch of known operations.
     """
     batch_id = batch_id_of(encoded)
     try:
@@ -210,7 +210,7 @@ def decode_entry(data: bytes) -> Iterator[Batch]:
     """Yield the batches of an entry.
 
     Raises:
-        CorruptWal: `encode_entry` did not make these bytes. The member must stop.
+        CorruptWal: the entry is malformed. The member must stop.
     """
     if data[:1] != ENTRY_FORMAT:
         raise CorruptWal(f"log entry of unknown format {data[:1]!r}")

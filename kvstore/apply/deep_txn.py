@@ -1,7 +1,7 @@
-"""Decodes transactions that nest deeper than the protobuf library does, as deep as etcd allows.
+"""Decodes transactions that nest deeper than the protobuf library allows, up to etcd's limit.
 
-The library stops at 100 messages, which is 49 transactions. Members of earlier releases would stop
-at a deeper one in the log, so each member publishes the depth that it can apply.
+The library stops at 100 nested messages, which is 49 transactions. A deeper transaction in the log
+would stop a member of an earlier release, so each member publishes the depth that it can apply.
 """
 
 from typing import Final
@@ -13,16 +13,16 @@ from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import MalformedProtobuf, RawField, fields
 
 TXN_DEPTH_MAX: Final = 128
-"""Transactions inside each other, without the outermost. etcd's default allows no more."""
+"""The maximum nesting depth, not counting the outermost transaction; the same as etcd's default."""
 _FIELDS_MAX: Final = 8192
-"""Bounds the work of decoding by hand, which takes one step: two for each operation."""
+"""Bounds the manual decoding, which cannot yield. Each operation has two fields."""
 
 _COMPARE, _SUCCESS, _FAILURE = 1, 2, 3
 _REQUEST_TXN: Final = 4
 
 
 def decode_txn(raw: bytes) -> rpc_pb2.TxnRequest:
-    """Decode a TxnRequest of the log, which its proposer has checked."""
+    """Decode a TxnRequest from the log; its proposer has validated it."""
     try:
         return rpc_pb2.TxnRequest.FromString(raw)
     except DecodeError:
@@ -33,8 +33,8 @@ def decode_deep_txn(raw: bytes) -> rpc_pb2.TxnRequest:
     """Decode a TxnRequest level by level.
 
     Raises:
-        DecodeError: it is malformed, or has too many fields.
-        TooManyOperations: it nests deeper than `TXN_DEPTH_MAX`.
+        DecodeError: the request is malformed, or has too many fields.
+        TooManyOperations: the request nests deeper than `TXN_DEPTH_MAX`.
     """
     request = rpc_pb2.TxnRequest()
     pending = [(request, raw, 0)]

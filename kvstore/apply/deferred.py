@@ -1,11 +1,11 @@
-"""Turns the parts of a response into bytes, in slices and with bounded memory.
+"""Serializes the parts of a response in slices, with bounded memory.
 
-Applying a request does not read the ranges in it. It notes them as `DeferredRead`s, and the member
-whose client waits reads them from a view afterwards: the history shows what each would have seen.
-Responses to reads are made of the same parts.
+Applying a request does not execute its ranges. It records them as `DeferredRead`s, and the member
+whose client is waiting reads them from a view afterwards: the MVCC history shows what each range
+would have seen. Responses to reads consist of the same parts.
 
-A protobuf message begins with its size. So `measure` reads all ranges once and keeps the first
-bytes; `pieces` reads the rest again while the response is sent.
+A protobuf message starts with its size, so there are two passes. `measure` reads all ranges and
+keeps the first bytes; `pieces` reads the rest again while the response is sent.
 """
 
 from collections.abc import Generator, Sequence
@@ -18,20 +18,20 @@ from kvstore.mvcc import RangeSlices, RangeTail, ReadView
 from kvstore.wire.protobuf import WireType, encode_varint
 
 MESSAGE_BYTES_MAX: Final = 2**31 - 1
-"""The longest message that grpc-go's servers send by default."""
+"""The largest message that grpc-go servers send by default."""
 _SINGLE_READ_RECORDS: Final = 4
-"""Starting a range costs about as much as visiting so many records."""
+"""Starting a range costs about as much as visiting this many records."""
 
 
 class MeasuredBody:
-    """A response without its header, whose size is known once `measure` has ended."""
+    """A response body whose size is known once `measure` has finished."""
 
     def __init__(self, view: ReadView | None, kept_bytes_max: int) -> None:
-        """`view` may be None if no part is a read. Of the ranges, `kept_bytes_max` are kept."""
+        """Keep up to `kept_bytes_max` of range results. `view` may be None if no part is a read."""
         self.size_bytes = 0
-        """The size so far. Measuring ends early above `MESSAGE_BYTES_MAX`."""
+        """The size so far. Measuring stops early above `MESSAGE_BYTES_MAX`."""
         self.kept: list[bytes | DeferredRead] = []
-        """The body in order; a read stands for keys that were not kept."""
+        """The body in order; a `DeferredRead` takes the place of keys that were not kept."""
         self.is_whole = True
         """Whether `kept` holds bytes only."""
         self._view = view
@@ -39,8 +39,8 @@ class MeasuredBody:
         self._meter = SliceMeter()
 
     def measure(self, parts: Sequence[Part]) -> Sliced[None]:
-        """Read the ranges of `parts`, and work out the sizes of the messages around them."""
-        # For each open message: the place of its tag and size, its field number, where it starts.
+        """Read the ranges in `parts`, and compute the sizes of the enclosing messages."""
+        # For each open message: the index of its tag and size, its field number, its offset.
         open_messages: list[tuple[int, int, int]] = []
         for part in parts:
             if isinstance(part, bytes):
@@ -62,12 +62,12 @@ class MeasuredBody:
                 yield
 
     def whole(self) -> bytes:
-        """Return the body, all of which was kept."""
+        """Return the body, which must have been kept completely."""
         assert self.is_whole
         return b"".join([piece for piece in self.kept if isinstance(piece, bytes)])
 
     def pieces(self) -> Generator[bytes, None, None]:
-        """Yield the body; each piece, which may be empty, is a slice of work."""
+        """Yield the body in pieces; each piece is one slice of work and may be empty."""
         waiting: list[bytes] = []
         kept, self.kept = self.kept[::-1], []
         while kept:
@@ -85,7 +85,7 @@ class MeasuredBody:
 
     def _measure_read(self, read: DeferredRead) -> Sliced[None]:
         slices = self._slices(read)
-        # Other slices may have passed over many records without showing them.
+        # A slice of any other range may have skipped many records.
         is_lookup = read.query.keys.is_single and read.query.revision <= 0
         first, read_bytes = len(self.kept), 0
         while self.size_bytes <= MESSAGE_BYTES_MAX:

@@ -1,7 +1,7 @@
-"""The most that requests can write, judged before they are proposed.
+"""Estimates an upper bound on what requests will write, before they are proposed.
 
-A request's size says little about that if it deletes a range, ends a lease, or keeps a key's value.
-These parts are listed, and can be looked up in the keyspace.
+The size of a request says little if it deletes a range, revokes a lease or sets `ignore_value`.
+Such parts are collected, and can then be looked up in the keyspace.
 """
 
 from collections.abc import Iterator
@@ -23,26 +23,26 @@ from kvstore.mvcc.long_values import whole_head
 from kvstore.wire.pb import rpc_pb2
 
 SMALL_REQUEST_BYTES: Final = 16 * KIB
-"""Requests up to this size are not tracked: any of them may be about to set a value."""
+"""Pending requests up to this size are not tracked, so any value is assumed to be this long."""
 _LONG_KEY_BYTES: Final = KIB
 """The tombstone of a longer key may take overflow pages, both as its head and in the history."""
 
 
 class Demand:
-    """What some requests write. Both branches of a transaction count."""
+    """An upper bound on what some requests write. Both branches of a transaction count."""
 
     def __init__(self, kind: int, payloads: list[bytes]) -> None:
         self.size = sum(map(len, payloads))
         self.longest = max(map(len, payloads), default=0)
-        """No value that these requests set is longer."""
+        """An upper bound on the length of the values that the requests set."""
         self.changes = 0
-        """Of single keys and leases."""
+        """The number of changes to individual keys and leases."""
         self.deletes = 0
-        """Of the keys that `look_up_deletes` has found."""
+        """The number of keys that `look_up_deletes` has found."""
         self.adds_data = False
         self.compacts = False
         self.kept_values: list[bytes] = []
-        """The keys whose values are written again, until these are added to `size`."""
+        """Keys put with `ignore_value` whose values are not yet included in `size`."""
         self._ranges: list[KeyRange] = []
         self._leases: list[LeaseId] = []
         if kind == OperationKind.PLAIN_PUT:
@@ -53,13 +53,13 @@ class Demand:
 
     @property
     def deletes_many(self) -> bool:
-        """Whether it deletes keys that the requests do not name."""
+        """Whether the requests delete keys that they do not name."""
         return bool(self._ranges or self._leases)
 
     def look_up_kept_values(self, txn: Reader, pending_bytes: int) -> Iterator[int]:
-        """Add the values that are written again; yield the bytes that each step has read.
+        """Add the values that are rewritten to `size`; yield the bytes read in each step.
 
-        `pending_bytes`: the longest value that a request before these may be about to set.
+        `pending_bytes` is the longest value that an earlier, unapplied request may set.
         """
         least = max(pending_bytes, self.longest, SMALL_REQUEST_BYTES)
         while self.kept_values:
@@ -68,7 +68,7 @@ class Demand:
             yield HEAD_BYTES + size
 
     def look_up_deletes(self, txn: Reader) -> Iterator[int]:
-        """Add the keys that are deleted; yield the bytes that each step has read."""
+        """Count the keys that will be deleted; yield the bytes read in each step."""
         for keys in self._ranges:
             for heads in scan_heads(txn, keys.start, keys.end):
                 live = [head for head in heads if head[0] != TOMBSTONE]
@@ -84,14 +84,14 @@ class Demand:
                 yield sum(sizes) + HEAD_BYTES * (len(held) + 1)
 
     def assume_longest_values(self, value_bytes_max: int) -> None:
-        """Give up looking: each value that was not looked up may be this long."""
+        """Assume that each value that was not looked up has the maximum length."""
         self.size += len(self.kept_values) * value_bytes_max
         self.kept_values = []
 
     def assume_all_deleted(self, txn: Reader, head_bytes: int) -> None:
-        """Give up looking: every key may be deleted. `head_bytes` is `Backend.head_bytes`."""
-        # No tombstone is longer than the head that it replaces, and a size counts twice.
-        # The heads of long keys may take new overflow pages as well.
+        """Assume that every key will be deleted. `head_bytes` is `Backend.head_bytes`."""
+        # A tombstone is no longer than the head that it replaces, and `size` is counted twice. The
+        # heads of long keys may also need new overflow pages.
         long_keys = txn.count(Tree.LONG_KEYS)
         self.size += head_bytes if long_keys else head_bytes // 2
         self.deletes = txn.count(Tree.KEYS) + long_keys
@@ -139,7 +139,7 @@ class Demand:
 
 
 def _tombstone_bytes(key_sizes: list[int]) -> int:
-    """Return the size of a write that takes as much space as the tombstones of such keys."""
+    """Return the size of a write that needs as much space as the tombstones of these keys."""
     size = sum(key_sizes)
     if size > _LONG_KEY_BYTES and max(key_sizes) > _LONG_KEY_BYTES:
         size += sum([one for one in key_sizes if one > _LONG_KEY_BYTES])

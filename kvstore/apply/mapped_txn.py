@@ -1,9 +1,9 @@
-"""Transactions behind a map, as members up to version 0.1 write them into the log.
+"""The legacy `PLAIN_TXN` operation of version 0.1.0: a transaction preceded by a map.
 
-The map holds the positions of the transaction's parts. Only transactions of one shape have one:
-`Compare` of one key, `success` of one put without further fields, `failure` empty or a range of one
-key. This version reads the transaction itself (`planning`). But older members trust the map, so a
-map that comes from another member is checked.
+The map holds the offsets of the transaction's parts. Only one shape has a map: a `Compare` of one
+key, a `success` branch with one simple put, and a `failure` branch that is empty or reads one key.
+This version ignores the map and decodes the transaction itself. Older members trust the map, so a
+map that arrives from a peer is validated.
 """
 
 from collections.abc import Iterable
@@ -19,31 +19,31 @@ _REQUEST_RANGE, _REQUEST_PUT = 0x0A, 0x12
 _RESULTS: Final = 4
 _VALUE: Final = 4
 _TARGETS: Final = ((2, 0x20), (1, 0x28), (0, 0x30), (_VALUE, 0x3A), (3, 0x40))
-"""The map's number for the target, and the tag of the operand, by rpc.proto
-Compare.CompareTarget."""
+"""For each rpc.proto Compare.CompareTarget: its number in the map, and the tag of its operand."""
 _INT64_MAX: Final = 2**63 - 1
 
 _MAP: Final = Struct("<BBBBBBQBII")
-"""Target, relation, start and end of the compared key, start and end of an operand of bytes, an
-operand that is a number, start and end of the put, start of the key to read instead or 0. Positions
-count from the start of the map."""
+"""Target, relation, start and end of the compared key, start and end of a bytes operand, numeric operand, start and end of the put, and start of the key that `failure` reads (or 0).
+
+Offsets are relative to the start of the map.
+"""
 _AT: Final = _MAP.size
 
 
 class _OtherShape(Exception):
-    """A transaction without a map."""
+    """The transaction does not have the shape that can be mapped."""
 
 
 def mapped_txns(requests: Iterable[bytes]) -> list[bytes] | None:
-    """Return each transaction behind its map, or None if one is of another shape."""
+    """Return each transaction preceded by its map, or None if one has another shape."""
     try:
         return [_map(raw) + raw for raw in requests]
-    except (_OtherShape, IndexError, MalformedProtobuf):  # it is cut short
+    except (_OtherShape, IndexError, MalformedProtobuf):
         return None
 
 
 def without_map(mapped: bytes) -> bytes:
-    """Return the TxnRequest alone."""
+    """Return the TxnRequest without its map."""
     return mapped[_AT:]
 
 
@@ -68,8 +68,8 @@ def _map(raw: bytes) -> bytes:
 
 
 def _otherwise(raw: bytes, start: int) -> int:
-    """Return where the key in `failure` begins; from `start` on there is nothing but its range."""
-    # Field, length, kind of request, length: each is a byte, and so are the key's tag and length.
+    """Return the offset of the key in `failure`, which must be a single read at `start`."""
+    # Field, length, request kind, length, key tag and key length take one byte each.
     if (
         raw[start] != _FAILURE
         or raw[start + 1] >= LENGTH_MORE
@@ -95,7 +95,7 @@ def _compare(raw: bytes, end: int) -> tuple[int, int, int, int, int, int, int]:
         raise _OtherShape
     key = position + 2
     key_end = key + raw[position + 1]
-    if not key < key_end <= end:  # so its length is one byte
+    if not key < key_end <= end:  # this also implies a one-byte length
         raise _OtherShape
     field, operand_tag = _TARGETS[target]
     number, value = 0, end

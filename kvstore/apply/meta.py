@@ -1,6 +1,6 @@
-"""The last entry that the keyspace has applied, and the membership at that entry.
+"""The applied index, and the membership at that index.
 
-They are written in the same transaction as the changes, so a crash keeps both or neither.
+Both are written in the same transaction as the changes, so a crash keeps all or none of them.
 """
 
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from kvstore.backend.schema import Tree
 from kvstore.base.ids import LogIndex, Term
 
 FIRST_INDEX = 1
-"""Every log begins with an entry that changes nothing: a fresh keyspace has applied that one."""
+"""Every log starts with a no-op entry, which a fresh keyspace counts as applied."""
 
 _APPLIED = b"applied"
 _MEMBERSHIP = b"membership"
@@ -35,7 +35,7 @@ def applied(txn: ReadTxn | WriteTxn) -> Applied:
 
 
 def set_applied(txn: WriteTxn, upto: Applied) -> None:
-    """Note the last entry whose changes are in this transaction or an earlier one."""
+    """Store the last entry whose changes are in this transaction or an earlier one."""
     txn.put(Tree.META, _APPLIED, _APPLIED_STRUCT.pack(upto.index, upto.term))
 
 
@@ -45,5 +45,5 @@ def membership(txn: ReadTxn | WriteTxn) -> bytes:
 
 
 def set_membership(txn: WriteTxn, encoded: bytes) -> None:
-    """Note the membership at the applied index."""
+    """Store the membership at the applied index."""
     txn.put(Tree.META, _MEMBERSHIP, encoded)

@@ -1,4 +1,4 @@
-"""Carries out requests on the keyspace, and on the leases of its keys, in a turn's transaction."""
+"""The slow path: applies requests to keys and their leases, one at a time."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -25,14 +25,14 @@ from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import varint_field
 
 READ_BYTES_MAX: Final = 4 * MIB
-"""How much one turn reads for responses; further reads are deferred."""
+"""The budget of one apply transaction for reading responses; further reads are deferred."""
 
 
 class Operations:
-    """Changes of one turn in `txn`: `writer` makes those of keys, `lessor` those of leases.
+    """Applies requests in `txn`, changing keys through `writer` and leases through `lessor`.
 
-    Only the newest versions of single keys are read for a response here. Every other read is
-    deferred (see `deferred`), so it costs the turn nothing.
+    Only the latest version of a single key is read for a response here. All other reads are
+    deferred (see `deferred`), so they do not delay the transaction.
     """
 
     __slots__ = ("is_awaited", "lessor", "meter", "spare_read_bytes", "txn", "writer")
@@ -43,8 +43,10 @@ class Operations:
         self.lessor = lessor
         self.meter = SliceMeter()
         self.is_awaited = True
-        """Whether a client of this process waits for the current request. If none does, nothing is
-        read for its response; its effects and its refusal are the same."""
+        """Whether a client of this process is waiting for the current request.
+
+        If not, nothing is read for the response; effects and errors are the same.
+        """
         self.spare_read_bytes = READ_BYTES_MAX
 
     # --- whole requests: check, then write
@@ -53,7 +55,7 @@ class Operations:
         """Apply a PutRequest.
 
         Raises:
-            RequestRefused: its lease, or the key whose value or lease it keeps, is not there.
+            RequestRefused: the lease, or the key for `ignore_value` or `ignore_lease`, is missing.
         """
         request = decode_put(raw)
         if request.lease and not self.lessor.exists(LeaseId(request.lease)):
@@ -69,18 +71,18 @@ class Operations:
         return self._reply(deleted, previous)
 
     def compact(self, raw: bytes) -> Reply:
-        """Apply a CompactionRequest: logically at once, the removal follows in slices.
+        """Apply a CompactionRequest. It takes effect immediately; records are removed later.
 
         Raises:
-            RequestRefused: the revision is compacted already, or does not exist yet.
+            RequestRefused: the revision is already compacted, or does not exist yet.
         """
         self.writer.compact(rpc_pb2.CompactionRequest.FromString(raw).revision)
         return Reply(self.writer.revision, b"")
 
-    # --- parts of a transaction: checked before, cannot fail
+    # --- parts of a transaction: validated first, so they cannot fail
 
     def check_put_in_txn(self, request: PutRequest) -> None:
-        """Refuse a put that cannot be done, judged by the state before the transaction."""
+        """Raise if the put would fail, based on the state before the transaction."""
         if request.lease and not self.lessor.exists(LeaseId(request.lease)):
             raise LeaseNotFound
         if request.ignore_value or request.ignore_lease:
@@ -134,7 +136,7 @@ class Operations:
             yield len(some)
 
     def range(self, query: RangeQuery) -> bytes | DeferredRead:
-        """Return RangeResponse without its header; it shows this request's writes so far."""
+        """Return RangeResponse without its header; it includes this request's earlier writes."""
         if self.is_awaited and self._reads_now(query):
             return self._note_read(range_body(self.writer.range(query)))
         self.writer.counts.ranges += 1
@@ -163,7 +165,7 @@ class Operations:
         return body
 
     def _reply(self, start: bytes, rest: bytes | DeferredRead) -> Reply:
-        """End a request whose response has these two parts."""
+        """End the request, and return a response that consists of these two parts."""
         revision = self.writer.end_request()
         if isinstance(rest, bytes):
             return Reply(revision, start + rest)

@@ -1,8 +1,8 @@
 """The permissions that each request needs while authentication is on.
 
-They are checked when a request is applied or read, against the users and roles of that moment, so
-that all members decide alike. Source: etcd's documented authentication rules. The checks run in
-etcd's order, because a client sees the first refusal.
+They are checked when a request is applied or read, against the users and roles at that point, so
+all members reach the same decision. The checks run in etcd's order, because a client sees the first
+error. Source: etcd's documented authentication rules.
 """
 
 from collections.abc import Iterator, Sequence
@@ -45,7 +45,7 @@ _CHECKED_BEFORE = frozenset(
         OperationKind.AUTH_ASSIGN_TOKEN,
     }
 )
-"""What the member that took the request has checked, or what members ask for themselves."""
+"""Operations that the receiving member has authorized, or that members propose themselves."""
 
 
 class Machine(Protocol):
@@ -59,7 +59,7 @@ class Machine(Protocol):
 
 
 class Permits:
-    """Checks the requests of one user against the roles and the keyspace of now."""
+    """Checks the requests of one user against the current roles and keyspace."""
 
     __slots__ = ("_auth", "_checked_leases", "_lessor", "_reader", "_user")
 
@@ -70,8 +70,8 @@ class Permits:
         self._reader = reader
         self._checked_leases: set[tuple[LeaseId, Access]] = set()
 
-    # Each check may raise UserNameEmpty, AuthRevisionOld or PermissionDenied. Those named `_steps`
-    # yield after each operation or key, so that apply can take them in slices.
+    # Each check may raise UserNameEmpty, AuthRevisionOld or PermissionDenied. The `_steps` methods
+    # yield after each operation or key, so that apply can run them in slices.
 
     def check_range(self, key: bytes, range_end: bytes) -> None:
         """A range needs READ on all its keys."""
@@ -96,14 +96,14 @@ class Permits:
             self._auth.check(self._user, Access.READ, keys)
 
     def check_txn(self, request: rpc_pb2.TxnRequest) -> None:
-        """Take all of `txn_steps` at once."""
+        """Run `txn_steps` to completion."""
         for _ in self.txn_steps(request):
             pass
 
     def txn_steps(self, request: rpc_pb2.TxnRequest) -> Iterator[None]:
-        """A transaction needs READ for every compare, and all permissions of both branches.
+        """A transaction needs READ for every compare, and the permissions of both branches.
 
-        The branch that is taken tells the client how the compares came out.
+        The branch that is taken reveals the result of the compares to the client.
         """
         for compare in request.compare:
             self.check_range(compare.key, compare.range_end)
@@ -112,7 +112,7 @@ class Permits:
             yield from self._branch_steps(branch)
 
     def check_lease(self, lease: LeaseId, access: Access) -> None:
-        """Take all of `lease_steps` at once."""
+        """Run `lease_steps` to completion."""
         for _ in self.lease_steps(lease, access):
             pass
 
@@ -152,10 +152,10 @@ class Permits:
 def check_operation(
     user: Identity, kind: int, payload: bytes, machine: Machine, reader: Reader
 ) -> Iterator[None]:
-    """Check the permissions that an operation of the log needs, in small steps.
+    """Check the permissions for an operation in the log, yielding between steps.
 
     Raises:
-        RequestRefused: `user` may not do that.
+        RequestRefused: `user` lacks a permission.
     """
     permits = Permits(user, machine, reader)
     match kind:

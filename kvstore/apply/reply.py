@@ -1,7 +1,8 @@
-"""The outcome of a request: the bytes of the answer without its header, or an error.
+"""The outcome of a request: the encoded response without its header, or an error.
 
-The header names the answering member, so only the member that collected the request adds it: a
-response is `header field + body`. Bodies are spliced from stored KeyValue bytes, never re-encoded.
+The header identifies the responding member, so only the member that received the request adds it: a
+response is `header field + body`. Bodies are built from stored KeyValue bytes, which are never
+re-encoded.
 """
 
 from collections.abc import Sequence
@@ -16,11 +17,11 @@ _PREV_KVS_TAG: Final = b"\x1a"
 _RESPONSES_TAG: Final = b"\x1a"
 _MORE: Final = b"\x18\x01"
 _MESSAGE: Final = 2
-"""The wire type."""
+"""The protobuf wire type of an embedded message."""
 
 
 class DeferredRead:
-    """Keys of a response that are still to be read from a view: see `deferred`."""
+    """A range in a response that has yet to be read from a view: see `deferred`."""
 
     __slots__ = ("field", "has_tail", "is_checked", "query")
 
@@ -31,37 +32,34 @@ class DeferredRead:
         self.has_tail = has_tail
         """Whether `more` and `count` of a RangeResponse follow."""
         self.is_checked = is_checked
-        """Whether it is part of an applied write, and so cannot be refused any more."""
+        """Whether the read belongs to an applied write, and so can no longer be refused."""
 
 
 Part = bytes | DeferredRead | int
-"""A piece of a response. A number opens the message in that field, and `END` closes it."""
+"""A piece of a response. A field number opens an embedded message, and `END` closes it."""
 END: Final = 0
 
 KVS_FIELD: Final = 2
-"""Of RangeResponse; PutResponse has its `prev_kv` under the same number."""
+"""The field number of RangeResponse.kvs, and of PutResponse.prev_kv."""
 PREV_KVS_FIELD: Final = 3
-"""Of DeleteRangeResponse."""
+"""The field number of DeleteRangeResponse.prev_kvs."""
 
 
 class Reply(NamedTuple):
-    """A successful answer: `revision` is the header's, `body` has all fields after the header."""
+    """A successful response: the header's `revision`, and a `body` with all other fields."""
 
     revision: int
     body: bytes
     parts: Sequence[Part] = ()
-    """Stands in place of `body` if some keys are still to be read."""
+    """Replaces `body` if the response contains deferred reads."""
 
 
 Outcome = Reply | RpcError
-"""Equal on every member that applies the same entry, but for errors of local origin."""
+"""The same on every member that applies the entry, except for errors of local origin."""
 
 
 class PutReplies(Sequence[Outcome]):
-    """The outcomes of plain puts, one after the other: a revision each, and nothing else.
-
-    Most are never looked at one by one.
-    """
+    """The outcomes of consecutive simple puts, stored as a range of revisions."""
 
     __slots__ = ("revisions",)
 
@@ -116,19 +114,19 @@ def repeated_field(number: int, key_values: Sequence[bytes]) -> bytes:
 
 
 def range_kvs(kvs: Sequence[bytes]) -> bytes:
-    """Return a RangeResponse that holds keys and nothing else: part of a stream."""
+    """Return a RangeResponse that holds only keys, as one part of a stream."""
     return _repeated(_KVS_TAG, kvs)
 
 
 def operation_header(revision: int) -> bytes:
-    """Return the header field inside a transaction: it carries nothing but the revision."""
+    """Return the header field of a response inside a transaction, which has only a revision."""
     return message_field(1, varint_field(3, revision))
 
 
 def response_op(number: int, revision: int, body: bytes) -> bytes:
-    """Return one of the responses inside a transaction: the field `number` of a ResponseOp.
+    """Return one entry of TxnResponse.responses: a ResponseOp with the field `number` set.
 
-    Its `body` may be long, and is copied once.
+    `body` may be long, and is copied only once.
     """
     header = operation_header(revision)
     inner_bytes = len(header) + len(body)
@@ -140,7 +138,7 @@ def response_op(number: int, revision: int, body: bytes) -> bytes:
 def _repeated(tag: bytes, messages: Sequence[bytes]) -> bytes:
     if not messages:
         return b""
-    # Messages of a list have few lengths, often one: then `join` does all the work.
+    # The messages often have the same length, and then a single `join` is enough.
     first = len(messages[0])
     if all(len(message) == first for message in messages):
         head = tag + encode_varint(first)

@@ -1,4 +1,4 @@
-"""Decodes requests to the keyspace: the most common shapes by hand, the rest with upb."""
+"""Decodes KV requests: the most common shapes manually, the rest with the protobuf library."""
 
 from collections.abc import Iterable
 from typing import Final, NamedTuple
@@ -25,9 +25,10 @@ class PutRequest(NamedTuple):
 
 
 def are_plain_puts(requests: Iterable[bytes]) -> bool:
-    """Whether each put is a key shorter than `CHUNK_BYTES`, then a value of 1 to 16383 bytes.
+    """Whether every request is a simple put, which cannot fail validation.
 
-    There is no other field, so that nothing refuses such a put.
+    A simple put has a key shorter than `CHUNK_BYTES`, a value of 1 to 16383 bytes, and no other
+    field.
     """
     try:
         for raw in requests:
@@ -52,7 +53,7 @@ def are_plain_puts(requests: Iterable[bytes]) -> bool:
                 or not 0 < size < CHUNK_BYTES
             ):
                 return False
-    except IndexError:  # cut short somewhere
+    except IndexError:  # truncated
         return False
     return True
 
@@ -71,7 +72,7 @@ def split_simple_puts(requests: list[bytes]) -> list[tuple[bytes, bytes]]:
 
 
 def plain_range_keys(requests: list[bytes]) -> list[bytes] | None:
-    """Return the key of each range request if none has another field, or None: then use upb."""
+    """Return the key of each RangeRequest, or None if any of them has another field."""
     keys = []
     try:
         for raw in requests:
@@ -84,7 +85,7 @@ def plain_range_keys(requests: list[bytes]) -> list[bytes] | None:
             if raw[0] != _KEY_TAG or size == 0 or key + size != len(raw):
                 return None
             keys.append(raw[key:])
-    except IndexError:  # cut short
+    except IndexError:  # truncated
         return None
     return keys
 

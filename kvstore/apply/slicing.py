@@ -1,4 +1,4 @@
-"""Tells a generator when it has done enough work for one slice."""
+"""Splits long work into slices, between which a generator yields to the event loop."""
 
 from collections.abc import Generator
 from typing import Final, TypeVar
@@ -6,7 +6,7 @@ from typing import Final, TypeVar
 from kvstore.backend.backend import SLICE
 
 _BYTES_PER_RECORD: Final = 1024
-"""Copying so many bytes counts as much as visiting one record."""
+"""Copying this many bytes counts as visiting one record."""
 
 _Result = TypeVar("_Result")
 Sliced = Generator[None, None, _Result]
@@ -22,11 +22,11 @@ class SliceMeter:
         self._work = 0
 
     def add(self, records: int, size_bytes: int) -> None:
-        """Count some work where the caller cannot yield."""
+        """Count work at a point where the caller cannot yield."""
         self._work += records * _BYTES_PER_RECORD + size_bytes
 
     def is_full(self, records: int = 1, size_bytes: int = 0) -> bool:
-        """Count some work; return whether it completes a slice, so that the caller should yield."""
+        """Count work; return True if that completes a slice and the caller should yield."""
         self.add(records, size_bytes)
         if self._work < SLICE * _BYTES_PER_RECORD:
             return False

@@ -1,13 +1,12 @@
-"""The whole state at one index as a stream of chunks, and a keyspace built from such a stream.
+"""Snapshots: the whole state at one index as a stream of chunks, and the reverse conversion.
 
-    stream = head chunk, item chunks, end chunk          (docs/formats/snapshot.md)
+    stream = header chunk, item chunks, end chunk          (docs/formats/snapshot.md)
 
-Each chunk's CRC32C continues that of the chunk before, so a chunk that is lost, repeated, altered
-or out of order is noticed at once. Both sides work in steps of one chunk, so that the loop can do
-other things in between.
+Each chunk's CRC32C continues from the previous one, so a lost, repeated, altered or reordered chunk
+is detected immediately. Both sides work one chunk at a time, so the event loop is not blocked.
 
-The builder writes into an empty backend, in the directory of the next generation. Nothing names
-that directory before the backend is complete and durable; a member that starts removes it.
+The builder writes into an empty backend in the directory of the next generation. Nothing refers to
+that directory until the backend is complete and durable; an incomplete one is removed at startup.
 """
 
 from collections.abc import Iterator
@@ -28,36 +27,39 @@ from kvstore.mvcc.long_values import HEADS, abridged, head_bytes_max, items_of_f
 
 FORMAT_VERSION = 1
 VALUE_BYTES_MAX = 2 * GIB
-"""No protobuf message is longer. A stored value may exceed this member's own request limit: the
-member that accepted it, or the etcd from which it was imported, may have had a higher one."""
+"""The protobuf size limit.
+
+A stored value may exceed this member's request limit: the member that accepted it, or the etcd it
+was imported from, may have had a higher one.
+"""
 
 _HEAD_CHUNK, _ITEMS_CHUNK, _END_CHUNK = 1, 2, 3
 _CHUNK = Struct("<BI")
-"""Kind, and CRC32C of kind and body, continued from the chunk before."""
+"""Kind, and CRC32C of kind and body, continued from the previous chunk."""
 _MAGIC = b"kvst-snp"
 _HEAD = Struct("<8sIQQQII")
-"""Magic, format version, cluster id, index, term, bytes of the membership, number of trees."""
+"""Magic, format version, cluster ID, index, term, size of the membership, number of trees."""
 _TREE = Struct("<IQ")
-"""Bytes of its name, and number of its items."""
+"""The length of a tree's name, and the number of its items."""
 _ITEM = Struct("<II")
-"""Bytes of the key and of the value."""
+"""The lengths of the key and the value."""
 _END = Struct("<QQ")
-"""Number of items, and bytes of all item chunks' bodies."""
+"""The number of items, and the total size of the item chunks' bodies."""
 
 _CHUNK_BYTES_MIN = 64
 
 
 class CorruptSnapshot(ProtocolError):
-    """A snapshot is damaged, incomplete, of another cluster or of an unknown format."""
+    """A snapshot is damaged, incomplete, from another cluster or in an unknown format."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotHead:
-    """The state that a snapshot holds."""
+    """The snapshot header, which identifies the state that the snapshot holds."""
 
     cluster_id: ClusterId
     index: LogIndex
-    """The last entry applied to it."""
+    """The applied index."""
     term: Term
     """That entry's term."""
     membership: bytes
@@ -65,7 +67,7 @@ class SnapshotHead:
 
 
 def head_of(txn: ReadTxn, cluster_id: ClusterId, membership: bytes) -> SnapshotHead:
-    """Return the head of a snapshot taken from `txn`."""
+    """Return the header of a snapshot taken from `txn`."""
     applied = meta.applied(txn)
     return SnapshotHead(
         cluster_id=cluster_id, index=applied.index, term=applied.term, membership=membership
@@ -73,9 +75,9 @@ def head_of(txn: ReadTxn, cluster_id: ClusterId, membership: bytes) -> SnapshotH
 
 
 def snapshot_chunks(txn: ReadTxn, head: SnapshotHead, *, chunk_bytes_max: int) -> Iterator[bytes]:
-    """Yield the stream of all that `txn` sees; the caller closes `txn` afterwards.
+    """Yield a snapshot of everything that `txn` sees; the caller closes `txn` afterwards.
 
-    No chunk but the head (membership and tree names) exceeds `chunk_bytes_max`.
+    Only the header chunk (membership and tree names) may exceed `chunk_bytes_max`.
     """
     assert chunk_bytes_max >= _CHUNK_BYTES_MIN
     room = chunk_bytes_max - _CHUNK.size
@@ -108,10 +110,10 @@ def snapshot_chunks(txn: ReadTxn, head: SnapshotHead, *, chunk_bytes_max: int) -
 
 
 class SnapshotBuilder:
-    """Builds a keyspace from a stream, chunk by chunk, into an empty `backend`.
+    """Builds a keyspace from a snapshot stream, chunk by chunk, in an empty `backend`.
 
-    Invariant: the items committed so far are a prefix of the stream's items, and verified. After an
-    exception, throw away the builder and its directory.
+    Invariant: the items committed so far are a verified prefix of the stream's items. After an
+    exception, discard the builder and its directory.
     """
 
     def __init__(
@@ -122,10 +124,10 @@ class SnapshotBuilder:
         value_bytes_max: int = VALUE_BYTES_MAX,
         keyspace_format: int = schema.FORMAT_VERSION,
     ) -> None:
-        """Take an empty backend; refuse values above `value_bytes_max` before they are kept.
+        """Values longer than `value_bytes_max` are rejected before they are buffered.
 
-        Without `cluster_id` a snapshot of any cluster is taken. `keyspace_format` is that of the
-        keyspace to build.
+        If `cluster_id` is None, a snapshot of any cluster is accepted. `keyspace_format` is the
+        format of the keyspace to build.
         """
         self._head_bytes_max = head_bytes_max(keyspace_format)
         self._format = keyspace_meta.encode_format(keyspace_format)
@@ -135,24 +137,24 @@ class SnapshotBuilder:
         self._crc = 0
         self._head: SnapshotHead | None = None
         self._missing: list[tuple[Tree, int]] = []
-        """The trees still to come, in order, each with the number of its items, never 0."""
+        """The remaining non-empty trees in order, each with its number of missing items."""
         self._last_key = b""
         self._rest = bytearray()
-        """The first part of an item that the next chunk continues."""
+        """The start of an item that continues in the next chunk."""
         self._wanted_bytes = 0
-        """The length of that item, once its head has come."""
+        """The length of that item, once its header has arrived."""
         self._items = 0
         self._item_bytes = 0
         self._is_complete = False
 
     @property
     def head(self) -> SnapshotHead | None:
-        """The head, once the first chunk is there."""
+        """The snapshot header, once the first chunk has arrived."""
         return self._head
 
     @property
     def is_complete(self) -> bool:
-        """Whether the end has come and all was right: the backend may be made durable."""
+        """Whether the whole stream was received and verified, so the backend can be synced."""
         return self._is_complete
 
     @property
@@ -161,21 +163,21 @@ class SnapshotBuilder:
         return self._crc
 
     def require_complete(self) -> SnapshotHead:
-        """Return the head, once the whole snapshot is there.
+        """Return the header of the complete snapshot.
 
         Raises:
-            CorruptSnapshot: its end is missing.
+            CorruptSnapshot: the end chunk has not arrived.
         """
         if self._head is None or not self._is_complete:
             raise CorruptSnapshot("the end is missing")
         return self._head
 
     def add(self, chunk: bytes) -> None:
-        """Take the next chunk of the stream.
+        """Add the next chunk of the stream.
 
         Raises:
             CorruptSnapshot: it is not the next chunk of a snapshot of this cluster.
-            StorageFull: the disk has no room for it.
+            StorageFull: there is no disk space for it.
         """
         if len(chunk) < _CHUNK.size or self._is_complete:
             raise CorruptSnapshot("a chunk that is cut short, or behind the end")
@@ -205,7 +207,7 @@ class SnapshotBuilder:
         self._item_bytes += len(body)
         self._rest += body
         if len(self._rest) < self._wanted_bytes:
-            return  # a long value is copied once, and not with each of its chunks
+            return  # copy a long value once, not with each of its chunks
         data = bytes(self._rest)
         self._wanted_bytes = 0
         items, rest = self._parse(data)
@@ -221,7 +223,7 @@ class SnapshotBuilder:
         txn.commit()
 
     def _as_stored(self, tree: Tree, key: bytes, value: bytes) -> bytes:
-        """Return a record of format 1 as this keyspace has it."""
+        """Convert a record from format 1 to the format of this keyspace."""
         if tree in HEADS:
             return abridged(value, self._head_bytes_max)
         if tree is Tree.META and key == keyspace_meta.FORMAT:
@@ -229,7 +231,7 @@ class SnapshotBuilder:
         return value
 
     def _parse(self, data: bytes) -> tuple[list[tuple[Tree, bytes, bytes]], bytes]:
-        """Return the whole items in `data`, checked, and what is left."""
+        """Return the complete, validated items in `data`, and the remaining bytes."""
         found = []
         offset = 0
         while len(data) - offset >= _ITEM.size:
@@ -285,7 +287,7 @@ def _chunk_crc(kind: int, body: bytes, previous: int) -> int:
 
 
 def _seal(kind: int, body: bytes, previous: int) -> tuple[bytes, int]:
-    """Return the chunk, and its CRC for the next one."""
+    """Return the encoded chunk, and the CRC from which the next chunk continues."""
     crc = _chunk_crc(kind, body, previous)
     return _CHUNK.pack(kind, crc) + body, crc
 
@@ -309,7 +311,7 @@ def _encode_head(txn: ReadTxn, head: SnapshotHead) -> bytes:
 
 
 def _decode_head(body: bytes) -> tuple[SnapshotHead, list[tuple[Tree, int]]]:
-    """Return the head, and the number of items of each tree that is not empty."""
+    """Return the header, and the number of items in each non-empty tree."""
     if len(body) < _HEAD.size or not body.startswith(_MAGIC):
         raise CorruptSnapshot("not a snapshot")
     _, version, cluster, index, term, membership_bytes, tree_count = _HEAD.unpack_from(body)

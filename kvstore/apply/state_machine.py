@@ -1,8 +1,9 @@
-"""The replicated state machine: takes entries, makes answers and events, equal on every member.
+"""The replicated state machine, and the transaction in which it applies entries.
 
-Applying is a function of (state, entry). All entries of a turn share one backend transaction, which
-also holds the index of the last one: both survive a crash, or neither. A request is refused before
-its first write, because the backend cannot take half a transaction back.
+Apply is a deterministic function of (state, entry). Entries that are applied together share one
+backend transaction, which also stores the applied index, so a crash keeps both or neither. A
+request is refused before its first write, because the backend cannot roll back part of a
+transaction.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
@@ -41,12 +42,12 @@ _AS_USER: Final = int(OperationKind.AS_USER)
 
 @dataclass(slots=True)
 class AppliedTurn:
-    """The effects of one turn, for callers and watchers."""
+    """The results of one apply transaction, for clients and watchers."""
 
     batches: list[tuple[BatchId, list[Sequence[Outcome]]]] = field(default_factory=list)
-    """Batches with their outcomes in parts; `joined` puts these together."""
+    """Each batch with its outcomes in parts, which `joined` concatenates."""
     changes: Iterable[Changes] = ()
-    """In the order of revisions; to be read once."""
+    """In revision order; can be iterated only once."""
     counts: Counts = field(default_factory=Counts)
     granted_ttls_s: list[int] = field(default_factory=list)
 
@@ -69,9 +70,9 @@ class StateMachine:
             stored.close()
 
     def move_to(self, copy: "StateMachine") -> None:
-        """Go on in the backend of a copy that has applied the same entries.
+        """Switch to the backend of a copy that has applied the same entries.
 
-        The state in memory stays, since it is the same; so a leader's leases keep their deadlines.
+        The in-memory state is identical and is kept, so a leader's leases keep their deadlines.
         """
         assert copy.applied == self.applied, f"copy at {copy.applied}, not {self.applied}"
         self.backend, self.store = copy.backend, copy.store
@@ -84,11 +85,12 @@ class StateMachine:
         is_short: bool = False,
         is_awaited: Callable[[BatchId], bool] = lambda _: True,
     ) -> "Turn":
-        """Open the transaction of one turn, for entries of so many bytes and changes of keys.
+        """Begin an apply transaction for entries of the given size and number of changes.
 
-        `is_short`: it is applied and committed before anybody reads, and `changes` is an upper
-        bound. Other turns may do more, and call `Backend.reserve_written` before they commit.
-        `is_awaited`: whether a client of this process waits for the responses of a batch.
+        With `is_short`, the transaction commits before any other read, and `changes` is an upper
+        bound. Otherwise it may change more keys, and the caller must call `Backend.reserve_written`
+        before the commit. `is_awaited` returns whether a client of this process is waiting for the
+        responses of a batch.
 
         Raises:
             StorageFull: the disk cannot hold the changes; nothing was written.
@@ -98,10 +100,10 @@ class StateMachine:
 
 
 class Turn:
-    """The entries that one backend transaction applies.
+    """An apply transaction: applies consecutive entries in one backend transaction.
 
-    `apply` is a generator: long requests yield between slices, so that other things can be done in
-    between, as long as they only read.
+    `apply` is a generator. Long requests yield between slices, and other code may read, but not
+    write, in between.
     """
 
     def __init__(
@@ -119,22 +121,23 @@ class Turn:
         )
         self._result = AppliedTurn()
         self._applied = machine.applied
-        # Most turns of puts do not need them, so they are made on first use. `commit` drops them:
-        # they are a cycle of references, which would keep the turn's data until the collector runs.
+        # Handler tables, built on first use because the batch path does not need them. `commit`
+        # drops them: they form a reference cycle, which would keep the transaction's data alive
+        # until the garbage collector runs.
         self._short: dict[int, Callable[[bytes], Reply]] | None = None
         self._long: dict[int, Callable[[bytes], Generator[None, None, Reply]]] | None = None
 
     @property
     def txn(self) -> WriteTxn:
-        """The transaction, for notes of the member itself."""
+        """The backend transaction, in which the member may store its own metadata."""
         return self._txn
 
     def apply(
         self, index: LogIndex, term: Term, command: bytes, read: ShortEntry | None = None
     ) -> Iterator[None]:
-        """Apply one command entry, step by step. Raises only if this member must stop.
+        """Apply one command entry in slices. Raises only if this member must stop.
 
-        `read`: the entry, if somebody has read it already.
+        `read` is the decoded entry, if `read_short` has already produced it.
         """
         if self._fast is None:
             for batch in decode_entry(command):
@@ -148,18 +151,18 @@ class Turn:
         self.skip(index, term)
 
     def skip(self, index: LogIndex, term: Term) -> None:
-        """Note an entry that changes nothing here as applied."""
+        """Advance the applied index past an entry, without applying anything."""
         assert index == self._applied.index + 1, f"{index} applied after {self._applied.index}"
         self._applied = meta.Applied(index, term)
 
     def forget(self, members: Iterable[MemberId]) -> None:
-        """Drop the attributes of members that were removed for good."""
+        """Delete the attributes of members that were removed from the cluster."""
         for member in members:
             if self._machine.attributes.pop(member, None) is not None:
                 self._txn.delete(Tree.MEMBERS, _MEMBER_ID.pack(member))
 
     def commit(self) -> AppliedTurn:
-        """Make the turn visible, and return its effects."""
+        """Commit the transaction, and return its results."""
         machine, result = self._machine, self._result
         meta.set_applied(self._txn, self._applied)
         self._writer.finish()
@@ -304,7 +307,7 @@ def _general_form(kind: int, payload: bytes) -> tuple[int, bytes]:
 
 
 def _changes(writer: KeyspaceWriter, backend: Backend) -> Iterator[Changes]:
-    """Yield what was just committed. Nothing is done until somebody iterates."""
+    """Lazily yield the changes that were just committed."""
     look = backend.look()
     try:
         yield from writer.changes(look)
@@ -313,7 +316,7 @@ def _changes(writer: KeyspaceWriter, backend: Backend) -> Iterator[Changes]:
 
 
 def attributes_operation(member: MemberId, attributes: raft_pb2.MemberAttributes) -> bytes:
-    """Return the payload by which `member` publishes its name and client URLs."""
+    """Return the payload with which `member` publishes its name and client URLs."""
     return _MEMBER_ID.pack(member) + attributes.SerializeToString()
 
 
@@ -351,7 +354,7 @@ def _check_alarms(kind: int, payload: bytes, alarms: Alarms) -> None:
 
 
 def txn_puts(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether either branch of a transaction, nested ones included, holds a put."""
+    """Whether either branch of a transaction contains a put, including nested transactions."""
     return any(
         operation.WhichOneof("request") == "request_put"
         or (operation.WhichOneof("request") == "request_txn" and txn_puts(operation.request_txn))

@@ -30,12 +30,12 @@ from kvstore.wire.pb import rpc_pb2
 from kvstore.wire.protobuf import varint_field
 
 _RESPONSES: Final = 3
-"""The field of TxnResponse."""
+"""The field number of TxnResponse.responses."""
 _RANGE: Final = 1
 _PUT: Final = 2
 _DELETE_RANGE: Final = 3
 _TXN: Final = 4
-"""The fields of ResponseOp."""
+"""The field numbers of ResponseOp."""
 _EMPTY_HEADER: Final = b"\x0a\x00"
 
 _Compare = rpc_pb2.Compare
@@ -45,7 +45,7 @@ _Keyspace = KeyspaceWriter | ReadView
 
 @dataclass(slots=True)
 class _Branch:
-    """The chosen branch of a transaction, and those of the transactions in it, in order."""
+    """The chosen branch of a transaction, with the chosen branches of its nested transactions."""
 
     succeeded: bool
     operations: Sequence[rpc_pb2.RequestOp]
@@ -53,10 +53,10 @@ class _Branch:
 
 
 def apply_txn(request: rpc_pb2.TxnRequest, on: Operations) -> Sliced[Reply]:
-    """Carry out a transaction in slices, and return its response.
+    """Apply a transaction in slices, and return its response.
 
     Raises:
-        RequestRefused: an operation of the chosen branches cannot be done; nothing was written.
+        RequestRefused: an operation in the chosen branches would fail; nothing was written.
     """
     counts = on.writer.counts
     before = counts.operations
@@ -74,10 +74,10 @@ def apply_txn(request: rpc_pb2.TxnRequest, on: Operations) -> Sliced[Reply]:
 
 
 def read_txn(request: rpc_pb2.TxnRequest, view: ReadView) -> Sliced[Reply]:
-    """Evaluate a transaction of ranges only; the reads of its response are for the same view.
+    """Evaluate a read-only transaction. The deferred reads of the response must use `view`.
 
     Raises:
-        RequestRefused: a range asks for a revision that is compacted or in the future.
+        RequestRefused: a range requests a revision that is compacted or in the future.
     """
     meter = SliceMeter()
     branch = yield from _choose(request, view, meter)
@@ -94,7 +94,7 @@ def read_txn(request: rpc_pb2.TxnRequest, view: ReadView) -> Sliced[Reply]:
 
 
 class _Response:
-    """Collects the parts of a TxnResponse without its header, unless nobody waits for it."""
+    """Collects the parts of a TxnResponse without its header, if a client is waiting for it."""
 
     __slots__ = ("_is_wanted", "has_reads", "parts")
 
@@ -136,7 +136,7 @@ def _choose(request: rpc_pb2.TxnRequest, keyspace: _Keyspace, meter: SliceMeter)
 
 
 def _holds(compare: rpc_pb2.Compare, keyspace: _Keyspace, meter: SliceMeter) -> Sliced[bool]:
-    """Whether a compare holds for every key of its range; the first that fails ends the scan."""
+    """Whether a compare holds for every key in its range; the scan stops at the first failure."""
     has_keys, holds = False, True
     for key_values in _compared(compare, keyspace):
         for key_value in key_values:
@@ -151,7 +151,7 @@ def _holds(compare: rpc_pb2.Compare, keyspace: _Keyspace, meter: SliceMeter) -> 
         return True
     if meter.is_full():
         yield
-    # A missing key has no value at all, so no statement about its value is true.
+    # As in etcd, every value comparison on a missing key fails.
     return compare.target != _Compare.VALUE and _relates(compare, 0, _number(compare))
 
 
@@ -182,7 +182,7 @@ def _version_holds(compare: rpc_pb2.Compare, version: KeyValue) -> bool:
 
 
 def _number(compare: rpc_pb2.Compare) -> int:
-    """Return the operand; 0 if the request set one that does not fit its target."""
+    """Return the operand, or 0 if the request set one that does not match its target."""
     match compare.target:
         case _Compare.VERSION:
             return compare.version
@@ -211,7 +211,7 @@ def _relates(compare: rpc_pb2.Compare, actual: _Operand, wanted: _Operand) -> bo
 
 
 def _check(branch: _Branch, on: Operations) -> Sliced[None]:
-    """Refuse the transaction if an operation cannot be done; the first one counts, as in etcd."""
+    """Raise the error of the first operation that would fail, as etcd does."""
     for operation in _chosen_operations(branch):
         if operation.HasField("request_put"):
             on.check_put_in_txn(put_of(operation.request_put))
@@ -222,7 +222,7 @@ def _check(branch: _Branch, on: Operations) -> Sliced[None]:
 
 
 def _chosen_operations(branch: _Branch) -> Iterator[rpc_pb2.RequestOp]:
-    """Yield the operations that will run, those of nested transactions in their places."""
+    """Yield the operations that will run, with nested transactions flattened."""
     nested = iter(branch.nested)
     for operation in branch.operations:
         if operation.HasField("request_txn"):
@@ -232,7 +232,7 @@ def _chosen_operations(branch: _Branch) -> Iterator[rpc_pb2.RequestOp]:
 
 
 def _check_revision(revision: int, keyspace: _Keyspace) -> None:
-    """Refuse a revision inside a transaction; as in etcd, a negative one may be compacted."""
+    """Raise if a revision cannot be read. As in etcd, a negative one may count as compacted."""
     if revision > keyspace.revision:
         raise FutureRevision
     if revision != 0 and revision < keyspace.compact_revision:

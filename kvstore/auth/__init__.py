@@ -1,14 +1,14 @@
-"""Users, roles and permissions: who may touch which keys. The replicated part of authentication.
+"""Users, roles and permissions: the replicated part of authentication and RBAC.
 
-`store` holds users and roles and decides; `permissions` knows ranges; `simple_tokens` and
-`jwt_tokens` turn a token into an `Identity`; `passwords` hashes; `problems` names wrong settings.
-All of it is pure: apply changes the store within its transaction, so every member decides alike,
-and callers say what time it is.
+`store` holds users and roles and authorizes requests; `permissions` merges key ranges.
+`simple_tokens` and `jwt_tokens` resolve a token to an `Identity`, `passwords` hashes passwords, and
+`problems` defines configuration errors. The package is pure: apply changes the store within its
+transaction, so every member reaches the same decision, and callers pass in the time.
 
-The auth revision counts changes of users and roles. A request carries the revision under which its
-caller was identified, and is refused if it is older than the store's when it is applied.
+The auth revision counts changes to users and roles. A request carries the revision at which its
+caller was authenticated, and is refused if the store's revision is newer when it is applied.
 
-Reading order: identity, permissions, store, then the tokens.
+Reading order: `identity`, `permissions`, `store`, then the tokens.
 """
 
 from kvstore.auth.identity import ANONYMOUS, ROOT_ROLE, ROOT_USER, Identity

@@ -1,18 +1,18 @@
-"""The user for whom a request acts."""
+"""The user on whose behalf a request runs."""
 
 from typing import NamedTuple
 
 ROOT_USER = "root"
 ROOT_ROLE = "root"
-"""Users with this role may do everything; it can be granted without having been added."""
+"""The role with all permissions. It can be granted without being added first."""
 
 
 class Identity(NamedTuple):
-    """A user, as identified under the rules of one auth revision."""
+    """A user, as authenticated at one auth revision."""
 
     name: str
     revision: int
-    """The auth revision at that time; 0 for nobody."""
+    """The auth revision at authentication; 0 for an anonymous caller."""
 
 
 ANONYMOUS = Identity("", 0)

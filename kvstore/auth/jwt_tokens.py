@@ -15,7 +15,7 @@ from kvstore.base.errors import TokensNotIssued
 
 _CERTIFICATE = b"-----BEGIN CERTIFICATE-----"
 _VERIFIED_MAX = 4096
-"""Tokens whose signature need not be verified again."""
+"""The size of the cache of tokens whose signature has been verified."""
 
 Key: TypeAlias = PrivateKeyTypes | PublicKeyTypes | bytes
 METHODS = frozenset(
@@ -25,15 +25,15 @@ METHODS = frozenset(
 
 
 class JwtKeys:
-    """The keys with which one cluster signs and verifies; every member has the same."""
+    """The signing and verification keys of a cluster; all members have the same keys."""
 
     def __init__(
         self, method: str, *, private_key: bytes | None, public_key: bytes | None, ttl_s: float
     ) -> None:
-        """Take the contents of the key files: PEM, or for HS methods the secret itself.
+        """The keys are file contents: PEM, or the shared secret for the HS methods.
 
         Raises:
-            JwtProblem: an unknown method, no key, or keys that do not fit.
+            JwtProblem: the method is unknown, or the keys are missing or do not match it.
         """
         if method not in METHODS:
             raise JwtProblem(f"auth: invalid auth signature method {method!r}")
@@ -43,10 +43,10 @@ class JwtKeys:
         self._verified: OrderedDict[str, tuple[Identity, float, float]] = OrderedDict()
 
     def sign(self, user: Identity, *, now: float) -> str:
-        """Return a token for `user`; `now` in seconds since 1970.
+        """Return a token for `user`; `now` is a Unix timestamp.
 
         Raises:
-            TokensNotIssued: only the public key is here.
+            TokensNotIssued: only the public key is configured.
         """
         if self._signing is None:
             raise TokensNotIssued
@@ -58,7 +58,7 @@ class JwtKeys:
         return jwt.encode(claims, self._signing, algorithm=self._method)  # type: ignore[arg-type]  # the method fits the key
 
     def identity_of(self, token: str, *, now: float) -> Identity | None:
-        """Return the user that a token stands for; None if anything about the token is wrong."""
+        """Return the token's user, or None if the token is invalid or expired."""
         known = self._verified.get(token)
         if known is None:
             known = self._verify(token)
@@ -71,7 +71,7 @@ class JwtKeys:
         return identity if not_before <= now < expires else None
 
     def _verify(self, token: str) -> tuple[Identity, float, float] | None:
-        """Return the identity in a token, and from when to when it is valid."""
+        """Return the identity in a token, and the start and end of its validity."""
         try:
             claims = jwt.decode(
                 token,
@@ -101,7 +101,7 @@ class JwtKeys:
 
 
 def _is_utf8(text: str) -> bool:
-    """Whether a text of JSON can be a user's name: half a surrogate pair cannot."""
+    """Whether a JSON string is valid UTF-8, which an unpaired surrogate is not."""
     try:
         text.encode()
     except UnicodeEncodeError:
@@ -112,7 +112,7 @@ def _is_utf8(text: str) -> bool:
 def _keys(
     method: str, private_key: bytes | None, public_key: bytes | None
 ) -> tuple[Key | None, Key]:
-    """Return the signing key, None without one, and the verifying key."""
+    """Return the signing key (None if there is none) and the verification key."""
     if method.startswith("HS"):
         if not private_key:
             raise JwtProblem("auth: missing key data")
@@ -137,7 +137,7 @@ def _keys(
 
 
 def _public_key(pem: bytes) -> PublicKeyTypes:
-    """Return the key of a PEM file, which may be a certificate's."""
+    """Return the public key in a PEM file, which may be a certificate."""
     if _CERTIFICATE in pem:
         return load_pem_x509_certificate(pem).public_key()
     return serialization.load_pem_public_key(pem)

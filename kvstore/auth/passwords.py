@@ -1,4 +1,4 @@
-"""Passwords and their bcrypt hashes. To make or compare one takes 0.1 s: never on the loop."""
+"""Password hashing with bcrypt, which is too slow to run on the event loop."""
 
 import hmac
 from base64 import b64decode, b64encode
@@ -11,13 +11,13 @@ from kvstore.base.errors import NoPasswordUser
 COST_DEFAULT = 10
 COST_MIN, COST_MAX = 4, 31
 PASSWORD_BYTES_MAX = 72
-"""bcrypt looks at no more than this."""
+"""bcrypt ignores any further bytes."""
 PROVEN_MAX: Final = 10_000
-"""How many right passwords a member remembers; the oldest are forgotten first."""
+"""The number of verified passwords that a member caches; the oldest is evicted first."""
 
 
 class PasswordTooLong(ValueError):
-    """A password of which bcrypt would ignore a part; the text is the one that etcd sends."""
+    """The password is longer than bcrypt supports. The message is the same as etcd's."""
 
     def __init__(self) -> None:
         super().__init__("bcrypt: password length exceeds 72 bytes")
@@ -27,7 +27,7 @@ def hashed(password: str, *, cost: int) -> bytes:
     """Return a salted hash of `password`.
 
     Raises:
-        PasswordTooLong: it has more than 72 bytes in UTF-8.
+        PasswordTooLong: the password is longer than 72 bytes in UTF-8.
     """
     secret = password.encode()
     if len(secret) > PASSWORD_BYTES_MAX:
@@ -36,7 +36,7 @@ def hashed(password: str, *, cost: int) -> bytes:
 
 
 def matches(password: str, stored: bytes) -> bool:
-    """Whether `stored` is a hash of `password`; False if it is no hash at all."""
+    """Whether `stored` is a hash of `password`; False if it is not a valid hash."""
     try:
         return bcrypt.checkpw(password.encode()[:PASSWORD_BYTES_MAX], stored)
     except ValueError:
@@ -44,10 +44,10 @@ def matches(password: str, stored: bytes) -> bool:
 
 
 class ProvenPasswords:
-    """Passwords that have matched their hashes here, so that the next login is answered at once.
+    """A cache of verified passwords, so that a repeated login does not need bcrypt.
 
-    Only digests are kept, in memory. Each is made with the bcrypt hash that the password matched:
-    a changed password has another hash, so the old proof no longer counts.
+    Only HMAC digests are kept, in memory. Each is keyed with the bcrypt hash that the password
+    matched, so changing the password invalidates the entry.
     """
 
     def __init__(self) -> None:
@@ -69,15 +69,15 @@ def _digest(password: str, stored: bytes) -> bytes:
 
 
 def encode_hash(stored: bytes) -> str:
-    """Return a hash as it travels in `hashedPassword`."""
+    """Encode a hash for the `hashedPassword` field."""
     return b64encode(stored).decode()
 
 
 def decode_hash(text: str) -> bytes:
-    """Return the hash that travels in `hashedPassword`; "" is the hash of no password.
+    """Decode the `hashedPassword` field; an empty string means no password.
 
     Raises:
-        NoPasswordUser: it is not base64; these are etcd's words for it.
+        NoPasswordUser: the field is not base64; etcd returns this error too.
     """
     try:
         return b64decode(text, validate=True)

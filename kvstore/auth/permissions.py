@@ -1,4 +1,4 @@
-"""Key ranges that may be read or written, merged so that one search answers."""
+"""The key ranges that a user may read or write, merged so that a check is one binary search."""
 
 from bisect import bisect_right
 from collections.abc import Iterable
@@ -22,7 +22,7 @@ _GRANTS = {
 
 
 class Intervals:
-    """A union of key ranges: sorted, disjoint, and with a gap between any two."""
+    """A union of key ranges, stored sorted, disjoint and non-adjacent."""
 
     __slots__ = ("_ranges", "_starts")
 
@@ -73,7 +73,7 @@ class UserPermissions:
 
 
 def is_valid_range(key: bytes, range_end: bytes) -> bool:
-    """Whether a permission may be granted on this range (its ends as in RangeRequest)."""
+    """Whether a permission may be granted on this range, given as in RangeRequest."""
     return bool(key) and not KeyRange.of(key, range_end).is_empty
 
 

@@ -1,7 +1,7 @@
-"""Problems with the settings of tokens; apart from `jwt_tokens`, which loads slowly."""
+"""Token configuration errors; separate from `jwt_tokens`, which is slow to import."""
 
 TTL_DEFAULT_S = 300.0
 
 
 class JwtProblem(ValueError):
-    """The options of `--auth-token=jwt,...` make no sense; the text says which."""
+    """The options of `--auth-token=jwt,...` are invalid."""

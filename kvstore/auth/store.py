@@ -1,11 +1,11 @@
-"""The users, roles and permissions of a cluster.
+"""The users, roles and permissions of a cluster, stored in the tree AUTH.
 
-AUTH   "u" name         -> authpb.User       "U" SHA-256(name) for a name too long to be an address
-       "r" name         -> authpb.Role       "R" SHA-256(name)
-       "=enabled"       -> one byte, 1 if authentication is on
-       "=revision"      -> the auth revision (u64, big endian)
+    "u" name      -> authpb.User       "U" SHA-256(name) if the name is too long for a tree key
+    "r" name      -> authpb.Role       "R" SHA-256(name)
+    "=enabled"    -> one byte, 1 if authentication is on
+    "=revision"   -> the auth revision (u64, big endian)
 
-The copy in memory always equals the tree in the turn's transaction.
+The in-memory copy always equals the tree as the apply transaction sees it.
 """
 
 import logging
@@ -55,22 +55,22 @@ _WHOLE_KEYSPACE = auth_pb2.Permission(
 class AuthStore:
     """The users and roles, and their permissions.
 
-    Changes take the turn's transaction, and are refused before anything is written.
+    Methods that change them take the apply transaction, and raise before they write anything.
     """
 
     def __init__(self) -> None:
         self.is_enabled = False
-        """Whether requests are checked at all."""
+        """Whether authentication is on."""
         self.revision = 1
         self.tokens = SimpleTokens()
         self._users: dict[str, auth_pb2.User] = {}
         self._roles: dict[str, auth_pb2.Role] = {}
         self._permissions: dict[str, UserPermissions] = {}
-        """The permissions of users, worked out when they are first needed after a change."""
+        """Each user's merged permissions, computed on first use after a change."""
 
     @classmethod
     def load(cls, stored: Reader) -> "AuthStore":
-        """Return the stored users and roles; no token is known."""
+        """Load the stored users and roles. Tokens are not stored, so there are none."""
         store = cls()
         for address, value in stored.scan(Tree.AUTH):
             if address == _ENABLED:
@@ -85,10 +85,10 @@ class AuthStore:
                 store._roles[role.name.decode()] = role
         return store
 
-    # --- questions ---
+    # --- queries
 
     def check_root(self, identity: Identity) -> None:
-        """Refuse a caller that may not do everything.
+        """Raise unless the caller has the root role.
 
         Raises:
             UserNameEmpty, UserNotFound, PermissionDenied: in this order.
@@ -103,11 +103,11 @@ class AuthStore:
             raise PermissionDenied
 
     def is_root(self, identity: Identity) -> bool:
-        """Whether `identity` may do everything; always while authentication is off."""
+        """Whether `identity` has the root role; always True while authentication is off."""
         return not self.is_enabled or self.has_role(identity.name, ROOT_ROLE)
 
     def check(self, identity: Identity, access: Access, keys: KeyRange) -> None:
-        """Refuse a caller that may not read or write all of `keys`.
+        """Raise unless the caller has `access` to all of `keys`.
 
         Raises:
             UserNameEmpty, AuthRevisionOld, PermissionDenied: in this order.
@@ -140,26 +140,26 @@ class AuthStore:
         return found is not None and role in found.roles
 
     def users(self) -> list[str]:
-        """Return the names of all users, in the order of their bytes."""
+        """Return the names of all users, sorted bytewise."""
         return sorted(self._users, key=str.encode)
 
     def roles(self) -> list[str]:
-        """Return the names of all roles, in the order of their bytes."""
+        """Return the names of all roles, sorted bytewise."""
         return sorted(self._roles, key=str.encode)
 
     def roles_of(self, user: str) -> list[str]:
         """Return the roles of a user, sorted.
 
         Raises:
-            UserNotFound: there is none of this name.
+            UserNotFound: the user does not exist.
         """
         return list(self._user(user).roles)
 
     def permissions_of(self, role: str) -> list[auth_pb2.Permission]:
-        """Return the permissions of a role; the role root may do everything.
+        """Return the permissions of a role; the root role has the whole keyspace.
 
         Raises:
-            RoleNotFound: there is none of this name.
+            RoleNotFound: the role does not exist.
         """
         found = self._role(role)
         return [_WHOLE_KEYSPACE] if role == ROOT_ROLE else list(found.keyPermission)
@@ -179,13 +179,13 @@ class AuthStore:
             raise NoPasswordUser
         return found.password
 
-    # --- changes: called by apply, equal on every member
+    # --- changes: called by apply, identically on every member
 
     def enable(self, txn: WriteTxn) -> None:
-        """Begin to check requests, unless they are checked already.
+        """Turn authentication on; do nothing if it is already on.
 
         Raises:
-            RootUserMissing, RootRoleMissing: nobody could administer it.
+            RootUserMissing, RootRoleMissing: the cluster would have no administrator.
         """
         if self.is_enabled:
             return
@@ -198,7 +198,7 @@ class AuthStore:
         logger.info("enabled authentication")
 
     def disable(self, txn: WriteTxn) -> None:
-        """Turn authentication off: no request is checked, and every token is void."""
+        """Turn authentication off, and invalidate all tokens."""
         if not self.is_enabled:
             return
         self.is_enabled = False
@@ -216,7 +216,7 @@ class AuthStore:
         revision: int,
         is_enabled: bool,
     ) -> None:
-        """Take over another cluster's users and roles; this store must have none.
+        """Import the users and roles of another cluster into this store, which must be empty.
 
         Raises:
             UnicodeDecodeError: a name is not UTF-8.
@@ -233,11 +233,11 @@ class AuthStore:
             self.enable(txn)
 
     def assign_token(self, user: str, token: str, *, checked_revision: int) -> None:
-        """Let `token` stand for `user`, whose password was checked at `checked_revision`.
+        """Assign `token` to `user`, whose password was verified at `checked_revision`.
 
         Raises:
-            AuthNotEnabled, AuthenticationFailed: the check no longer holds.
-            AuthRevisionOld: something has changed since; check again.
+            AuthNotEnabled, AuthenticationFailed: the verification is no longer valid.
+            AuthRevisionOld: users or roles have changed since; verify the password again.
         """
         self.password_hash(user)
         if checked_revision != self.revision:
@@ -262,7 +262,7 @@ class AuthStore:
         self._changed(txn)
 
     def delete_user(self, txn: WriteTxn, name: str) -> None:
-        """Remove a user, whose tokens are void.
+        """Delete a user, and invalidate the user's tokens.
 
         Raises:
             InvalidAuthManagement, UserNotFound: in this order.
@@ -276,10 +276,10 @@ class AuthStore:
         self._changed(txn)
 
     def change_password(self, txn: WriteTxn, name: str, password_hash: bytes) -> None:
-        """Give a user another password; tokens of the former one are void.
+        """Change a user's password, and invalidate the user's tokens.
 
         Raises:
-            UserNotFound: there is none of this name.
+            UserNotFound: the user does not exist.
         """
         user = auth_pb2.User()
         user.CopyFrom(self._user(name))
@@ -289,7 +289,7 @@ class AuthStore:
         self._changed(txn)
 
     def grant_role(self, txn: WriteTxn, user: str, role: str) -> None:
-        """Give a user a role; one that it has already changes nothing.
+        """Grant a role to a user; do nothing if the user already has it.
 
         Raises:
             UserNotFound, RoleNotFound: in this order.
@@ -303,7 +303,7 @@ class AuthStore:
         self._changed(txn)
 
     def revoke_role(self, txn: WriteTxn, user: str, role: str) -> None:
-        """Take a role from a user.
+        """Revoke a role from a user.
 
         Raises:
             InvalidAuthManagement, UserNotFound, RoleNotGranted: in this order.
@@ -330,7 +330,7 @@ class AuthStore:
         self._changed(txn)
 
     def delete_role(self, txn: WriteTxn, name: str) -> None:
-        """Remove a role, also from every user that has it.
+        """Delete a role, and revoke it from every user who has it.
 
         Raises:
             InvalidAuthManagement, RoleNotFound: in this order.
@@ -348,7 +348,7 @@ class AuthStore:
     def grant_permission(
         self, txn: WriteTxn, role: str, permission: auth_pb2.Permission | None
     ) -> None:
-        """Let a role touch a range; one that it may touch already gets the new type.
+        """Grant a permission to a role, replacing any permission on the same range.
 
         Raises:
             PermissionNotGiven, InvalidAuthManagement, RoleNotFound: in this order.
@@ -363,7 +363,7 @@ class AuthStore:
         self._changed(txn)
 
     def revoke_permission(self, txn: WriteTxn, role: str, key: bytes, range_end: bytes) -> None:
-        """Take from a role the permission that was granted with exactly these ends.
+        """Revoke the role's permission on exactly this range.
 
         Raises:
             RoleNotFound, PermissionNotGranted: in this order.
@@ -376,7 +376,7 @@ class AuthStore:
         self._put_role(txn, role, rest)
         self._changed(txn)
 
-    # --- inside
+    # --- internals
 
     def _user(self, name: str) -> auth_pb2.User:
         user = self._users.get(name)

@@ -1,4 +1,4 @@
-"""The port to ordered storage: `lmdb_backend` is the adapter, `memory_backend` its twin."""
+"""The storage interface, implemented by `lmdb_backend` and by the fake `memory_backend`."""
 
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, Protocol
@@ -6,21 +6,21 @@ from typing import Final, Protocol
 from kvstore.backend.schema import Tree
 
 KEY_BYTES_MAX: Final = 511
-"""Longest key of a tree (LMDB 0.9); the shortest is one byte."""
+"""The longest tree key (a limit of LMDB 0.9); the shortest is one byte."""
 
 SLICE: Final = 256
-"""Longest list that one step of `scan_values` yields: a fraction of a millisecond's work."""
+"""The number of records in one slice of work, which takes a fraction of a millisecond."""
 
 
 class Reader(Protocol):
-    """The reading half of both kinds of transaction."""
+    """The read operations that read and write transactions share."""
 
     def get(self, tree: Tree, key: bytes) -> bytes | None:
         """Return the value at `key`, or None."""
         ...
 
     def get_many(self, tree: Tree, keys: Iterable[bytes]) -> list[bytes | None]:
-        """Return the value at each of `keys`, or None; a key costs half as much as with `get`."""
+        """Return the value at each of `keys`, or None; cheaper than calling `get` for each."""
         ...
 
     def scan(
@@ -34,7 +34,7 @@ class Reader(Protocol):
     ) -> Iterator[list[bytes]]:
         """Yield the values whose key is in [start, end), ascending, in lists of up to `SLICE`.
 
-        A fraction of the cost of `scan` where the keys are not needed.
+        Much cheaper than `scan` when the keys are not needed.
         """
         ...
 
@@ -50,17 +50,17 @@ class Reader(Protocol):
 
 
 class ReadTxn(Reader, Protocol):
-    """A frozen view of every tree; cheap to open, and to be closed soon: it pins old pages."""
+    """A snapshot of all trees. It is cheap to open, but pins old pages, so close it soon."""
 
     def close(self) -> None:
-        """Let go of the view. Closing twice is harmless."""
+        """Release the view; idempotent."""
         ...
 
 
 class WriteTxn(Reader, Protocol):
-    """The one writer: sees its own changes; nothing is visible to others before `commit`.
+    """The single write transaction. It sees its own changes; others see them after `commit`.
 
-    A tree must not be changed while one of its scans is under way.
+    A tree must not be changed while a scan of it is in progress.
     """
 
     def put(self, tree: Tree, key: bytes, value: bytes) -> None:
@@ -68,142 +68,143 @@ class WriteTxn(Reader, Protocol):
         ...
 
     def put_many(self, tree: Tree, items: Collection[tuple[bytes, bytes]]) -> None:
-        """Set each key, as `put` does, in one step."""
+        """Set several keys in one call."""
         ...
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
-        """Set `key`, which must be above every key of `tree`: cheaper than `put`."""
+        """Set `key`, which must be greater than every key in `tree`; cheaper than `put`."""
         ...
 
     def append_many(self, tree: Tree, items: list[tuple[bytes, bytes]]) -> None:
-        """Set each key, as `append` does, in one step; they must ascend."""
+        """Append several keys, in ascending order, in one call."""
         ...
 
     def delete(self, tree: Tree, key: bytes) -> bool:
-        """Remove `key`; return whether it was there."""
+        """Remove `key`; return whether it existed."""
         ...
 
     def commit(self) -> None:
-        """Make the changes visible to new read transactions. Not yet durable: see `Checkpoint`."""
+        """Make the changes visible to new readers. They are not yet durable: see `Checkpoint`."""
         ...
 
     def abort(self) -> None:
-        """Forget the changes."""
+        """Discard the changes."""
         ...
 
 
 class Checkpoint(Protocol):
-    """One step towards making the commits so far survive a power cut."""
+    """A checkpoint in progress, which makes the commits so far survive a power failure."""
 
     def make_durable(self) -> None:
-        """Write and sync. Waits for the disk: run it off the event loop.
+        """Write and fsync. Blocks on the disk, so run it off the event loop.
 
         Raises:
-            MemberFailed: the first failed write or sync; the member must stop.
-            StorageFull: there is no room for it now; abandon it.
+            MemberFailed: a write or fsync failed; the member must stop.
+            StorageFull: the disk is full; abandon the checkpoint.
         """
         ...
 
     def finish(self) -> None:
-        """Unpin the previous checkpoint. Call it on the loop, after `make_durable`."""
+        """Unpin the previous checkpoint. Call it on the event loop, after `make_durable`."""
         ...
 
     def abandon(self) -> None:
-        """Give this checkpoint up, on the loop: the previous one stays in force."""
+        """Cancel this checkpoint, on the event loop; the previous one remains valid."""
         ...
 
 
 class Backend(Protocol):
-    """A set of ordered trees in one place, with one writer and any number of readers."""
+    """A set of ordered trees, with one writer and any number of readers."""
 
     def begin_read(self) -> ReadTxn:
         """Return a view of all commits so far, which does not change until it is closed.
 
-        This costs a commit of the engine if short transactions share one. For a read in this
-        moment, use `look`.
+        This forces a commit of the shared transaction, if there is one. Use `peek` for brief reads.
         """
         ...
 
     def look(self) -> ReadTxn:
-        """Return the same view for a moment: it ends when the next short write begins."""
+        """Return a transient view of all commits, valid until the next short write begins."""
         ...
 
     def begin_write(self, *, is_short: bool = False) -> WriteTxn:
         """Return the write transaction; there is at most one at a time.
 
-        `is_short`: nobody reads before its end, and it is never aborted. Such transactions share
-        one of the engine, so a page that many of them change is copied and written once. That one
-        is committed when it has grown, for a checkpoint, and for views that last. If a short
-        transaction ends halfway, the others that share its transaction are lost, too: they are in
-        the log, and this backend refuses all further use.
+        A transaction with `is_short` is never aborted, and nothing reads while it is open. Short
+        transactions share one LMDB transaction, so a page that many of them change is copied and
+        written once. The shared transaction is committed when it has grown large, before a
+        checkpoint, and for `begin_read`. If a short transaction fails halfway, the others in the
+        shared transaction are lost too. They are still in the WAL, and the backend refuses all
+        further use.
         """
         ...
 
     def commit_shared(self) -> None:
-        """Commit the transaction that short ones share, if there is one.
+        """Commit the transaction that short transactions share, if there is one.
 
         Raises:
-            MemberFailed: the disk failed, now or at an earlier commit.
+            MemberFailed: the disk failed, now or in an earlier commit.
         """
         ...
 
     def reserve(
         self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
     ) -> None:
-        """Make sure that the next transaction cannot run out of disk.
+        """Reserve disk space so that the next transaction cannot run out of it.
 
-        The transaction makes `changes` of single keys, each in several trees, and writes
-        `upcoming_bytes`; appended records count by their bytes alone. It also deletes `removals`
-        records of the history, with their keys. `is_promised`: it applies committed entries or
-        frees space, and may take the space that is kept back from all others.
+        The transaction changes `changes` keys, each in several trees, and writes `upcoming_bytes`;
+        appended records count only by their size. It also deletes `removals` history records with
+        their keys. `may_use_reserve` is for transactions that apply committed entries or free
+        space: they may use the disk reserve, which all others must leave free.
 
         Raises:
-            StorageFull: the filesystem refused; nothing was written.
-            CheckpointPending: it is promised, and should wait for the pages of a checkpoint.
+            StorageFull: the filesystem has too little space; nothing was written.
+            CheckpointPending: with `may_use_reserve`, wait until a checkpoint has released pages.
         """
         ...
 
     def reserve_written(self) -> None:
-        """Make sure that the open transaction, as it is now, can be committed.
+        """Reserve the space needed to commit the open transaction in its current state.
 
-        For transactions that are not short, and whose size was not known before. It may be
-        repeated: the changes stay in memory until the disk has space for them.
+        This is for long transactions, whose size is not known in advance. It can be retried: the
+        changes stay in memory until the disk has space for them.
 
         Raises:
-            StorageFull: the filesystem refused.
+            StorageFull: the filesystem has too little space.
         """
         ...
 
     def has_space(
         self, upcoming_bytes: int, changes: int, deletes: int, *, frees_space: bool = False
     ) -> bool:
-        """Whether what `reserve` describes and `deletes` of keys fit, after a checkpoint at most.
+        """Whether a transaction would fit, now or after the next checkpoint.
 
-        `frees_space`: it adds no data, and may take half of the space that is kept back.
+        The arguments are those of `reserve`, plus the number of deleted keys. With `frees_space`,
+        the transaction adds no data and may use half of the disk reserve.
         """
         ...
 
     @property
     def spare_bytes(self) -> int:
-        """By how much the trees can grow on the disk; free pages do not count."""
+        """How many bytes the trees can grow on disk, not counting free pages."""
         ...
 
     def release_unused(self) -> None:
-        """Return to the filesystem what was reserved and, since the last call, not needed."""
+        """Release preallocated space that has not been needed since the last call."""
         ...
 
     @property
     def replaced_bytes(self) -> int:
-        """Bytes of pages that were replaced since the last checkpoint began, which pins them."""
+        """Bytes of pages replaced since the last checkpoint began; that checkpoint pins them."""
         ...
 
     @property
     def needs_checkpoint(self) -> bool:
-        """Whether `replaced_bytes` is large beside the data, or beside the space that is left."""
+        """Whether `replaced_bytes` is large relative to the data or to the free space."""
         ...
 
     def begin_checkpoint(self) -> Checkpoint:
-        """Pin the last commit, between two write transactions; at most one is under way."""
+        """Pin the last commit. Call it between write transactions, one checkpoint at a time."""
         ...
 
     @property
@@ -218,23 +219,23 @@ class Backend(Protocol):
 
     @property
     def head_bytes(self) -> int:
-        """The part of `live_bytes` that the trees of heads take."""
+        """The part of `live_bytes` that the trees KEYS and LONG_KEYS take."""
         ...
 
     def save(self) -> None:
-        """Make the last commit durable, before `close`; waits for the disk.
+        """Make the last commit durable before `close`. Blocks on the disk.
 
-        Before this call all writes must have ended, and every `make_durable`.
+        All writes and every `make_durable` must have finished.
 
         Raises:
             MemberFailed: the disk failed.
-            StorageFull: there is no room for it. The last checkpoint stays in force.
+            StorageFull: the disk is full. The last checkpoint remains valid.
         """
         ...
 
     def close(self) -> None:
-        """Release everything. Transactions must be closed before.
+        """Release all resources. Transactions must be closed first.
 
-        The next opening finds the state of the last checkpoint.
+        Reopening restores the state of the last checkpoint.
         """
         ...

@@ -1,9 +1,10 @@
-"""Finds space for the pages of LMDB's write transactions: in the free list, or at the file's end.
+"""Finds space for the pages of LMDB write transactions, in the freelist or at the file's end.
 
-While the disk has ample space, every page counts as if it made the file grow. Only when that fails
-is the free list read. A free page counts if the transaction can reuse it: it was freed before the
-oldest commit that anybody read when the transaction began. The last checkpoint is such a reader, so
-on a nearly full disk checkpoints are frequent, and writes wait for them.
+While the disk has ample space, every page is counted as if it grew the file. The freelist is read
+only when that estimate does not fit. A free page counts if the transaction can reuse it, which
+means that it was freed before the oldest snapshot that was open when the transaction began. The
+last checkpoint is such a snapshot, so on a nearly full disk checkpoints are frequent, and writes
+wait for them.
 """
 
 import sys
@@ -23,7 +24,7 @@ from kvstore.base.limits import MIB
 _NO_PAGES: Final = Pages(0, 0)
 _WORTH_RELEASING_BYTES: Final = MIB
 _REPLACED_BYTES_MIN: Final = 32 * MIB
-"""With ample space, fewer replaced pages cause no checkpoint, however small the keyspace is."""
+"""With ample space, fewer replaced pages never trigger a checkpoint, even in a small keyspace."""
 _SMALL_CONTIGUOUS_PAGES: Final = 2
 _ESTIMATES_MAX: Final = 1024
 _AMPLE_MARGIN_BYTES: Final = 256 * MIB
@@ -40,7 +41,7 @@ class Budget:
         space: FileSpace,
         reserve_bytes: int,
     ) -> None:
-        """`reserve_bytes` of the disk are left free, except by writes that are promised."""
+        """`reserve_bytes` of the disk stay free, except for writes with `may_use_reserve`."""
         self._env = env
         self._file = data_file
         self._trees = trees
@@ -48,30 +49,30 @@ class Budget:
         self._reserve_bytes = reserve_bytes
         self._page_bytes: int = env.stat()["psize"]
         self.tallies: dict[Tree, Tally] = {}
-        """What the open transaction has done."""
+        """The changes of the open transaction, by tree."""
         self.replaced_bytes = 0
-        """Pages that commits have freed since the last checkpoint began."""
+        """Bytes of the pages that commits have freed since the last checkpoint began."""
         self._releasing_bytes = 0
-        """The same for the checkpoint before: they are released when the last one is durable."""
+        """The same for the previous checkpoint; released once the latest one is durable."""
         self._last_commit = self._last_freed_bytes = 0
         self._taken = _NO_PAGES
-        """A bound on the open transaction."""
+        """An upper bound on the pages of the open transaction."""
         self._reserved = _NO_PAGES
         self._is_open = False
         self._is_tight = True
         """Whether space was scarce when the last transaction began."""
         self._oldest_reader = 0
-        """No transaction from now on, nor the open one, meets an older reader."""
+        """A lower bound on the oldest reader of the open transaction and of all later ones."""
         self._reusable: int | None = None
-        # These describe the last commit, and are looked up on first use.
+        # Properties of the last commit, computed on first use.
         self._file_bytes = 0
         self._shapes: dict[Tree, Shape] = {}
         self._paths: dict[tuple[int, int, int], int] = {}
 
-    # --- the engine's transaction
+    # --- the LMDB transaction
 
     def begin(self) -> None:
-        """Note that a transaction of the engine begins."""
+        """Record that an LMDB transaction is beginning."""
         size = self.file_bytes()
         ample = 2 * size + _AMPLE_MARGIN_BYTES
         self._is_tight = self._space.growth_max(size, self._reserve_bytes) < ample
@@ -80,7 +81,7 @@ class Budget:
         self._is_open = True
 
     def estimate(self, size: int, changes: int, *, deletes: int = 0, removals: int = 0) -> Pages:
-        """Bound work that has not begun; the arguments are those of `Backend.reserve`."""
+        """Return an upper bound on the pages of future work; see `Backend.reserve`."""
         work = (changes, deletes, removals)
         if work not in self._paths:
             if len(self._paths) >= _ESTIMATES_MAX:
@@ -91,10 +92,10 @@ class Budget:
     def reserve(
         self, txn: "lmdb.Transaction[bytes] | None", upcoming: Pages, *, is_promised: bool = False
     ) -> None:
-        """Find space for `upcoming` and for the open transaction `txn`.
+        """Reserve space for `upcoming` and for the open transaction `txn`.
 
         Raises:
-            StorageFull: there is less.
+            StorageFull: there is not enough space.
         """
         self._reserved = upcoming
         if self._space.is_ready(self.file_bytes() + self._growth(_sum(self._taken, upcoming), 0)):
@@ -104,29 +105,29 @@ class Budget:
         self._require(_sum(self._taken, upcoming), 0 if is_promised else self._reserve_bytes)
 
     def take_reserved(self) -> None:
-        """Count the last reservation as used by the open transaction, until that is measured."""
+        """Count the last reservation as used by the open transaction, until it is measured."""
         self._taken = _sum(self._taken, self._reserved)
 
     def reserve_written(self, txn: "lmdb.Transaction[bytes]") -> None:
-        """Find space for what `txn` has changed.
+        """Reserve space for the changes of `txn`.
 
         Raises:
-            StorageFull: there is less.
+            StorageFull: there is not enough space.
         """
         self._measure(txn)
         self._require(self._taken, 0)
 
     def committed(self) -> None:
-        """Note that the transaction was committed."""
+        """Record that the transaction was committed."""
         self.ended()
         meta = self._last_meta()
-        if meta.txn_id != self._last_commit:  # one that has changed nothing gets no id
+        if meta.txn_id != self._last_commit:  # a transaction without changes gets no ID
             self._last_commit = meta.txn_id
             self._last_freed_bytes = freed_pages(self._file, meta) * self._page_bytes
             self.replaced_bytes += self._last_freed_bytes
 
     def ended(self) -> None:
-        """Note that no transaction is open, and that the trees may have changed."""
+        """Record that no transaction is open, and that the trees may have changed."""
         self._is_open = False
         self.tallies = {}
         self._taken = _NO_PAGES
@@ -138,18 +139,18 @@ class Budget:
     # --- the file
 
     def file_bytes(self) -> int:
-        """Return the bytes up to the last page of the last commit."""
+        """Return the file size up to the last page of the last commit."""
         if not self._file_bytes:
             self._file_bytes = (self._env.info()["last_pgno"] + 1) * self._page_bytes
         return self._file_bytes
 
     def spare_bytes(self) -> int:
-        """Return by how much the file can grow, beside the open transaction."""
+        """Return how much the file can grow in addition to the open transaction."""
         growth_max = self._space.growth_max(self.file_bytes(), self._reserve_bytes)
         return growth_max - self._growth(self._taken, 0)
 
     def fits(self, upcoming: Pages, released_bytes: int, *, frees_space: bool) -> bool:
-        """Whether `upcoming` fits beside the open transaction, once so much more is reusable."""
+        """Whether `upcoming` and the open transaction fit once `released_bytes` are reusable."""
         self._look_at_readers()
         pages = _sum(self._taken, upcoming)
         reusable = self._reusable_pages() + released_bytes // self._page_bytes
@@ -159,28 +160,28 @@ class Budget:
         return self._growth(pages, reusable) <= self._space.growth_max(self.file_bytes(), kept_back)
 
     def release_unused(self) -> None:
-        """Return to the filesystem what was reserved and, since the last call, not needed."""
+        """Release preallocated space that has not been needed since the last call."""
         self._space.release_unused(self.file_bytes() + self._growth(self._taken, 0))
 
     # --- checkpoints
 
     def checkpoint_begun(self) -> None:
-        """Note that the last commit was pinned for a checkpoint."""
+        """Record that the last commit was pinned for a checkpoint."""
         self._releasing_bytes, self.replaced_bytes = self.replaced_bytes, 0
 
     def is_worth_a_commit(self) -> bool:
-        """Whether the last commit has freed so much that a checkpoint should release it, too."""
+        """Whether the last commit freed enough pages that a checkpoint should release them too."""
         return self._last_freed_bytes >= _WORTH_RELEASING_BYTES
 
     def pinned_bytes(self, *, is_under_way: bool) -> int:
-        """Return the bytes of free pages that checkpoints pin; one may be under way."""
+        """Return the bytes of free pages pinned by checkpoints, including one in progress."""
         if not self._space.can_preallocate:
             return 0  # overwriting a free page takes new blocks
         return self.replaced_bytes + (self._releasing_bytes if is_under_way else 0)
 
     def needs_checkpoint(self) -> bool:
-        """Whether the replaced pages are many beside the data, or beside the space that is left."""
-        # Checkpoints cost writes; where space is scarce, twice as many are the better trade.
+        """Whether the replaced pages are many relative to the data or to the free space."""
+        # Checkpoints cost writes, but when space is scarce it pays to make twice as many.
         replaced = 2 * self.replaced_bytes if self._is_tight else self.replaced_bytes
         if replaced >= _REPLACED_BYTES_MIN:
             with self._env.begin() as txn:
@@ -189,9 +190,9 @@ class Budget:
         return self.awaits_checkpoint(is_under_way=False)
 
     def awaits_checkpoint(self, *, is_under_way: bool) -> bool:
-        """Whether checkpoints pin more space than is left.
+        """Whether checkpoints pin more space than remains available.
 
-        A transaction takes its pages as it goes: pins that end after it has begun do not help it.
+        A transaction cannot use pages whose pins are released after it has begun.
         """
         if not self._is_tight:
             return False
@@ -201,7 +202,7 @@ class Budget:
         self._look_at_readers()
         return pinned > spare + self._reusable_pages() * self._page_bytes
 
-    # --- inside
+    # --- internals
 
     def _require(self, pages: Pages, kept_back: int) -> None:
         size = self.file_bytes()
@@ -221,10 +222,10 @@ class Budget:
         self._space.require(size, self._growth(pages, reusable), kept_back, self._reserve_bytes)
 
     def _kept_back(self, pages: Pages, reusable: int, usual: int) -> int:
-        """Keep less of the disk back if the file will most likely not grow at all.
+        """Return how much of the disk must stay free: less if the file is unlikely to grow.
 
-        Otherwise a file that has once filled the disk would take no write, however many of its
-        pages are free: deletes and the log have used part of the reserve by then.
+        Otherwise a file that once filled the disk would accept no writes, however many of its pages
+        are free, because deletes and the WAL have used part of the reserve by then.
         """
         if reusable * self._page_bytes < 2 * self._growth(pages, 0):
             return usual
@@ -233,7 +234,7 @@ class Budget:
     def _growth(self, pages: Pages, reusable: int) -> int:
         """Return the most bytes by which a commit of `pages` extends the file."""
         contiguous = pages.contiguous + footprint.commit_pages(self.file_bytes(), self._page_bytes)
-        # Adjacent pages may come from the free list, and leave fewer for the others.
+        # Contiguous pages may come from the freelist, which leaves fewer for the others.
         single = max(pages.single - max(reusable - contiguous, 0), 0)
         return (single + contiguous) * self._page_bytes
 
@@ -244,10 +245,10 @@ class Budget:
         )
 
     def _look_at_readers(self) -> None:
-        """Find the oldest reader. With thousands of them that takes milliseconds."""
+        """Find the oldest reader. This takes milliseconds if there are thousands of readers."""
         if self._is_open:
             return
-        # A heading, then process, thread and transaction id of each; "-" for a spare one.
+        # A heading, then one line for each reader: process, thread, transaction ID or "-".
         ids = [line.split()[-1] for line in self._env.readers().splitlines()[1:]]
         oldest = min([int(one) for one in ids if one != "-"], default=sys.maxsize)
         oldest = min(oldest, self._env.info()["last_txnid"])
@@ -276,7 +277,7 @@ class Budget:
 
 
 def live_bytes(env: "lmdb.Environment", txn: "lmdb.Transaction[bytes]", trees: Trees) -> int:
-    """Return the bytes of the pages that hold the trees of `txn`, without free ones."""
+    """Return the bytes of the pages that hold the trees of `txn`, excluding free pages."""
     own = env.stat()
     pages = 2
     for stat in (own, *map(txn.stat, trees.values())):

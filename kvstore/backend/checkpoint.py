@@ -1,21 +1,21 @@
-"""Pinned checkpoints: LMDB commits that are never synced one by one, yet survive a power cut.
+"""Pinned checkpoints: LMDB survives a power failure without syncing each commit.
 
 A checkpoint at transaction T holds a read transaction at T, so that no page of T is reused. It
-copies T's meta page at once, since the next commit but one overwrites it. It syncs the data file in
-a thread, saves the copied page durably in a side file, and only then lets go of the checkpoint
-before. From that moment the data file can be brought back to T, whatever later writes reached the
-disk: write the saved page into both meta slots. The write-ahead log then replays all after T.
+copies T's meta page immediately, because the second commit after T overwrites it. It syncs the data
+file in a thread, saves the copied page durably in a side file, and only then unpins the previous
+checkpoint. From then on the data file can be rolled back to T, whichever later writes reached the
+disk, by writing the saved page into both meta slots. The WAL then replays everything after T.
 
-Every opening does that, however the run before has ended. Nothing that a process can ask tells
-whether the pages written since T are whole: a volume that was lost and mounted again, one that was
-put back to an earlier state, and a copy of a running member all look like the file that we wrote.
-An orderly stop makes a last checkpoint, so that there is nothing to replay.
+The rollback happens on every open, however the previous run ended, because a process cannot tell
+whether the pages written since T are intact: a volume that was lost and remounted, a volume
+restored from a snapshot, and a copy of a running member all look like the original file. A clean
+shutdown makes a final checkpoint, so that there is nothing to replay.
 
-Files beside `data.mdb` (docs/formats/checkpoint.md):
+Files next to `data.mdb` (docs/formats/checkpoint.md):
 
     checkpoint   the saved meta page
-    unfinished   the directory was never checkpointed: all of it may go
-    failed       a sync of the data file failed: the error, for people
+    unfinished   the directory was never checkpointed, and can be discarded
+    failed       an fsync of the data file failed; holds the error message
 
 Invariants: while a backend is open, the pages of the state in `checkpoint` are pinned. A checkpoint
 is replaced only by a state that this process has read and written.
@@ -44,7 +44,7 @@ from kvstore.base.write_back import sync_in_steps, write_back
 
 CHECKPOINT_FILE = "checkpoint"
 RUN_FILE = "run"
-"""Earlier versions trust the data file while this file names it, so it is removed."""
+"""Earlier versions trust the data file while this file identifies it, so it is removed."""
 UNFINISHED_FILE = "unfinished"
 FAILED_FILE = "failed"
 ENGINE_LOCK_FILE = "lock.mdb"
@@ -61,15 +61,15 @@ class Checkpointer:
     """Keeps the state in `checkpoint` pinned for as long as an environment is open."""
 
     def __init__(self, directory: Path, env: "lmdb.Environment", data_file: int) -> None:
-        """Pin the environment's state, which `restore` has made the saved one.
+        """Pin the environment's state, which `restore` has rolled back to the checkpoint.
 
-        To be called before the first write: the last run's pins ended with it. An environment that
-        was never saved is saved first, which waits for the disk. `data_file` is an open descriptor
-        of the data file; the caller closes it.
+        Call this before the first write, because the pins of the previous run are gone. An
+        environment that was never saved is saved first, which blocks on the disk. `data_file` is an
+        open descriptor of the data file; the caller closes it.
 
         Raises:
             MemberFailed: the disk failed.
-            StorageFull: there is no room for a checkpoint.
+            StorageFull: there is no space for a checkpoint.
         """
         self.directory = directory
         self.env = env
@@ -84,7 +84,7 @@ class Checkpointer:
 
     @property
     def is_under_way(self) -> bool:
-        """Whether a checkpoint has begun, and the one before is still pinned."""
+        """Whether a checkpoint has begun, and the previous one is still pinned."""
         return self._under_way is not None
 
     def begin(self) -> "PinnedCheckpoint":
@@ -98,13 +98,13 @@ class Checkpointer:
         return self._under_way
 
     def save(self) -> None:
-        """Make the last commit the checkpoint, in one step; waits for the disk.
+        """Checkpoint the last commit synchronously. Blocks on the disk.
 
-        A checkpoint under way is given up; no thread may be making it durable.
+        A checkpoint in progress is abandoned; no thread may be syncing it.
 
         Raises:
-            MemberFailed: the disk failed, now or before.
-            StorageFull: there is no room for a checkpoint.
+            MemberFailed: the disk failed, now or earlier.
+            StorageFull: there is no space for a checkpoint.
         """
         if self._under_way is not None:
             self._under_way.abandon()
@@ -113,25 +113,25 @@ class Checkpointer:
         checkpoint.finish()
 
     def close(self) -> None:
-        """Let go of every pin. Write no more, and close the environment next."""
+        """Release all pins. After this, close the environment without writing to it."""
         self._pinned.abort()
         if self._under_way is not None:
             self._under_way.abandon()
 
     def finished(self, checkpoint: "PinnedCheckpoint", pin: "lmdb.Transaction[bytes]") -> None:
-        """Hold `pin` from now on, not the one before."""
+        """Replace the pin of the previous checkpoint with `pin`."""
         assert checkpoint is self._under_way
         self._under_way = None
         self._pinned.abort()
         self._pinned = pin
 
     def abandoned(self, checkpoint: "PinnedCheckpoint") -> None:
-        """Note that another checkpoint may begin."""
+        """Allow another checkpoint to begin."""
         assert checkpoint is self._under_way
         self._under_way = None
 
     def fail(self, error: OSError) -> MemberFailed:
-        """Note that the disk failed; return the exception to raise. Later calls fail, too."""
+        """Record a disk failure, and return the exception to raise. Later calls fail too."""
         self._failure = f"{self.directory}: {error}"
         try:
             _write_durably(self.directory / FAILED_FILE, self._failure.encode())
@@ -140,10 +140,10 @@ class Checkpointer:
         return RoomLost(self._failure) if is_full(error) else MemberFailed(self._failure)
 
     def _fill_up(self, meta: Meta) -> None:
-        """Give the data file its whole length.
+        """Extend the data file to cover its last page.
 
-        The engine does not write pages that a transaction took and gave back. If they are the last
-        ones, the file ends before them, as if it had been cut short.
+        LMDB does not write pages that a transaction allocated and freed again. If those are the
+        last pages, the file ends before them and would appear truncated.
         """
         size = (meta.last_page + 1) * meta.page_bytes
         if os.fstat(self.data_file).st_size < size:
@@ -155,7 +155,7 @@ class Checkpointer:
 
 
 class PinnedCheckpoint:
-    """One checkpoint under way: the `Checkpoint` port over LMDB."""
+    """A checkpoint in progress: the LMDB implementation of `Checkpoint`."""
 
     __slots__ = ("_checkpointer", "_page", "_pin", "_slot")
 
@@ -168,12 +168,12 @@ class PinnedCheckpoint:
         self._slot = pin.id() & 1
 
     def make_durable(self) -> None:
-        """Sync the pinned pages, then save the meta page. Waits for the disk: not on the loop.
+        """Sync the pinned pages, then save the meta page. Blocks, so run it off the event loop.
 
         Raises:
-            MemberFailed: the first failure is final; it is noted in the directory.
-            StorageFull: there is no room for the meta page. Abandon this checkpoint: the one
-                before stays in force.
+            MemberFailed: the disk failed. This is permanent, and is recorded in the directory.
+            StorageFull: there is no space for the meta page. Abandon this checkpoint; the previous
+                one remains valid.
         """
         owner = self._checkpointer
         try:
@@ -189,28 +189,28 @@ class PinnedCheckpoint:
             raise owner.fail(error) from error
 
     def finish(self) -> None:
-        """Unpin the checkpoint before. Call it on the loop, after `make_durable`."""
+        """Unpin the previous checkpoint. Call it on the event loop, after `make_durable`."""
         self._checkpointer.finished(self, self._pin)
 
     def abandon(self) -> None:
-        """Give the checkpoint up, and unpin it."""
+        """Cancel the checkpoint, and unpin it."""
         self._pin.abort()
         self._checkpointer.abandoned(self)
 
 
 def restore(directory: Path) -> str:
-    """Bring the data file back to its checkpoint; return the error that failed a sync, or "".
+    """Roll the data file back to its checkpoint; return the last run's fsync error, or "".
 
-    The caller holds the directory's lock, so no process has the environment open. The page cache
-    may keep what this writes: should it be lost, the next opening does the same again.
+    The caller holds the directory lock, so no process has the environment open. The rollback is not
+    synced: if it is lost, the next open repeats it.
 
     Raises:
-        CorruptKeyspace: data or checkpoint are missing or damaged, or of an unknown format.
+        CorruptKeyspace: the data file or the checkpoint is missing, damaged or of unknown format.
         StorageFull: the disk is full, and a copy of the data file shares its blocks.
-        OSError: the disk failed; nothing is lost by trying again.
+        OSError: the disk failed; it is safe to retry.
     """
     data_file, failed = directory / DATA_FILE, directory / FAILED_FILE
-    # First of all: an earlier version must never believe what this one has begun to write.
+    # This comes first, so that an earlier version never trusts this version's partial writes.
     (directory / RUN_FILE).unlink(missing_ok=True)
     (directory / ENGINE_LOCK_FILE).unlink(missing_ok=True)
     if (directory / UNFINISHED_FILE).exists():
@@ -232,17 +232,17 @@ def restore(directory: Path) -> str:
 
 
 def begin_directory(directory: Path) -> None:
-    """Mark an empty directory durably as not yet checkpointed, before its data file is made."""
+    """Durably mark an empty directory as not yet checkpointed, before creating its data file."""
     if not (directory / DATA_FILE).exists():
         _write_durably(directory / UNFINISHED_FILE, b"")
         _sync_directory(directory.parent)
 
 
 def adopt(directory: Path) -> None:
-    """Make a whole copy of an environment, in `directory`, durable and its own checkpoint.
+    """Make the complete copy of an environment in `directory` durable, and checkpoint it.
 
     Raises:
-        OSError: the disk failed; the directory is to be removed.
+        OSError: the disk failed; the directory must be removed.
     """
     data_file = directory / DATA_FILE
     newest = max(read_metas(data_file), key=lambda meta: meta.txn_id)
@@ -256,7 +256,7 @@ def adopt(directory: Path) -> None:
 
 
 def _rewind(data_file: Path, saved: bytes) -> None:
-    """Write the saved meta page into both slots, so that LMDB takes it in any case.
+    """Write the saved meta page into both slots, so that LMDB uses it whichever slot it picks.
 
     Raises:
         StorageFull: the disk is full, and a copy of the file shares the pages.
@@ -282,7 +282,7 @@ def _are_free(pages: range, data_file: int, meta: Meta) -> bool:
     """Whether the state of `meta` uses none of `pages`."""
     try:
         return free_pages(data_file, meta).issuperset(pages)
-    except CorruptKeyspace:  # the list itself is missing
+    except CorruptKeyspace:  # the freelist itself is missing
         return False
 
 
@@ -299,7 +299,7 @@ def _read_checkpoint(directory: Path) -> bytes | None:
     """Return the saved meta page, or None if there is no checkpoint.
 
     Raises:
-        CorruptKeyspace: it is damaged or of an unknown version.
+        CorruptKeyspace: the checkpoint file is damaged or has an unknown version.
     """
     path = directory / CHECKPOINT_FILE
     try:
@@ -320,13 +320,13 @@ def _read_checkpoint(directory: Path) -> bytes | None:
 
 
 def _write_durably(path: Path, content: bytes) -> None:
-    """Replace a small file: after a crash it has the whole old content or the whole new one."""
+    """Replace a small file atomically and durably."""
     _replace(path, content)
     _sync_directory(path.parent)
 
 
 def _replace(path: Path, content: bytes) -> None:
-    """Replace a small file; until the directory is synced, a crash may bring the old one back."""
+    """Replace a small file atomically; the change is durable once the directory is synced."""
     new = path.with_name(path.name + _NEW_SUFFIX)
     with new.open("wb") as file:
         file.write(content)

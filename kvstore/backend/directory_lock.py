@@ -1,4 +1,4 @@
-"""A keyspace directory belongs to one process at a time."""
+"""The lock that limits a keyspace directory to one process at a time."""
 
 import fcntl
 import os
@@ -14,10 +14,10 @@ class KeyspaceInUse(MemberFailed):
 
 
 def lock_directory(directory: Path) -> int:
-    """Lock `directory` until the returned descriptor is closed, or the process ends.
+    """Lock `directory` until the returned descriptor is closed or the process exits.
 
     Raises:
-        KeyspaceInUse: it is locked already, here or in another process.
+        KeyspaceInUse: the directory is already locked, by this or another process.
     """
     descriptor = os.open(directory / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:

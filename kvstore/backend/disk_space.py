@@ -1,12 +1,12 @@
-"""A large file's blocks and pages: allocated before use, written, fetched and freed in pieces.
+"""System calls that preallocate, write and remove large files.
 
-`fallocate` finds out that a disk is full at a moment of our choosing, and not in the middle of a
-commit. The call is Linux's own: the C library's `posix_fallocate` would fall back to writing zeros,
-which a filesystem without allocation would store again at each overwrite.
+`fallocate` detects a full disk at a time of our choosing, not in the middle of a commit. The Linux
+call is used directly: the C library's `posix_fallocate` would fall back to writing zeros, which
+reserves nothing on a filesystem that allocates new blocks for each overwrite.
 
-Later writes can only count on allocated blocks that are the file's own. Filesystems that copy on
-write (btrfs) take new blocks for each write; others (XFS) do so for blocks that the file shares
-with a copy, as `cp` makes it there.
+Later writes can rely only on allocated blocks that the file owns exclusively. Copy-on-write
+filesystems (btrfs) allocate new blocks for each write; others (XFS) do so for blocks that the file
+shares with a reflink copy, such as `cp` creates.
 """
 
 import ctypes
@@ -34,11 +34,11 @@ _EXTENTS: Final = 0xC020660B
 """FICLONE, FS_IOC_GETFLAGS, FS_IOC_SETFLAGS, FS_NOCOW_FL and FS_IOC_FIEMAP."""
 _EXTENTS_ASKED: Final = 256
 _EXTENTS_HEAD: Final = Struct("=QQIIII")
-"""From, length, flags, extents found, extents asked for."""
+"""Start, length, flags, number of extents returned, number of extents requested."""
 _EXTENT: Final = Struct("=Q8xQ16xI12x")
 """Offset, length, flags."""
 _LAST, _NOT_OWN = 0x0001, 0x0002 | 0x0004 | 0x2000
-"""The file's last extent; extents without a place yet (delayed, unknown), or with a shared one."""
+"""Extent flags: the last extent; an extent that is delayed, of unknown location, or shared."""
 _KEEP_SIZE = 1
 _SETTLED_BYTES = 4 * MIB
 _FREED_BYTES = 4 * MIB
@@ -60,10 +60,10 @@ def _fallocate(descriptor: int, mode: int, offset: int, size: int) -> int:
 
 
 def can_allocate(descriptor: int) -> bool:
-    """Whether the file's filesystem knows `fallocate`; if so, this allocates one block.
+    """Whether the file's filesystem supports `fallocate`; if so, this allocates one block.
 
     Raises:
-        StorageFull: there is no room for that block.
+        StorageFull: there is no space for that block.
     """
     number = _fallocate(descriptor, _KEEP_SIZE, 0, 1)
     if number in _UNSUPPORTED:
@@ -73,22 +73,22 @@ def can_allocate(descriptor: int) -> bool:
 
 
 def allocate(descriptor: int, offset: int, size: int, *, is_longer: bool = False) -> None:
-    """Give the file blocks for [offset, offset + size); its data stay.
+    """Allocate blocks for [offset, offset + size), without changing existing data.
 
-    `is_longer`: it ends after them then, and can be read up to there.
+    With `is_longer`, the file size is extended to cover them, so that they can be read.
 
     Raises:
-        StorageFull: the filesystem or the quota has less.
-        OSError: anything else.
+        StorageFull: the filesystem or the quota has too little space.
+        OSError: any other failure.
     """
     _raise(_fallocate(descriptor, 0 if is_longer else _KEEP_SIZE, offset, size))
 
 
 def write_in_place(descriptor: int) -> bool:
-    """Ask that writes overwrite a file's blocks; return whether they will.
+    """Disable copy-on-write for a file; return whether writes will overwrite its blocks in place.
 
-    `descriptor` is an empty file, or a directory for the files that will be made in it. Filesystems
-    that copy on write make an exception only for files that are empty.
+    `descriptor` is an empty file, or a directory whose future files inherit the setting.
+    Copy-on-write filesystems accept the flag only on empty files.
     """
     flags = bytearray(_FLAGS.size)
     try:
@@ -108,7 +108,7 @@ def write_in_place(descriptor: int) -> bool:
 def can_share(descriptor: int) -> bool:
     """Whether files of this filesystem can share their blocks with copies."""
     try:
-        # Cloning a file onto itself fails with EINVAL, but with another error where no file can be.
+        # Cloning a file onto itself fails with EINVAL only where cloning is supported.
         fcntl.ioctl(descriptor, _CLONE, descriptor)
     except OSError as error:
         return error.errno == errno.EINVAL
@@ -116,7 +116,7 @@ def can_share(descriptor: int) -> bool:
 
 
 def own_bytes(descriptor: int) -> int:
-    """Return how many of a file's first bytes are in blocks of its own; 0 if unknown."""
+    """Return the length of the file's prefix that is in unshared blocks; 0 if unknown."""
     own = 0
     while True:
         asked = bytearray(_EXTENTS_HEAD.size + _EXTENTS_ASKED * _EXTENT.size)
@@ -141,12 +141,12 @@ def own_bytes(descriptor: int) -> int:
 
 
 def allocated_bytes(descriptor: int) -> int:
-    """Return how many bytes a file's blocks have, those beyond its end included."""
+    """Return the size of a file's allocated blocks, including those beyond its end."""
     return os.fstat(descriptor).st_blocks * _BLOCK_BYTES
 
 
 def free_bytes(descriptor: int) -> int:
-    """Return how many bytes could be written now to the filesystem of a file."""
+    """Return the available space on the filesystem of a file."""
     status = os.fstatvfs(descriptor)
     return status.f_bavail * status.f_frsize
 
@@ -158,10 +158,10 @@ def _raise(number: int) -> None:
 
 
 def write_through(file: BinaryIO, pieces: Iterable[bytes]) -> int:
-    """Write a large file durably that nobody will read soon; return its size.
+    """Durably write a large file that will not be read soon; return its size.
 
-    Its data go to the disk at once and leave the page cache, so that others keep their memory and
-    the disk never gets much to do at a time.
+    The data is flushed and evicted from the page cache as it is written, so that it neither
+    displaces other cached data nor causes a burst of disk writes.
 
     Raises:
         OSError: the disk failed.
@@ -184,10 +184,10 @@ def write_through(file: BinaryIO, pieces: Iterable[bytes]) -> int:
 
 
 def remove_in_steps(path: Path) -> None:
-    """Remove a large file while others write. May take a second per GiB.
+    """Remove a large file without stalling other writers. May take a second per GiB.
 
-    A filesystem that tells the disk what is free (mounted with `discard`) keeps all writes waiting
-    until that is done: 170 ms for 512 MiB at once, 10 ms in steps.
+    A filesystem mounted with `discard` blocks all writes while it discards freed blocks, so the
+    file is truncated a few MiB at a time.
     """
     with path.open("r+b") as file:
         size = allocated_bytes(file.fileno())  # the rest is a hole

@@ -1,4 +1,4 @@
-"""The blocks of the data file: allocated before they are written, and released if they are not."""
+"""Preallocates blocks for the data file, and releases those that stay unused."""
 
 import os
 from typing import Final
@@ -24,7 +24,7 @@ class FileSpace:
     """Owns the blocks that are allocated beyond the last page of a data file."""
 
     def __init__(self, descriptor: int, bytes_max: int) -> None:
-        """The caller closes `descriptor`. The file may never be longer than `bytes_max`.
+        """The caller closes `descriptor`. The file never grows beyond `bytes_max`.
 
         Raises:
             StorageFull: there is no space for the file's first block.
@@ -32,28 +32,28 @@ class FileSpace:
         self._file = descriptor
         self._bytes_max = bytes_max
         self.can_preallocate = write_in_place(descriptor) and can_allocate(descriptor)
-        """Whether blocks that are allocated ahead serve later writes."""
+        """Whether preallocated blocks are actually used by later writes."""
         self._may_be_shared = can_share(descriptor)
         self._allocated = own_bytes(descriptor) if self.can_preallocate else 0
-        """The file is known to have blocks of its own up to here."""
+        """The file is known to have unshared blocks up to this offset."""
         self._peak = 0
         """The highest offset that was required since the last `release_unused`."""
         self.prefetcher = Prefetcher(descriptor)
 
     def is_ready(self, end: int) -> bool:
-        """Whether the file can be written up to `end`, without a system call to make sure."""
+        """Whether the file is known to be writable up to `end`, without a system call."""
         if end > self._allocated or self._may_be_shared:
             return False
         self._peak = max(self._peak, end)
         return True
 
     def require(self, size: int, growth: int, kept_back: int, reserve: int) -> None:
-        """Make sure that a file of `size` bytes can grow by `growth`, leaving `kept_back` free.
+        """Ensure that a file of `size` bytes can grow by `growth` and leave `kept_back` free.
 
-        Blocks are allocated ahead only as long as `reserve` stays free.
+        Extra blocks are preallocated only while `reserve` bytes stay free.
 
         Raises:
-            StorageFull: the filesystem has less, or the file would be too long.
+            StorageFull: the filesystem has too little space, or the file would be too long.
         """
         end = size + growth
         if self.is_ready(end):
@@ -65,7 +65,7 @@ class FileSpace:
             # A copy of the file, made at any time, may share the allocated blocks.
             self._allocated = own_bytes(self._file)
         missing = end - self._held(size)
-        # A failing `fallocate` keeps the blocks that it has got so far, so look for space first.
+        # A failed `fallocate` keeps the blocks that it got, so check the free space first.
         if missing > 0 and free < missing + kept_back:
             raise StorageFull(f"{missing + kept_back} bytes wanted, {free} free")
         if self.can_preallocate and end > self._allocated:
@@ -75,21 +75,21 @@ class FileSpace:
         self._peak = max(self._peak, end)
 
     def growth_max(self, size: int, kept_back: int) -> int:
-        """Return by how many bytes a file of `size` can grow, leaving `kept_back` free."""
-        # Blocks that are allocated ahead make up for what `kept_back` lacks. Otherwise promised
-        # writes would allocate it, and others then be admitted to fill it, until the disk is full.
+        """Return how many bytes a file of `size` can grow while leaving `kept_back` free."""
+        # Preallocated blocks count toward a shortfall in `kept_back`. Otherwise writes that may use
+        # the reserve would allocate it, and others would then be admitted to fill it.
         growth = self._held(size) - size + free_bytes(self._file) - kept_back
         return min(max(growth, 0), self._bytes_max - size)
 
     def release_unused(self, size: int) -> None:
-        """Release the blocks that were not required since the last call; the file has `size`."""
+        """Release the blocks not required since the last call; `size` is the used size."""
         needed = max(self._peak, size)
         kept = needed + _stride(size)
         self._peak = 0
         if not self.can_preallocate or allocated_bytes(self._file) <= kept + _stride(size):
             return
-        # Blocks beyond the end of a file are released only by a truncation that does not extend it.
-        # That releases all of them, so the file must first include those that are still needed.
+        # Only a truncation that does not extend the file releases blocks beyond its end, and it
+        # releases all of them. So first extend the file over the blocks that are still needed.
         length, needed = os.fstat(self._file).st_size, min(needed, self._allocated)
         if length < needed:
             length = needed
@@ -104,7 +104,7 @@ class FileSpace:
             return size
         if self._may_be_shared:
             return self._allocated
-        # tmpfs does not list extents, so blocks of an earlier process show in their number alone.
+        # tmpfs does not list extents, so an earlier process's blocks show only in the total.
         return max(self._allocated, size, allocated_bytes(self._file))
 
     def _allocate(self, size: int, end: int) -> None:
@@ -113,10 +113,10 @@ class FileSpace:
         is_large = start >= _STRIDE_BYTES_MAX
         allocate(self._file, start, end - start, is_longer=is_large)
         self._allocated = end
-        if is_large:  # a smaller file cannot have many changed pages
+        if is_large:  # a smaller file cannot have many dirty pages
             self.prefetcher.blocks_allocated(size, end)
 
 
 def _stride(size: int) -> int:
-    """Return how much to allocate ahead, so that most transactions find their blocks there."""
+    """Return how much to preallocate, so that most transactions need no allocation."""
     return min(max(size // 8, _STRIDE_BYTES_MIN), _STRIDE_BYTES_MAX)

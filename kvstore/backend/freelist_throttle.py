@@ -1,12 +1,13 @@
-"""Lets the engine reach only as many free pages as its next commit needs.
+"""Freelist throttling: lets LMDB reuse only as many free pages as its next commit needs.
 
-A commit lists the pages that it frees, and a long list needs pages in a row. LMDB looks for them
-among all free pages in its reach, in a time that grows with the square of their number. A
-checkpoint frees some hundred thousand at once, and in a large keyspace they lie too far apart: each
-commit would search for up to 100 ms, in vain.
+A commit records the pages that it frees, and a long list needs contiguous pages. LMDB searches all
+reusable pages for them, in quadratic time. A checkpoint releases hundreds of thousands of pages
+together, and in a large keyspace they are too scattered, so every commit would run a long search
+that fails.
 
-LMDB does not reach what was freed after its oldest reader began. So some commits are pinned, and
-the pins are let go one by one. Pins change no data: without them commits are only slower.
+LMDB does not reuse pages freed after its oldest reader began. So some commits are pinned with a
+read transaction, and the pins are released one at a time. Pins affect only commit latency, never
+the data.
 """
 
 from collections import deque
@@ -18,13 +19,13 @@ from kvstore.backend.lmdb_file import Meta, free_lists, read_last_meta
 from kvstore.backend.lmdb_txn import Trees
 
 _PINS_MAX: Final = 256
-"""Each takes one of the places for readers that clients cannot have."""
+"""Each pin takes one of the reader slots that are withheld from clients."""
 _RENEWALS_PER_ALLOWANCE: Final = 4
 _SHORT_PAGES_PER_LONG: Final = 100
 
 
 class FreelistThrottle:
-    """Owns the pins that keep free pages out of the engine's reach."""
+    """Owns the read transactions that keep LMDB from reusing free pages."""
 
     def __init__(self, env: "lmdb.Environment", data_file: int) -> None:
         """`data_file` is an open descriptor of the data file; the caller closes it."""
@@ -32,10 +33,10 @@ class FreelistThrottle:
         self._file = data_file
         self._pins: deque[lmdb.Transaction[bytes]] = deque()
         self.taken_pages = 0
-        """The most pages that writes can have taken since the last `renew`; they add to it."""
+        """An upper bound on the pages used since the last `renew`; writers add to it."""
 
     def is_due(self, allowance_pages: int) -> bool:
-        """Whether so much of the ration may be used up that it is time to `renew` it."""
+        """Whether enough of the allowance may be used up that it is time to `renew` it."""
         return self.taken_pages * _RENEWALS_PER_ALLOWANCE >= allowance_pages
 
     def renew(self, allowance_pages: int, trees: Trees) -> None:
@@ -52,12 +53,12 @@ class FreelistThrottle:
             pins.popleft().abort()
 
     def close(self) -> None:
-        """Let go of every pin."""
+        """Release all pins."""
         while self._pins:
             self._pins.pop().abort()
 
     def _commit_that_fills(self, allowance_pages: int, meta: Meta) -> int:
-        """Return the first commit up to which so many pages were freed, or else the last one."""
+        """Return the first commit by which `allowance_pages` were freed, or else the last one."""
         pages = 0
         for freed in free_lists(self._file, meta):
             pages += freed.pages
@@ -67,10 +68,10 @@ class FreelistThrottle:
 
 
 def _is_worth_throttling(txn: "lmdb.Transaction[bytes]", trees: Trees, meta: Meta) -> bool:
-    """Whether free pages lie apart, and next to nothing needs them in a row.
+    """Whether free pages are scattered, and almost nothing needs contiguous pages.
 
-    Long values do, and make the file grow if their ration has none. Even a few of them would do so
-    without end, so rationing stops once half of the file is free.
+    Long values need them, and grow the file if the allowance has none. Even a few long values would
+    grow it without limit, so throttling stops once half of the file is free.
     """
     stats = [txn.stat(tree) for tree in trees.values()]
     short_pages = sum(stat["branch_pages"] + stat["leaf_pages"] for stat in stats)

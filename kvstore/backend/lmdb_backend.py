@@ -1,10 +1,9 @@
-"""The `Backend` port over LMDB 0.9: a memory-mapped copy-on-write B+ tree, one writer.
+"""The `Backend` on LMDB 0.9, a memory-mapped copy-on-write B+ tree with one writer.
 
-Commits are not synced: a checkpoint makes them last, and the next opening finds the keyspace as the
-last checkpoint left it. The map is opened once, far larger than the quota, and never resized:
-resizing drops the page pin of open readers without a word, and the pin is what makes checkpoints
-sound. The map is read, never written: a write that finds no block, or a disk that has failed, is an
-error there and a signal here.
+Commits are not synced. A checkpoint makes them durable, and opening restores the last checkpoint.
+The map is created much larger than the quota and never resized, because resizing silently drops the
+page pins of open readers, on which checkpoints depend. The map is read-only: a full or failed disk
+is an error for `write`, but would be a SIGBUS for a write through the map.
 """
 
 import os
@@ -37,7 +36,7 @@ from kvstore.base.full_disk import FULL, refusing_full
 from kvstore.base.limits import GIB
 
 _ENGINE: Final = 0
-"""`lib_version` of LMDB 0.9: the 1.0 engine that py-lmdb also carries writes another format."""
+"""`lib_version` of LMDB 0.9. py-lmdb also ships LMDB 1.0, which writes another format."""
 
 _MAP_BYTES_MIN: Final = 64 * GIB
 _QUOTAS_PER_MAP: Final = 4
@@ -46,49 +45,51 @@ _SPARE_TXNS: Final = 64
 _DESCRIPTORS: Final = Path("/proc/self/fd")
 
 _PAGES_PER_KEY: Final = 3
-"""For one change in one tree: a leaf, a branch that no other change shares, and a split."""
+"""Dirty pages for one change in one tree: a leaf, an unshared branch, and a split."""
 _SHARED_PAGES_MAX: Final = 32_000
-"""The most pages that short transactions can change before they are committed. A third of them, up
-to 42 MiB, really do."""
+"""The shared transaction is committed when its estimate of dirty pages reaches this.
+
+The real number is about a third of the estimate, up to 42 MiB.
+"""
 _SCRATCH_KEY: Final = b"\xff"
-"""A key of META that no commit holds."""
+"""A temporary key in META that is never committed."""
 
 
 class LmdbBackend:
-    """A keyspace directory, open for this process alone."""
+    """A keyspace directory, opened exclusively by this process."""
 
     def __init__(self, directory: Path, *, quota_bytes: int, reserve_bytes: int = 0) -> None:
-        """Open `directory`, made if it is missing, and hold its lock until `close`.
+        """Open or create `directory` at its last checkpoint, and hold its lock until `close`.
 
-        `reserve_bytes` of the disk are left free: the log must be able to write when we cannot.
-
-        It has the state of the last checkpoint. Waits for the disk.
+        Blocks on the disk. `reserve_bytes` of the disk are left free, so that the WAL can still
+        write when the keyspace cannot.
 
         Raises:
-            KeyspaceInUse: another process has it open.
-            CorruptKeyspace: the data file is not of LMDB 0.9, or cannot be restored.
-            StorageFull: there is no space for even an empty keyspace.
+            KeyspaceInUse: another process has the directory open.
+            CorruptKeyspace: the data file is not in LMDB 0.9 format, or cannot be restored.
+            StorageFull: there is no space even for an empty keyspace.
         """
         self.directory = directory
         self._writing: LmdbWriteTxn | None = None
         self._engine_txn: lmdb.Transaction[bytes] | None = None
-        """The engine's transaction in which `_writing` writes."""
+        """The LMDB transaction that `_writing` uses."""
         self._is_short = False
         """Whether `_writing` is short."""
         self._shared: lmdb.Transaction[bytes] | None = None
-        """The transaction that short ones share, not committed yet. It belongs to the thread that
-        writes."""
+        """The uncommitted LMDB transaction that short writes share.
+
+        Only the writing thread may use it.
+        """
         self._shared_pages = 0
-        """The most pages that `_shared` can have changed."""
+        """An upper bound on the dirty pages of `_shared`."""
         self.shared_pages_max = _SHARED_PAGES_MAX
-        """Changed pages are in memory until they are committed; the more there are, the longer the
-        commit holds the loop."""
+        """Bounds the memory of dirty pages, and the time that their commit blocks the event loop."""
         self._looks: list[LmdbReadTxn] = []
-        """Views into the shared transaction."""
+        """The open views into the shared transaction."""
         self._reserved_bytes = self._reserved_changes = 0
-        """By the last call of `reserve`, for the next transaction."""
+        """The arguments of the last `reserve`, which describe the next transaction."""
         self._failure: MemberFailed | None = None
-        """The error of a failed write. Writes that shared its transaction are in the log only."""
+        """The error of a failed write. Writes that shared its transaction are only in the WAL."""
         with ExitStack() as opened:
             self._open(quota_bytes, reserve_bytes, opened)
             self._opened = opened.pop_all()
@@ -98,7 +99,7 @@ class LmdbBackend:
         directory.mkdir(parents=True, exist_ok=True)
         opened.callback(os.close, lock_directory(directory))
         self.former_failure = restore(directory)
-        """The error that failed a sync of the last run, or empty."""
+        """The fsync error that stopped the previous run, or an empty string."""
         begin_directory(directory)
         data_file = directory / DATA_FILE
         if data_file.exists() and data_file.stat().st_size:
@@ -108,7 +109,7 @@ class LmdbBackend:
         map_bytes = max(_MAP_BYTES_MIN, _QUOTAS_PER_MAP * quota_bytes)
         space = FileSpace(self._file, map_bytes)
         self.can_preallocate = space.can_preallocate
-        """Whether blocks that are allocated ahead serve later writes."""
+        """Whether preallocated blocks are actually used by later writes."""
         with _readers_in_memory(directory):
             self.env = lmdb.open(
                 str(directory),
@@ -117,7 +118,7 @@ class LmdbBackend:
                 writemap=False,
                 sync=False,
                 metasync=False,
-                readahead=False,  # a page fault holds the loop: it shall bring one page
+                readahead=False,  # a page fault blocks the event loop: see `prefetch`
                 max_readers=_READERS_MAX,
                 max_dbs=len(Tree),
                 max_spare_txns=_SPARE_TXNS,
@@ -126,7 +127,7 @@ class LmdbBackend:
         opened.callback(self.env.close)
         self._page_bytes = self.env.stat()["psize"]
         self._reserve_bytes = reserve_bytes
-        # Before the trees are made, which writes: the last run's pins ended with it.
+        # Pin the checkpoint before the first write, which creates the trees.
         self._checkpointer = Checkpointer(directory, self.env, self._file)
         opened.callback(self._checkpointer.close)
         self._throttle = FreelistThrottle(self.env, self._file)
@@ -134,7 +135,7 @@ class LmdbBackend:
         self._trees: Trees = {}
         self._budget = Budget(self.env, self._file, self._trees, space, reserve_bytes)
         if self.env.stat()["entries"] < len(Tree):
-            # Nothing is written otherwise, so that a keyspace can be opened on a full disk.
+            # An existing keyspace needs no write here, so it can be opened on a full disk.
             self.reserve(0, len(Tree))
         for tree in Tree:
             self._trees[tree] = self.env.open_db(tree.value)
@@ -142,12 +143,12 @@ class LmdbBackend:
         space.prefetcher.start(opened)
 
     def begin_read(self) -> LmdbReadTxn:
-        """Return a view that does not change; this commits the shared transaction."""
+        """Return a snapshot view; this commits the shared transaction."""
         self.commit_shared()
         return LmdbReadTxn(self.env.begin(), self._trees)
 
     def look(self) -> LmdbReadTxn:
-        """Return a view for a moment, into the shared transaction if there is one."""
+        """Return a transient view, into the shared transaction if there is one."""
         self._check_whole()
         if self._shared is None:
             return LmdbReadTxn(self.env.begin(), self._trees)
@@ -166,7 +167,7 @@ class LmdbBackend:
             self._budget.begin()
             txn = self.env.begin(write=True)
         for look in self._looks:
-            look.close()  # before its data change
+            look.close()  # its data is about to change
         self._looks.clear()
         self._is_short = is_short
         self._engine_txn = txn
@@ -180,7 +181,7 @@ class LmdbBackend:
         return self._writing
 
     def commit_shared(self) -> None:
-        """Commit the transaction that short ones share."""
+        """Commit the transaction that short writes share."""
         self._check_whole()
         txn, self._shared = self._shared, None
         if txn is not None:
@@ -198,11 +199,11 @@ class LmdbBackend:
     def reserve(
         self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
     ) -> None:
-        """Find space for all that the next transaction could take, beside the one that is open.
+        """Reserve space for the next transaction, in addition to the open one.
 
         Raises:
-            StorageFull: the filesystem refused, or the map would be full.
-            CheckpointPending: most of the space that is left is pinned by the last checkpoint.
+            StorageFull: the filesystem has too little space, or the map would be full.
+            CheckpointPending: the last checkpoint pins most of the remaining space.
         """
         budget = self._budget
         self._reserved_bytes, self._reserved_changes = upcoming_bytes, changes + removals
@@ -214,8 +215,8 @@ class LmdbBackend:
         try:
             budget.reserve(txn, budget.estimate(upcoming_bytes, changes, removals=removals))
         except StorageFull:
-            # A commit takes less than its bound, and the next one can use pages that this one
-            # cannot.
+            # A commit uses less than its bound, and the next transaction can reuse pages that this
+            # one cannot.
             if self._writing is None:
                 self.commit_shared()
                 self._throttle.close()
@@ -224,10 +225,10 @@ class LmdbBackend:
             budget.reserve(txn, upcoming, is_promised=is_promised)
 
     def reserve_written(self) -> None:
-        """Find space for what the open transaction has changed.
+        """Reserve space for the changes of the open transaction.
 
         Raises:
-            StorageFull: the filesystem refused, or the map would be full.
+            StorageFull: the filesystem has too little space, or the map would be full.
         """
         assert self._engine_txn is not None, "no write transaction is open"
         self._budget.reserve_written(self._engine_txn)
@@ -239,7 +240,7 @@ class LmdbBackend:
         if self._fits(upcoming_bytes, changes, deletes, frees_space=frees_space):
             return True
         if self._writing is None:
-            # As in `reserve`: the shared transaction counts for its bound, and cannot use the
+            # As in `reserve`: the shared transaction counts at its upper bound, and cannot reuse
             # pages that were released after it began.
             self.commit_shared()
             self._throttle.close()
@@ -248,11 +249,11 @@ class LmdbBackend:
 
     @property
     def spare_bytes(self) -> int:
-        """By how much the file can grow."""
+        """How many bytes the file can grow."""
         return self._budget.spare_bytes()
 
     def release_unused(self) -> None:
-        """Return to the filesystem what was reserved and, since the last call, not needed."""
+        """Release preallocated space that has not been needed since the last call."""
         self._budget.release_unused()
 
     @property
@@ -262,7 +263,7 @@ class LmdbBackend:
 
     @property
     def needs_checkpoint(self) -> bool:
-        """Whether `replaced_bytes` is large beside the data, or beside the space that is left."""
+        """Whether `replaced_bytes` is large relative to the data or to the free space."""
         return self._budget.needs_checkpoint()
 
     @property
@@ -274,7 +275,7 @@ class LmdbBackend:
 
     @property
     def live_bytes(self) -> int:
-        """Bytes of the pages that hold trees, without free ones."""
+        """Bytes of the pages that hold trees, excluding free pages."""
         if self._shared is not None:
             return live_bytes(self.env, self._shared, self._trees)
         with self.env.begin() as txn:
@@ -282,7 +283,7 @@ class LmdbBackend:
 
     @property
     def head_bytes(self) -> int:
-        """The part of `live_bytes` that the trees of heads take."""
+        """The part of `live_bytes` that the trees KEYS and LONG_KEYS take."""
         heads = {tree: self._trees[tree] for tree in (Tree.KEYS, Tree.LONG_KEYS)}
         if self._shared is not None:
             return live_bytes(self.env, self._shared, heads)
@@ -290,18 +291,18 @@ class LmdbBackend:
             return live_bytes(self.env, txn, heads)
 
     def copy_to(self, directory: Path) -> None:
-        """Write the last commit to a directory, durably and without the free pages.
+        """Durably write a compacted copy of the last commit to a directory.
 
-        Waits for the disk, and needs no turn on the event loop: meanwhile the environment is read
-        and written as ever. The copied pages are pinned until it is done.
+        Blocks on the disk, and may run in another thread while the event loop keeps reading and
+        writing. The copied pages stay pinned until it finishes.
 
         Raises:
-            StorageFull: the disk has no room for it.
+            StorageFull: there is no disk space for the copy.
         """
         directory.mkdir(parents=True, exist_ok=True)
         with self.env.begin() as txn:  # not the shared one: it belongs to another thread
             live = live_bytes(self.env, txn, self._trees)
-        # A small copy is done soon, and is how an emptied store returns its space.
+        # A small copy needs less margin: it is quick, and lets an emptied store return its space.
         wanted = live + min(self._reserve_bytes, live)
         free = free_bytes(self._file)
         if free < wanted:
@@ -312,26 +313,26 @@ class LmdbBackend:
             raise _refusal(error) from error
         with refusing_full():
             adopt(directory)
-        # The engine writes past the page cache: fetch the file, so that opening it is quick.
+        # LMDB bypasses the page cache for the copy; prefetch it so that it opens quickly.
         with (directory / DATA_FILE).open("rb") as file:
             prefetch(file.fileno(), os.fstat(file.fileno()).st_size)
 
     def save(self) -> None:
-        """Make the last commit durable for the next opening; waits for the disk.
+        """Make the last commit durable for the next open. Blocks on the disk.
 
-        Call it before `close`, after all writes and every `make_durable` have ended.
+        Call it before `close`, after all writes and every `make_durable` have finished.
 
         Raises:
             MemberFailed: the disk failed.
-            StorageFull: there is no room for it. The checkpoint before counts.
+            StorageFull: the disk is full. The previous checkpoint remains valid.
         """
         self.commit_shared()
         self._checkpointer.save()
         self._budget.checkpoint_begun()
 
     def close(self) -> None:
-        """Close the environment and let others have it."""
-        # Changes that are not committed by now are in the log; the next opening applies them again.
+        """Close the environment, and release the directory lock."""
+        # Uncommitted changes are in the WAL, and are replayed on the next open.
         unfinished = self._shared if self._writing is None else self._engine_txn
         if unfinished is not None:
             unfinished.abort()
@@ -342,14 +343,14 @@ class LmdbBackend:
         budget = self._budget
         released = budget.pinned_bytes(is_under_way=self._checkpointer.is_under_way)
         if deletes:
-            # A long transaction may begin before the checkpoint, and then cannot use the pages
-            # that this releases. It takes as many from the space that is kept back.
+            # A long transaction may begin before the checkpoint, and then cannot reuse the pages
+            # that the checkpoint releases. It takes them from the disk reserve instead.
             released = min(released, self._reserve_bytes // 4)
         upcoming = budget.estimate(upcoming_bytes, changes, deletes=deletes)
         return budget.fits(upcoming, released, frees_space=frees_space)
 
     def _end_write(self) -> None:
-        """Take back the engine's transaction from the one that wrote in it."""
+        """Commit, abort or keep sharing the LMDB transaction once `_writing` has ended."""
         writing, self._writing = self._writing, None
         assert writing is not None, "the write transaction is over"
         txn, self._engine_txn = self._engine_txn, None
@@ -371,18 +372,18 @@ class LmdbBackend:
             self._commit(txn)
 
     def _can_share(self) -> bool:
-        """Whether the shared transaction can take the changes that were reserved for last."""
+        """Whether the shared transaction can hold the changes of the last reservation."""
         pages = self._shared_pages + self._pages_in_memory(self._reserved_changes)
         return pages <= self.shared_pages_max
 
     def _pages_in_memory(self, changes: int) -> int:
-        """Return about how many pages so many changes make dirty, with the reserved bytes."""
+        """Estimate the pages that `changes` changes and the reserved bytes make dirty."""
         return _PAGES_PER_KEY * changes + 4 * self._reserved_bytes // self._page_bytes + 1
 
     def _commit_nothing(self) -> None:
-        """Let a checkpoint release the pages that the last commit has freed.
+        """Make an empty commit, so that a checkpoint releases the pages freed by the last one.
 
-        LMDB reuses them only once every reader has begun after a later commit.
+        LMDB reuses those pages only when every reader has begun after a later commit.
         """
         self._reserved_bytes = 0
         txn = self.begin_write()
@@ -396,11 +397,11 @@ class LmdbBackend:
             txn.commit()
 
     def _commit(self, txn: "lmdb.Transaction[bytes]") -> None:
-        """Commit a transaction of the engine.
+        """Commit an LMDB transaction.
 
         Raises:
-            RoomLost: the disk took less than it had promised.
-            MemberFailed: it failed.
+            RoomLost: the disk was full despite the reservation.
+            MemberFailed: the disk failed.
         """
         self._shared_pages = 0
         looks, self._looks = self._looks, []
@@ -419,7 +420,7 @@ class LmdbBackend:
             self._throttle.renew(self.shared_pages_max, self._trees)
 
     def _check_whole(self) -> None:
-        """Refuse to show half of a short transaction, or to go on without one that failed."""
+        """Raise if a short transaction is incomplete or has failed."""
         if self._failure is not None:
             raise self._failure
         if self._writing is not None and self._is_short:
@@ -428,10 +429,10 @@ class LmdbBackend:
 
 @contextmanager
 def _readers_in_memory(directory: Path) -> Iterator[None]:
-    """Let the engine that is opened within the block keep its table of readers in memory.
+    """Make an environment opened inside the block keep its reader table in memory.
 
-    It writes that file through a map: on a full disk the first reader of a new page was a signal.
-    No other process needs it, since a keyspace belongs to one.
+    LMDB writes its lock file through a memory map, so on a full disk a new reader could cause a
+    SIGBUS. No other process needs the file, because the keyspace is locked.
     """
     if not hasattr(os, "memfd_create") or not _DESCRIPTORS.is_dir():
         yield
@@ -449,10 +450,10 @@ def _readers_in_memory(directory: Path) -> Iterator[None]:
 
 
 def _refusal(error: lmdb.Error) -> Exception:
-    """Return the exception for an error of the engine in a step that can be repeated."""
+    """Convert an LMDB error from an operation that can be retried."""
     return (StorageFull if _tells_of_full_disk(error) else MemberFailed)(str(error))
 
 
 def _tells_of_full_disk(error: lmdb.Error) -> bool:
-    """Whether the system refused for lack of room, which only the error's text tells."""
+    """Whether the error means that the disk is full; only its message shows that."""
     return any(os.strerror(number) in str(error) for number in FULL)

@@ -1,8 +1,9 @@
-"""The meta pages and the free list of an LMDB 0.9 data file, read from the file itself.
+"""Parses the meta pages and the freelist of an LMDB 0.9 data file.
 
-A file starts with two meta pages. A commit writes the one that has the parity of its transaction
-id, and the higher id is in force. Sizes are those of the machine that made the file; only files of
-64-bit little-endian machines are read. Source: mdb.c, MDB_page, MDB_node, MDB_meta and MDB_db.
+A file starts with two meta pages. A commit writes the one that matches the parity of its
+transaction ID, and the page with the higher ID is current. The layout depends on the machine that
+created the file; only 64-bit little-endian files are supported. Source: mdb.c, MDB_page, MDB_node,
+MDB_meta and MDB_db.
 """
 
 import os
@@ -36,7 +37,7 @@ _NODE: Final = struct.Struct("<HHHH")
 _NUMBER: Final = struct.Struct("<Q")
 _BRANCH_FLAG: Final = 0x01
 _ELSEWHERE_FLAG: Final = 0x01
-"""Of a node: its data are on pages of their own."""
+"""Node flag F_BIGDATA: the data is on overflow pages."""
 _NO_PAGE: Final = (1 << 64) - 1
 
 
@@ -48,23 +49,23 @@ class Meta(NamedTuple):
     last_page: int
     txn_id: int
     free_root: int
-    """The page where the tree of free pages begins."""
+    """The root page of the freelist tree."""
 
 
 class FreeList(NamedTuple):
-    """Free pages that the engine can use once all readers have begun after a transaction."""
+    """Pages freed by one transaction, reusable once all readers have begun after it."""
 
     txn_id: int
     pages: int
     offset: int
-    """Where their numbers are in the file."""
+    """The file offset of their page numbers."""
 
 
 def parse_meta(page: bytes, *, number: int) -> Meta:
-    """Read the meta page that stands at page `number` (0 or 1).
+    """Parse the meta page in slot `number` (0 or 1).
 
     Raises:
-        CorruptKeyspace: it is not a meta page of LMDB 0.9.
+        CorruptKeyspace: it is not an LMDB 0.9 meta page.
     """
     if len(page) < META_BYTES:
         raise CorruptKeyspace(f"meta page {number} is cut short")
@@ -97,7 +98,7 @@ def read_metas(data_file: Path) -> tuple[Meta, Meta]:
 
 
 def read_last_meta(descriptor: int, txn_id: int, page_bytes: int) -> tuple[bytes, Meta]:
-    """Return the meta page of the last commit, which has this id, and what it says."""
+    """Return the raw and the parsed meta page of the last commit, whose ID is `txn_id`."""
     number = txn_id & 1
     page = os.pread(descriptor, page_bytes, number * page_bytes)
     meta = parse_meta(page, number=number)
@@ -109,7 +110,7 @@ def free_pages(descriptor: int, meta: Meta) -> set[int]:
     """Return the pages that the state of `meta` does not use.
 
     Raises:
-        CorruptKeyspace: the file ends before a list of them.
+        CorruptKeyspace: the freelist extends beyond the end of the file.
     """
     free: set[int] = set()
     for freed in free_lists(descriptor, meta):
@@ -119,12 +120,12 @@ def free_pages(descriptor: int, meta: Meta) -> set[int]:
 
 
 def free_lists(descriptor: int, meta: Meta, *, newest_first: bool = False) -> Iterator[FreeList]:
-    """Yield the lists of free pages, in the order in which the engine uses them or in reverse.
+    """Yield the freelist's entries, in the order in which LMDB uses them or in reverse.
 
-    They are in a tree of their own: by transaction, a count and the numbers of pages.
+    The freelist is a tree that maps a transaction ID to a count and page numbers.
 
     Raises:
-        CorruptKeyspace: the file ends before a page of that tree.
+        CorruptKeyspace: the freelist extends beyond the end of the file.
     """
     waiting = [] if meta.free_root == _NO_PAGE else [meta.free_root]
     while waiting:
@@ -158,9 +159,9 @@ def freed_pages(descriptor: int, meta: Meta) -> int:
 
 
 def reusable_pages(descriptor: int, meta: Meta, oldest_reader: int) -> int:
-    """Return how many free pages the transaction after `meta` can take.
+    """Return how many free pages the transaction after `meta` can reuse.
 
-    `oldest_reader`: the id of the oldest commit that anybody reads when that transaction begins.
+    `oldest_reader` is the ID of the oldest snapshot that is open when that transaction begins.
     """
     pages = 0
     for freed in free_lists(descriptor, meta):

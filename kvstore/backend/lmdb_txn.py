@@ -1,4 +1,4 @@
-"""Transactions of LMDB 0.9: many readers, and one writer."""
+"""Read and write transactions on LMDB 0.9."""
 
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -13,15 +13,15 @@ from kvstore.backend.schema import Tree
 
 _FIRST_SLICE: Final = 16
 _SLICE_BYTES_MAX: Final = 256 << 10
-"""A list of more bytes is followed by shorter ones."""
+"""After a slice larger than this, the following slices have fewer values."""
 
 Trees = dict[Tree, lmdb._Database]  # noqa: SLF001 - the binding has no public name for it
 
 
 class _LmdbReader:
-    """The reading half of both kinds of transaction."""
+    """The read operations that read and write transactions share."""
 
-    __deletable__ = ("_get", "_txn")  # mypyc has to know
+    __deletable__ = ("_get", "_txn")  # required by mypyc
     __slots__ = ("_get", "_trees", "_txn")
 
     def __init__(self, txn: "lmdb.Transaction[bytes]", trees: Trees) -> None:
@@ -58,7 +58,7 @@ class _LmdbReader:
     ) -> Iterator[list[bytes]]:
         """Yield the values with key in [start, end), ascending, in lists that grow up to `SLICE`.
 
-        Values come out of the engine in bulk; the end is looked for once a list, by its last key.
+        Values are fetched in bulk, and only the last key of each list is compared with `end`.
         """
         database = self._trees[tree]
         cursor = self._txn.cursor(database)
@@ -74,9 +74,9 @@ class _LmdbReader:
                     if inside := self._count_below(database, first_key, end, len(found)):
                         yield found[:inside]
                     return
-                first_key = last_key + b"\x00"  # the least that follows
+                first_key = last_key + b"\x00"  # the smallest key after it
             yield found
-            # Of values of 64 KiB, 256 would be 16 MiB, for each of many readers.
+            # 256 values of 64 KiB would take 16 MiB, for each of many concurrent readers.
             is_large = sum(len(value) for value in found) > _SLICE_BYTES_MAX
             size = max(size // 4, _FIRST_SLICE) if is_large else min(size * 4, SLICE)
 
@@ -107,26 +107,26 @@ class _LmdbReader:
     def _count_below(
         self, database: lmdb._Database, first_key: bytes, end: bytes, most: int
     ) -> int:
-        """Return how many of the `most` keys from `first_key` on are below `end`."""
+        """Return how many of the `most` keys starting at `first_key` are less than `end`."""
         cursor = self._txn.cursor(database)
         cursor.set_range(first_key)
         return bisect_left(list(islice(cursor.iternext(keys=True, values=False), most)), end)
 
 
 class LmdbReadTxn(_LmdbReader):
-    """A pinned view, or a look into a transaction that is not committed yet."""
+    """A snapshot view, or a transient view into an uncommitted transaction."""
 
     __slots__ = ("_is_own",)
 
     def __init__(
         self, txn: "lmdb.Transaction[bytes]", trees: Trees, *, is_own: bool = True
     ) -> None:
-        """`is_own`: the engine's transaction ends with this view, and not with its writer."""
+        """With `is_own`, closing the view ends the LMDB transaction; otherwise its writer does."""
         super().__init__(txn, trees)
         self._is_own = is_own
 
     def go_on_in(self, snapshot: "lmdb.Transaction[bytes]") -> None:
-        """What was looked at is committed: see the same in a snapshot of it."""
+        """Switch to a snapshot with the same data, after the viewed transaction has committed."""
         if hasattr(self, "_txn"):
             self._txn = snapshot
             self._get = snapshot.get
@@ -135,10 +135,10 @@ class LmdbReadTxn(_LmdbReader):
             snapshot.abort()
 
     def close(self) -> None:
-        """Let go of the view's pages, and of its place among the readers.
+        """Release the view's pages and its reader slot.
 
-        The engine frees the place with the object, not before, and there are no more than
-        `_READERS_MAX`: no iterator over the view may outlive it for long.
+        LMDB frees the slot only when the transaction object is destroyed, and there are only
+        `_READERS_MAX` slots, so iterators over the view must not outlive it for long.
         """
         if hasattr(self, "_txn"):
             if self._is_own:
@@ -148,7 +148,7 @@ class LmdbReadTxn(_LmdbReader):
 
 
 class LmdbWriteTxn(_LmdbReader):
-    """The one write transaction; `LmdbBackend` decides when the engine's transaction ends."""
+    """The write transaction; `LmdbBackend` decides when the LMDB transaction behind it ends."""
 
     __slots__ = ("_ended", "_page_bytes", "_put", "_tallies", "changes", "is_aborted")
 
@@ -161,7 +161,7 @@ class LmdbWriteTxn(_LmdbReader):
         page_bytes: int,
         ended: Callable[[], None],
     ) -> None:
-        """Changes are added to `tallies`. `ended` is called at the end, and reads `is_aborted`."""
+        """Changes are counted in `tallies`. `ended` is called on commit and on abort."""
         super().__init__(txn, trees)
         self._put = txn.put
         self._tallies = tallies
@@ -169,7 +169,7 @@ class LmdbWriteTxn(_LmdbReader):
         self._ended = ended
         self.is_aborted = False
         self.changes = 0
-        """How many changes were made, each of one key in one tree."""
+        """The number of changes so far, each to one key in one tree."""
 
     def put(self, tree: Tree, key: bytes, value: bytes) -> None:
         """Set `key`."""
@@ -188,13 +188,13 @@ class LmdbWriteTxn(_LmdbReader):
         self._txn.cursor(self._trees[tree]).putmulti(items, dupdata=False)
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
-        """Set `key`, the highest of `tree`."""
+        """Set `key`, which must be greater than every key in `tree`."""
         self._tally(tree).add(key, value)
         appended = self._put(key, value, append=True, db=self._trees[tree])
         assert appended, f"append below the last key of {tree.name}"
 
     def append_many(self, tree: Tree, items: list[tuple[bytes, bytes]]) -> None:
-        """Set each key, all above the highest of `tree`."""
+        """Append several keys in ascending order."""
         self._tally(tree).add_all(items)
         _, appended = self._txn.cursor(self._trees[tree]).putmulti(items, append=True)
         assert appended == len(items), f"append below the last key of {tree.name}"
@@ -206,16 +206,16 @@ class LmdbWriteTxn(_LmdbReader):
         return self._txn.delete(key, db=self._trees[tree])
 
     def commit(self) -> None:
-        """Show the changes to readers, unsynced.
+        """Make the changes visible to readers, without syncing them.
 
         Raises:
-            RoomLost: the disk took less than it had promised. Nothing was changed.
-            MemberFailed: it failed. Nothing was changed.
+            RoomLost: the disk was full despite the reservation. Nothing was changed.
+            MemberFailed: the disk failed. Nothing was changed.
         """
         self._ended()
 
     def abort(self) -> None:
-        """Forget the changes."""
+        """Discard the changes."""
         self.is_aborted = True
         self._ended()
 

@@ -1,8 +1,8 @@
-"""The `Backend` port in memory: views by copy-on-write, and a power cut on demand.
+"""An in-memory `Backend`, with copy-on-write views and simulated power failures.
 
-A tree is a list of leaves in key order. A transaction copies a leaf before its first change, so
-that every reader keeps the leaves that it began with. `crash` is for simulations: it forgets all
-commits since the last checkpoint that was made durable.
+A tree is a list of leaves in key order. A transaction copies a leaf before it first changes it, so
+every reader keeps the leaves that it started with. `crash` is for simulations: it discards all
+commits since the last durable checkpoint.
 """
 
 import sys
@@ -17,7 +17,7 @@ _LEAF_KEYS_MAX = 64
 
 
 class _Leaf:
-    """Some neighbouring keys, and their values; changed only by the transaction that owns it."""
+    """Adjacent keys and their values. Only the transaction that owns the leaf may change it."""
 
     __slots__ = ("keys", "owner", "values")
 
@@ -92,7 +92,7 @@ class _SortedTree:
         return leaf
 
     def _split(self, position: int, leaf: _Leaf) -> None:
-        # Appends are the rule in one tree, so the last leaf keeps all but its newest key.
+        # One tree is append-only, so the last leaf keeps all but its newest key.
         appending = position == len(self.leaves) - 1
         middle = len(leaf.keys) - 1 if appending else len(leaf.keys) // 2
         right = _Leaf(self.owner, leaf.keys[middle:], leaf.values[middle:])
@@ -105,7 +105,7 @@ _Trees = dict[Tree, _SortedTree]
 
 
 class _MemoryReader:
-    """The reading half of both kinds of transaction."""
+    """The read operations that read and write transactions share."""
 
     __slots__ = ("_trees",)
 
@@ -170,12 +170,12 @@ class MemoryReadTxn(_MemoryReader):
     __slots__ = ()
 
     def close(self) -> None:
-        """Forget the trees; reading them afterwards is a mistake that shows at once."""
+        """Drop the trees, so that a read after `close` fails immediately."""
         self._trees = {}
 
 
 class MemoryWriteTxn(_MemoryReader):
-    """The one write transaction: it copies a tree when it first changes it."""
+    """The write transaction, which copies a tree when it first changes it."""
 
     __slots__ = ("_backend",)
 
@@ -194,12 +194,12 @@ class MemoryWriteTxn(_MemoryReader):
             self.put(tree, key, value)
 
     def append(self, tree: Tree, key: bytes, value: bytes) -> None:
-        """Set `key`, the highest of `tree`."""
+        """Set `key`, which must be greater than every key in `tree`."""
         assert key > self._trees[tree].last_key(), f"append below the last key of {tree.name}"
         self.put(tree, key, value)
 
     def append_many(self, tree: Tree, items: list[tuple[bytes, bytes]]) -> None:
-        """Set each key, all above the highest of `tree`."""
+        """Append several keys in ascending order."""
         for key, value in items:
             self.append(tree, key, value)
 
@@ -213,7 +213,7 @@ class MemoryWriteTxn(_MemoryReader):
         self._trees = {}
 
     def abort(self) -> None:
-        """Forget the changes; after the end of the transaction this does nothing."""
+        """Discard the changes; do nothing if the transaction has already ended."""
         if self._trees:
             self._backend.end_write(None)
             self._trees = {}
@@ -226,14 +226,14 @@ class MemoryWriteTxn(_MemoryReader):
 
 
 class MemoryCheckpoint:
-    """The trees of one commit, on their way to surviving `crash`."""
+    """A checkpoint of one commit, which survives `crash` once it is durable."""
 
     def __init__(self, backend: "MemoryBackend", trees: _Trees) -> None:
         self._backend = backend
         self._trees = trees
 
     def make_durable(self) -> None:
-        """From now on a crash goes back to this commit."""
+        """Make `crash` roll back to this commit."""
         self._backend.set_durable(self._trees)
 
     def finish(self) -> None:
@@ -249,7 +249,7 @@ class MemoryBackend:
     def __init__(self) -> None:
         self._trees: _Trees = {tree: _empty_tree() for tree in Tree}
         self.committed = self._trees
-        """The trees for other threads; short transactions are missing until `commit_shared`."""
+        """The trees that other threads see; they lack short writes until `commit_shared`."""
         self._durable = self._trees
         self._is_writing = self._is_short = self._has_failed = False
         self._looks: list[MemoryReadTxn] = []
@@ -260,7 +260,7 @@ class MemoryBackend:
         return MemoryReadTxn(self._trees)
 
     def look(self) -> MemoryReadTxn:
-        """Return the same view up to the next short write."""
+        """Return a transient view, valid until the next short write."""
         self._check_whole()
         look = MemoryReadTxn(self._trees)
         self._looks.append(look)
@@ -281,31 +281,31 @@ class MemoryBackend:
         return MemoryWriteTxn(self, dict(self._trees))
 
     def commit_shared(self) -> None:
-        """Let other threads find what short transactions have changed."""
+        """Make the changes of short transactions visible to other threads."""
         self._check_whole()
         self.committed = self._trees
 
     def reserve(
         self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
     ) -> None:
-        """Memory is not a disk: nothing to reserve."""
+        """Do nothing: there is no disk."""
 
     def reserve_written(self) -> None:
-        """Nothing to reserve."""
+        """Do nothing: there is no disk."""
 
     def has_space(
         self, upcoming_bytes: int, changes: int, deletes: int, *, frees_space: bool = False
     ) -> bool:
-        """Whether there is any to spare."""
+        """Whether `spare_bytes` is positive."""
         return self.spare_bytes > 0
 
     @property
     def spare_bytes(self) -> int:
-        """More than any request needs."""
+        """Unlimited."""
         return sys.maxsize
 
     def release_unused(self) -> None:
-        """Nothing was reserved."""
+        """Do nothing: no space is reserved."""
 
     @property
     def replaced_bytes(self) -> int:
@@ -314,7 +314,7 @@ class MemoryBackend:
 
     @property
     def needs_checkpoint(self) -> bool:
-        """Never."""
+        """Always False."""
         return False
 
     def begin_checkpoint(self) -> MemoryCheckpoint:
@@ -324,7 +324,7 @@ class MemoryBackend:
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of all keys and values; never 0, as no file is."""
+        """Bytes of all keys and values; like the size of a real file, never 0."""
         return 1 + sum(tree.size for tree in self._trees.values())
 
     @property
@@ -334,11 +334,11 @@ class MemoryBackend:
 
     @property
     def head_bytes(self) -> int:
-        """No more than all the bytes."""
+        """An upper bound: the size of all trees."""
         return self.size_bytes
 
     def take_from(self, other: "MemoryBackend") -> None:
-        """Take over the commits of `other`, durably; called in another thread than its own."""
+        """Durably copy the commits of `other`, which another thread may be using."""
         txn = MemoryReadTxn(other.committed)
         copy = self.begin_write()
         for tree in Tree:
@@ -349,7 +349,7 @@ class MemoryBackend:
         self.set_durable(self._trees)
 
     def save(self) -> None:
-        """Let a crash go back to the last commit."""
+        """Make `crash` roll back to the last commit."""
         self.set_durable(self._trees)
 
     def close(self) -> None:
@@ -357,13 +357,13 @@ class MemoryBackend:
         assert not self._is_writing, "the write transaction is still open"
 
     def crash(self) -> None:
-        """Cut the power: go back to the last checkpoint made durable, or to nothing."""
+        """Simulate a power failure: roll back to the last durable checkpoint, if any."""
         self._trees = self.committed = self._durable
         self._is_writing = self._has_failed = False
         self._looks.clear()
 
     def end_write(self, trees: _Trees | None) -> None:
-        """End the write transaction; `trees` are its outcome, or None if it was aborted."""
+        """End the write transaction; `trees` is its result, or None if it was aborted."""
         assert self._is_writing, "the write transaction is over"
         self._is_writing = False
         if trees is None:
@@ -374,12 +374,12 @@ class MemoryBackend:
             self.committed = trees
 
     def _check_whole(self) -> None:
-        """Refuse to go on after half of a short transaction."""
+        """Raise if a short transaction is incomplete or has failed."""
         if self._has_failed or (self._is_writing and self._is_short):
             raise MemberFailed("a short write has ended halfway")
 
     def set_durable(self, trees: _Trees) -> None:
-        """Let `trees` survive a crash; called by the checkpoint."""
+        """Make `trees` the state that survives a crash."""
         self._durable = trees
 
 

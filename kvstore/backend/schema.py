@@ -10,7 +10,7 @@ OLDEST_FORMAT_VERSION = 1
 class Tree(Enum):
     """Each ordered tree; the value is its name on disk."""
 
-    # Enum's own hash runs in Python; every get and put looks its tree up in a dictionary.
+    # Enum's own hash is written in Python, and every get and put uses a tree as a dict key.
     __hash__ = object.__hash__
 
     KEYS = b"keys"
@@ -34,4 +34,4 @@ class Tree(Enum):
 
 
 KEYS, REVISIONS = Tree.KEYS, Tree.REVISIONS
-"""For every put and read: looking up a member of an enum takes a tenth of a microsecond."""
+"""Aliases for the hot path, where looking up an enum member is measurably slow."""

@@ -1,19 +1,18 @@
-"""Leases: every member knows their keys, and only the leader knows when they end.
+"""Leases: every member knows their keys, but only the leader knows when they expire.
 
-Two kinds of state that must not mix:
+There are two kinds of state, which must stay separate:
 
-- *Replicated*, equal on every member, changed by apply alone inside the turn's write transaction:
-  the leases with their granted TTLs (tree `LEASES`, mirrored in memory), and the keys that each
-  holds (tree `LEASE_KEYS`, read where it lies). A key belongs to at most one lease; a put or a
-  delete of the key attaches and detaches it.
-- *Deadlines*, one leader's opinion by its monotonic clock, never written anywhere. A new leader
-  starts every lease again at its full TTL plus an election timeout: a lease may end late, never
-  early. Expiry is a replicated revoke; until it is applied an expired lease still holds its keys,
-  and it can no longer be renewed.
+- Replicated state is the same on every member, and only apply changes it: the leases with their
+  granted TTLs (tree `LEASES`, mirrored in memory), and the keys attached to each (tree
+  `LEASE_KEYS`, not mirrored). A key has at most one lease; puts and deletes attach and detach it.
+- Deadlines exist only on the leader, use its monotonic clock, and are never stored. A new leader
+  restarts every lease at its full TTL plus an election timeout, so a lease may expire late but
+  never early. Expiry is a replicated revoke. Until that is applied, an expired lease keeps its
+  keys but cannot be renewed.
 
-No clock here: every question about time takes `now`, seconds of one monotonic clock.
+The package has no clock: callers pass `now`, in seconds of one monotonic clock.
 
-Reading order: `lease_keys` (bytes), `expiry_queue` (deadlines), `lessor` (both).
+Reading order: `lease_keys` (storage format), `expiry_queue` (deadlines), `lessor` (both).
 """
 
 from kvstore.lease.lessor import TTL_MAX_S, Lessor, TimeToLive, minimum_ttl_s

@@ -1,4 +1,4 @@
-"""Deadlines in order, with renewals that cost one dictionary entry."""
+"""A priority queue of lease deadlines, in which a renewal is one dictionary update."""
 
 from collections.abc import Iterable, Mapping
 from heapq import heapify, heappop, heappush
@@ -9,11 +9,11 @@ _STALE_MIN = 64
 
 
 class ExpiryQueue:
-    """The deadline of each lease, and a heap of when to look at it again.
+    """The deadline of each lease, and a heap of the times at which to check it next.
 
-    Invariant: every lease has an entry in the heap at or before its next due instant. A renewal
-    only moves the deadline; the entry is corrected when it surfaces. Entries of leases that are
-    gone are dropped when they surface, or all at once when they outnumber the live ones.
+    Invariant: every lease has a heap entry at or before the time it is next due. A renewal only
+    moves the deadline; the entry is corrected when it reaches the top. Entries of removed leases
+    are dropped when they reach the top, or all together when they outnumber the live ones.
     """
 
     def __init__(self, deadlines: Mapping[LeaseId, float] | None = None) -> None:
@@ -31,15 +31,15 @@ class ExpiryQueue:
         return len(self._deadlines)
 
     def deadline(self, lease_id: LeaseId) -> float:
-        """Return when the lease ends; KeyError for an unknown one."""
+        """Return the lease's deadline; raise KeyError if the lease is unknown."""
         return self._deadlines[lease_id]
 
     def by_deadline(self) -> list[LeaseId]:
-        """Return the leases, the one to end first in front."""
+        """Return the leases, earliest deadline first."""
         return sorted(self._deadlines, key=self._deadlines.__getitem__)
 
     def add(self, lease_id: LeaseId, deadline: float) -> None:
-        """Start the deadline of a lease that has none."""
+        """Add a lease that is not in the queue."""
         assert lease_id not in self._deadlines
         self._deadlines[lease_id] = deadline
         heappush(self._heap, (deadline, lease_id))
@@ -47,11 +47,11 @@ class ExpiryQueue:
             self._rebuild()
 
     def extend(self, lease_id: LeaseId, deadline: float) -> None:
-        """Move a deadline, never to an earlier instant."""
+        """Postpone a deadline; an earlier time is ignored."""
         self._deadlines[lease_id] = max(deadline, self._deadlines[lease_id])
 
     def discard(self, lease_id: LeaseId) -> None:
-        """Forget a lease, if it is here."""
+        """Remove a lease if it is present."""
         self._deadlines.pop(lease_id, None)
         self._retries.pop(lease_id, None)
 
@@ -61,10 +61,9 @@ class ExpiryQueue:
         return bool(self._heap) and self._heap[0][0] <= now
 
     def due(self, now: float, count_max: int, *, retry_after_s: float) -> list[LeaseId]:
-        """Return up to `count_max` leases past their deadlines, the longest overdue first.
+        """Return up to `count_max` leases past their deadlines, the most overdue first.
 
-        A lease that is returned is not returned again before `retry_after_s`, and then until it is
-        discarded.
+        A lease is returned again every `retry_after_s` until it is discarded.
         """
         found: list[LeaseId] = []
         while len(found) < count_max and self.has_due(now):
@@ -75,7 +74,7 @@ class ExpiryQueue:
         return found
 
     def _surface(self, now: float) -> None:
-        """Drop and correct entries until the first one, if due, is of a lease that is due."""
+        """Drop or correct stale entries until the top of the heap is valid or not yet due."""
         heap = self._heap
         while heap and heap[0][0] <= now:
             entry, lease_id = heap[0]
@@ -87,7 +86,7 @@ class ExpiryQueue:
             if due == entry:
                 return
             heappop(heap)
-            # An entry that is too late can only be a duplicate of an earlier life of this id.
+            # An entry later than `due` is left over from an earlier lease with the same ID.
             if due > entry:
                 heappush(heap, (due, lease_id))
 
@@ -103,9 +102,9 @@ class ExpiryQueue:
 def spread(
     deadlines: Iterable[tuple[LeaseId, float]], *, per_second_max: int
 ) -> dict[LeaseId, float]:
-    """Return the deadlines, some of them later, so that no second holds more than `per_second_max`.
+    """Postpone deadlines so that at most `per_second_max` of them fall within any second.
 
-    No deadline moves to an earlier instant, and their order stays.
+    No deadline moves to an earlier time, and their order is preserved.
     """
     ordered = sorted(deadlines, key=lambda item: item[1])
     instants: list[float] = []

@@ -1,11 +1,11 @@
-"""The bytes of the trees `LEASES` and `LEASE_KEYS`.
+"""The storage format of the trees `LEASES` and `LEASE_KEYS`.
 
-LEASES       lease id (8)                           -> granted TTL in seconds (8, signed)
-LEASE_KEYS   lease id (8) | 00 | key                -> nothing
-             lease id (8) | 01 | SHA-256(key) (32)  -> key
+    LEASES       lease id (8)                           -> granted TTL in seconds (8, signed)
+    LEASE_KEYS   lease id (8) | 00 | key                -> nothing
+                 lease id (8) | 01 | SHA-256(key) (32)  -> key
 
-The second form is for keys too long to be part of an address of the backend. Ids are big endian,
-with the sign bit flipped, so that they sort as numbers.
+The second form is for keys that are too long to fit in a tree key (an address). IDs are big endian
+with the sign bit flipped, so that they sort numerically.
 """
 
 from collections.abc import Iterator
@@ -26,16 +26,16 @@ _ID_BYTES = 8
 _INLINE = b"\x00"
 _HASHED = b"\x01"
 INLINE_KEY_BYTES_MAX = KEY_BYTES_MAX - _ID_BYTES - 1
-"""The longest key that is its own address."""
+"""The longest key that is stored inline in its address."""
 
 
 def encode_id(lease_id: LeaseId) -> bytes:
-    """Return the address of a lease; addresses sort as the ids do."""
+    """Return the tree key of a lease; these sort in the order of the IDs."""
     return _UNSIGNED.pack(lease_id + _SIGN)
 
 
 def decode_id(address: bytes) -> LeaseId:
-    """Return the lease at the start of an address of either tree."""
+    """Return the lease ID at the start of a key of either tree."""
     return LeaseId(_UNSIGNED.unpack_from(address)[0] - _SIGN)
 
 
@@ -45,15 +45,15 @@ def store_lease(txn: WriteTxn, lease_id: LeaseId, ttl_s: int) -> None:
 
 
 def remove_lease(txn: WriteTxn, lease_id: LeaseId) -> None:
-    """Remove a lease, but not the keys that it holds."""
+    """Remove a lease, but not its attached keys."""
     txn.delete(Tree.LEASES, encode_id(lease_id))
 
 
 def stored_leases(txn: Reader) -> Iterator[tuple[LeaseId, int]]:
-    """Yield every (lease, granted TTL in seconds), by id.
+    """Yield every (lease, granted TTL in seconds), ordered by ID.
 
     Raises:
-        CorruptKeyspace: an entry is not of the form above.
+        CorruptKeyspace: an entry is malformed.
     """
     for address, value in txn.scan(Tree.LEASES):
         if len(address) != _ID_BYTES or len(value) != _TTL.size:
@@ -62,7 +62,7 @@ def stored_leases(txn: Reader) -> Iterator[tuple[LeaseId, int]]:
 
 
 def attach(txn: WriteTxn, lease_id: LeaseId, key: bytes) -> None:
-    """Write that `lease_id` holds `key`; writing it twice is harmless."""
+    """Attach `key` to a lease; idempotent."""
     if len(key) <= INLINE_KEY_BYTES_MAX:
         txn.put(Tree.LEASE_KEYS, encode_id(lease_id) + _INLINE + key, b"")
     else:
@@ -78,18 +78,18 @@ def detach(txn: WriteTxn, lease_id: LeaseId, key: bytes) -> None:
 
 
 def held_keys(txn: Reader, lease_id: LeaseId) -> list[bytes]:
-    """Return the keys that `lease_id` holds, sorted.
+    """Return the keys attached to a lease, sorted.
 
     Raises:
-        CorruptKeyspace: an entry is not of the form above.
+        CorruptKeyspace: an entry is malformed.
     """
     return [key for keys in held_key_slices(txn, lease_id) for key in keys]
 
 
 def held_key_slices(txn: Reader, lease_id: LeaseId) -> Iterator[list[bytes]]:
-    """Yield what `held_keys` returns in lists, which may be empty.
+    """Yield the result of `held_keys` in slices, which may be empty.
 
-    Keys that were yielded may be detached before the next list is taken.
+    The caller may detach the yielded keys before it requests the next slice.
     """
     prefix = encode_id(lease_id)
     end = encode_id(LeaseId(lease_id + 1)) if lease_id < _SIGN - 1 else None
@@ -114,7 +114,7 @@ def _inline_keys(txn: Reader, prefix: bytes) -> Iterator[bytes]:
 
 
 def _entries(txn: Reader, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-    """Scan LEASE_KEYS, with no cursor open between two entries: the tree may change."""
+    """Scan LEASE_KEYS without keeping a cursor open, so the tree may change during the scan."""
     while found := list(islice(txn.scan(Tree.LEASE_KEYS, start, end), SLICE)):
         yield from found
         if len(found) < SLICE:
@@ -123,7 +123,7 @@ def _entries(txn: Reader, start: bytes, end: bytes | None) -> Iterator[tuple[byt
 
 
 def _successor(address: bytes) -> bytes:
-    """Return the least possible address above `address`."""
+    """Return the smallest valid tree key greater than `address`."""
     if len(address) < KEY_BYTES_MAX:
         return address + b"\x00"
     stem = address.rstrip(b"\xff")

@@ -1,4 +1,4 @@
-"""The leases of a cluster, as one member holds them."""
+"""One member's view of the cluster's leases."""
 
 from collections.abc import Callable, Iterator
 from math import ceil
@@ -14,14 +14,14 @@ TTL_MAX_S = 9_000_000_000
 EXPIRIES_PER_S_MAX = 1000
 EXPIRY_RETRY_S = 3.0
 _PILE_PER_S_MAX = EXPIRIES_PER_S_MAX * 3 // 4
-"""How many leases `promote` lets end in one second; the rest of the rate is for newer ones."""
+"""`promote` schedules at most this many expiries per second, to leave capacity for new leases."""
 
 Renewed = Callable[[int | NotPrimaryLessor], None]
-"""Called once: with the renewed TTL in seconds, 0 if the lease is gone, or the refusal."""
+"""Called once, with the renewed TTL in seconds, 0 if the lease is gone, or an error."""
 
 
 class TimeToLive(NamedTuple):
-    """How long a lease still has."""
+    """The remaining and the granted TTL of a lease."""
 
     remaining_s: int
     """Whole seconds, rounded down."""
@@ -29,16 +29,16 @@ class TimeToLive(NamedTuple):
 
 
 def minimum_ttl_s(election_timeout_s: float) -> int:
-    """Return the shortest TTL a lease may have: it must outlive the election of a leader."""
+    """Return the shortest allowed TTL: a lease must outlast a leader election."""
     return ceil(1.5 * election_timeout_s)
 
 
 class Lessor:
-    """The replicated set of leases and, while this member leads, their deadlines.
+    """The replicated set of leases and, while this member is the leader, their deadlines.
 
-    Invariants: the leases in memory are those of the tree `LEASES` in the turn's transaction; there
-    are deadlines only between `promote` and `demote`, one for each lease that is not in `_fresh`; a
-    lease that `expired` has returned, or whose deadline has passed, is never renewed.
+    Invariants: the leases in memory equal the tree `LEASES` as the apply transaction sees it.
+    Deadlines exist only between `promote` and `demote`, one for each lease that is not in `_fresh`.
+    A lease is never renewed once its deadline has passed or `expired` has returned it.
     """
 
     def __init__(self) -> None:
@@ -58,22 +58,22 @@ class Lessor:
         lessor._granted = dict(lease_keys.stored_leases(txn))
         return lessor
 
-    # --- the replicated set: called by apply, equal on every member -----------------------------
+    # --- replicated state: changed by apply, identically on every member
 
     def exists(self, lease_id: LeaseId) -> bool:
         """Whether the lease was granted and is not revoked yet."""
         return lease_id in self._granted
 
     def granted_ttl_s(self, lease_id: LeaseId) -> int:
-        """Return the TTL that the lease was granted; KeyError for an unknown one."""
+        """Return the lease's granted TTL; raise KeyError if the lease is unknown."""
         return self._granted[lease_id]
 
     def grant(self, txn: WriteTxn, lease_id: LeaseId, ttl_s: int) -> None:
-        """Add a lease. The proposer has drawn the id and raised the TTL to the minimum.
+        """Add a lease. The proposer has chosen the ID and raised the TTL to the minimum.
 
         Raises:
-            LeaseExists: there is one with this id.
-            LeaseNotFound: the id is 0, which means "no lease".
+            LeaseExists: the ID is in use.
+            LeaseNotFound: the ID is 0, which means "no lease".
             LeaseTtlTooLarge: the TTL is above 9,000,000,000 s.
         """
         if lease_id == 0:
@@ -88,27 +88,27 @@ class Lessor:
             self._fresh.append(lease_id)
 
     def keys(self, txn: Reader, lease_id: LeaseId) -> list[bytes]:
-        """Return the keys that the lease holds in `txn`, sorted."""
+        """Return the keys attached to the lease in `txn`, sorted."""
         return lease_keys.held_keys(txn, lease_id)
 
     def key_slices(self, txn: Reader, lease_id: LeaseId) -> Iterator[list[bytes]]:
-        """Yield the same in lists; keys that were yielded may be detached in between."""
+        """Yield the attached keys in slices; the caller may detach them in between."""
         return lease_keys.held_key_slices(txn, lease_id)
 
     def attach(self, txn: WriteTxn, lease_id: LeaseId, key: bytes) -> None:
-        """Make the lease hold `key`, which no lease may hold now."""
+        """Attach `key`, which must not have a lease, to the lease."""
         assert lease_id in self._granted
         lease_keys.attach(txn, lease_id, key)
 
     def detach(self, txn: WriteTxn, lease_id: LeaseId, key: bytes) -> None:
-        """Make the lease let go of `key`."""
+        """Detach `key` from the lease."""
         lease_keys.detach(txn, lease_id, key)
 
     def revoke(self, txn: WriteTxn, lease_id: LeaseId) -> None:
-        """Remove a lease whose keys have been deleted; `settle` answers renewals that wait.
+        """Remove a lease whose keys have been deleted; `settle` completes pending renewals.
 
         Raises:
-            LeaseNotFound: there is none with this id.
+            LeaseNotFound: the lease does not exist.
         """
         if lease_id not in self._granted:
             raise LeaseNotFound
@@ -120,18 +120,18 @@ class Lessor:
         self._expiring.discard(lease_id)
         self._gone.extend(self._waiting.pop(lease_id, ()))
 
-    # --- deadlines: on the leader only ------------------------------------------------------------
+    # --- deadlines: on the leader only
 
     @property
     def is_primary(self) -> bool:
-        """Whether deadlines run here."""
+        """Whether this lessor tracks deadlines."""
         return self._deadlines is not None
 
     def promote(self, now: float, extension_s: float) -> None:
-        """Begin to lead: every lease starts again at its full TTL plus `extension_s`.
+        """Become primary: restart every lease at its full TTL plus `extension_s`.
 
-        The extension is an election timeout: in it clients find the new leader. Leases that would
-        end in one moment are spread to later ones, as far as expiry can keep up.
+        The extension is an election timeout, which gives clients time to find the new leader.
+        Deadlines that coincide are spread out, so that expiry can keep up.
         """
         self._forget_deadlines()
         self._deadlines = ExpiryQueue(
@@ -144,13 +144,13 @@ class Lessor:
         self._allowance_at = now
 
     def demote(self) -> None:
-        """Stop leading: forget all deadlines, and refuse calls that wait for a revoke."""
+        """Stop being primary: drop all deadlines, and fail renewals that wait for a revoke."""
         self._forget_deadlines()
 
     def settle(self, now: float) -> None:
-        """End a turn that may have granted and revoked leases.
+        """Catch up after an apply transaction that may have granted or revoked leases.
 
-        Starts the deadlines of the new ones, and tells waiting callers that a lease is gone.
+        Starts the deadlines of new leases, and notifies pending renewals of revoked ones.
         """
         if self._deadlines is None:
             return
@@ -163,10 +163,10 @@ class Lessor:
         self._fresh.clear()
 
     def renew(self, lease_id: LeaseId, now: float, done: Renewed) -> None:
-        """Start the TTL again, and say so to `done`.
+        """Restart the lease's TTL, and report the result to `done`.
 
-        An expired lease is not brought back to life: `done` waits until its revoke is applied. Only
-        a leader that has confirmed itself since the request arrived may call this.
+        An expired lease is not revived: `done` is called once its revoke is applied. The caller
+        must have confirmed its leadership after the request arrived.
         """
         deadlines = self._deadlines
         if deadlines is None:
@@ -183,10 +183,10 @@ class Lessor:
             done(ttl_s)
 
     def time_to_live(self, lease_id: LeaseId, now: float) -> TimeToLive | None:
-        """Return the time that a lease has left; None if it is unknown or expired.
+        """Return the lease's remaining time, or None if it is unknown or expired.
 
         Raises:
-            NotPrimaryLessor: deadlines don't run here.
+            NotPrimaryLessor: this lessor does not track deadlines.
         """
         deadlines = self._deadlines
         if deadlines is None:
@@ -198,25 +198,25 @@ class Lessor:
         return TimeToLive(remaining_s, self._granted[lease_id])
 
     def leases(self) -> list[LeaseId]:
-        """Return every lease: the leader's by deadline, elsewhere by id."""
+        """Return every lease, ordered by deadline on the leader and by ID elsewhere."""
         if self._deadlines is None:
             return sorted(self._granted)
         fresh = [lease for lease in self._fresh if lease in self._granted]
         return list(dict.fromkeys(self._deadlines.by_deadline() + fresh))
 
     def has_expired(self, now: float) -> bool:
-        """Whether some lease is over: then confirm the leadership, and ask `expired`."""
+        """Whether any lease has expired. If so, confirm leadership and then call `expired`."""
         if self._deadlines is None:
             return False
         self.settle(now)
         return self._deadlines.has_due(now)
 
     def expired(self, now: float, count_max: int) -> list[LeaseId]:
-        """Return leases to revoke now: at most `count_max`, and at most 1,000 per second.
+        """Return the leases to revoke now: at most `count_max`, and at most 1,000 per second.
 
-        Call it only after the leadership was confirmed, later than `has_expired` (etcd #15247): a
-        leader that did not notice its deposition must not revoke leases that others have renewed.
-        Each lease is returned again after 3 s, until its revoke is applied.
+        Call it only after confirming leadership following `has_expired` (etcd #15247): a deposed
+        leader must not revoke leases that its successor has renewed. Each lease is returned again
+        every 3 s until its revoke is applied.
         """
         if self._deadlines is None:
             return []

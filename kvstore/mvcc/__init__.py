@@ -1,20 +1,22 @@
-"""The keyspace with its history: every version of every key, by revision.
+"""The MVCC keyspace: every version of every key, indexed by revision.
 
-Pure: it turns requests into changes of a backend's trees, and trees into answers. It knows no log,
-no clock, no client. The member calls it from one thread.
+The package is pure: it translates requests into changes to a backend's trees, and trees into
+responses. It has no log, clock or clients, and the member calls it from one thread.
 
 Invariants:
-- A request that changes anything takes the next main revision; its changes number `sub` from 0.
-- REVISIONS only grows at its end; compaction takes records out of it, and nothing else does.
-- The head of a key is its record of the highest revision. Following `previous` from it meets all
-  older versions that are not compacted, newest first.
-- All that an answer depends on is (revision, compact revision): never how far removal has got.
+
+- A request that changes anything takes the next main revision; `sub` numbers its changes from 0.
+- REVISIONS is append-only, except that compaction removes records.
+- The *head* of a key is its latest version, and the head of a chain: following `previous` from it
+  visits all older versions that are not compacted, newest first.
+- A response depends only on (revision, compact revision), never on the progress of removal.
 
 Modules:
-- Bytes: `revision`, `key_value`, `layout` (the trees) and `meta` (single values).
-- Writing: `store` hands out views and the writer, and `write_txn` carries out requests. `event` has
-  the changes for watchers, `counts` the numbers for metrics. Fast paths are in `fast`.
-- Reading: `read_view`, by way of `range` and `history`; `hash` compares members.
+
+- Formats: `revision`, `key_value`, `layout` (the trees), `long_values` and `meta` (single values).
+- Writing: `store` creates views and writers, and `write_txn` applies requests. `event` has the
+  changes for watchers, and `counts` the counters for metrics. Fast paths are in `fast`.
+- Reading: `read_view`, which uses `range` and `history`; `hash` lets members compare their state.
 - Removing old versions: `compaction`.
 
 Reading order: `revision`, `layout`, `store`, `write_txn`, `read_view`, then the rest.

@@ -1,14 +1,15 @@
-"""Removes the records that compactions made unreadable, in slices.
+"""Physically removes compacted records, in slices.
 
-After a compaction at C only the newest version at or below C of each key can still be read. So a
-record is garbage if one at or below C names it as the version before, or if it is a tombstone below
-C. Of revision C itself everything stays: a watcher that starts at C must see all of it.
+After a compaction at C, only each key's latest version at or below C is still readable. So a record
+is garbage if a record at or below C refers to it as its previous version, or if it is a tombstone
+below C. Everything at revision C itself stays, because a watcher that starts at C must see all of
+it.
 
-Removal alternates between two phases. It scans REVISIONS upwards and collects a bounded amount of
-garbage; then it deletes that in the order of revisions, so that neighbours leave a page together
-and few pages are copied. A record thus goes only after the version before it, and no crash can cut
-a chain off from the scan. After each round the trees note how far the scan has got, and a restart
-goes on from that revision, inclusive.
+Removal alternates between two phases. It scans REVISIONS in ascending order and collects a bounded
+amount of garbage. Then it deletes that garbage in revision order, so that few pages are copied. A
+record is therefore deleted only after its previous version, and a crash cannot leave part of a
+chain unreachable for the scan. The scan's progress is stored after each round, and a restart
+resumes at that revision, inclusive.
 """
 
 import struct
@@ -33,14 +34,16 @@ from kvstore.mvcc.revision import NEVER_COMPACTED, Revision, encode_revision
 _GARBAGE_MAX: Final = 1 << 17
 """Records that one round collects: 8 MB of memory."""
 _BYTES_PER_RECORD: Final = 4096
-"""A long record counts for several, since reading it copies its value."""
+"""A long record counts as several, because reading it copies its value."""
 _PLACE_BYTES: Final = len(encode_revision(0, 0))
 _TOMBSTONE_MARK: Final = b"t"
-"""Follows the place of a tombstone among the garbage: its key may have to go with it."""
+"""Marks a tombstone in the garbage heap, because its key may have to be deleted with it."""
 
 _OLD_PROGRESS: Final = struct.Struct(">qQQQQ")
-"""`meta.REMOVAL`, which earlier releases write. They walk down each key's chain; the last two
-numbers are the next record of the chain that they were deleting, or 0."""
+"""The format of `meta.REMOVAL`, written by earlier releases that walked down each key's chain.
+
+The last two numbers are the next record of the chain that was being deleted, or 0.
+"""
 
 
 class Removal:
@@ -50,15 +53,15 @@ class Removal:
         self._garbage_max = garbage_max
         self._target = NEVER_COMPACTED
         self._next: bytes | None = None
-        """Where the scan goes on; None once it has passed the target."""
+        """The key at which the scan resumes; None once it has passed the target."""
         self._garbage: list[bytes] = []
-        """A heap of places."""
+        """A heap of REVISIONS keys."""
         self._is_deleting = False
 
     def step(self, txn: WriteTxn, records_max: int) -> bool:
-        """Look at about `records_max` records; return whether all garbage is gone.
+        """Process about `records_max` records; return whether all garbage is gone.
 
-        No read, hash or watch at a revision that can be read shows the difference.
+        This does not affect any read, hash or watch at a readable revision.
         """
         if self._next is None and not self._is_deleting:
             if _finish_old_chain(txn, records_max):
@@ -76,7 +79,7 @@ class Removal:
         return not has_garbage(txn)
 
     def _collect(self, txn: Reader, left: int) -> int:
-        """Scan up to `left` records; return how many more this step may look at."""
+        """Scan up to `left` records; return how many more this step may process."""
         assert self._next is not None
         target, garbage = self._target, self._garbage
         for place, record in txn.scan(REVISIONS, self._next, encode_revision(target + 1, 0)):
@@ -112,16 +115,16 @@ class Removal:
 
 
 def has_garbage(txn: Reader) -> bool:
-    """Whether there is anything for a `Removal` to do."""
+    """Whether any compacted records remain to be removed."""
     compacted = meta.get(txn, meta.COMPACT_REVISION, NEVER_COMPACTED)
     return meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED) < compacted
 
 
 def _delete_tombstone(txn: WriteTxn, place: bytes) -> int:
-    """Delete a tombstone, and its key if it is that key's newest version; return the key's size."""
+    """Delete a tombstone, and its key if it is the latest version; return the key's length."""
     record = txn.get(REVISIONS, place)
     if record is None:
-        return 0  # a later version has named it, too
+        return 0  # already deleted as the predecessor of a later version
     txn.delete(REVISIONS, place)
     key = key_of(record[HISTORY_BYTES:])
     head = get_head(txn, key)
@@ -133,9 +136,9 @@ def _delete_tombstone(txn: WriteTxn, place: bytes) -> int:
 
 
 def _finish_old_chain(txn: WriteTxn, records_max: int) -> bool:
-    """Go on deleting a chain that an earlier release has cut; return whether there was one.
+    """Resume deleting a chain that an earlier release cut off; return whether there was one.
 
-    No record names its first one any more, so the scan would leave that behind.
+    No record refers to the rest of that chain, so the scan would miss it.
     """
     data = txn.get(Tree.META, meta.REMOVAL)
     if data is None:

@@ -1,31 +1,31 @@
-"""Counts the operations on a keyspace, for its metrics."""
+"""Operation counters for a keyspace's metrics."""
 
 from dataclasses import dataclass
 
 
 @dataclass(slots=True)
 class Counts:
-    """Operations, including those inside transactions."""
+    """Numbers of operations, including those inside transactions."""
 
     puts: int = 0
     put_bytes: int = 0
-    """Of keys and values."""
+    """The total size of the keys and values that were put."""
     deletes: int = 0
-    """Deletions asked for, whether or not there was anything to delete."""
+    """Delete operations, whether or not they deleted anything."""
     ranges: int = 0
     txns: int = 0
-    """Transactions of more than one operation."""
+    """Transactions with more than one operation."""
     leases_granted: int = 0
     leases_revoked: int = 0
     leases_expired: int = 0
 
     @property
     def operations(self) -> int:
-        """Puts, deletes and ranges together."""
+        """The sum of puts, deletes and ranges."""
         return self.puts + self.deletes + self.ranges
 
     def add(self, more: "Counts") -> None:
-        """Add the counts of one turn."""
+        """Add the counts of one apply transaction."""
         self.puts += more.puts
         self.put_bytes += more.put_bytes
         self.deletes += more.deletes

@@ -1,4 +1,4 @@
-"""Changes as watchers are told of them, and the versions that they replaced."""
+"""Watch events, and the previous versions that they replaced."""
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
@@ -10,16 +10,16 @@ class Event(NamedTuple):
     is_delete: bool
     key: bytes
     key_value: bytes
-    """For a delete only the key and the revision of the deletion."""
+    """For a delete, only the key and the revision of the deletion."""
     previous: bytes | None
-    """The version before; None for a create, or if it is compacted."""
+    """The previous version; None for a create, or if that version is compacted."""
     is_create: bool
 
 
 class LazyEvent:
-    """An `Event` that replaced a long value, which is read only for a watcher that asks for it.
+    """An `Event` whose previous value is long, and is loaded only if a watcher requests it.
 
-    So a request that deletes or overwrites many long values does not hold them in memory.
+    This keeps a request that deletes or overwrites many long values from holding them in memory.
     """
 
     __slots__ = ("_load", "_replaced", "is_delete", "key", "key_value")
@@ -42,12 +42,12 @@ class LazyEvent:
 
     @property
     def previous(self) -> bytes | None:
-        """The version before; None once compaction has removed it."""
+        """The previous version; None once compaction has removed it."""
         return self._load(*self._replaced)
 
     @property
     def is_create(self) -> bool:
-        """Never: it replaced a value."""
+        """Always False, because the event replaced a value."""
         return False
 
 
@@ -56,7 +56,7 @@ Changes = tuple[int, Sequence[Event | LazyEvent]]
 
 
 class Previous(NamedTuple):
-    """A live key, as a point read finds it or as a write replaced it."""
+    """A live key's KeyValue and metadata, as returned by a point read."""
 
     key: bytes
     key_value: bytes

@@ -1,9 +1,9 @@
-"""HashKV: one number for the whole keyspace at a revision, bit for bit etcd's.
+"""HashKV: a checksum of the whole keyspace at a revision, identical to etcd's.
 
-CRC-32C over the bucket's name and then, in order of revisions, over each record as etcd stores it:
-the key `main _ sub`, followed by `t` for a tombstone, and the KeyValue, which for a tombstone holds
-the key only. Records that a compaction at the compact revision removes do not count, whether or not
-they are physically removed yet. Source: etcd's mvcc/hash.go.
+It is the CRC-32C of the bucket name followed by each record as etcd stores it, in revision order:
+the key `main _ sub`, with `t` appended for a tombstone, and the KeyValue, which for a tombstone
+holds only the key. Compacted records are excluded, whether or not they have been physically
+removed. Source: etcd's mvcc/hash.go.
 """
 
 from collections.abc import Generator, Iterable, Iterator
@@ -36,15 +36,15 @@ HashSlices = Generator[None, None, HashResult]
 
 
 def hash_slices(txn: Reader, *, revision: int, compact_revision: int) -> HashSlices:
-    """Hash the keyspace at `revision`, which is readable and resolved.
+    """Hash the keyspace at `revision`, which the caller has checked and resolved.
 
-    Below 0 there are no records, and etcd answers the hash of none.
+    A negative revision has no records, and etcd returns the hash of an empty keyspace.
     """
     crc: int = google_crc32c.value(_BUCKET)
     if revision < 0:
         return HashResult(crc, compact_revision, revision)
-    # Up to the compact revision etcd counts the records that are live at `revision`. If there are
-    # none, it counts all that the compaction has left.
+    # Up to the compact revision, etcd hashes the records that are live at `revision`. If there are
+    # none, it hashes all records that the compaction kept.
     kept_at = compact_revision
     for key_values in key_values_at(txn, KeyRange(b"\x00", None), revision):
         if key_values:
@@ -69,9 +69,9 @@ def hash_slices(txn: Reader, *, revision: int, compact_revision: int) -> HashSli
 
 
 def hash_all(txn: Reader) -> Generator[None, None, int]:
-    """Hash every tree but META: equal on members that have applied the same entries.
+    """Hash every tree except META; equal on members that have applied the same entries.
 
-    Unlike `hash_slices` it also shows physical differences, such as a removal under way.
+    Unlike `hash_slices`, this also reflects physical differences, such as a removal in progress.
     """
     crc = 0
     for tree in Tree:
@@ -87,10 +87,10 @@ def hash_all(txn: Reader) -> Generator[None, None, int]:
 def _replaced_after(
     txn: Reader, at: int, compact_revision: int
 ) -> Generator[None, None, set[bytes]]:
-    """Return the places of versions up to `compact_revision` that were replaced only after `at`.
+    """Return the REVISIONS keys of versions up to `compact_revision` that were replaced after `at`.
 
-    These and the heads are the newest versions at `at`. Each key has at most one, and one pass over
-    the later records finds them all, however much compacted history is still stored.
+    These and the heads are the latest versions at `at`. Each key has at most one, and a single pass
+    over the later records finds them all, however much compacted history is still stored.
     """
     replaced: set[bytes] = set()
     if compact_revision <= 0:
@@ -105,7 +105,7 @@ def _replaced_after(
 
 
 def _is_head(txn: Reader, found: Revision, key: bytes) -> bool:
-    """Whether `found` is the newest version of `key`."""
+    """Whether `found` is the latest version of `key`."""
     head = get_head(txn, key)
     if head is None:
         return False  # compaction has removed its tombstone, and with it the head

@@ -1,4 +1,4 @@
-"""Older versions of keys: keys at a past revision, and all changes since one."""
+"""Reads MVCC history: keys at a past revision, and the changes since a revision."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -38,10 +38,10 @@ def point_read(txn: Reader, key: bytes) -> Previous | None:
 
 
 def find_record(txn: Reader, main: int, sub: int, at: int) -> bytes | None:
-    """Return the REVISIONS record of the newest version at or before main revision `at`.
+    """Return the REVISIONS record of the latest version at or before main revision `at`.
 
-    The search starts at the key's version (main, sub) and follows the chain: one get per version
-    in between. None if the key had no version then, or if it is compacted away.
+    The search starts at the key's version (main, sub) and follows the chain, with one lookup per
+    version. Return None if the key did not exist then, or if that version was removed.
     """
     get = txn.get
     while True:
@@ -52,7 +52,7 @@ def find_record(txn: Reader, main: int, sub: int, at: int) -> bytes | None:
 
 
 def find_key_value(txn: Reader, main: int, sub: int, at: int) -> bytes | None:
-    """Return the KeyValue of `find_record`'s record; None also if it is a tombstone."""
+    """Return the KeyValue that `find_record` finds; None if it is missing or a tombstone."""
     record = find_record(txn, main, sub, at)
     if record is None or record[0] != LIVE:
         return None
@@ -64,8 +64,8 @@ def key_values_at(
 ) -> Iterator[list[bytes]]:
     """Yield the KeyValues of the keys in `keys` that were live at `at`, in key order, in lists.
 
-    Each list ends a slice of work. It may be empty, since the chain of one key may take several.
-    Of revision `at` itself only the first `changes_seen` changes count.
+    Each list ends a slice of work, and may be empty because one key's chain can span several
+    slices. Within revision `at`, only the first `changes_seen` changes are visible.
     """
     get = txn.get
     found: list[bytes] = []
@@ -104,12 +104,12 @@ def key_values_at(
 def changes(
     txn: Reader, keys: KeyRange, revisions: range, *, revisions_max: int, compacted: int
 ) -> tuple[list[Changes], int]:
-    """Return the changes of `keys` in these main revisions, and the revision to go on from.
+    """Return the changes to `keys` in these main revisions, and the revision to resume from.
 
-    At most `revisions_max` revisions are looked at, each of them whole, and fewer if they hold more
-    than `CHANGES_BYTES_MAX` together. At the end the second value is `revisions.stop`. None of the
-    revisions may be below `compacted`. Beyond that size, deletes read the versions that they ended
-    on demand: `txn` must still be open then.
+    At most `revisions_max` whole revisions are scanned, and fewer if together they exceed
+    `CHANGES_BYTES_MAX`. When the scan is complete, the second value is `revisions.stop`. No
+    revision may be below `compacted`. Beyond the size limit, delete events load their previous
+    versions on demand, and `txn` must still be open then.
     """
     found: list[Changes] = []
     events: list[Event | LazyEvent] = []
@@ -143,14 +143,14 @@ def changes(
     return found, revisions.stop
 
 
-def _event(  # noqa: PLR0913, PLR0917 - all of it is at hand in the loop above
+def _event(  # noqa: PLR0913, PLR0917  # the caller's loop already has all of these
     txn: Reader, main: int, key: bytes, key_value: bytes, record: bytes, compacted: int
 ) -> Event:
     kind, previous_main, previous_sub = HISTORY.unpack_from(record)
     is_create = kind == LIVE and create_revision_of(key_value) == main
     previous = None
-    # Looked up at revision main - 1, as etcd does: the version before is there as long as that
-    # revision can be read, however far physical removal has got.
+    # As in etcd, look it up at revision main - 1: the previous version is available while that
+    # revision is readable, regardless of physical removal.
     if not is_create and main > compacted:
         previous = find_key_value(txn, previous_main, previous_sub, main - 1)
     return Event(kind != LIVE, key, key_value, previous, is_create)

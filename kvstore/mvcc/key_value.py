@@ -1,7 +1,7 @@
-"""`mvccpb.KeyValue` as bytes: written at the put, and copied into every later answer.
+"""The encoding of `mvccpb.KeyValue`: written once by the put, and copied into every response.
 
-Fields stand in ascending order and zeros are left out, exactly as etcd stores them, because HashKV
-covers these bytes. Source: kv.proto KeyValue.
+Fields are in ascending order and zero values are omitted, exactly as etcd stores them, because
+HashKV covers these bytes. Source: kv.proto KeyValue.
 """
 
 from typing import Final, NamedTuple
@@ -17,7 +17,7 @@ _LEASE: Final = 0x30
 
 
 class KeyValue(NamedTuple):
-    """The fields of a KeyValue; for a deletion all but key and mod revision are zero."""
+    """The fields of a KeyValue; a deletion has only the key and the mod revision."""
 
     key: bytes
     create_revision: int = 0
@@ -27,10 +27,10 @@ class KeyValue(NamedTuple):
     lease: int = 0
 
 
-def encode_key_value(  # noqa: PLR0913, PLR0917 - the put's hot path: no object, no keywords
+def encode_key_value(  # noqa: PLR0913, PLR0917  # positional arguments, for the hot path
     key: bytes, create: bytes, mod: bytes, version: int, value: bytes, lease: int
 ) -> bytes:
-    """Return the bytes of a KeyValue. `create` and `mod` are revisions, already varints."""
+    """Encode a KeyValue. `create` and `mod` are revisions, already encoded as varints."""
     return b"".join(
         (
             b"\x0a",
@@ -50,7 +50,7 @@ def encode_key_value(  # noqa: PLR0913, PLR0917 - the put's hot path: no object,
 
 
 def encode_tombstone(key: bytes, mod: bytes) -> bytes:
-    """Return the KeyValue of a delete event: the key and the varint of its mod revision."""
+    """Encode the KeyValue of a delete event; `mod` is its revision as a varint."""
     return b"\x0a%b%b\x18%b" % (encode_varint(len(key)), key, mod)
 
 
@@ -82,13 +82,13 @@ def decode_key_value(data: bytes) -> KeyValue:
 
 
 def key_of(data: bytes) -> bytes:
-    """Return the key of a stored KeyValue; it comes first."""
+    """Return the key of a stored KeyValue."""
     size, position = decode_varint(data, 1)
     return data[position : position + size]
 
 
 def key_field_of(data: bytes) -> bytes:
-    """Return the field of the key alone, which etcd stores and hashes for a deletion."""
+    """Return only the encoded key field, which is what etcd stores and hashes for a deletion."""
     size, position = decode_varint(data, 1)
     return data[: position + size]
 
@@ -99,19 +99,19 @@ def value_of(data: bytes) -> bytes:
 
 
 def create_revision_of(data: bytes) -> int:
-    """Return the create revision of a stored KeyValue that is no tombstone."""
+    """Return the create revision of a stored KeyValue that is not a tombstone."""
     size, position = decode_varint(data, 1)
     return decode_varint(data, position + size + 1)[0]
 
 
 def without_value(data: bytes) -> bytes:
-    """Return the KeyValue without its value, for `keys_only`; the lease stays."""
+    """Return the KeyValue without its value, for `keys_only`; the lease is kept."""
     size, position = decode_varint(data, 1)
     position += size
     end = len(data)
     while position < end and data[position] != _VALUE:
         position += 1
-        while data[position] & 0x80:  # the numbers between key and value are passed over unread
+        while data[position] & 0x80:  # skip the varints between key and value
             position += 1
         position += 1
     if position >= end:

@@ -1,23 +1,23 @@
-r"""The keyspace's trees as bytes.
+"""The storage format of the keyspace's trees.
 
-KEYS (and LONG_KEYS) hold for each key its *head*, the newest version:
+KEYS (and LONG_KEYS) map each key to its *head*, the latest version:
 
     kind 1 | mod main 8 | mod sub 4 | create 8 | version 8 | lease 8 | KeyValue bytes
 
-If the value is long, the KeyValue lacks it: `long_values` finds it in the record of that revision.
-A deleted key keeps a tombstone as its head until compaction, so that its history is reachable.
-REVISIONS holds every version at its revision (main 8 | sub 8):
+A long value is omitted from the head: `long_values` reads it from the record of that revision. A
+deleted key keeps a tombstone as its head until compaction, so that its history stays reachable.
+REVISIONS maps each revision (main 8 | sub 8) to the version written there:
 
     kind 1 | previous main 8 | previous sub 4 | KeyValue bytes
 
-where *previous* is the key's version before, or main 0. Compaction removes records, so a chain ends
-at revision 0 or at a missing record.
+*previous* is the revision of the key's previous version, or 0. Compaction removes records, so a
+chain ends at revision 0 or at a missing record.
 
-Long keys. A tree key has at most 511 bytes. A key shorter than `CHUNK_BYTES` is its own place in
-KEYS. A longer one has its first chunk in KEYS, with the number of a *directory*. The rest of the
-key is stored by the same rule in LONG_KEYS, after that number: directory 8 | rest. So a full chunk
-always leads to a directory and a shorter one never does, and walking the trees depth first meets
-the keys in their order.
+Long keys: a tree key has at most 511 bytes. A key shorter than `CHUNK_BYTES` is stored directly in
+KEYS. For a longer key, KEYS maps the first chunk to the number of a *directory*. The rest of the
+key is stored by the same rule in LONG_KEYS, prefixed with that number: directory 8 | rest. A full
+chunk always leads to a directory and a shorter one never does, so a depth-first walk visits the
+keys in order.
 """
 
 import struct
@@ -31,24 +31,24 @@ LIVE: Final = 0
 TOMBSTONE: Final = 1
 DIRECTORY: Final = 2
 ABRIDGED: Final = 3
-"""The kinds of a record: its first byte. An abridged head is a live one without its long value."""
+"""Record kinds, stored in the first byte. An abridged head is a live one without its long value."""
 
 HEAD: Final = struct.Struct(">BQIQQq")
 HEAD_BYTES: Final = HEAD.size
-"""Where a head's KeyValue bytes start."""
+"""The offset of the KeyValue in a head."""
 pack_head: Final[Callable[[int, int, int, int, int, int], bytes]] = HEAD.pack
 unpack_head: Final[Callable[[bytes], tuple[int, int, int, int, int, int]]] = HEAD.unpack_from
 
 HISTORY: Final = struct.Struct(">BQI")
 HISTORY_BYTES: Final = HISTORY.size
-"""Where a REVISIONS record's KeyValue bytes start."""
+"""The offset of the KeyValue in a REVISIONS record."""
 pack_history: Final[Callable[[int, int, int], bytes]] = HISTORY.pack
 
 CHUNK_BYTES: Final = 480
-"""The length of a full chunk: with a lease id and a directory before it, it fits a tree key."""
+"""The length of a full chunk, which fits in a tree key after a lease ID and a directory number."""
 
 SLICE_BYTES: Final = 256 << 10
-"""A list of records ends once it has this many bytes."""
+"""A slice of records ends once it has this many bytes."""
 
 _DIRECTORY_RECORD: Final = struct.Struct(">BQ")
 _DIRECTORY_BYTES: Final = 8
@@ -58,16 +58,16 @@ _SHORT, _LONG = b"\x00", b"\x01"
 
 
 class Place(NamedTuple):
-    """Where the head of a key is: a tree, and a key in it."""
+    """The tree and the tree key at which a key's head is stored."""
 
     tree: Tree
     key: bytes
 
 
 def find_place(txn: Reader, key: bytes) -> Place | None:
-    """Return the place of `key`, or None if a directory on the way to it is missing."""
+    """Return the location of the head of `key`, or None if one of its directories is missing."""
     tree, prefix, depth = KEYS, b"", 0
-    # By position: cutting the chunks off a key of a megabyte would copy it thousands of times.
+    # Use offsets: slicing chunks off a 1 MB key would copy it thousands of times.
     while len(key) - depth >= CHUNK_BYTES:
         record = txn.get(tree, prefix + key[depth : depth + CHUNK_BYTES])
         if record is None:
@@ -77,14 +77,14 @@ def find_place(txn: Reader, key: bytes) -> Place | None:
 
 
 def make_place(txn: WriteTxn, key: bytes) -> Place:
-    """Return the place of `key`; make the directories on the way to it."""
+    """Return the location for the head of `key`, creating its directories as needed."""
     tree, prefix, depth = KEYS, b"", 0
     made = 0
     while len(key) - depth >= CHUNK_BYTES:
         chunk = prefix + key[depth : depth + CHUNK_BYTES]
         record = txn.get(tree, chunk)
         if record is None:
-            # The directory made a moment ago is still empty, so LONG_KEYS does not show it.
+            # The directory just created is still empty, so LONG_KEYS does not show it.
             made = made + 1 if made else _next_directory(txn)
             record = _DIRECTORY_RECORD.pack(DIRECTORY, made)
             txn.put(tree, chunk, record)
@@ -110,7 +110,7 @@ def put_head(txn: WriteTxn, key: bytes, head: bytes) -> None:
 
 
 def delete_head(txn: WriteTxn, key: bytes) -> None:
-    """Delete the head of `key`, and the directories that are empty then."""
+    """Delete the head of `key`, and any directories that become empty."""
     if len(key) < CHUNK_BYTES:
         txn.delete(KEYS, key)
         return
@@ -130,9 +130,9 @@ def delete_head(txn: WriteTxn, key: bytes) -> None:
 
 
 def scan_heads(txn: Reader, start: bytes, end: bytes | None) -> Iterator[list[bytes]]:
-    """Yield the heads, tombstones included, of the keys in [start, end), in order, in lists."""
+    """Yield the heads of the keys in [start, end), including tombstones, in ordered slices."""
     if txn.count(Tree.LONG_KEYS) == 0 and len(start) < CHUNK_BYTES:
-        # Without long keys there are no directories: no record needs a look at its kind.
+        # Without long keys there are no directories, so record kinds need no check.
         yield from txn.scan_values(KEYS, start, end)
         return
     yield from _scan_directories(txn, start, end)
@@ -142,10 +142,10 @@ class _Level(NamedTuple):
     """A directory on the path of a scan, and the bounds of the scan in it."""
 
     records: Iterator[tuple[bytes, bytes]]
-    """Those that the scan has not reached yet."""
+    """The records that the scan has not reached yet."""
     prefix_bytes: int
     depth: int
-    """Where the directory's part of a key begins."""
+    """The offset at which this directory's part of a key begins."""
     start: bytes
     """The start of the range; empty if all keys here are after it."""
     end: bytes | None
@@ -153,7 +153,7 @@ class _Level(NamedTuple):
 
 
 def _scan_directories(txn: Reader, start: bytes, end: bytes | None) -> Iterator[list[bytes]]:
-    # A stack of its own, because a key of a megabyte is thousands of directories deep.
+    # Use an explicit stack, because a 1 MB key is thousands of directories deep.
     levels = [_open_level(txn, b"", 0, start, end)]
     found: list[bytes] = []
     found_bytes = 0
@@ -185,14 +185,14 @@ def _open_level(txn: Reader, prefix: bytes, depth: int, start: bytes, end: bytes
     elif len(end) <= below.stop:
         tree_end = prefix + end[below]
     else:
-        # The end is in the directory that this chunk leads to, so the scan must meet the chunk.
+        # The end is inside this chunk's directory, so the scan must include the chunk.
         tree_end = prefix + end[below] + b"\x00"
     tree = Tree.LONG_KEYS if prefix else KEYS
     return _Level(txn.scan(tree, prefix + start[below], tree_end), len(prefix), depth, start, end)
 
 
 def address(txn: Reader, key: bytes) -> bytes:
-    """Return bytes of bounded length that name the stored `key`, for as long as it is stored."""
+    """Return a bounded-length identifier for `key`, valid for as long as the key is stored."""
     if len(key) < CHUNK_BYTES:
         return _SHORT + key
     place = find_place(txn, key)

@@ -1,12 +1,13 @@
-"""Long values are stored once: a key's head refers to them.
+"""Stores long values only once, in REVISIONS; a key's head refers to them.
 
-REVISIONS has each version whole. A head with a long value would be a second copy, on a page that is
-written again whenever one of its keys changes. So such a head is stored *abridged*: its KeyValue
-lacks the value, and the record of its revision has it. Compaction keeps that record as long as the
-head. A short value stays in the head too, and lists read it there.
+REVISIONS holds every version in full. A head with a long value would be a second copy, on a page
+that is rewritten whenever one of its keys changes. So such a head is stored *abridged*: its
+KeyValue omits the value, which is read from the record of its revision. Compaction keeps that
+record as long as the head exists. A short value is also stored in the head, where range scans read
+it.
 
-Keyspaces of format 1 have whole heads only. They are read and written as they are, so that members
-of an earlier version can go on with them; what members send each other, and backups, has that form.
+Keyspaces of format 1 have only full heads. They stay in that format, so that an earlier version can
+still open them. Snapshots and backups use format 1 too.
 """
 
 from collections.abc import Iterator
@@ -39,23 +40,23 @@ _LIVE: Final = bytes((LIVE,))
 _ABRIDGED: Final = bytes((ABRIDGED,))
 _MAIN_BYTES: Final = 8
 _SUB_HIGH: Final = bytes(4)
-"""The bytes of a revision's `sub` in REVISIONS that a head leaves out."""
+"""The high bytes of `sub` in a REVISIONS key, which a head omits."""
 
 
 def head_bytes_max(format_version: int) -> int:
-    """Return how long a head may be in a keyspace of this format; longer ones are abridged."""
+    """Return the maximum head size in a keyspace of this format; longer heads are abridged."""
     return _UNBOUNDED if format_version == 1 else _HEAD_BYTES_MAX
 
 
 def abridged(head: bytes, bytes_max: int) -> bytes:
-    """Return a head as it is stored: without its value if it is longer than `bytes_max`."""
+    """Return the stored form of a head: without its value if it is longer than `bytes_max`."""
     if len(head) <= bytes_max or head[0] != LIVE:
         return head
     return _ABRIDGED + head[1:HEAD_BYTES] + without_value(head[HEAD_BYTES:])
 
 
 def whole(txn: Reader, head: bytes) -> bytes:
-    """Return a head with its value.
+    """Return the full form of a head, loading its value if it is abridged.
 
     Raises:
         CorruptKeyspace: the record of its revision is missing.
@@ -67,10 +68,10 @@ def whole(txn: Reader, head: bytes) -> bytes:
 
 
 def key_value_at(txn: Reader, place: bytes) -> bytes:
-    """Return the KeyValue of the version that a head names by `place`.
+    """Return the KeyValue at a revision, given as the 12 bytes that a head stores.
 
     Raises:
-        CorruptKeyspace: its record is missing.
+        CorruptKeyspace: the record is missing.
     """
     main = place[:_MAIN_BYTES]
     record = txn.get(REVISIONS, b"%b%b%b" % (main, _SUB_HIGH, place[_MAIN_BYTES:]))
@@ -104,7 +105,7 @@ def live_key_values(txn: Reader, keys: list[bytes]) -> list[bytes | None]:
 
 
 def scan_whole_heads(txn: Reader, start: bytes, end: bytes | None) -> Iterator[list[bytes]]:
-    """Yield what `scan_heads` does, with all values, in lists of bounded size."""
+    """Yield the same heads as `scan_heads`, with their values, in lists of bounded size."""
     for heads in scan_heads(txn, start, end):
         yield from _with_values(txn, heads)
 
@@ -131,7 +132,7 @@ def _with_values(txn: Reader, heads: list[bytes]) -> Iterator[list[bytes]]:
 
 
 def items_of_format_1(txn: Reader, tree: Tree) -> Iterator[tuple[bytes, bytes]]:
-    """Yield all records of `tree` with their keys, as a keyspace of format 1 has them."""
+    """Yield all (key, record) pairs of `tree`, converted to keyspace format 1."""
     if tree in HEADS:
         for key, head in txn.scan(tree):
             yield key, whole(txn, head)

@@ -1,4 +1,4 @@
-"""The keyspace's own values in the META tree: its format, revisions, how far a removal has got."""
+"""The keyspace's values in the META tree: its format, its revisions, and removal progress."""
 
 import struct
 
@@ -11,7 +11,7 @@ COMPACT_REVISION = b"compact_revision"
 REMOVED_REVISION = b"removed_revision"
 """The compact revision up to which physical removal is complete."""
 REMOVAL = b"removal"
-"""The removal under way: see `compaction`."""
+"""The progress of a removal by an earlier release: see `compaction`."""
 
 FORMAT = b"format"
 
@@ -34,10 +34,10 @@ def put(txn: WriteTxn, name: bytes, value: int) -> None:
 
 
 def format_version(txn: Reader, *, new: int = FORMAT_VERSION) -> int:
-    """Return the format of this keyspace; `new` if nothing was written yet.
+    """Return the format of this keyspace, or `new` if nothing has been written yet.
 
     Raises:
-        WrongDataDirectory: this version does not know it.
+        WrongDataDirectory: this version does not support the format.
     """
     stored = txn.get(Tree.META, FORMAT)
     if stored is None:
@@ -52,10 +52,10 @@ def format_version(txn: Reader, *, new: int = FORMAT_VERSION) -> int:
 
 
 def set_format(txn: WriteTxn, version: int = FORMAT_VERSION) -> None:
-    """Stamp a new keyspace with the format in which it is written."""
+    """Store the format version of a new keyspace."""
     txn.put(Tree.META, FORMAT, encode_format(version))
 
 
 def encode_format(version: int) -> bytes:
-    """Return the stamp of a format."""
+    """Return the stored form of a format version."""
     return _FORMAT_STRUCT.pack(version)

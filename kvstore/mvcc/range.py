@@ -1,6 +1,6 @@
-"""Range, with every field of etcd's request and each of its quirks.
+"""Executes Range requests, with all of etcd's options and quirks.
 
-Source: rpc.proto RangeRequest, and etcd's txn/range.go for what the fields do together.
+Source: rpc.proto RangeRequest, and etcd's txn/range.go for how the options interact.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -51,13 +51,13 @@ _RUN: Final = 16 * SLICE
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RangeQuery:
-    """A validated RangeRequest; zero has the meaning that it has there."""
+    """A validated RangeRequest; zero values mean the same as in the request."""
 
     keys: KeyRange
     revision: int = 0
-    """0 or less: the current one."""
+    """0 or less means the current revision."""
     limit: int = 0
-    """0 or less: no limit."""
+    """0 or less means no limit."""
     sort_order: int = SortOrder.NONE
     sort_target: int = SortTarget.KEY
     keys_only: bool = False
@@ -67,12 +67,11 @@ class RangeQuery:
     min_create_revision: int = 0
     max_create_revision: int = 0
     changes_seen: int = ALL_CHANGES
-    """How many of the changes of `revision` itself count: a range inside a transaction sees only
-    the writes before it."""
+    """How many changes of `revision` itself are visible: a range inside a transaction sees only the writes that precede it."""
 
     @property
     def has_filters(self) -> bool:
-        """Whether keys are dropped by their revisions."""
+        """Whether keys are filtered by their revisions."""
         return bool(
             self.min_mod_revision
             or self.max_mod_revision
@@ -82,31 +81,31 @@ class RangeQuery:
 
     @property
     def is_sorted(self) -> bool:
-        """Whether the answer may have another order than that of the keys."""
+        """Whether the result may be in another order than ascending by key."""
         if self.sort_target == SortTarget.KEY:
             return self.sort_order == SortOrder.DESCEND
         return True
 
     @property
     def needs_values(self) -> bool:
-        """Whether the answer shows the values, or depends on them."""
+        """Whether the result includes the values, or is sorted by them."""
         if self.is_sorted and self.sort_target == SortTarget.VALUE:
             return True
         return not (self.keys_only or self.count_only)
 
 
 class RangeResult(NamedTuple):
-    """A page of encoded KeyValues; `count` is of all keys of the range, whatever the limit."""
+    """A page of encoded KeyValues; `count` covers the whole range, regardless of the limit."""
 
     kvs: list[bytes]
-    count: int  # type: ignore[assignment]  # hides tuple.count, which nobody needs here
+    count: int  # type: ignore[assignment]  # shadows tuple.count, which is not used
     more: bool
     revision: int
-    """The store's current revision, also if an older one was read."""
+    """The store's current revision, even if an older one was read."""
 
 
 class RangeTail(NamedTuple):
-    """The rest of the answer, known once the last slice is read."""
+    """The response fields that are known only after the last slice has been read."""
 
     count: int  # type: ignore[assignment]  # as above
     more: bool
@@ -134,7 +133,7 @@ def run_range(txn: Reader, query: RangeQuery, current: int) -> RangeResult:
 
 
 def joined_range(slices: RangeSlices, current: int) -> RangeResult:
-    """Return the whole answer of a store at revision `current`."""
+    """Collect all slices into one result, for a store at revision `current`."""
     kvs: list[bytes] = []
     while True:
         try:
@@ -198,16 +197,16 @@ def _filtered(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
 
 
 def _sorted(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
-    """Filter, sort in runs, and merge these. Both are stable: ties stay in the order of keys.
+    """Filter, sort in runs, and merge the runs. The sort is stable: ties stay in key order.
 
-    With a limit that is shorter than a run, only one run is held. Otherwise all keys are.
+    If the limit is shorter than a run, only one run is kept in memory; otherwise all keys are.
     """
     count = passed = 0
     limit = max(query.limit, 0)
     sort_key = _SORT_KEYS[query.sort_target]
     descending = query.sort_order == SortOrder.DESCEND
-    # Without an order and a filter etcd reads only limit + 1 keys, and then sorts them if a target
-    # is set: a quirk that its clients see.
+    # Without a sort order or a filter, etcd reads only limit + 1 keys, and then sorts them if a
+    # target is set. Clients can observe this quirk.
     fetch_max = limit + 1 if limit and not query.sort_order and not query.has_filters else None
     runs: list[list[tuple[bytes | int, bytes]]] = []
     run: list[tuple[bytes | int, bytes]] = []

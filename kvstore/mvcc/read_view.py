@@ -29,7 +29,7 @@ _SHORT_SLICES: Final = 16
 
 
 class ReadView:
-    """A frozen keyspace: later writes and compactions do not show. Close it soon."""
+    """A snapshot of the keyspace, unaffected by later writes and compactions. Close it soon."""
 
     __slots__ = ("_cache", "_counts", "_txn", "compact_revision", "revision")
 
@@ -68,7 +68,7 @@ class ReadView:
         return execute(plan, WriteBatch(self._txn, self.revision, Counts()), bool)
 
     def range(self, query: RangeQuery) -> RangeResult:
-        """Execute a range at once.
+        """Execute a range without yielding.
 
         Raises:
             Compacted, FutureRevision: its revision cannot be read.
@@ -76,7 +76,7 @@ class ReadView:
         return joined_range(self.range_slices(query), self.revision)
 
     def short_range(self, query: RangeQuery, bytes_max: int) -> RangeResult | None:
-        """Execute a range at once; None if that takes long or finds more than `bytes_max`.
+        """Execute a range without yielding; return None if it is slow or exceeds `bytes_max`.
 
         Raises:
             Compacted, FutureRevision: its revision cannot be read.
@@ -111,19 +111,19 @@ class ReadView:
     def checked_range_slices(self, query: RangeQuery) -> RangeSlices:
         """Execute a range whose revision was checked when its request was applied.
 
-        A later request of the same turn may have compacted that revision. Its records are still
-        there if this view was opened before the next slice of removal.
+        A later request in the same transaction may have compacted that revision. Its records still
+        exist if this view was opened before the next slice of removal.
         """
         return range_slices(self._txn, query, self.revision)
 
     def changes(
         self, keys: KeyRange, since: int, until: int, revisions_max: int
     ) -> tuple[list[Changes], int]:
-        """Return the changes of `keys` in [since, until], and the revision to go on from.
+        """Return the changes to `keys` in [since, until], and the revision to resume from.
 
-        At most `revisions_max` revisions are looked at, each of them whole. The list is empty if
-        none of them changed a key in `keys`; the second value moves on all the same, up to
-        `until + 1`. An `until` above the view's revision means that revision.
+        At most `revisions_max` whole revisions are scanned. The list is empty if none of them
+        changed a key in `keys`, but the second value still advances, up to `until + 1`. `until` is
+        capped at the view's revision.
 
         Raises:
             Compacted: the history from `since` on is no longer complete.
@@ -139,7 +139,7 @@ class ReadView:
         )
 
     def hash_kv(self, revision: int = 0) -> HashSlices:
-        """Hash the keyspace at `revision` (0: the view's) in slices.
+        """Hash the keyspace at `revision` (0 for the view's revision), in slices.
 
         Raises:
             Compacted, FutureRevision: the revision cannot be read.
@@ -152,11 +152,11 @@ class ReadView:
         )
 
     def hash_all(self) -> Generator[None, None, int]:
-        """Hash all that is stored, in slices."""
+        """Hash all stored data, in slices."""
         return hash_all(self._txn)
 
     def close(self) -> None:
-        """Let go of the view's pages. Closing twice is harmless."""
+        """Release the view's pages; idempotent."""
         self._txn.close()
 
     def _check(self, revision: int) -> None:

@@ -16,12 +16,12 @@ encode_revision: Final = _CODEC.pack
 
 
 class Revision(NamedTuple):
-    """`main` counts the requests that changed something, `sub` the changes inside of one."""
+    """`main` counts the requests that changed something, and `sub` the changes within one."""
 
     main: int
     sub: int
 
     @classmethod
     def decode(cls, data: bytes) -> "Revision":
-        """Read what `encode_revision` wrote."""
+        """Decode the result of `encode_revision`."""
         return cls(*_CODEC.unpack(data))

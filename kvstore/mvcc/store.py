@@ -1,4 +1,4 @@
-"""The keyspace of one member: its revisions, and its readers and writer."""
+"""One member's MVCC store: tracks its revisions, and creates read views and writers."""
 
 from kvstore.backend.backend import Backend, ReadTxn, WriteTxn
 from kvstore.base import fast_paths
@@ -14,13 +14,13 @@ from kvstore.mvcc.write_txn import KeyspaceWriter
 
 
 class Store:
-    """Owns the current revision and the compact revision; the backend owns the bytes."""
+    """Owns the current revision and the compact revision; the backend owns the data."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         txn = backend.begin_read()
         self.format_version = meta.format_version(txn)
-        """A keyspace keeps its format, so that the version that made it can go on with it."""
+        """A keyspace keeps its format, so that the version that created it can still open it."""
         self._head_bytes_max = head_bytes_max(self.format_version)
         self.revision = meta.get(txn, meta.REVISION, FRESH_REVISION)
         """The revision of the last committed change."""
@@ -37,11 +37,11 @@ class Store:
         return self._view(self._backend.begin_read())
 
     def look(self) -> ReadView:
-        """Return the same view for a moment: the next write ends it."""
+        """Return a transient view of the last commit, valid until the next write."""
         return self._view(self._backend.look())
 
     def removal(self) -> Removal | None:
-        """Return the removal of compacted history, or None if there is nothing to remove."""
+        """Return the `Removal` of compacted history, or None if there is nothing to remove."""
         if self._removed_revision < self.compact_revision:
             txn = self._backend.look()
             self._removed_revision = meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED)
@@ -59,7 +59,7 @@ class Store:
         )
 
     def commit(self, writer: KeyspaceWriter) -> None:
-        """Take over the revisions of `writer`, after its transaction was committed."""
+        """Publish the revisions of `writer`, after its transaction has committed."""
         self.revision = writer.revision
         self.compact_revision = writer.compact_revision
         if self._cache is not None:

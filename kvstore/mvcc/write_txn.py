@@ -1,4 +1,4 @@
-"""Writes the keyspace: many requests in one backend transaction, each a revision of its own."""
+"""Writes to the keyspace: many requests in one backend transaction, each at its own revision."""
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
@@ -34,14 +34,14 @@ from kvstore.mvcc.revision import encode_revision
 from kvstore.wire.protobuf import encode_varint
 
 _HELD_BYTES_MAX: Final = 512
-"""An event holds the version that it replaced if that is no longer than this."""
+"""An event holds the previous version up to this size; a longer one is loaded on demand."""
 
 
 class KeyspaceWriter:
-    """Applies requests, one after the other, each between two calls of `end_request`.
+    """Applies requests in sequence; `end_request` separates them.
 
-    Writes never refuse: the caller has checked all of a request before its first write. Reads see
-    the writes made so far. Nothing outlives the transaction unless it commits, and then
+    Writes cannot be refused: the caller validates a whole request before its first write. Reads see
+    the writes made so far. Nothing is visible outside the transaction until it commits and
     `Store.commit` publishes it.
     """
 
@@ -69,7 +69,7 @@ class KeyspaceWriter:
         head_bytes_max: int,
         load: Callable[[int, int], bytes | None],
     ) -> None:
-        """Longer heads than `head_bytes_max` are abridged.
+        """Heads longer than `head_bytes_max` are abridged.
 
         `load` returns the committed KeyValue at a main and a sub revision.
         """
@@ -84,24 +84,24 @@ class KeyspaceWriter:
         self.compact_revision = compact_revision
         self.counts = Counts()
         self.changed: list[tuple[bytes, bytes]] = []
-        """The keys that were put or deleted, with their records; a key's last is its newest."""
+        """The (key, record) of each put and delete, in order."""
         self._changes: list[Callable[[Reader], Iterable[Changes]]] = []
 
     @property
     def revision(self) -> int:
-        """The store's revision as this request sees it: its own, once it has written."""
+        """The store's revision as the current request sees it: the new one after its first write."""
         return self._main if self._sub else self._main - 1
 
     def changes(self, txn: Reader) -> Iterator[Changes]:
-        """Yield the changes of the ended requests, in the order of revisions.
+        """Yield the changes of the ended requests, in revision order.
 
-        `txn` sees them, and nothing that came later: it has the long values that were replaced.
+        Replaced long values are read from `txn`, which must see these changes and no later ones.
         """
         for some in self._changes:
             yield from some(txn)
 
     def put(self, key: bytes, value: bytes, lease: int) -> int:
-        """Set `key`; return the lease that it had, or 0. A long value before is not read."""
+        """Set `key`; return its previous lease, or 0. A long previous value is not read."""
         txn = self._txn
         main = self._main
         sub = self._sub
@@ -161,7 +161,7 @@ class KeyspaceWriter:
         self._changes.append(partial(log.changes, self._load))
 
     def delete_range(self, keys: KeyRange) -> int:
-        """Delete the live keys of `keys` in one step; return how many they were."""
+        """Delete the live keys in `keys` without yielding; return their number."""
         return sum([len(some) for some in self.delete_slices(keys)])
 
     def delete_slices(self, keys: KeyRange) -> Iterator[list[tuple[bytes, int]]]:
@@ -202,12 +202,12 @@ class KeyspaceWriter:
         return run_range(self._txn, query, self.revision)
 
     def range_slices(self, query: RangeQuery) -> RangeSlices:
-        """Execute a range in slices; no write may come in between."""
+        """Execute a range in slices; nothing may be written between them."""
         self.counts.ranges += 1
         return range_slices(self._txn, query, self.revision)
 
     def as_of_now(self, query: RangeQuery) -> RangeQuery:
-        """Return the query that finds in a later view what `query` would find here and now."""
+        """Return a query that gives, in a later view, the result that `query` would give now."""
         if query.revision > 0:
             return query
         if self._sub:
@@ -215,10 +215,10 @@ class KeyspaceWriter:
         return replace(query, revision=self._main - 1)
 
     def compact(self, revision: int) -> None:
-        """Make all below `revision` unreadable from now on; `Store.removal` frees its space.
+        """Make all revisions below `revision` unreadable; `Store.removal` frees their space.
 
         Raises:
-            Compacted, FutureRevision: `revision` is compacted already, or in the future.
+            Compacted, FutureRevision: `revision` is already compacted, or in the future.
         """
         if revision <= self.compact_revision:
             raise Compacted(self.compact_revision)
@@ -228,7 +228,7 @@ class KeyspaceWriter:
         meta.put(self._txn, meta.COMPACT_REVISION, revision)
 
     def end_request(self) -> int:
-        """Close a request: its changes become one revision. Return the store's revision."""
+        """End a request: its changes become one revision. Return the store's revision."""
         if self._sub:
             change = (self._main, self._events)
             self._changes.append(lambda _txn: (change,))
@@ -239,7 +239,7 @@ class KeyspaceWriter:
         return self._main - 1
 
     def finish(self) -> None:
-        """Write the new revision. Then commit the transaction."""
+        """Store the new revision. Call this before committing the transaction."""
         assert self._sub == 0, "a request was not ended"
         if self.revision != self._start[0]:
             meta.put(self._txn, meta.REVISION, self.revision)

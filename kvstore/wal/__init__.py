@@ -1,22 +1,22 @@
-"""The write-ahead log, for which every write waits. docs/formats/wal.md.
+"""The write-ahead log (WAL), on which every write waits. Format: docs/formats/wal.md.
 
-Purpose: entries, term, vote and the log's base are durable here before anything is promised.
+Entries, term, vote and the log's base become durable here before anything is acknowledged.
 
 Invariants:
 
-* What `durable_sequence` covers survives a power cut, or its loss is noticed when the log is opened
-  (`CorruptWal`); what it does not cover may be lost, from some point on, but is never altered.
-* The log is a chain: each record holds the checksum of the one before; each segment begins with the
-  whole state that is not an entry, so that older segments may go.
-* The first failed write or sync is final (`WalFailed`), and noted in the directory.
+* Records up to `durable_sequence` survive a power failure, or their loss is detected when the log
+  is opened (`CorruptWal`). A suffix of the later records may be lost, but none is altered.
+* The log is a chain: each record holds the checksum of the previous one. Each segment starts with
+  all state other than entries, so that older segments can be removed.
+* The first failed write or fsync is permanent (`WalFailed`), and is recorded in the directory.
 
-Owner of: term, vote and the bytes of the log. Entries' data in memory belong to the journal above.
+The package owns term, vote and the log on disk. Entries in memory belong to Raft's journal.
 
-Threads: the loop appends and finishes jobs; one thread runs `SyncJob`s in order; any other runs an
-`UpkeepJob`.
+Threads: the event loop appends records and finishes jobs; one thread runs `SyncJob`s in order; any
+other thread runs a `MaintenanceJob`.
 
-Reading order: `disk` (the port), `record` (pure), `directory`, `segment`, `recovery`, `jobs`,
-`write_ahead_log`.
+Reading order: `disk` (the interface), `record` (pure), `directory`, `segment`, `segment_reader`,
+`recovery`, `jobs`, `write_ahead_log`.
 """
 
 from kvstore.wal.disk import Disk, DiskFile, RealDisk

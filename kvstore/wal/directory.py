@@ -1,4 +1,4 @@
-"""The log's directory, whose first failure is final."""
+"""The WAL directory, in which the first I/O failure is permanent."""
 
 from pathlib import Path
 from typing import Final
@@ -7,14 +7,15 @@ from kvstore.base.errors import WalFailed
 from kvstore.wal.disk import Disk
 
 FAILURE_NAME: Final = "failed"
-"""Its presence says that a write or a sync failed; its text says which."""
+"""This file exists after a failed write or fsync, and holds the error message."""
 
 
 class LogDirectory:
-    """Where the files are. Once `fail` was called, `check_usable` raises for ever.
+    """The directory of the WAL files. After `fail`, `check_usable` always raises.
 
-    After a failed sync the kernel may drop the dirty pages and call the next sync a success, so a
-    retry would prove nothing: the member stops, and recovers from what is known durable.
+    After a failed fsync the kernel may drop the dirty pages and report the next fsync as
+    successful, so a retry proves nothing. The member stops instead, and recovers from the data
+    known to be durable.
     """
 
     __slots__ = ("disk", "failure", "path")
@@ -30,7 +31,7 @@ class LogDirectory:
             raise WalFailed(self.failure)
 
     def fail(self, error: OSError) -> WalFailed:
-        """Note the failure in memory and on the disk; return the error to raise. For any thread."""
+        """Record a failure in memory and on disk, and return the error to raise. Thread-safe."""
         failure = f"{self.path}: {error}"
         if not self.failure:
             self.failure = failure
@@ -41,20 +42,20 @@ class LogDirectory:
         return WalFailed(failure)
 
     def noted_failure(self) -> str:
-        """Return the failure that an earlier run noted, or an empty text."""
+        """Return the failure that an earlier run recorded, or an empty string."""
         if FAILURE_NAME not in self.disk.names(self.path):
             return ""
         text = self.disk.read(self.path / FAILURE_NAME).decode(errors="replace")
         return text or "a failure whose text was lost"
 
     def forget_failure(self) -> None:
-        """Remove the note."""
+        """Remove the record of the failure."""
         self.disk.unlink(self.path / FAILURE_NAME)
         self.disk.sync_directory(self.path)
 
 
 def note_failure(disk: Disk, directory: Path, text: str) -> None:
-    """Leave a durable note in `directory` that a write or a sync there failed."""
+    """Durably record in `directory` that a write or fsync there failed."""
     file = disk.create(directory / FAILURE_NAME)
     try:
         file.write(text.encode(), 0)

@@ -1,12 +1,12 @@
-"""The `Disk` port: the few file operations that the log and the checkpoint side files need.
+"""The `Disk` interface: the few file operations that the WAL needs.
 
-Callers rely on these promises; `tests/support/sim_disk.py` takes away all that is not promised:
+Callers rely only on these guarantees; `tests/support/sim_disk.py` simulates the worst case:
 
-* written bytes survive a power cut only after `DiskFile.sync` returned; before that any subset of
-  the 512-byte sectors touched may have reached the disk;
-* a name made, changed or removed survives only after `sync_directory` returned; before that any
-  subset of the changes may have;
-* after a failed `sync` nothing is known, and a later one that succeeds proves nothing.
+* Written bytes survive a power failure only after `DiskFile.sync` has returned. Until then, any
+  subset of the affected 512-byte sectors may have reached the disk.
+* Creating, renaming or removing a file is durable only after `sync_directory` has returned. Until
+  then, any subset of those changes may survive.
+* After a failed `sync` the state is unknown, and a later successful one proves nothing.
 """
 
 import errno
@@ -18,17 +18,16 @@ from kvstore.base import system_calls
 from kvstore.base.write_back import write_back
 
 _ZEROS: Final = bytes(64 * 1024)
-"""Zeros are written in small pieces: a write makes page cache folios of its size, and each later
-write into a folio dirties all of it."""
+"""Zeros are written in small pieces: a write creates page cache folios of its own size, and each later write to a folio dirties all of it."""
 _DSYNC: int = getattr(os, "RWF_DSYNC", 0) if hasattr(os, "pwritev") else 0
 _NO_SUCH_FLAG: Final = (errno.EOPNOTSUPP, errno.ENOSYS)
-"""The errors of kernels and filesystems that do not know this flag; they write nothing."""
+"""Errors from kernels and filesystems that do not support RWF_DSYNC; nothing was written."""
 _DIRECTORY_MODE: Final = 0o700
 _FILE_MODE: Final = 0o600
 
 
 class DiskFile(Protocol):
-    """An open file, written by position. Errors are `OSError`."""
+    """An open file with positional writes. Errors are raised as `OSError`."""
 
     def allocate(self, size: int) -> None:
         """Reserve blocks for the bytes [0, size), and make the file at least that long."""
@@ -39,30 +38,31 @@ class DiskFile(Protocol):
         ...
 
     def write_durably(self, data: bytes, offset: int) -> None:
-        """Write all of `data` at `offset`, and wait until it and the file's length survive."""
+        """Write all of `data` at `offset`, and wait until it and the file size are durable."""
         ...
 
     def write_zeros(self, offset: int, size: int, *, in_steps: bool = False) -> None:
         """Write `size` zero bytes at `offset`.
 
-        `in_steps`: this takes longer, and a sync of another file meanwhile waits for one step only.
+        With `in_steps` this is slower, but a concurrent fsync of another file waits for only one
+        step.
         """
         ...
 
     def sync(self) -> None:
-        """Wait until the written bytes, and the length of the file, survive a power cut."""
+        """Wait until the written bytes and the file size are durable."""
         ...
 
     def close(self) -> None:
-        """Release the descriptor; does not sync. Closing twice is harmless."""
+        """Release the descriptor without syncing; idempotent."""
         ...
 
 
 class Disk(Protocol):
-    """A place for files. Errors are `OSError`."""
+    """A filesystem. Errors are raised as `OSError`."""
 
     def make_directory(self, directory: Path) -> None:
-        """Make `directory` and its parents where they are missing."""
+        """Create `directory` and any missing parents."""
         ...
 
     def names(self, directory: Path) -> list[str]:
@@ -70,11 +70,11 @@ class Disk(Protocol):
         ...
 
     def read(self, path: Path, start: int = 0, size: int = -1) -> bytes:
-        """Return `size` bytes of a file from `start` on, or all that follow."""
+        """Return `size` bytes of a file from offset `start`, or all remaining bytes."""
         ...
 
     def create(self, path: Path) -> DiskFile:
-        """Open an empty file for writing; an existing one is emptied."""
+        """Create or truncate a file, and open it for writing."""
         ...
 
     def open(self, path: Path) -> DiskFile:
@@ -82,7 +82,7 @@ class Disk(Protocol):
         ...
 
     def rename(self, old: Path, new: Path) -> None:
-        """Give a file another name, replacing a file that has it."""
+        """Rename a file, replacing `new` if it exists."""
         ...
 
     def unlink(self, path: Path) -> None:
@@ -90,7 +90,7 @@ class Disk(Protocol):
         ...
 
     def sync_directory(self, directory: Path) -> None:
-        """Wait until the names in `directory` survive a power cut."""
+        """Wait until the entries of `directory` are durable."""
         ...
 
 
@@ -98,7 +98,7 @@ class RealDisk:
     """The `Disk` of the operating system."""
 
     def make_directory(self, directory: Path) -> None:
-        """Make `directory` and its parents, for the owner only."""
+        """Create `directory` and its parents, accessible only to the owner."""
         directory.mkdir(mode=_DIRECTORY_MODE, parents=True, exist_ok=True)
 
     def names(self, directory: Path) -> list[str]:
@@ -106,7 +106,7 @@ class RealDisk:
         return sorted(path.name for path in directory.iterdir())
 
     def read(self, path: Path, start: int = 0, size: int = -1) -> bytes:
-        """Return `size` bytes of a file from `start` on, or all that follow."""
+        """Return `size` bytes of a file from offset `start`, or all remaining bytes."""
         with path.open("rb") as file:
             file.seek(start)
             return file.read(size)
@@ -121,7 +121,7 @@ class RealDisk:
         return RealFile(os.open(path, os.O_RDWR | os.O_CLOEXEC))
 
     def rename(self, old: Path, new: Path) -> None:
-        """Give a file another name."""
+        """Rename a file."""
         old.replace(new)
 
     def unlink(self, path: Path) -> None:
@@ -150,13 +150,13 @@ class RealFile:
         system_calls.preallocate(self._descriptor, size)
 
     def write(self, data: bytes, offset: int) -> None:
-        """Write all of `data`; the kernel may take several calls for it."""
+        """Write all of `data`, which may take several system calls."""
         written = os.pwrite(self._descriptor, data, offset)
         while written < len(data):
             written += os.pwrite(self._descriptor, memoryview(data)[written:], offset + written)
 
     def write_durably(self, data: bytes, offset: int) -> None:
-        """Write and sync in one call if possible: the interpreter's lock is released once."""
+        """Write and sync in one system call if possible, so that the GIL is released only once."""
         if _DSYNC:
             try:
                 if os.pwritev(self._descriptor, [data], offset, _DSYNC) == len(data):
@@ -176,11 +176,11 @@ class RealFile:
             write_back(self._descriptor, end, start=offset)
 
     def sync(self) -> None:
-        """Sync data and length; times of access and change may stay behind."""
+        """Sync the data and the file size, but not the timestamps."""
         system_calls.sync_data(self._descriptor)
 
     def close(self) -> None:
-        """Close the descriptor once."""
+        """Close the descriptor; idempotent."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
             self._descriptor = -1

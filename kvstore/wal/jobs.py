@@ -1,7 +1,7 @@
-"""The log's work on the disk, packed into jobs that run away from the event loop.
+"""The WAL's disk I/O, packaged as jobs that run off the event loop.
 
-A job is made on the loop, run once in another thread (or inline), and finished on the loop. It owns
-its bytes and files: the loop never touches them before the job is finished.
+A job is created on the loop, run once in another thread (or inline), and finished on the loop. It
+owns its buffers and files: the loop does not touch them until the job is finished.
 """
 
 import re
@@ -18,24 +18,23 @@ from kvstore.wal.segment import Segment, blank_again, make_blank
 BLANK_SUFFIX: Final = ".blank"
 _FRESH_NAME: Final = f"fresh{BLANK_SUFFIX}"
 KEPT_NAME: Final = f"kept{BLANK_SUFFIX}"
-"""Of a file that waits for its segment: meanwhile a record may need a larger one at once."""
+"""The name of a file set aside for the next segment, while a large record may need a fresh one."""
 _ZEROING_NAME: Final = f"zeroing{BLANK_SUFFIX}"
-"""Of a file that is not blank yet."""
+"""The name of a file that is being zeroed."""
 _SPARE: Final = re.compile(rf"spare\.(\d+)\.(\d+)\{BLANK_SUFFIX}")
 
 _BLOCK_BYTES: Final = 4096
 _BLANK_BLOCK: Final = bytes(_BLOCK_BYTES)
 
 SPARES_MAX: Final = 2
-"""With one, a segment that retires finds its place taken, and a new file is made a moment later:
-that keeps the disk busy for a second, since its blocks are new."""
+"""With only one spare, a retired segment would be deleted and a new file created just afterwards, which keeps the disk busy allocating new blocks."""
 
 
 class Spare(NamedTuple):
-    """A blank file, from which a segment with room for `capacity` bytes of records can be made.
+    """A zeroed file that can become a segment for `capacity` bytes of records.
 
-    It has its name only while it is durably blank, but for the header of a segment that a crash
-    kept from being made of it: the next header replaces that.
+    It has a spare's name only while it is durably zeroed, except for a segment header left by a
+    crash, which the next header overwrites.
     """
 
     path: Path
@@ -43,12 +42,12 @@ class Spare(NamedTuple):
 
     @classmethod
     def named(cls, directory: Path, number: int, capacity: int) -> "Spare":
-        """Return the spare with this number, which no other one has at that time."""
+        """Return the spare with this number, which must be unique among the current spares."""
         return cls(directory / f"spare.{number}.{capacity}{BLANK_SUFFIX}", capacity)
 
     @classmethod
     def found(cls, path: Path) -> "tuple[int, Spare] | None":
-        """Return number and spare if `path` names one."""
+        """Return (number, spare) if `path` is the name of a spare."""
         numbers = _SPARE.fullmatch(path.name)
         return numbers and (int(numbers[1]), cls(path, int(numbers[2])))
 
@@ -61,7 +60,7 @@ class Piece:
     def __init__(
         self, segment: Segment, offset: int, *, is_new: bool = False, spare: Path | None = None
     ) -> None:
-        """`is_new`: the segment's file must be made first, from the blank file `spare` if any."""
+        """With `is_new`, the segment's file must be created first, from `spare` if one is given."""
         self.segment = segment
         self.offset = offset
         self.buffers: list[bytes] = []
@@ -72,12 +71,12 @@ class Piece:
 class SyncJob:
     """Writes the records up to `sequence`, and makes them durable.
 
-    Jobs run in the order in which they were begun. Running one twice is harmless: `sync` on the
-    loop may overtake the thread.
+    Jobs run in the order in which they were begun. Running a job is idempotent, because `sync` on
+    the event loop may overtake the thread.
 
-    The first attempt writes the zeros behind the records, too, up to the end of their last block:
-    else the kernel would read a block that it does not remember before it changes a part of it. A
-    later attempt must not, for the next job may have written there.
+    The first attempt pads the records with zeros to the end of their last block; otherwise the
+    kernel would have to read an uncached block before modifying part of it. A retry must not pad,
+    because the next job may have written there.
     """
 
     __slots__ = (
@@ -121,25 +120,25 @@ class SyncJob:
 
     @property
     def pieces(self) -> list[Piece]:
-        """The pieces that it writes."""
+        """The pieces that the job writes."""
         return self._pieces
 
     @property
     def is_written(self) -> bool:
-        """Whether the operating system has the bytes: they survive the end of this process."""
+        """Whether the kernel has the bytes, so that they survive a crash of this process."""
         return self._state >= 1
 
     @property
     def is_durable(self) -> bool:
-        """Whether the bytes survive a power cut."""
+        """Whether the bytes survive a power failure."""
         return self._state >= 2  # noqa: PLR2004 - begun, written, durable
 
     def run(self) -> None:
-        """Write and sync. Waits for the disk.
+        """Write and sync. Blocks on the disk.
 
         Raises:
-            WalFailed: it failed, now or before; the member must stop.
-            StorageFull: there is no room. Run it again: it then writes all of it anew.
+            WalFailed: the disk failed, now or earlier; the member must stop.
+            StorageFull: the disk is full. Running the job again rewrites all of it.
         """
         with self._lock:
             try:
@@ -153,7 +152,7 @@ class SyncJob:
             self.lacks_room = False
 
     def write(self) -> None:
-        """Do the first half only; for a simulation that lets time pass before `run`."""
+        """Write without syncing; for simulations that let time pass before `run`."""
         with self._lock:
             if not self.is_written:
                 self._write(is_durable=False)
@@ -190,7 +189,7 @@ class SyncJob:
                 failpoint.hit("wal_after_sync")
         except OSError as error:
             if is_full(error):
-                self._state = 0  # nobody knows which bytes were written
+                self._state = 0  # it is unknown which bytes were written
                 raise StorageFull(str(error)) from error
             raise self._directory.fail(error) from error
         self._state = 2
@@ -204,7 +203,7 @@ class SyncJob:
 
 
 def make_fresh(directory: LogDirectory, name: str, capacity: int) -> Path:
-    """Make a blank file for a segment that is needed now, if upkeep has prepared none."""
+    """Create a zeroed file for a segment that is needed now, when no spare is ready."""
     failpoint.hit("wal_before_create")
     blank = directory.path / name
     make_blank(directory.disk, blank, capacity, in_steps=False)
@@ -212,7 +211,7 @@ def make_fresh(directory: LogDirectory, name: str, capacity: int) -> Path:
 
 
 class UpkeepJob:
-    """Removes segments that are no longer needed, or zeroes one as a spare: the next segment."""
+    """Removes segments that are no longer needed, and prepares a spare for the next segment."""
 
     __slots__ = (
         "_capacity",
@@ -233,23 +232,23 @@ class UpkeepJob:
         number: int,
         capacity: int,
     ) -> None:
-        """`spares`: how many there are already; `capacity`: that of the next segment."""
+        """`spares` is the number of existing spares, and `capacity` that of the next segment."""
         self._directory = directory
         self._retired = retired
         self._spares = spares
-        # Of its own: a sync job that still waits may be about to use the spare before.
+        # Use a new number: a pending sync job may be about to use the previous spare.
         self._number = number
         self._capacity = capacity
         self.spare: Spare | None = None
         self.lacks_space = False
-        """Whether the disk refused the spare."""
+        """Whether the disk had no space for the spare."""
 
     def run(self) -> None:
-        """Do the work, which may take as long as writing a segment: not on the thread that syncs.
+        """Run the job. It may take as long as writing a segment, so do not use the sync thread.
 
         Raises:
-            StorageFull: no room for the next segment; everything else is done, try again later.
-            WalFailed: something failed for good; the member must stop.
+            StorageFull: there is no space for the next segment; all else is done. Retry later.
+            WalFailed: the disk failed; the member must stop.
         """
         try:
             for segment in self._retired:
@@ -274,7 +273,7 @@ class UpkeepJob:
             except OSError as error:
                 if not is_full(error):
                     raise
-                # Some filesystems take new blocks even for another name, or for an overwrite.
+                # Some filesystems need new blocks even for a rename or an overwrite.
                 self._remove(path, zeroing)
         else:
             self._remove(path)
@@ -282,7 +281,7 @@ class UpkeepJob:
 
     def _use_again(self, path: Path, zeroing: Path) -> None:
         disk = self._directory.disk
-        # Durable under its new name before it is zeroed: a `.wal` file is never found blank.
+        # Make the rename durable before zeroing, so that a `.wal` file is never found blank.
         disk.rename(path, zeroing)
         disk.sync_directory(self._directory.path)
         failpoint.hit("wal_before_truncate")
@@ -290,9 +289,9 @@ class UpkeepJob:
         self._keep_spare(zeroing)
 
     def _remove(self, *paths: Path) -> None:
-        """Remove those of these files that are there.
+        """Remove those of the files that exist.
 
-        Segments go one by one, the oldest first, so that a crash leaves no gap.
+        Segments are removed one at a time, oldest first, so that a crash leaves no gap.
         """
         disk, directory = self._directory.disk, self._directory.path
         names = disk.names(directory)
@@ -309,9 +308,9 @@ class UpkeepJob:
             self._keep_spare(zeroing)
 
     def _keep_spare(self, blank: Path) -> None:
-        """Name the file, which is durably blank, as a spare: the next start can use it, too.
+        """Rename a durably zeroed file to a spare, which is also usable after a restart.
 
-        A power cut may take the name back; then the next start removes the file.
+        A power failure may undo the rename; the file is then removed at startup.
         """
         spare = Spare.named(self._directory.path, self._number, self._capacity)
         self._directory.disk.rename(blank, spare.path)

@@ -1,12 +1,12 @@
-"""The bytes of a log record, and the meaning of damaged ones. Pure. docs/formats/wal.md.
+"""The WAL record format, and how damaged records are interpreted. See docs/formats/wal.md.
 
-Every segment has a random id. A record begins with four bytes of it (the marker) and its CRC starts
-from all of it, so that neither a recycled file nor a value that a client chose can pass for a
-record. A record names the CRC of the one before, so that the records of a log form a chain; and the
-position known to be durable when it was encoded, so that damage before that can be told from a
-write that a power cut tore.
+Every segment has a random ID. A record starts with four bytes of that ID (the marker), and its CRC
+is seeded with all of it, so neither a recycled file nor a client's value can be mistaken for a
+record. A record holds the CRC of the previous one, which chains the records together. It also holds
+the position that was durable when it was encoded, which distinguishes corruption before that
+position from a write torn by a power failure.
 
-Positions count the record bytes of a log since its beginning, across segments.
+A position counts record bytes from the beginning of the log, across segments.
 """
 
 from enum import IntEnum
@@ -30,19 +30,19 @@ class RecordType(IntEnum):
     """The kinds of records, and their fields."""
 
     ENTRY = 1
-    """`index`, `term`, `kind`, data: an entry, one above the last."""
+    """`index`, `term`, `kind`, data: the entry that follows the last one."""
     TRUNCATION = 2
-    """`index`: this entry and all above it are gone."""
+    """`index`: this entry and all later ones are discarded."""
     HARD_STATE = 3
     """`term`, and the vote in `index`."""
     STATE = 4
-    """The base at (`index`, `term`) and all else that is not an entry; see `State`."""
+    """The base at (`index`, `term`), and all other state except entries; see `State`."""
     RESET = 5
-    """As STATE, and no entry is left: a snapshot was installed."""
+    """Like STATE, but discards all entries because a snapshot was installed."""
 
 
 class Record(NamedTuple):
-    """A record read back; `end` is the offset after it."""
+    """A decoded record; `end` is the offset after it."""
 
     type: int
     kind: int
@@ -66,7 +66,7 @@ class State(NamedTuple):
 
 
 class Seal(NamedTuple):
-    """The marker and first CRC that a segment's id gives to each of its records."""
+    """The record marker and the CRC seed, both derived from a segment's ID."""
 
     marker: bytes
     seed: int
@@ -79,11 +79,11 @@ class Seal(NamedTuple):
 
 
 def sealable(bits: int) -> int:
-    """Return a segment id of 64 random `bits`: no marker may look like a run of zeros."""
+    """Convert 64 random `bits` to a segment ID whose marker is not all zeros."""
     return bits | _LOWEST_BIT
 
 
-def encode(  # noqa: PLR0913, PLR0917 - hot, and these are a record's fields
+def encode(  # noqa: PLR0913, PLR0917  # the fields of a record, positional for the hot path
     seal: Seal,
     record_type: int,
     kind: int,
@@ -93,7 +93,7 @@ def encode(  # noqa: PLR0913, PLR0917 - hot, and these are a record's fields
     previous: int,
     durable: int,
 ) -> tuple[bytes, int]:
-    """Return (head, CRC); the record is the head followed by `data`."""
+    """Return (header, CRC); the record is the header followed by `data`."""
     sealed = _SEALED.pack(previous, len(data), durable, index, term, record_type, kind)
     crc = extend(extend(seal.seed, sealed), data)
     return _LEAD.pack(seal.marker, crc) + sealed, crc
@@ -118,7 +118,7 @@ def decode(seal: Seal, image: bytes, offset: int) -> Record | None:
 
 
 def size_named(seal: Seal, image: bytes) -> int:
-    """Return how long the record at the beginning of `image` says it is, or 0 if none is there."""
+    """Return the declared size of the record at the start of `image`, or 0 if there is none."""
     if not image.startswith(seal.marker) or len(image) < HEAD_BYTES:
         return 0
     _, length, *_ = _SEALED.unpack_from(image, _SEALED_FROM)
@@ -126,10 +126,10 @@ def size_named(seal: Seal, image: bytes) -> int:
 
 
 def watermark_beyond(seal: Seal, image: bytes, offset: int, until: int | None = None) -> int:
-    """Return the highest durable position that any intact record from `offset` on tells of, or 0.
+    """Return the highest durable position in any intact record from `offset` on, or 0.
 
-    Records are sought by their marker, since after damage neither their places nor the chain are
-    known. From `until` on `image` has nothing but zeros, so that no record begins there.
+    Records are found by their marker, because their offsets and the chain are unknown after damage.
+    `image` has only zeros from `until` on, so no record starts there.
     """
     highest = 0
     found = image.find(seal.marker, offset, until)
@@ -150,7 +150,7 @@ def encode_state(state: State) -> bytes:
 
 
 def decode_state(data: bytes) -> State | None:
-    """Return the state in `data`, or None if it is too short to be one."""
+    """Decode the state in `data`; return None if it is too short."""
     if len(data) < _STATE.size:
         return None
     generation, term, vote, last_index = _STATE.unpack_from(data)

@@ -1,11 +1,11 @@
-"""Reads a log back: finds its end, and tells a torn tail from a loss.
+"""Reads the WAL at startup: finds its end, and distinguishes a torn tail from data loss.
 
 The chain of records is followed from the oldest segment until it ends. Everything after the end is
-then searched for intact records, for the highest durable position that any of them names. If that
-position lies after the end, something promised is lost: `CorruptWal`. Otherwise nothing after the
-end was ever promised, and it is cut.
+then searched for intact records, to find the highest durable position that any of them holds. If
+that position is beyond the end, acknowledged data is lost, and `CorruptWal` is raised. Otherwise
+nothing after the end was ever acknowledged, and it is truncated.
 
-Nothing is written here: `Recovery` says where to cut, and `WriteAheadLog.open` cuts.
+This module does not write: `Recovery` says where to truncate, and `WriteAheadLog.open` does it.
 """
 
 import itertools
@@ -31,14 +31,14 @@ MAX_INDEX = (1 << 64) - 1
 
 @dataclass(frozen=True, slots=True)
 class WalBase:
-    """Where the log begins: entries at or below `index` are in the keyspace only."""
+    """The start of the log: entries at or below `index` exist only in the keyspace."""
 
     index: int
     term: int
     membership: bytes
     """The encoded membership at `index`."""
     generation: int
-    """The keyspace directory in force."""
+    """The number of the current keyspace directory."""
 
 
 NO_BASE = WalBase(0, 0, b"", 0)
@@ -55,7 +55,7 @@ class WalEntry(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class Recovery:
-    """A log as read back."""
+    """The result of reading a log."""
 
     base: WalBase
     entries: list[WalEntry]
@@ -63,16 +63,16 @@ class Recovery:
     vote: int
     last_index: int
     segments: list[Segment]
-    """Oldest first; the last one is where the log goes on."""
+    """Oldest first; new records are appended to the last one."""
     last_crc: int
     watermark: int
     """The highest position known to be durable."""
     dirty_until: int
-    """Offset in the last segment's records after which all is zero."""
+    """The offset in the last segment's records from which all bytes are zero."""
     missing_bytes: int
-    """How many bytes the last segment's file lacks."""
+    """The number of bytes by which the last segment's file is too short."""
     dropped: list[Path]
-    """Segments after the end; to be removed, the newest first."""
+    """Segments after the end of the log, to be removed newest first."""
     notes: list[str]
 
 
@@ -84,12 +84,12 @@ def recover(
     *,
     piece_bytes: int = PIECE_BYTES,
 ) -> Recovery | None:
-    """Return the content of the log in `directory`, or None if none was ever completed there.
+    """Return the content of the log in `directory`, or None if no log was ever completed there.
 
-    Its files are read in pieces of `piece_bytes`, which hold a segment's header at least.
+    Files are read in pieces of `piece_bytes`, which must hold at least a segment header.
 
     Raises:
-        CorruptWal: something that was promised is gone; names the file and the offset.
+        CorruptWal: acknowledged data is lost; the message has the file and the offset.
         WrongDataDirectory: the log belongs to another member or cluster.
     """
     paths = [directory / name for name in _segment_names(directory, names)]
@@ -127,7 +127,7 @@ def recover(
         if len(segments) == 1:
             _check_never_completed(directory, tail)
             return None
-        # A crash came before its state record, and without that it holds nothing.
+        # A crash came before the segment's state record was written, so it holds nothing.
         dropped.insert(0, directory / tail.name)
         segments.pop()
         tail = segments[-1]
@@ -163,7 +163,7 @@ def _segment_names(directory: Path, names: list[str]) -> list[str]:
         except ValueError:
             raise CorruptWal(f"{directory / older}: not the name of a log segment") from None
         if newer != expected:
-            # Segments come and go one by one, each step durable before the next.
+            # Segments are created and removed one at a time, durably, so a crash leaves no gap.
             raise CorruptWal(f"{directory / expected}: missing, though {newer} is there")
     return found
 
@@ -188,7 +188,7 @@ def _follow(
 
 
 def _check_never_completed(directory: Path, segment: Segment) -> None:
-    """Accept that a log's very first record is missing: then nothing was ever promised."""
+    """Allow a missing record only if it is the log's very first, when nothing was acknowledged."""
     if segment.start:
         raise CorruptWal(
             f"{directory / segment.name}: offset {HEADER_BYTES}: damaged, "
@@ -202,16 +202,16 @@ class _Replay:
 
     base: WalBase = NO_BASE
     entries: list[WalEntry] = field(default_factory=list)
-    """From `first_present` to `last_index`, without gaps; none that a base covers."""
+    """The entries from `first_present` to `last_index`, without gaps, all above the base."""
     first_present: int = 0
-    """0 before the first record."""
+    """0 until the first record has been replayed."""
     last_index: int = 0
     term: int = 0
     vote: int = 0
     segments: list[Segment] = field(default_factory=list)
 
     def apply(self, record: Record) -> str:
-        """Take one record; return the contradiction that it shows, or an empty text."""
+        """Replay one record; return a description of any inconsistency, or an empty string."""
         if not self.first_present and record.type != RecordType.STATE:
             return "the oldest segment does not begin with a state record"
         match record.type:
@@ -228,7 +228,7 @@ class _Replay:
                 return f"unknown record type {unknown}"
 
     def check(self, directory: Path) -> None:
-        """Raise CorruptWal if entries above the base are in no segment."""
+        """Raise CorruptWal if entries above the base are missing from the segments."""
         if self.base.index + 1 < self.first_present:
             raise CorruptWal(
                 f"{directory}: entries {self.base.index + 1} to {self.first_present - 1} are "
@@ -278,6 +278,6 @@ class _Replay:
 
 
 def lower_last_index(segments: list[Segment], last_index: int) -> None:
-    """Note that older segments hold nothing above `last_index` that still counts."""
+    """Record that older segments hold no valid entry above `last_index`."""
     for segment in segments:
         segment.last_index_before = min(segment.last_index_before, last_index)

@@ -1,9 +1,9 @@
-"""One file of the log: an identifying header, then records, then zeros.
+"""A WAL segment: one file with a header, then records, then zeros.
 
-A segment's file is allocated, filled with zeros and synced before its first record, so that a
-record overwrites bytes that the filesystem already maps, and its sync writes no metadata. It takes
-its final name only once its header is durable: a file named `*.wal` with a damaged header is
-therefore never the trace of a crash.
+The file is allocated, zeroed and synced before its first record, so records overwrite blocks that
+the filesystem has already mapped, and their fsync writes no metadata. The file gets its final name
+only when its header is durable, so a `*.wal` file with a damaged header is never the result of a
+crash.
 """
 
 from dataclasses import dataclass, field
@@ -21,7 +21,7 @@ from kvstore.wal.record import Seal
 
 FORMAT_VERSION: Final = 1
 HEADER_BYTES: Final = 4096
-"""A page of its own: writing records never touches the sector that holds the header."""
+"""A whole page, so that writing records never touches the sector with the header."""
 SUFFIX: Final = ".wal"
 
 _MAGIC: Final = b"kvst-wal"
@@ -31,7 +31,7 @@ _HEADER: Final = Struct("<8sIIQQQQQQ")
 
 @dataclass(frozen=True, slots=True)
 class WalIdentity:
-    """The owner of a log, named in the header of every segment."""
+    """The cluster and member that own a log, stored in every segment header."""
 
     cluster_id: ClusterId
     member_id: MemberId
@@ -39,7 +39,7 @@ class WalIdentity:
 
 @dataclass(slots=True, kw_only=True)
 class Segment:
-    """A segment as the event loop accounts for it; `file` belongs to the thread of its jobs."""
+    """The event loop's bookkeeping for a segment; `file` belongs to the thread that runs jobs."""
 
     identity: WalIdentity
     sequence: int
@@ -47,11 +47,11 @@ class Segment:
     start: int
     """Position of the first record."""
     previous: int
-    """CRC of the last record of the segment before."""
+    """CRC of the last record in the previous segment."""
     capacity: int
-    """Bytes for records."""
+    """The space for records, in bytes."""
     last_index_before: int
-    """Highest entry that only older segments hold: they may go once the base is past it."""
+    """The last entry held by older segments, which can be removed once the base has passed it."""
     used: int = 0
     seal: Seal = field(init=False)
     file: DiskFile | None = None
@@ -70,7 +70,7 @@ class Segment:
         return self.start + self.used
 
     def create(self, disk: Disk, directory: Path, blank: Path) -> None:
-        """Turn `blank`, an all-zero durable file of the right size, into this segment."""
+        """Convert `blank`, a durably zeroed file of the right size, into this segment."""
         file = self.file = disk.open(blank)
         file.write(self._header(), 0)
         file.sync()
@@ -85,7 +85,7 @@ class Segment:
         self.file.write(data, HEADER_BYTES + offset)
 
     def write_durably(self, data: bytes, offset: int) -> None:
-        """Write record bytes, durable on return."""
+        """Write record bytes, and wait until they are durable."""
         assert self.file is not None
         self.file.write_durably(data, HEADER_BYTES + offset)
 
@@ -95,7 +95,7 @@ class Segment:
         self.file.sync()
 
     def close(self) -> None:
-        """Release the file."""
+        """Close the file."""
         if self.file is not None:
             self.file.close()
             self.file = None
@@ -117,16 +117,16 @@ class Segment:
 
 
 def segment_name(sequence: int) -> str:
-    """Return the file name of segment `sequence`; names sort as numbers do."""
+    """Return the file name of segment `sequence`; the names sort numerically."""
     return f"{sequence:016x}{SUFFIX}"
 
 
 def parse_header(path: Path, image: bytes, identity: WalIdentity) -> Segment:
-    """Return the segment that the header of the file `path` describes; `image` is its content.
+    """Parse the segment header at the start of `image`, the content of the file `path`.
 
     Raises:
-        CorruptWal: it has no intact header.
-        WrongDataDirectory: it is of another format version, cluster or member.
+        CorruptWal: the header is missing or damaged.
+        WrongDataDirectory: the segment has another format version, cluster or member.
     """
     if len(image) < HEADER_BYTES or not image.startswith(_MAGIC):
         raise CorruptWal(f"{path}: offset 0: no header of a log segment")
@@ -163,12 +163,12 @@ def parse_header(path: Path, image: bytes, identity: WalIdentity) -> Segment:
 
 
 def make_blank(disk: Disk, path: Path, capacity: int, *, in_steps: bool) -> None:
-    """Make `path` a durable, all-zero file with room for a header and `capacity` bytes of records.
+    """Create a durably zeroed file with space for a header and `capacity` bytes of records.
 
-    `in_steps`: as in `DiskFile.write_zeros`.
+    For `in_steps`, see `DiskFile.write_zeros`.
 
-    A crash in between leaves a file that is not a segment by its name; opening the log removes it.
-    An error removes the file: on a full disk others need its space.
+    A crash leaves a file that does not have a segment's name, and opening the log removes it. An
+    error removes the file immediately, because its space is needed on a full disk.
     """
     file = disk.create(path)
     try:
@@ -182,7 +182,7 @@ def make_blank(disk: Disk, path: Path, capacity: int, *, in_steps: bool) -> None
 
 
 def blank_again(disk: Disk, path: Path, capacity: int) -> None:
-    """Zero a retired segment for reuse: no old record may be found after new ones."""
+    """Zero a retired segment for reuse, so that no old record can appear after new ones."""
     file = disk.open(path)
     try:
         _blank(file, capacity, in_steps=True)

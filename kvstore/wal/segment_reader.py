@@ -1,7 +1,7 @@
-"""Reads one segment's file a piece at a time.
+"""Reads a segment file in pieces.
 
-Every start reads the whole log. In pieces this takes a fraction of the time of whole files: the
-memory of a piece is used again for the next one, and the processor still has it in its cache.
+Every startup reads the whole log. Reading in pieces is much faster than reading whole files,
+because the buffer is reused and stays in the CPU cache.
 """
 
 from pathlib import Path
@@ -15,7 +15,7 @@ PIECE_BYTES: Final = 1 * MIB
 
 
 class SegmentReader:
-    """A segment's file. Offsets count from its beginning."""
+    """Reads one segment file. Offsets are relative to the start of the file."""
 
     __slots__ = ("_disk", "_path", "_piece", "_piece_bytes", "_start")
 
@@ -33,9 +33,9 @@ class SegmentReader:
         return self._piece
 
     def record_at(self, seal: Seal, offset: int) -> Record | None:
-        """Return the record at `offset`, or None if no intact one begins there.
+        """Return the record at `offset`, or None if no intact record starts there.
 
-        Its `end` counts from the beginning of the piece.
+        The record's `end` is relative to the start of the current piece.
         """
         record = decode(seal, self._piece, offset - self._start)
         if record is None:
@@ -47,7 +47,7 @@ class SegmentReader:
         return record
 
     def zeros_from(self, offset: int) -> tuple[int, int]:
-        """Return where the last zeros begin, `offset` at the earliest, and the file's size."""
+        """Return the offset of the trailing zeros (at least `offset`), and the file size."""
         zeros = bytes(self._piece_bytes)
         found = offset
         while piece := self._disk.read(self._path, offset, self._piece_bytes):
@@ -57,9 +57,9 @@ class SegmentReader:
         return found, offset
 
     def watermark_between(self, seal: Seal, offset: int, until: int) -> int:
-        """Return the highest durable position that a record in this part tells of, or 0.
+        """Return the highest durable position in any record from `offset` on, or 0.
 
-        `until` is where the zeros begin.
+        `until` is the offset of the trailing zeros.
         """
         if offset == until:
             return 0

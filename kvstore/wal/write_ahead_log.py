@@ -1,8 +1,8 @@
-"""The write-ahead log of one member: entries, term and vote, durable before promised.
+"""One member's write-ahead log: makes entries, term and vote durable before they are used.
 
-Appending only encodes into memory. `begin_sync` packs the new records into a job for the thread
-that waits for the disk; `finish_sync`, on the loop, moves `durable_sequence`. Several jobs may be
-outstanding; they are run in order.
+Appending only encodes records in memory. `begin_sync` packages the new records as a job for the
+sync thread, and `finish_sync`, on the event loop, advances `durable_sequence`. Several jobs may be
+outstanding; they run in order.
 """
 
 from collections import deque
@@ -33,10 +33,10 @@ from kvstore.wal.recovery import NO_BASE, Recovery, WalBase, WalEntry, lower_las
 from kvstore.wal.segment import HEADER_BYTES, SUFFIX, Segment, WalIdentity
 
 _KEPT_FOR_VOTES_BYTES: Final = 64 * KIB
-"""Kept free in the last segment on a full disk: terms and votes must still find room."""
+"""Kept free in the last segment on a full disk, so that term and vote can still be written."""
 
 _GROWTH: Final = 4
-"""How much larger each segment is than the one before, up to the limit."""
+"""The factor by which each segment is larger than the previous one, up to the limit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,23 +45,23 @@ class Recovered:
 
     base: WalBase
     entries: list[WalEntry]
-    """Those above the base, without gaps."""
+    """The entries above the base, without gaps."""
     term: int
     vote: int
-    """0: none in `term`."""
+    """0 if there was no vote in `term`."""
     is_new: bool
-    """The directory held no log; an empty one was made."""
+    """Whether the directory had no log, so that an empty one was created."""
     failure: str
-    """The noted failure of an earlier run, or empty. See `WriteAheadLog.forget_failure`."""
+    """The failure that an earlier run recorded, or empty. See `WriteAheadLog.forget_failure`."""
     notes: list[str]
-    """Notes for the operator: torn tails that were cut."""
+    """Messages for the operator about torn tails that were truncated."""
 
 
 class WriteAheadLog:
-    """The log. Every method belongs to the event loop; the jobs it hands out do not.
+    """The WAL. Its methods run on the event loop, and the jobs that it returns in other threads.
 
-    Invariants: positions and sequences only grow; `durable_sequence` and the durable position
-    never pass the end of a finished sync; after the first failed write or sync every call raises.
+    Invariants: positions and sequences only grow. `durable_sequence` and the durable position never
+    pass the end of a finished sync. After the first failed write or fsync, every call raises.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class WriteAheadLog:
         identity: WalIdentity,
         entropy: Entropy,
     ) -> None:
-        """Prepare an unopened log; use `open`."""
+        """Use `open` instead of calling this directly."""
         self._directory = directory
         self._limits = limits
         self._identity = identity
@@ -93,7 +93,7 @@ class WriteAheadLog:
         self._retired: list[Segment] = []
         self._spares: deque[Spare] = deque()
         self.is_full = False
-        """Whether there was no room for a spare when it was last wanted."""
+        """Whether the last attempt to create a spare segment found the disk full."""
         self._upkeep: UpkeepJob | None = None
         self._upkeeps = 0
 
@@ -107,15 +107,15 @@ class WriteAheadLog:
         identity: WalIdentity,
         entropy: Entropy,
     ) -> "tuple[WriteAheadLog, Recovered]":
-        """Open the log in `directory`, or make an empty one. Waits for the disk.
+        """Open the log in `directory`, or create an empty one. Blocks on the disk.
 
-        Cuts a torn tail, and makes everything that is left durable.
+        Truncates a torn tail, and makes the remaining records durable.
 
         Raises:
-            CorruptWal: promised records are damaged; names file and offset. Nothing was changed.
-            WrongDataDirectory: another cluster's, member's or format version's log.
+            CorruptWal: durable records are damaged. Nothing was changed.
+            WrongDataDirectory: the log has another cluster, member or format version.
             WalFailed: the disk failed.
-            StorageFull: there is no room for a log.
+            StorageFull: there is no space for a log.
         """
         place = LogDirectory(directory, disk)
         wal = cls(place, limits, identity, entropy)
@@ -128,14 +128,14 @@ class WriteAheadLog:
     # --- appending
 
     def append_entry(self, index: int, term: int, kind: int, data: bytes) -> int:
-        """Append an entry, the next one; return its sequence."""
+        """Append the next entry; return the record's sequence number."""
         assert index == self._last_index + 1, (index, self._last_index)
         sequence = self._append(RecordType.ENTRY, kind, index, term, data)
         self._last_index = index
         return sequence
 
     def append_truncation(self, index: int) -> int:
-        """Forget the entries from `index` on; the caller truncates only above the commit index."""
+        """Discard the entries from `index` on, which must be above the commit index."""
         assert self._base.index < index <= self._last_index, (index, self._last_index)
         sequence = self._append(RecordType.TRUNCATION, 0, index, 0, b"")
         self._last_index = index - 1
@@ -143,16 +143,16 @@ class WriteAheadLog:
         return sequence
 
     def append_hard_state(self, term: int, vote: int) -> int:
-        """Set the term and the vote in it (0: none).
+        """Set the term and the vote (0 for none).
 
-        The term may be lower than the one before, if that found no room and nobody acted on it.
+        The term may be lower than the previous one, if that did not fit on disk and was never used.
         """
         sequence = self._append(RecordType.HARD_STATE, 0, vote, term, b"")
         self._term, self._vote = term, vote
         return sequence
 
     def append_reset(self, index: int, term: int, membership: bytes, generation: int) -> int:
-        """Replace the whole log by a base: the keyspace `generation` stands at (index, term)."""
+        """Discard all entries; the keyspace `generation` at (index, term) becomes the base."""
         base = WalBase(index, term, membership, generation)
         sequence = self._append_state(RecordType.RESET, base)
         self._last_index = index
@@ -161,14 +161,14 @@ class WriteAheadLog:
         return sequence
 
     def append_generation(self, generation: int) -> int:
-        """Name the keyspace directory that is in force, the log staying as it is."""
+        """Record which keyspace directory is current, without changing the entries."""
         return self._append_state(RecordType.STATE, replace(self._base, generation=generation))
 
     def release(self, index: int, term: int, membership: bytes) -> int:
-        """Move the base up: entries at or below `index` are in the durable keyspace.
+        """Advance the base, because entries at or below `index` are durable in the keyspace.
 
-        `term` and `membership` are those at `index`. Once the record is durable, `begin_upkeep`
-        removes the segments that hold nothing else.
+        `term` and `membership` are those at `index`. Once the record is durable,
+        `begin_maintenance` removes the segments that hold only such entries.
         """
         assert self._base.index <= index <= self._last_index, (index, self._last_index)
         base = WalBase(index, term, membership, self._base.generation)
@@ -179,17 +179,17 @@ class WriteAheadLog:
     # --- syncing
 
     def begin_sync(self) -> SyncJob | None:
-        """Return a job for the new records; None without any, or if enough jobs are under way."""
+        """Return a job for the new records; None if there are none or too many jobs are pending."""
         self._directory.check_usable()
         if len(self._outstanding) >= self._limits.entries_in_flight_max:
             return None
         return self._begin_sync()
 
     def finish_sync(self, job: SyncJob) -> None:
-        """Take note of a job that was run: all up to `job.sequence` is durable.
+        """Finish a job that has run: everything up to `job.sequence` is now durable.
 
         Raises:
-            WalFailed: it, or one before it, failed.
+            WalFailed: this job or an earlier one failed.
         """
         self._directory.check_usable()
         assert job.is_durable
@@ -203,11 +203,11 @@ class WriteAheadLog:
             self._retired.append(self._released.popleft()[1])
 
     def sync(self) -> None:
-        """Make all appended records durable before returning, even if jobs are under way.
+        """Make all appended records durable before returning, even if jobs are pending.
 
         Raises:
             WalFailed: the disk failed.
-            StorageFull: there is no room; the records stay to be written.
+            StorageFull: the disk is full; the records remain queued.
         """
         self._directory.check_usable()
         own = self._begin_sync()
@@ -217,20 +217,20 @@ class WriteAheadLog:
                 job.run()
                 self.finish_sync(job)
         except StorageFull:
-            if own is not None:  # nobody else would run it again: it joins the next job
+            if own is not None:  # nothing else would retry it, so merge it into the next job
                 assert self._outstanding.pop() is own
                 self._pieces = own.pieces
                 self._buffers = self._pieces[-1].buffers
             raise
 
     def make_room(self, data_bytes: int) -> None:
-        """Make everything appended durable, and make sure that there is room for one more record.
+        """Make all appended records durable, and ensure that there is space for one more.
 
-        For promises that are made in one step, and cannot wait for the log's thread.
+        This is for records that must be written synchronously and cannot wait for the sync thread.
 
         Raises:
             WalFailed: the disk failed.
-            StorageFull: there is no room; to try again is cheap.
+            StorageFull: the disk is full; retrying is cheap.
         """
         self._directory.check_usable()
         if any(job.lacks_room for job in self._outstanding):
@@ -251,26 +251,26 @@ class WriteAheadLog:
 
     @property
     def has_unsynced(self) -> bool:
-        """Whether anything was appended that no job holds yet."""
+        """Whether there are appended records that are not part of a job yet."""
         return bool(self._pieces)
 
     @property
     def sequence(self) -> int:
-        """The last sequence handed out."""
+        """The sequence number of the last appended record."""
         return self._sequence
 
     @property
     def durable_sequence(self) -> int:
-        """Everything appended up to this sequence survives a power cut."""
+        """All records up to this sequence number survive a power failure."""
         return self._durable_sequence
 
     # --- space
 
     def begin_upkeep(self) -> UpkeepJob | None:
-        """Return a job that removes and prepares segments; None if nothing is to be done.
+        """Return a job that removes and prepares segments, or None if there is nothing to do.
 
-        At most one is under way. Without upkeep released segments stay, and a new segment is made
-        while an append waits for it.
+        At most one runs at a time. Without it, released segments are not removed, and an append
+        must wait while a new segment is created.
         """
         self._directory.check_usable()
         if self._upkeep is not None or (self._spares and not self._retired):
@@ -287,20 +287,20 @@ class WriteAheadLog:
         return self._upkeep
 
     def finish_upkeep(self, job: UpkeepJob) -> None:
-        """Take note of an upkeep job that was run, with or without `StorageFull`."""
+        """Finish a maintenance job that has run, whether or not it raised `StorageFull`."""
         self._directory.check_usable()
         assert job is self._upkeep
         self._upkeep = None
         if job.spare is not None:
             self._spares.append(job.spare)
-        # Appends may have taken the last spare meanwhile: that says nothing about the disk.
+        # Appends may have used the last spare meanwhile, which does not mean the disk is full.
         self.is_full = job.lacks_space and not self._spares
 
     def require_room(self, data_bytes: int) -> None:
-        """Check whether there seems to be room for an entry; nothing is reserved.
+        """Check that there appears to be space for an entry, without reserving it.
 
         Raises:
-            StorageFull: it needs another segment, and there is no room for one.
+            StorageFull: the entry needs a new segment, and there is no space for one.
         """
         segment = self._segments[-1]
         needed = HEAD_BYTES + data_bytes + min(_KEPT_FOR_VOTES_BYTES, segment.capacity // 8)
@@ -309,18 +309,19 @@ class WriteAheadLog:
 
     @property
     def position(self) -> int:
-        """Bytes appended since the log was first made."""
+        """Bytes appended since the log was created."""
         return self._segments[-1].end
 
     @property
     def retained_bytes(self) -> int:
-        """Bytes between the oldest segment that is kept and the end."""
+        """Bytes from the start of the oldest retained segment to the end of the log."""
         return self._segments[-1].end - self._segments[0].start
 
     def index_to_retain(self, bytes_max: int) -> int:
         """Return the lowest index to `release` so that at most `bytes_max` are retained.
 
-        At or below the present base if nothing needs to go. The last segment always stays.
+        The result is at or below the current base if nothing needs to be released. The last segment
+        is always retained.
         """
         end = self._segments[-1].end
         for segment in self._segments:
@@ -328,21 +329,21 @@ class WriteAheadLog:
                 return segment.last_index_before
         return self._segments[-1].last_index_before
 
-    # --- the end
+    # --- failure and shutdown
 
     def forget_failure(self) -> None:
-        """Remove the note of an earlier run's failure, once the keyspace has been restored."""
+        """Remove the record of an earlier run's failure, once the keyspace has been restored."""
         try:
             self._directory.forget_failure()
         except OSError as error:
             raise self._directory.fail(error) from error
 
     def close(self) -> None:
-        """Release the files. Does not sync: records after the last sync may be lost."""
+        """Close the files without syncing; records after the last sync may be lost."""
         for segment in [*self._segments, *self._retired, *[each for _, each in self._released]]:
             segment.close()
 
-    # --- inside: appending
+    # --- internals: appending
 
     def _append(self, record_type: int, kind: int, index: int, term: int, data: bytes) -> int:
         if self._directory.failure:
@@ -355,7 +356,7 @@ class WriteAheadLog:
         self._sequence += 1
         return self._sequence
 
-    def _encode(  # noqa: PLR0913, PLR0917 - hot, and these are a record's fields
+    def _encode(  # noqa: PLR0913, PLR0917  # the fields of a record, positional for the hot path
         self, segment: Segment, record_type: int, kind: int, index: int, term: int, data: bytes
     ) -> None:
         head, self._crc = encode(
@@ -378,7 +379,7 @@ class WriteAheadLog:
         return sequence
 
     def _begin_segment(self, size: int) -> Segment:
-        """Go on in a new segment with room for a record of `size` bytes after its state."""
+        """Start a new segment with space for its state record and a record of `size` bytes."""
         base = self._base
         state = encode_state(
             State(base.generation, self._term, self._vote, self._last_index, base.membership)
@@ -410,12 +411,12 @@ class WriteAheadLog:
         return min(max(grown, limits.wal_first_segment_bytes), limits.wal_segment_bytes)
 
     def _release_segments(self) -> None:
-        """Set aside the oldest segments whose entries the base covers, until that is durable."""
+        """Queue the oldest segments that the base covers, for removal once the base is durable."""
         segments = self._segments
         while len(segments) > 1 and segments[1].last_index_before <= self._base.index:
             self._released.append((self._sequence, segments.pop(0)))
 
-    # --- inside: syncing
+    # --- internals: syncing
 
     def _begin_sync(self) -> SyncJob | None:
         if not self._pieces:
@@ -431,7 +432,7 @@ class WriteAheadLog:
         self._outstanding.append(job)
         return job
 
-    # --- inside: opening
+    # --- internals: opening
 
     def _open(self) -> Recovered:
         disk, directory = self._directory.disk, self._directory.path
@@ -457,7 +458,7 @@ class WriteAheadLog:
         )
 
     def _take_or_remove(self, blank: Path) -> None:
-        """Go on with a spare of the last run. How far other files were zeroed is not known."""
+        """Reuse a spare from the previous run. Remove other files, which may be partly zeroed."""
         found = Spare.found(blank)
         if found is None or len(self._spares) >= SPARES_MAX:
             self._directory.disk.unlink(blank)
@@ -476,7 +477,7 @@ class WriteAheadLog:
         self.sync()
 
     def _settle(self, recovery: Recovery) -> None:
-        """Cut the part that was never promised, and make the rest durable."""
+        """Truncate the part that was never acknowledged, and make the rest durable."""
         disk, directory = self._directory.disk, self._directory.path
         self._segments = recovery.segments
         self._crc = recovery.last_crc
@@ -498,8 +499,8 @@ class WriteAheadLog:
     def _settle_segment(self, segment: Segment, recovery: Recovery) -> None:
         disk, path = self._directory.disk, self._directory.path / segment.name
         file = segment.file = disk.open(path)
-        # After a failed sync the page cache may hold data that the disk lacks, and call them clean;
-        # and perhaps the failure could not be noted.
+        # Rewrite the tail: after a failed fsync, which may not have been recorded, the page cache
+        # can hold data that is marked clean but is not on disk.
         promised = max(0, recovery.watermark - segment.start)
         start = HEADER_BYTES + promised
         file.write(disk.read(path, start, segment.used - promised), start)
@@ -510,8 +511,8 @@ class WriteAheadLog:
             except OSError as error:
                 if recovery.missing_bytes or not is_full(error):
                     raise
-                # The file is as long as it was made, with its blocks: some filesystems look for
-                # new ones all the same.
+                # The file already has its full size and blocks, but some filesystems still require
+                # free space for this call.
             dirty = max(recovery.dirty_until, 0) - segment.used
             if dirty > 0:
                 failpoint.hit("wal_before_truncate")

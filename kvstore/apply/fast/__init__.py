@@ -1,6 +1,7 @@
-"""Fast paths of applying: frequent requests are carried out many at once.
+"""The fast path of apply: the most common requests are applied in batches.
 
-`operations` takes such requests out of a batch, and leaves the others to the plain way
-(`apply/operations.py`, `apply/txn.py`). `planning` makes plans of them, and `replies` their
-answers. `short` tells which entries need no pause, so that they can share a commit.
+`runs` splits a batch of the log into runs of one kind and user, and `planning` decodes their
+requests into plans. `operations` checks permissions and executes a run in a `WriteBatch`; it leaves
+all other requests to the slow path (`apply/operations.py`, `apply/txn.py`). `replies` encodes the
+responses. `short` recognizes the entries that can share an LMDB commit.
 """

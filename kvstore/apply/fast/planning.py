@@ -1,11 +1,11 @@
-"""Makes plans of transactions and puts that name each of their keys.
+"""Decodes puts and transactions that name every key into plans, without the protobuf library.
 
-A `Plan` costs a tenth of decoding and checking a request in the plain way. The member that takes
-a request makes a plan, and then needs no other check; each member that applies the request makes
-the plan again. Requests of other shapes take the plain way, which is the model, and so do all
-requests that must be refused before they are proposed.
+A `Plan` is much cheaper than decoding and validating a request on the slow path. The member that
+receives a request builds its plan as the only validation, and each member builds it again to apply
+it. Requests of other shapes take the slow path, as do all that must be refused before they are
+proposed.
 
-Fields must come in the order of their numbers, as every library writes them.
+Fields must be in the order of their numbers, which is how every protobuf library writes them.
 """
 
 from typing import Final
@@ -41,33 +41,33 @@ _LEASE: Final = 0x18
 _PREVIOUS: Final = 0x20
 
 _SERIALIZABLE: Final = b"\x38\x01"
-"""The last field of RangeRequest that a plan knows."""
+"""The only RangeRequest field besides the key that a plan supports."""
 _DELETE_PREVIOUS: Final = b"\x18\x01"
-"""The last field of DeleteRangeRequest."""
+"""The `prev_kv` field of DeleteRangeRequest."""
 _INT64_MAX: Final = 2**63 - 1
 _LENGTH_BYTES_MAX: Final = 5
 """The protobuf library rejects a length whose varint is padded to more bytes than this."""
 
 _LIST_MAX: Final = 256
-"""A plan is made and carried out in one step, so it has no more conditions or steps than this,"""
+"""The most conditions or steps in one list, because a plan is executed without yielding."""
 _VALUES_MAX: Final = 16
-"""and no more of them read a value, which may be long."""
+"""The most conditions or steps in one list that read a value, which may be long."""
 
 
 class _OtherShape(Exception):
-    """A request that the plain way has to read."""
+    """The request must take the slow path."""
 
 
 def plan_txn(raw: bytes) -> Plan | None:
-    """Return the plan of a TxnRequest, or None: then use upb."""
+    """Return the plan of a TxnRequest, or None if it must take the slow path."""
     try:
         return _txn(raw)
-    except (_OtherShape, IndexError, MalformedProtobuf):  # it is cut short
+    except (_OtherShape, IndexError, MalformedProtobuf):
         return None
 
 
 def plan_put(raw: bytes) -> Plan | None:
-    """Return the plan of a PutRequest, or None: then use upb."""
+    """Return the plan of a PutRequest, or None if it must take the slow path."""
     try:
         return Plan([], [_step(raw, 0, len(raw), _PUT)], [])
     except (_OtherShape, IndexError, MalformedProtobuf):
@@ -111,7 +111,7 @@ def _returned_values(steps: list[Step]) -> int:
 
 
 def _condition(raw: bytes, position: int, end: int) -> Condition:
-    """Read the Compare at [position, end)."""
+    """Decode the Compare at [position, end)."""
     relation = target = 0
     if raw[position] == _RESULT:
         relation = raw[position + 1]
@@ -142,7 +142,7 @@ def _condition(raw: bytes, position: int, end: int) -> Condition:
 
 
 def _reads_compared(raw: bytes, position: int, conditions: list[Condition]) -> bool:
-    """Whether the rest of `raw` is a failure branch of a plain read for each compared key."""
+    """Whether the rest of `raw` is a failure branch that only reads each compared key."""
     end = len(raw)
     for condition in conditions:
         if position >= end or raw[position] != _FAILURE:
@@ -159,7 +159,7 @@ def _reads_compared(raw: bytes, position: int, conditions: list[Condition]) -> b
 
 
 def _steps(raw: bytes, position: int, branch: int) -> tuple[list[Step], int]:
-    """Read the RequestOps of the field `branch` from `position` on; return them, and their end."""
+    """Decode the RequestOps of the field `branch` at `position`; return them and their end."""
     steps = []
     end = len(raw)
     while position < end and raw[position] == branch:
@@ -177,7 +177,7 @@ def _steps(raw: bytes, position: int, branch: int) -> tuple[list[Step], int]:
 
 
 def _step(raw: bytes, position: int, end: int, kind: int) -> Step:
-    """Read the request of this kind at [position, end)."""
+    """Decode the request at [position, end); `kind` is its tag in RequestOp."""
     size, start = _length(raw, position + 1)
     key_end = start + size
     if raw[position] != _KEY or not 0 < size < CHUNK_BYTES or key_end > end:
@@ -223,7 +223,7 @@ def _put(raw: bytes, position: int, end: int, key: bytes) -> Step:
 
 
 def _length(raw: bytes, position: int) -> tuple[int, int]:
-    """Do as `decode_varint` does; a length of one or two bytes costs half as much."""
+    """Decode a length like `decode_varint`, but faster if it has one or two bytes."""
     low = raw[position]
     if low < LENGTH_MORE:
         return low, position + 1
@@ -237,7 +237,7 @@ def _length(raw: bytes, position: int) -> tuple[int, int]:
 
 
 def _is_write(steps: list[Step]) -> bool:
-    """Whether the steps change anything; no key may be changed twice."""
+    """Whether a step puts or deletes; raise `_OtherShape` if a key is changed twice."""
     if len(steps) == 1:
         return steps[0].action != READ
     changed = [step.key for step in steps if step.action != READ]

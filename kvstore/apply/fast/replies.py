@@ -1,4 +1,4 @@
-"""The outcomes of requests that were carried out by a plan."""
+"""Encodes the responses to requests that were executed as plans."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final, overload
@@ -20,12 +20,12 @@ _SUCCEEDED: Final = b"\x10\x01"
 
 
 class PlanReplies(Sequence[Outcome]):
-    """The outcomes of planned requests, encoded only if a caller waits for them."""
+    """The outcomes of plans, encoded only if a client is waiting for them."""
 
     __slots__ = ("_are_txns", "_results")
 
     def __init__(self, results: Sequence[PlanResult], *, are_txns: bool) -> None:
-        """`are_txns`: the requests are transactions, not puts."""
+        """`are_txns` is True for transactions and False for puts."""
         self._results = results
         self._are_txns = are_txns
 
@@ -50,7 +50,7 @@ class PlanReplies(Sequence[Outcome]):
                 yield Reply(result.revision, encode(result))
 
     def without_bodies(self) -> list[Outcome]:
-        """Return the outcomes for a member on which nobody waits for them."""
+        """Return the outcomes without response bodies, for a member with no waiting client."""
         return [
             LeaseNotFound() if result.is_refused else Reply(result.revision, b"")
             for result in self._results
@@ -97,4 +97,4 @@ def _put_start(varint_bytes: int) -> bytes:
 
 
 _PUT_STARTS: Final = [b"", *map(_put_start, range(1, 11))]
-"""The bytes before the revision's varint, by its length."""
+"""The bytes that precede the revision, indexed by the length of its varint."""

@@ -1,8 +1,9 @@
-"""Fast paths of the keyspace: many writes share their reads and writes of storage.
+"""The fast paths of the keyspace.
 
-`plain_put` writes puts of a key and a value alone. `plan` carries out requests that name each of
-their keys. `KeyspaceWriter` calls both, and its methods for single requests are the model.
+`batch` is the batch write path: it buffers the changes of many requests and stores them together.
+`plan` executes transactions that name every key on top of a batch. `KeyspaceWriter.put` is the
+model for both.
 
-`recent_reads` remembers keys that were read lately, until they change. `range_counts` remembers how
-many keys a range has, for clients that read it page by page.
+`read_cache` caches recently read keys. `range_counts` caches the number of keys in a range, for
+clients that paginate.
 """

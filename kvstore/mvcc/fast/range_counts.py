@@ -1,8 +1,8 @@
-"""Remembers how many keys a range holds, for clients that page through it.
+"""Caches the number of keys in a range, for clients that paginate through it.
 
-etcd's answer to a page says how many keys the whole range holds. Counting them anew for each page
-would take most of the time. For another revision than the one counted, the changes in between are
-added up, as long as that is quicker than to count again.
+Each page of an etcd range response includes the count of the whole range, and recounting it for
+every page would dominate the cost. For a revision other than the cached one, the count is adjusted
+by the changes in between, as long as that is cheaper than recounting.
 """
 
 from collections.abc import Generator
@@ -18,28 +18,28 @@ from kvstore.mvcc.range import RangeQuery, RangeSlices, RangeTail, range_slices
 from kvstore.mvcc.revision import Revision, encode_revision
 
 COUNTS_MAX: Final = 1024
-"""How many counts are remembered; the oldest is forgotten first."""
+"""The number of cached counts; the oldest is evicted first."""
 _KEY_BYTES_MAX: Final = 4 * KIB
-"""Ranges between longer keys are not remembered, so all counts take a few MiB at most."""
+"""Ranges with longer bounds are not cached, which limits the cache to a few MiB."""
 _KEYS_PER_CHANGE: Final = 8
-"""How many keys are counted in the time that one change takes."""
+"""Processing one change takes about as long as counting this many keys."""
 _CHANGES_BYTES_MAX: Final = 4 * MIB
 
 
 class RangeCounts:
-    """The numbers of live keys in some ranges at some revisions; these never change."""
+    """Cached numbers of live keys, by range and revision. An entry never becomes stale."""
 
     def __init__(self) -> None:
         self._counts: dict[tuple[KeyRange, int], int] = {}
         self._latest: dict[KeyRange, int] = {}
-        """The revision at which each range was noted last."""
+        """The most recently cached revision of each range."""
 
     def __len__(self) -> int:
-        """Return how many counts are remembered."""
+        """Return the number of cached counts."""
         return len(self._counts)
 
     def note(self, keys: KeyRange, revision: int, count: int) -> None:
-        """Remember that `keys` held `count` live keys at `revision`."""
+        """Cache that `keys` had `count` live keys at `revision`."""
         if len(keys.start) + len(keys.end or b"") > _KEY_BYTES_MAX:
             return
         self._counts[keys, revision] = count
@@ -53,7 +53,7 @@ class RangeCounts:
     def find(
         self, txn: Reader, keys: KeyRange, revision: int, compacted: int
     ) -> Generator[list[bytes], None, int | None]:
-        """Return how many live keys `keys` held at `revision`; None if they have to be counted.
+        """Return the number of live keys in `keys` at `revision`; None if they must be counted.
 
         Yields empty lists between slices of work. History is complete above `compacted`.
         """
@@ -93,7 +93,7 @@ class RangeCounts:
 def counted_slices(
     txn: Reader, query: RangeQuery, current: int, counts: RangeCounts, compacted: int
 ) -> RangeSlices:
-    """Execute `query` as `range_slices` does, but count no keys whose number is known."""
+    """Execute `query` like `range_slices`, but use a cached count if there is one."""
     slices = range_slices(txn, query, current)
     if query.keys.is_single or query.is_sorted or query.has_filters:
         return (yield from slices)

@@ -1,5 +1,5 @@
-"""Fast paths of the services: frequent calls of the KV service are handled together.
+"""The fast path of the KV service: common requests are validated and proposed in batches.
 
-`kv` is the KV service with them. `requests` recognises the calls that it can take, and `gathered`
-collects calls of many clients until the member's next turn.
+`kv` is the service. `requests` recognizes the requests that it can batch, and `gathered` collects
+calls from many connections until the member's next loop iteration.
 """

@@ -1,7 +1,7 @@
-"""Calls of many connections that came at about the same time, to be answered together.
+"""Batches calls that arrive on different connections at about the same time.
 
-The wire hands over many calls of one client at once (`UnaryCalls`), but calls of many clients one
-by one. Gathered here, each of these costs as little.
+The wire layer delivers the calls of one connection as a batch (`UnaryCalls`), but those of
+different connections separately. Gathering them here makes them equally cheap.
 """
 
 from collections.abc import Callable, Mapping
@@ -16,7 +16,7 @@ _NO_METADATA: Mapping[str, str] = {}
 
 
 class GatheredCalls:
-    """`UnaryCalls` made of single calls, whose metadata has been checked."""
+    """A `UnaryCalls` made of individual calls whose metadata has already been checked."""
 
     __slots__ = ("_calls",)
 
@@ -25,20 +25,20 @@ class GatheredCalls:
 
     @property
     def metadata(self) -> Mapping[str, str]:
-        """Nothing: it has been checked."""
+        """Empty, because the metadata of each call has already been checked."""
         return _NO_METADATA
 
     def one(self, index: int) -> UnaryCall:
-        """Return one of them."""
+        """Return one call of the batch."""
         return self._calls[index]
 
     def reply_each(self, first: int, messages: list[bytes]) -> None:
-        """End the calls from `first` on with OK, each with its message."""
+        """Complete consecutive calls with status OK, starting at index `first`."""
         for index, message in enumerate(messages):
             self._calls[first + index].reply(message)
 
     def fail(self, code: int, text: str) -> None:
-        """End all that have not been answered with a status other than OK."""
+        """Fail every call that has no response yet."""
         for call in self._calls:
             call.fail(code, text)
 
@@ -95,11 +95,11 @@ class GatheredWrites:
 
 
 ReplyKeys = Callable[[UnaryCalls, list[bytes], RpcError | None], None]
-"""Answers calls that each ask for a key, once the keyspace may be read or cannot be."""
+"""Responds to single-key reads once ReadIndex has succeeded or failed."""
 
 
 class GatheredReads:
-    """Lets many reads of a key each join a ReadIndex round as one read."""
+    """Lets many single-key reads join a ReadIndex round as one read."""
 
     __slots__ = ("_calls", "_keys", "_member", "_read", "_reads", "_reply")
 
@@ -112,7 +112,7 @@ class GatheredReads:
         self._keys: list[bytes] = []
 
     def add(self, call: UnaryCall, key: bytes) -> None:
-        """Take a call that has passed its own checks."""
+        """Add a validated read of `key`."""
         if self._read is not None and self._read is self._reads.newest:
             self._calls.append(call)
             self._keys.append(key)

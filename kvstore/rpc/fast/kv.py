@@ -1,7 +1,7 @@
-"""The fast paths of the KV service: reads of one key, puts, and transactions that name their keys.
+"""The KV service's fast paths: single-key reads, puts, and transactions that name their keys.
 
-Calls that come together, or from many clients within one turn, are checked, proposed and answered
-together. Every other request is left to `KvService`, which is also the model.
+Calls that arrive in the same loop iteration are validated, proposed and completed as a batch. Every
+other request falls back to `KvService`, which defines the expected behavior.
 """
 
 import logging
@@ -38,7 +38,7 @@ _HandleEach = Callable[[UnaryCalls, list[bytes]], None]
 
 
 class FastKvService(KvService):
-    """A KV service that handles frequent requests together."""
+    """A KV service that handles common requests in batches."""
 
     def __init__(  # noqa: PLR0913 - as in KvService
         self,
@@ -75,7 +75,7 @@ class FastKvService(KvService):
         *,
         only_reads: bool,
     ) -> UnaryMethod:
-        """Return a method whose calls that came together pass the pipeline's checks as one.
+        """Return a method that runs the pipeline's checks once for each batch of calls.
 
         If their token is not known here yet, `handle` takes each call separately.
         """
@@ -88,7 +88,7 @@ class FastKvService(KvService):
             try:
                 self._pipeline.check(calls.metadata, on_learner=only_reads)
                 handle_each(calls, messages)
-            except Exception as cause:  # any error ends these calls only
+            except Exception as cause:  # an error fails these calls, not the member
                 error = request_failed(cause)
                 calls.fail(error.code, error.message)
 
@@ -105,7 +105,7 @@ class FastKvService(KvService):
         self._reads.add(call, keys[0])
 
     def _range_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
-        """Take ranges that came together; those of one key are decoded by hand."""
+        """Handle ranges that arrived together; single-key ranges are decoded manually."""
         keys = plain_range_keys(raw)
         if keys is not None:
             self._pipeline.check_voter()
@@ -127,7 +127,7 @@ class FastKvService(KvService):
         try:
             if self._reply_together(calls, keys):
                 return
-        except Exception:  # each is read again by itself, so that only the faulty one fails
+        except Exception:  # retry each key separately, so that only the faulty read fails
             logger.warning("keys that were asked for together could not be read together")
         for index, key in enumerate(keys):
             call = calls.one(index)
@@ -135,7 +135,7 @@ class FastKvService(KvService):
                 run_step(partial(self._reply_key, call, key, None), partial(_fail, call))
 
     def _reply_key(self, call: UnaryCall, key: bytes, error: RpcError | None) -> None:
-        """Answer a read of one key, the most common read."""
+        """Respond to a single-key read."""
         if error is not None:
             call.fail(error.code, error.message)
             return
@@ -154,14 +154,14 @@ class FastKvService(KvService):
         call.reply(_range_response(header, stored))
 
     def _reply_together(self, calls: UnaryCalls, keys: list[bytes]) -> bool:
-        """Answer all calls; return False if the permissions of each must be checked."""
+        """Respond to all calls, or return False if each needs its own permission check."""
         started = self._monotonic()
         view = self._keyspace.view()
         if self._keyspace.is_auth_enabled:
             return False
         self._counts.ranges += len(keys)
         header = self._headers.field(view.revision, self._member.consensus.term)
-        wanted = list(dict.fromkeys(keys))  # a key that many ask for is looked up once
+        wanted = list(dict.fromkeys(keys))  # read each distinct key once
         replies = [_range_response(header, stored) for stored in view.key_values(wanted)]
         if len(wanted) < len(keys):
             reply_of = dict(zip(wanted, replies, strict=True))
@@ -206,7 +206,7 @@ class FastKvService(KvService):
             self._member.read(partial(self._reply_plan, call, raw, plan))
 
     def _reply_plan(self, call: UnaryCall, raw: bytes, plan: Plan, error: RpcError | None) -> None:
-        """Answer a transaction that only reads."""
+        """Respond to a read-only transaction."""
         if error is not None or self._keyspace.is_auth_enabled:
             self._reply_read_txn(call, kv_checks.parse_txn(raw), error)
             return
@@ -217,7 +217,7 @@ class FastKvService(KvService):
         self._finish(call, PlanReplies([view.read_plan(plan)], are_txns=True)[0])
 
     def _txn_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
-        """Take transactions that came together; those with a plan need no other check."""
+        """Handle transactions that arrived together; a plan needs no further validation."""
         checked = None
         if self._fits(max(map(len, raw))):
             checked = requests.check_txns(raw, self._limits.txn_ops_max)
@@ -296,7 +296,7 @@ def _fail(call: UnaryCall, error: RpcError) -> None:
 def _one_by_one(
     calls: UnaryCalls, messages: list[bytes], handle: Callable[[UnaryCall, bytes], None]
 ) -> None:
-    """Handle the calls one by one."""
+    """Handle each call separately."""
     for index, message in enumerate(messages):
         call = calls.one(index)
         run_step(partial(handle, call, message), partial(_fail, call))

@@ -1,4 +1,4 @@
-"""Recognises requests that are handled together, and says what they may add to the keyspace."""
+"""Recognizes requests that can be batched, and computes their cost against the quota."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -12,7 +12,7 @@ _SERIALIZABLE: Final = b"\x38\x01"
 
 
 def plain_serializable_keys(requests: list[bytes]) -> list[bytes] | None:
-    """Return the keys of serializable ranges if none has another field, else None."""
+    """Return the keys of serializable single-key ranges, or None if any request is different."""
     if not requests[0].endswith(_SERIALIZABLE):
         return None
     plain = [raw[:-2] for raw in requests if raw.endswith(_SERIALIZABLE)]
@@ -35,7 +35,7 @@ def check_txns(requests: Iterable[bytes], ops_max: int) -> tuple[int, int] | Non
 
 
 def cost_of_plan(plan: Plan) -> int:
-    """Return the bytes that the costlier branch may add."""
+    """Return the most bytes that either branch may add to the keyspace."""
     costlier = 0
     for steps in (plan.steps, plan.otherwise):
         cost = 0
