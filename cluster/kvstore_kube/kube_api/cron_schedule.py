@@ -58,7 +58,7 @@ class _Field(NamedTuple):
 
     values: frozenset[int]
     is_open: bool
-    """Whether it is `*`, and restricts nothing."""
+    """Whether the field is the wildcard `*`."""
 
 
 @dataclass(frozen=True, slots=True)

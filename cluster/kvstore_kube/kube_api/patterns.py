@@ -26,7 +26,7 @@ _WORDS = {
 
 
 class PatternError(ValueError):
-    """The text is not a regular expression; the message is that of Go's regexp."""
+    """A pattern is invalid. The message matches that of Go's regexp package."""
 
 
 @lru_cache(maxsize=256)
@@ -55,7 +55,7 @@ def check(pattern: str) -> None:
 
 
 def matches(text: str, pattern: str) -> bool:
-    """Whether a pattern matches any part of a text.
+    """Whether a pattern matches any part of a string.
 
     Raises:
         PatternError: it is malformed.

@@ -29,7 +29,7 @@ _EXPONENT_MAX = 400  # beyond this, amounts are capped or round up to one nano-u
 
 
 class QuantityError(ValueError):
-    """The text is not a quantity."""
+    """A string is not a valid quantity."""
 
 
 class Family(Enum):

@@ -28,7 +28,7 @@ class Operator(Enum):
 
 
 class SelectorSyntaxError(ValueError):
-    """The text of a selector is malformed; the message says where."""
+    """A label selector is malformed."""
 
 
 @dataclass(frozen=True, slots=True)

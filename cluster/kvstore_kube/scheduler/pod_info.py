@@ -61,7 +61,7 @@ class PodTerm:
 
 
 def amounts(resources: Mapping[str, object]) -> dict[str, int]:
-    """Read a ResourceList."""
+    """Parse a ResourceList."""
     return {name: _amount(name, str(text)) for name, text in resources.items()}
 
 

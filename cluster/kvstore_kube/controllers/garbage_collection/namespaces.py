@@ -22,7 +22,7 @@ Discover = Callable[[], Awaitable[Sequence[Resource]]]
 
 @dataclass(slots=True)
 class _Content:
-    """What is left in a namespace, and the errors so far."""
+    """The resources and finalizers that remain in a namespace, and any deletion errors."""
 
     remaining: dict[str, int] = field(default_factory=dict)
     finalizers: dict[str, int] = field(default_factory=dict)

@@ -55,7 +55,7 @@ class Bounds:
 
 
 def bounds(deployment: JsonObject) -> Bounds:
-    """Read `strategy.rollingUpdate`; percentages round up for surge, down for unavailability."""
+    """Resolve `rollingUpdate`. Percentages round up for surge, and down for unavailability."""
     wanted = wanted_replicas(deployment)
     strategy = object_at(deployment, "spec", "strategy")
     if string_at(strategy, "type") == "Recreate":

@@ -42,7 +42,7 @@ _NONE: Functions = {}
 
 
 class ExpressionSyntaxError(ValueError):
-    """The text is not an expression, or uses something that is not supported."""
+    """An expression does not parse, or uses an unsupported name."""
 
 
 @lru_cache(maxsize=4096)

@@ -47,7 +47,7 @@ class Probe:
 
 
 def probe_of(container: JsonObject, kind: str) -> Probe | None:
-    """Read `startupProbe`, `readinessProbe` or `livenessProbe`."""
+    """Parse a container's `startupProbe`, `readinessProbe` or `livenessProbe`."""
     spec = member(container, kind)
     if not isinstance(spec, dict):
         return None

@@ -62,7 +62,7 @@ class Inbox:
 
 
 def size_of(message: bytes) -> Size | None:
-    """Read a message of the resize channel; None if it is invalid."""
+    """Parse a message on the resize channel; None if it is invalid."""
     try:
         found = json.loads(message)
         return Size(integer_at(found, "Width"), integer_at(found, "Height"))
