@@ -449,7 +449,7 @@ class RequestFailed(OutcomeUnknown):
     """An internal error occurred while serving the request; the member's log has the details."""
 
     code = Code.INTERNAL
-    message = "etcdserver: internal error, see the server's log"
+    message = "etcdserver: this request failed in the server, whose log says why"
 
 
 class TransferTimedOut(OutcomeUnknown):
