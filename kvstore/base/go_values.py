@@ -1,4 +1,4 @@
-"""Parses booleans, integers and durations as Go does."""
+"""Parses booleans, integers and durations, and formats durations, as Go does."""
 
 import re
 
@@ -21,6 +21,17 @@ def duration_s(text: str) -> float:
     if not parts or "".join(number + unit for number, unit in parts) != digits:
         raise ValueError("parse error")
     return sign * sum(float(number) * _UNIT_S[unit] for number, unit in parts)
+
+
+def format_duration(seconds: float) -> str:
+    """Format a duration under an hour as Go does: `3.005974ms`, `5.000390417s`."""
+    nanoseconds = round(seconds * 1e9)
+    for unit, size in (("s", 10**9), ("ms", 10**6), ("µs", 10**3)):
+        if nanoseconds >= size:
+            minutes, rest = divmod(nanoseconds, 60 * 10**9) if unit == "s" else (0, nanoseconds)
+            number = f"{rest // size}.{rest % size:0{len(str(size)) - 1}d}".rstrip("0").rstrip(".")
+            return f"{minutes}m{number}{unit}" if minutes else f"{number}{unit}"
+    return f"{nanoseconds}ns" if nanoseconds else "0s"
 
 
 def boolean(text: str) -> bool:

@@ -1,10 +1,11 @@
-"""The command lines: flags in, calls, printing out. No decision of the store is made here.
+"""Command-line entry points. They parse flags, call other packages and print the results.
 
-- `server`: `kvstored`, a member, with etcd's flags (read by `kvstore.server.config.flags`).
-- `control`: `kvstorectl`, which takes what etcdctl takes; its commands are in `kvstore.ctl`.
-- `umbrella`: `kvstore`, the commands for people, imported when they are called. `bench`, `chaos`,
-  `check`, `doctor`, `shell`, `tls` and `top` are here; `kvstore local` is in `kvstore.local`.
+- `server`: `kvstored`, one member, with etcd's flags (parsed by `kvstore.server.config.flags`).
+- `control`: `kvstorectl`, the etcdctl replacement. Its commands are in `kvstore.ctl`.
+- `umbrella`: `kvstore`, which imports its subcommands on demand. `bench`, `chaos`, `check`,
+  `doctor` (with `doctor_findings`), `shell`, `tls`, `top` and `ui` are here; `kvstore local` is in
+  `kvstore.local`.
 
-Imports of what is heavy (grpc, rich, the server) wait until a command needs them, so that help and
-mistakes answer at once; a test holds that.
+Heavy imports (grpc, rich, the server) are deferred until a command needs them, so that help and
+usage errors are fast. A test enforces this.
 """

@@ -1,4 +1,4 @@
-"""`kvstore chaos`: real members under faults, with the checker as the judge."""
+"""`kvstore chaos`: injects faults into a real cluster and checks the recorded history."""
 
 import os
 import signal
@@ -14,7 +14,7 @@ from kvstore.testing.chaos.console import CommandRefused, Console
 from kvstore.testing.program import KVSTORED, Program, etcd
 
 EXIT_CODES = {Verdict.HOLDS: 0, Verdict.VIOLATED: 1, Verdict.UNKNOWN: 3}
-"""2 is click's own."""
+"""click uses exit code 2 for usage errors."""
 
 _etcd_option = click.option(
     "--etcd",
@@ -22,48 +22,55 @@ _etcd_option = click.option(
     is_flag=False,
     flag_value="",
     type=str,
-    help="Break a real etcd in place of our members: the one at this path, or the one found.",
+    help="Test etcd instead of kvstore. Give the path of its binary, or omit it to search for one.",
 )
 
 
 @click.group()
 def chaos() -> None:
-    """Break a cluster on purpose, and judge what its clients saw."""
-    # Ended by its default, SIGTERM would leave the members behind.
+    """Inject faults into a cluster and check its consistency."""
+    # The default SIGTERM handler would leave the members running.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
 
 
 @chaos.command(
-    epilog="Exit codes: 0 it holds, 1 violated, 2 bad usage, 3 not decided. "
+    epilog="Exit codes: 0 consistent, 1 violation found, 2 usage error, 3 inconclusive. "
     "Examples: `kvstore chaos run --minutes 10`, `kvstore chaos run --seed 7 --etcd`"
 )
 @click.option(
-    "--minutes", type=click.FloatRange(min=0, min_open=True), default=1.0, show_default=True
+    "--minutes",
+    type=click.FloatRange(min=0, min_open=True),
+    default=1.0,
+    show_default=True,
+    help="How long to inject faults.",
 )
-@click.option("--seed", type=int, help="Draw faults and requests from it; default: a new one.")
-@click.option("--members", type=click.IntRange(1, 9), default=3, show_default=True)
+@click.option("--seed", type=int, help="Seed for faults and requests (default: random).")
+@click.option(
+    "--members", type=click.IntRange(1, 9), default=3, show_default=True, help="Cluster size."
+)
 @click.option(
     "--fault",
     "faults",
     multiple=True,
     type=click.Choice([kind.value for kind in FaultKind]),
-    help="Only this one; may be repeated. Default: all that this machine can.",
+    help="Inject only this kind of fault; repeatable (default: all that this machine supports).",
 )
 @_etcd_option
 @click.option(
     "--progress/--no-progress",
     "asks_progress",
     default=True,
-    help="Whether watches ask for progress; etcd 3.5.1 answers too early (etcd-io/etcd#15220).",
+    help="Send progress requests on watches. Disable for etcd 3.5.1, which responds to them "
+    "too early (etcd-io/etcd#15220).",
 )
 @click.option(
     "--out",
     "directory",
     type=click.Path(file_okay=False, path_type=Path),
-    help="Write history and timeline here; default: .kvstore/chaos/SEED.",
+    help="Directory for the history and timeline (default: .kvstore/chaos/SEED).",
 )
 @click.pass_context
-def run(  # noqa: PLR0913, PLR0917 - one for each option
+def run(  # noqa: PLR0913, PLR0917  # one per option
     context: click.Context,
     minutes: float,
     seed: int | None,
@@ -74,14 +81,12 @@ def run(  # noqa: PLR0913, PLR0917 - one for each option
     *,
     asks_progress: bool,
 ) -> None:
-    """Start a cluster of its own, break it for a while, and judge its history."""
+    """Start a temporary cluster, inject random faults, and check the recorded history."""
     if seed is None:
         seed = int.from_bytes(os.urandom(4))
     program = _program(etcd_path)
     directory = directory or Path(".kvstore") / "chaos" / str(seed)
-    directory.mkdir(
-        parents=True, exist_ok=True
-    )  # a wrong path ends it now, not after minutes of work
+    directory.mkdir(parents=True, exist_ok=True)
     plan = ChaosPlan(
         seed=seed,
         duration_s=60 * minutes,
@@ -109,7 +114,7 @@ def run(  # noqa: PLR0913, PLR0917 - one for each option
         options += [f"--fault {name}" for name in faults]
         options += ["--etcd"] if program is not KVSTORED else []
         again = f"kvstore chaos run {' '.join(options)}"
-        click.echo(f"seed {seed}: {result.verdict.value}; again: {again}")
+        click.echo(f"seed {seed}: {result.verdict.value}; to reproduce: {again}")
     context.exit(EXIT_CODES[result.verdict])
 
 
@@ -117,14 +122,21 @@ def run(  # noqa: PLR0913, PLR0917 - one for each option
     epilog="Examples: `kvstore chaos shell`, `kvstore chaos shell -n 5 --etcd < script`; "
     "`help` lists the commands"
 )
-@click.option("-n", "members", type=click.IntRange(1, 9), default=3, show_default=True)
+@click.option(
+    "-n", "members", type=click.IntRange(1, 9), default=3, show_default=True, help="Cluster size."
+)
 @_etcd_option
-@click.option("--disk-mib", type=click.IntRange(min=64), help="Small disks, for `full-disk`.")
-@click.option("--own-clocks", is_flag=True, help="Clocks of their own, for `skew`.")
+@click.option(
+    "--disk-mib",
+    type=click.IntRange(min=64),
+    help="Give each member a disk of this size, for `full-disk`.",
+)
+@click.option("--own-clocks", is_flag=True, help="Give each member its own clock, for `skew`.")
 def shell(members: int, etcd_path: str | None, disk_mib: int | None, *, own_clocks: bool) -> None:
-    """Start a cluster and break it by commands from the standard input, one a line.
+    """Start a temporary cluster and inject faults by commands read from standard input.
 
-    Prints `ready: URL,URL,...` when every member answers; the cluster ends with the input.
+    Prints `ready: URL,URL,...` once all members respond, then reads one command per line. The
+    cluster is stopped at the end of the input.
     """
     try:
         cluster = Cluster(
@@ -136,15 +148,15 @@ def shell(members: int, etcd_path: str | None, disk_mib: int | None, *, own_cloc
         cluster.start()
         urls = ",".join(f"http://{endpoint}" for endpoint in cluster.endpoints)
         click.echo(f"ready: {urls}")
-        _obey_input(Console(cluster, click.echo))
+        _run_commands(Console(cluster, click.echo))
     except MemberDidNotStart as error:
         raise click.ClickException(str(error)) from error
     finally:
         cluster.close()
 
 
-def _obey_input(console: Console) -> None:
-    """Do what the lines say. A mistake ends a script; at a terminal, it is only printed."""
+def _run_commands(console: Console) -> None:
+    """Run commands from stdin. An invalid one aborts a script, but not an interactive session."""
     is_terminal = sys.stdin.isatty()
     while True:
         if is_terminal:

@@ -1,4 +1,4 @@
-"""`kvstore check`: judge a recorded history, and draw it."""
+"""`kvstore check`: checks a recorded history for consistency, and draws its timeline."""
 
 from io import StringIO
 from pathlib import Path
@@ -13,13 +13,13 @@ from kvstore.check.history import History
 from kvstore.check.jepsen import read_jepsen
 
 EXIT_CODES = {Verdict.HOLDS: 0, Verdict.VIOLATED: 1, Verdict.UNKNOWN: 3}
-"""2 is click's own, for a command line or a file that cannot be read."""
-EXIT_NOTHING_JUDGED = 4
+"""click uses exit code 2, for usage errors and unreadable files."""
+EXIT_EMPTY_HISTORY = 4
 
 
 @click.command(
-    epilog="Exit codes: 0 it holds, 1 violated, 2 unreadable, 3 not decided, 4 nothing recorded. "
-    "Example: `kvstore check history.jsonl --html out.html`"
+    epilog="Exit codes: 0 consistent, 1 violation found, 2 unreadable file, 3 inconclusive, 4 "
+    "empty history. Example: `kvstore check history.jsonl --html out.html`"
 )
 @click.argument("path", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @click.option(
@@ -27,19 +27,19 @@ EXIT_NOTHING_JUDGED = 4
     "models",
     multiple=True,
     type=click.Choice(sorted(CHECKS)),
-    help="Make only this check; may be repeated. Default: what the operations call for.",
+    help="Check only this model; repeatable (default: all that apply to the history).",
 )
 @click.option(
     "--html",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Write the timeline here: one page that needs nothing else.",
+    help="Write the timeline to this self-contained HTML file.",
 )
 @click.option(
     "--seconds",
     type=click.FloatRange(min=0, min_open=True),
     default=60.0,
     show_default=True,
-    help="Give up a search after this long, and say so.",
+    help="Time limit for a search, after which the result is inconclusive.",
 )
 @click.pass_context
 def check(
@@ -49,8 +49,11 @@ def check(
     html: Path | None,
     seconds: float,
 ) -> None:
-    """Judge the history in PATH: JSON lines, or a Jepsen history if it ends in .edn."""
-    if html is not None and not html.parent.is_dir():  # a search may take long
+    """Check the recorded history in PATH for consistency violations.
+
+    PATH holds JSON lines, or a Jepsen history if its name ends in .edn.
+    """
+    if html is not None and not html.parent.is_dir():  # fail before the long search
         raise click.UsageError(f"--html {html}: there is no folder {html.parent}")
     budget = Budget(steps=1 << 62, seconds=seconds, clock=SystemClock())
     try:
@@ -59,8 +62,8 @@ def check(
     except (MalformedHistory, NotText) as problem:
         raise click.UsageError(f"{path}: {problem}") from problem
     if not history.operations and not history.watches:
-        click.echo(f"{path} has no operations and no watches: nothing was judged", err=True)
-        context.exit(EXIT_NOTHING_JUDGED)
+        click.echo(f"{path} has no operations and no watches: nothing was checked", err=True)
+        context.exit(EXIT_EMPTY_HISTORY)
     click.echo(report.text, nl=False)
     if html is not None:
         html.write_text(timeline(report), encoding="utf-8")

@@ -1,4 +1,4 @@
-"""`kvstorectl`: etcdctl's commands, flags, output and exit codes, for our servers and etcd's."""
+"""`kvstorectl`: a client for kvstore and etcd with etcdctl's commands, output and exit codes."""
 
 import contextlib
 import gc
@@ -6,25 +6,27 @@ import os
 import signal
 import sys
 
-_YOUNG_OBJECTS = 50_000
-"""Objects made between two garbage collections. Loading makes many objects and no garbage, and
-with Python's default a twentieth of the time went into looking for some."""
+_GC_THRESHOLD = 50_000
+"""The GC's first-generation threshold.
+
+Imports allocate many objects but no garbage, so the default slows down startup.
+"""
 
 
 def main() -> None:
     """Run the command line and exit with etcdctl's code."""
-    gc.set_threshold(_YOUNG_OBJECTS)
+    gc.set_threshold(_GC_THRESHOLD)
     from kvstore.ctl.commands import run
 
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
-        # grpc can hang for ever if an exception interrupts its shutdown. So an interrupt ends the
-        # process at once, as it ends etcdctl.
+        # grpc can hang if an exception interrupts its shutdown, so let SIGINT terminate the process
+        # immediately, as it does etcdctl.
         signal.signal(signal.SIGINT, signal.SIG_DFL)
     code = run(sys.argv[1:])
     with contextlib.suppress(BrokenPipeError):
         sys.stdout.flush()
         sys.stderr.flush()
-    # Nothing is left to be done, and the interpreter's orderly end would take a sixth of the time.
+    # Skip the interpreter's finalization, which is slow and has nothing left to do.
     os._exit(code)
 
 

@@ -1,4 +1,4 @@
-"""`kvstore doctor`: measures this machine, asks the members, and says what to do about it."""
+"""`kvstore doctor`: measures this machine, queries the members, and suggests fixes."""
 
 import asyncio
 import contextlib
@@ -22,7 +22,7 @@ import click
 
 from kvstore.base import system_calls
 from kvstore.cli import doctor_findings as findings
-from kvstore.cli.doctor_findings import Finding, Grade, MemberSeen
+from kvstore.cli.doctor_findings import Finding, Grade, MemberReport
 from kvstore.ctl.connecting import connection_options
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.session import Session
@@ -46,19 +46,19 @@ _MARKS = {Grade.OK: "ok  ", Grade.NOTE: "note", Grade.BAD: "BAD "}
 @click.option(
     "--data-dir",
     type=click.Path(path_type=Path, file_okay=False),
-    help="Where a member keeps its data: the disk that is measured.",
+    help="Data directory whose disk to measure (default: the current directory).",
 )
 @click.option(
     "--port",
     "ports",
     type=click.IntRange(1, 65535),
     multiple=True,
-    help="A port that is to be free.",
+    help="Check that this port is free; repeatable.",
 )
-@click.option("--peer-cert-file", help="A member's peer certificate: would peers accept it?")
-@click.option("--peer-key-file", help="Its key.")
-@click.option("--peer-trusted-ca-file", help="The CAs that peers trust.")
-@click.option("--no-members", is_flag=True, help="Look at this machine and the given files only.")
+@click.option("--peer-cert-file", help="Check that peers would accept this certificate.")
+@click.option("--peer-key-file", help="Private key of --peer-cert-file.")
+@click.option("--peer-trusted-ca-file", help="CA bundle that verifies peer certificates.")
+@click.option("--no-members", is_flag=True, help="Check only this machine and the given files.")
 @click.option("--json", "as_json", is_flag=True, help="Print the findings as JSON.")
 def doctor(
     data_dir: Path | None,
@@ -68,16 +68,16 @@ def doctor(
     as_json: bool,
     **flags: str | None,
 ) -> None:
-    """Look for what makes clusters ill: disk, clocks, ports, certificates, space.
+    """Diagnose disk, clock, port, certificate and member problems.
 
-    Exit status 1 if something is bad.
+    Exits with status 1 if any finding is marked BAD.
     """
     found = _of_machine(data_dir, ports)
     peer = [flags.pop(f"peer_{name}_file") or "" for name in ("cert", "key", "trusted_ca")]
     if any(peer):
         if not all(peer):
             raise click.UsageError(
-                "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file go together"
+                "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file must be used together"
             )
         certificate, key, ca = peer
         found += _of_files(certificate, key, ca, ("client", "server"))
@@ -89,7 +89,7 @@ def doctor(
         except Stop as stop:
             raise click.ClickException(stop.message) from stop
         found += _of_files(settings.certificate_file, settings.key_file, settings.ca_file)
-        found += findings.members([_seen(Session(settings), name) for name in settings.endpoints])
+        found += findings.members([_probe(Session(settings), name) for name in settings.endpoints])
     if as_json:
         shown = [{**asdict(one), "grade": one.grade.value} for one in found]
         click.echo(json.dumps(shown, indent=2))
@@ -114,12 +114,12 @@ def _lines(found: Sequence[Finding]) -> list[str]:
 def _of_machine(data_dir: Path | None, ports: Sequence[int]) -> list[Finding]:
     directory = data_dir or Path.cwd()
     taken = set(taken_ports(ports))
-    raise_limit()  # as a member does
+    raise_limit()  # as a member does at startup
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return [
         *_of_directory(directory),
         findings.loop(asyncio.run(_wake_delays())),
-        findings.clock(is_synchronized=_clock_is_kept()),
+        findings.clock(is_synchronized=_clock_is_synchronized()),
         findings.files(limit),
         *(findings.port(one, owner(one), is_free=one not in taken) for one in ports),
     ]
@@ -148,7 +148,7 @@ def _of_disk(directory: Path) -> Finding:
 
 
 def _sync_times(directory: Path) -> list[float]:
-    """Return how long writes to the disk of `directory` took to be safe, in seconds."""
+    """Return the fsync latencies of small writes to the disk of `directory`, in seconds."""
     with tempfile.TemporaryFile(dir=directory) as file:
         found = []
         for number in range(_SYNCS):
@@ -160,7 +160,7 @@ def _sync_times(directory: Path) -> list[float]:
 
 
 async def _wake_delays() -> list[float]:
-    """Return how much too late a loop with nothing to do was woken, in seconds."""
+    """Return samples of an idle event loop's timer lag, in seconds."""
     found = []
     end = time.perf_counter() + _LOOP_S
     while (started := time.perf_counter()) < end:
@@ -169,8 +169,8 @@ async def _wake_delays() -> list[float]:
     return found
 
 
-def _clock_is_kept() -> bool | None:
-    """Return what the kernel says about the clock; None if it cannot be asked."""
+def _clock_is_synchronized() -> bool | None:
+    """Return whether the kernel's clock is synchronized; None if that is unknown."""
     library = ctypes.CDLL(None)
     if not hasattr(library, "adjtimex"):
         return None
@@ -184,21 +184,21 @@ def _clock_is_kept() -> bool | None:
 def _of_files(
     certificate: str, key: str, ca: str, roles: Sequence[str] = ("client",)
 ) -> list[Finding]:
-    """Check that the certificates are valid, and that a member would accept one in these roles."""
+    """Check the certificates' expiry, and that a member would accept `certificate` in `roles`."""
     found = []
     is_complete = bool(certificate and ca)
     for path in filter(None, (ca, certificate)):
         try:
             found.append(findings.certificate(path, _days_left(Path(path).read_bytes())))
         except (OSError, ValueError) as error:
-            fix = "Name a PEM file that this user may read"
+            fix = "Specify a PEM file that this user can read"
             text = f"{path} cannot be read: {error}"
             found.append(Finding("certificates", Grade.BAD, text, fix))
             is_complete = False
     if not is_complete:
         return found
     if "server" not in roles and not _names_issuer(ca, certificate):
-        # --cacert verifies members; they may trust other CAs for clients.
+        # --cacert verifies the members, which may trust different CAs for their clients.
         text = f"{certificate} is not from a CA in {ca}, so it was not verified"
         return [*found, Finding("certificates", Grade.NOTE, text)]
     files = TlsFiles(certificate=certificate, key=key, trusted_ca=ca)
@@ -229,14 +229,14 @@ def _days_left(pem: bytes) -> float:
     return left.total_seconds() / 86400
 
 
-def _seen(session: Session, endpoint: str) -> MemberSeen:
+def _probe(session: Session, endpoint: str) -> MemberReport:
     from kvstore.client import calls
 
     try:
         status = session.exchange(calls.status(), endpoint)
     except Stop as stop:
-        return MemberSeen(endpoint=endpoint, problem=stop.message)
-    return MemberSeen(
+        return MemberReport(endpoint=endpoint, problem=stop.message)
+    return MemberReport(
         endpoint=endpoint,
         has_leader=bool(status.leader),
         raft_index=status.raftAppliedIndex,
@@ -259,12 +259,12 @@ def _clock_ahead_s(settings: Settings, endpoint: str) -> float | None:
     url = _url(settings, endpoint)
     context = settings.tls_context() if url.startswith("https") else None
     with contextlib.suppress(OSError, TypeError, ValueError):
-        asked = time.time()
-        with urllib.request.urlopen(f"{url}/version", context=context, timeout=5) as answer:  # noqa: S310 - the operator's own endpoint
-            headers: Mapping[str, str] = answer.headers
+        sent_at = time.time()
+        with urllib.request.urlopen(f"{url}/version", context=context, timeout=5) as response:  # noqa: S310 - the operator's own endpoint
+            headers: Mapping[str, str] = response.headers
             there = email.utils.parsedate_to_datetime(headers["Date"]).timestamp()
-        # The header is cut to whole seconds: half of one is what it lacks on average.
-        return round(there + 0.5 - (asked + time.time()) / 2, 1)
+        # The Date header is truncated to whole seconds, so it is 0.5 s behind on average.
+        return round(there + 0.5 - (sent_at + time.time()) / 2, 1)
     return None
 
 

@@ -1,4 +1,4 @@
-"""Turns what `kvstore doctor` measured into findings, each with what to do about it. Pure."""
+"""Turns the measurements of `kvstore doctor` into findings with suggested fixes. No I/O."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -7,25 +7,25 @@ from enum import Enum
 from kvstore.base.limits import GIB, MIB, Limits
 
 DISK_SYNC_P99_S = 0.010
-"""etcd's advice. With a slower disk, a busy cluster holds elections."""
+"""The limit that etcd recommends. A slower disk causes leader elections under load."""
 LOOP_LAG_P99_S = 0.050
 CLOCK_SKEW_S = 2.0
-"""The Date header counts whole seconds."""
+"""Allows for the one-second resolution of the Date header."""
 CERTIFICATE_DAYS = 30
 QUOTA_SHARE = 0.8
 OPEN_FILES = 4096
 BEHIND_ENTRIES = 5000
 FREE_SHARE = 0.05
 FREE_BYTES_AMPLE = 4 * GIB
-"""So much is enough, however small a share of the disk it is."""
+"""Free space that is always sufficient, regardless of the disk's size."""
 
 
 class Grade(Enum):
-    """How bad it is."""
+    """The severity of a finding."""
 
     OK = "ok"
     NOTE = "note"
-    """Good to know, or something that could not be measured."""
+    """Informational, or the measurement was not possible."""
     BAD = "bad"
 
 
@@ -38,12 +38,12 @@ class Finding:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MemberSeen:
-    """One endpoint, as it answered."""
+class MemberReport:
+    """The status that one endpoint reported."""
 
     endpoint: str
     problem: str = ""
-    """Why it did not answer; all other fields are meaningless then."""
+    """The error if the endpoint did not respond. The other fields are then meaningless."""
     has_leader: bool = True
     raft_index: int = 0
     used_bytes: int = 0
@@ -57,20 +57,20 @@ class MemberSeen:
 
 
 def percentile(samples: Sequence[float], share: float) -> float:
-    """Return the value that this share of the samples does not exceed."""
+    """Return the `share` quantile of the samples, for example 0.99 for the p99."""
     ordered = sorted(samples)
     return ordered[min(int(len(ordered) * share), len(ordered) - 1)]
 
 
 def disk(samples_s: Sequence[float], directory: str) -> Finding:
     p99 = percentile(samples_s, 0.99)
-    text = f"p99 of a synced write to {directory} is {1000 * p99:.1f} ms"
+    text = f"p99 fsync latency in {directory} is {1000 * p99:.1f} ms"
     if p99 <= DISK_SYNC_P99_S:
         return Finding("disk", Grade.OK, text)
     fix = (
-        f"Over {1000 * DISK_SYNC_P99_S:.0f} ms, leaders come late with heartbeats. Put --wal-dir "
-        "on a local SSD that others do not write to; raise --heartbeat-interval and "
-        "--election-timeout if that cannot be"
+        f"Above {1000 * DISK_SYNC_P99_S:.0f} ms, the leader's heartbeats are delayed. Put "
+        "--wal-dir on a dedicated local SSD, or raise --heartbeat-interval and "
+        "--election-timeout"
     )
     return Finding("disk", Grade.BAD, text, fix)
 
@@ -81,8 +81,8 @@ def space(free_bytes: int, total_bytes: int, directory: str) -> Finding:
     if free_bytes >= max(2 * reserve, min(FREE_SHARE * total_bytes, FREE_BYTES_AMPLE)):
         return Finding("space", Grade.OK, text)
     fix = (
-        f"A member keeps the last {reserve // MIB} MiB back, and refuses puts that need them. Free "
-        "space or enlarge the disk, or delete keys and compact"
+        f"A member reserves the last {reserve // MIB} MiB and rejects puts that would use them. "
+        "Free up space, enlarge the disk, or delete keys and compact"
     )
     state = "full" if free_bytes <= reserve else "nearly full"
     return Finding("space", Grade.BAD, f"{text}: it is {state}", fix)
@@ -90,28 +90,31 @@ def space(free_bytes: int, total_bytes: int, directory: str) -> Finding:
 
 def loop(lags_s: Sequence[float]) -> Finding:
     p99 = percentile(lags_s, 0.99)
-    text = f"p99 of how late an idle event loop is woken here is {1000 * p99:.1f} ms"
+    text = f"p99 timer lag of an idle event loop is {1000 * p99:.1f} ms"
     if p99 <= LOOP_LAG_P99_S:
         return Finding("loop", Grade.OK, text)
-    fix = "The processors are busy with something else: give members processors of their own"
+    fix = "The CPUs are busy with other work: give the members dedicated CPUs"
     return Finding("loop", Grade.BAD, text, fix)
 
 
 def clock(*, is_synchronized: bool | None) -> Finding:
     if is_synchronized is None:
-        return Finding("clock", Grade.NOTE, "the system does not say whether its clock is set")
+        return Finding("clock", Grade.NOTE, "cannot determine whether the clock is synchronized")
     if is_synchronized:
-        return Finding("clock", Grade.OK, "this machine's clock is kept by a time service")
-    text = "nobody keeps this machine's clock"
-    fix = "Run chrony or systemd-timesyncd: certificates and JSON web tokens are judged by it"
+        return Finding("clock", Grade.OK, "the system clock is synchronized")
+    text = "the system clock is not synchronized"
+    fix = "Run chrony or systemd-timesyncd: certificate and JWT expiry depend on the clock"
     return Finding("clock", Grade.NOTE, text, fix)
 
 
 def files(limit: int) -> Finding:
-    text = f"a process may open {limit} files"
+    text = f"the open file limit is {limit}"
     if limit >= OPEN_FILES:
         return Finding("files", Grade.OK, text)
-    fix = f"Every client is one: `ulimit -n {16 * OPEN_FILES}`, or LimitNOFILE in the unit"
+    fix = (
+        f"Each connection uses a file descriptor. Run `ulimit -n {16 * OPEN_FILES}`, or set "
+        "LimitNOFILE in the systemd unit"
+    )
     return Finding("files", Grade.BAD, text, fix)
 
 
@@ -119,36 +122,39 @@ def port(number: int, owner: str | None, *, is_free: bool) -> Finding:
     if is_free:
         return Finding("ports", Grade.OK, f"port {number} is free")
     text = f"port {number} is taken" + (f" by {owner}" if owner else "")
-    fix = "Stop that process, or name another port in --listen-client-urls / --listen-peer-urls"
+    fix = "Stop that process, or use another port in --listen-client-urls / --listen-peer-urls"
     return Finding("ports", Grade.BAD, text, fix)
 
 
 def certificate(name: str, days: float) -> Finding:
     if days > CERTIFICATE_DAYS:
         return Finding("certificates", Grade.OK, f"{name} is valid for {days:.0f} days")
-    fix = "Make a new one with `kvstore tls cert`, and replace the file: members read it again"
+    fix = (
+        "Renew it (`kvstore tls init` or `kvstore tls client`) and replace the file; members "
+        "reload it automatically"
+    )
     if days > 0:
-        return Finding("certificates", Grade.BAD, f"{name} ends in {days:.0f} days", fix)
-    return Finding("certificates", Grade.BAD, f"{name} ended {-days:.0f} days ago", fix)
+        return Finding("certificates", Grade.BAD, f"{name} expires in {days:.0f} days", fix)
+    return Finding("certificates", Grade.BAD, f"{name} expired {-days:.0f} days ago", fix)
 
 
 def acceptance(name: str, role: str, refusal: str) -> Finding:
-    """Grade a trial handshake with a certificate; `refusal` is empty if it succeeded."""
+    """Grade a trial TLS handshake with a certificate. `refusal` is empty if it succeeded."""
     if not refusal:
         return Finding("certificates", Grade.OK, f"members accept {name} as a {role} certificate")
     text = f"members refuse {name} as a {role} certificate: {refusal}"
-    fix = "Have it issued again without that fault, or make a new one with `kvstore tls`"
+    fix = "Have it reissued without that defect, or create a new one with `kvstore tls`"
     return Finding("certificates", Grade.BAD, text, fix)
 
 
-def members(seen: Sequence[MemberSeen]) -> list[Finding]:
-    """Judge each member alone, then compare them."""
+def members(seen: Sequence[MemberReport]) -> list[Finding]:
+    """Check each member, then compare their clocks."""
     found = []
     ahead = max((one.raft_index for one in seen if not one.problem), default=0)
     for one in seen:
         if one.problem:
-            text = f"{one.endpoint} does not answer: {one.problem}"
-            fix = "Is the process up, and its port reachable from here? Its log says why it stopped"
+            text = f"{one.endpoint} does not respond: {one.problem}"
+            fix = "Check that the process is running and its port is reachable, and read its log"
             found.append(Finding("members", Grade.BAD, text, fix))
             continue
         found += [_leader(one), _lag(one, ahead), _quota(one), *_alarms(one)]
@@ -157,24 +163,24 @@ def members(seen: Sequence[MemberSeen]) -> list[Finding]:
     return [*found, *_skew([one for one in seen if not one.problem])]
 
 
-def _leader(one: MemberSeen) -> Finding:
+def _leader(one: MemberReport) -> Finding:
     if one.has_leader:
-        return Finding("members", Grade.OK, f"{one.endpoint} answers, and knows a leader")
-    text = f"{one.endpoint} knows no leader"
-    fix = "A majority of the members must be up and reach each other: look at the peer ports"
+        return Finding("members", Grade.OK, f"{one.endpoint} responds and has a leader")
+    text = f"{one.endpoint} has no leader"
+    fix = "A quorum of members must be running and able to reach each other: check the peer ports"
     return Finding("members", Grade.BAD, text, fix)
 
 
-def _lag(one: MemberSeen, ahead: int) -> Finding:
+def _lag(one: MemberReport, ahead: int) -> Finding:
     behind = ahead - one.raft_index
-    text = f"{one.endpoint} is {behind} entries behind the first"
+    text = f"{one.endpoint} is {behind} entries behind the most current member"
     if behind <= BEHIND_ENTRIES:
         return Finding("members", Grade.OK, text)
-    fix = "Its disk, network or processor is too slow for the writes: run doctor on its machine"
+    fix = "Its disk, network or CPU cannot keep up with the writes: run doctor on its machine"
     return Finding("members", Grade.BAD, text, fix)
 
 
-def _quota(one: MemberSeen) -> Finding:
+def _quota(one: MemberReport) -> Finding:
     share = one.used_bytes / one.quota_bytes if one.quota_bytes > 0 else 0.0
     text = f"{one.endpoint} uses {share:.0%} of its space quota"
     if share < QUOTA_SHARE:
@@ -186,10 +192,10 @@ def _quota(one: MemberSeen) -> Finding:
     return Finding("quota", Grade.BAD, text, fix)
 
 
-def _alarms(one: MemberSeen) -> list[Finding]:
+def _alarms(one: MemberReport) -> list[Finding]:
     fixes = {
-        "NOSPACE": "Make room (see quota), then `kvstorectl alarm disarm`",
-        "CORRUPT": "Replace the member that is named (member remove, then add), then disarm",
+        "NOSPACE": "Free up space (see the quota finding), then run `kvstorectl alarm disarm`",
+        "CORRUPT": "Replace that member (`member remove`, `member add`), then disarm the alarm",
     }
     return [
         Finding("alarms", Grade.BAD, f"{one.endpoint} reports {alarm}", fix)
@@ -199,7 +205,7 @@ def _alarms(one: MemberSeen) -> list[Finding]:
     ]
 
 
-def _skew(seen: Sequence[MemberSeen]) -> list[Finding]:
+def _skew(seen: Sequence[MemberReport]) -> list[Finding]:
     clocks = [one.clock_ahead_s for one in seen if one.clock_ahead_s is not None]
     if not clocks:
         return []
@@ -207,5 +213,5 @@ def _skew(seen: Sequence[MemberSeen]) -> list[Finding]:
     text = f"clocks of the members and of this machine differ by {skew:.0f} s at most"
     if skew <= CLOCK_SKEW_S:
         return [Finding("skew", Grade.OK, text)]
-    fix = "Leases do not care, but certificates, JSON web tokens and your logs do: set the clocks"
+    fix = "Synchronize the clocks. Skew affects certificates, JWTs and logs, but not leases"
     return [Finding("skew", Grade.BAD, text, fix)]

@@ -1,7 +1,7 @@
-"""`kvstored`: one member, with etcd's flags.
+"""`kvstored`: runs one member, configured by etcd's flags.
 
-Imports of the server itself wait until the flags are known to be good, so that `--version`,
-`--help` and mistakes answer at once.
+The server is imported only after the flags are validated, so that `--version`, `--help` and usage
+errors are fast.
 """
 
 import asyncio
@@ -28,29 +28,31 @@ from kvstore.server.net.sockets import reserved
 EXIT_FAILED = 1
 EXIT_USAGE = 2
 EXIT_DISK_FULL = 75
-"""EX_TEMPFAIL of sysexits.h: try again later. The console script does so by itself."""
+"""EX_TEMPFAIL from sysexits.h. `main` retries instead of exiting with it."""
 _INTERRUPTED = 130
 _FULL_DISK_RETRY_S = 5.0
-_YOUNG_OBJECTS = 100_000
-"""Objects made between two garbage collections. Loading makes many objects and no garbage, and with
-Python's default a twentieth of the start went into looking for some."""
+_GC_THRESHOLD = 100_000
+"""The GC's first-generation threshold.
+
+Imports allocate many objects but no garbage, so the default slows down startup.
+"""
 
 logger = logging.getLogger(__name__)
 
 
 def main() -> None:
-    """Run the console script: its process goes on while the disk is full."""
-    gc.set_threshold(_YOUNG_OBJECTS)
+    """Run the console script. While the disk is full, it retries instead of exiting."""
+    gc.set_threshold(_GC_THRESHOLD)
     code = kvstored(sys.argv[1:], os.environ)
     if code == EXIT_DISK_FULL:
-        _begin_again()
+        _reexec()
     sys.exit(code)
 
 
-def _begin_again() -> NoReturn:
-    """Replace this process by a fresh run of the program.
+def _reexec() -> NoReturn:
+    """Wait, then re-execute this process with the same arguments.
 
-    A supervisor sees no exit; many of them give up after a few.
+    Exiting instead would exhaust the restart limit that many supervisors have.
     """
     try:
         time.sleep(_FULL_DISK_RETRY_S)
@@ -60,7 +62,7 @@ def _begin_again() -> NoReturn:
 
 
 def kvstored(arguments: Sequence[str], environment: Mapping[str, str]) -> int:
-    """Do what the command line says; return the exit code."""
+    """Run the command line and return the exit code."""
     if arguments and arguments[0].lstrip("-") == "version":
         print(version_text())
         return 0
@@ -114,8 +116,8 @@ def _serve(config: ServerConfig) -> int:
         return _refused(refusal)
     except MemberRemoved:
         logger.warning(
-            "the member has been permanently removed from the cluster; "
-            "its data directory is of no use any more",
+            "the member has been permanently removed from the cluster; its data directory can "
+            "no longer be used",
             extra={"data-dir": str(config.data_dir)},
         )
         return 0
@@ -132,7 +134,7 @@ def _failed(problem: MemberFailed | StorageFull | OSError) -> int:
             "disk full: the member starts once there is space", extra={"why": str(problem)}
         )
         return EXIT_DISK_FULL
-    if isinstance(problem, OSError):  # its text names the port or file: no traceback
+    if isinstance(problem, OSError):  # its message names the port or file, so omit the traceback
         logger.critical("the member cannot run", extra={"error": str(problem)})
     else:
         logger.critical("the member cannot run", exc_info=problem)
@@ -151,7 +153,7 @@ def _own_version() -> str:
     try:
         return version("kvstore-raft")
     except PackageNotFoundError:
-        return "unreleased"  # run from a source tree that is not installed
+        return "unreleased"  # running from an uninstalled source tree
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""`kvstore shell`: keys as folders, with completion, and every command of kvstorectl."""
+"""`kvstore shell`: browses keys like a file system, with completion and kvstorectl's commands."""
 
 import os
 import shlex
@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from kvstore.base.errors import KvstoreError, RpcError
-from kvstore.ctl.connecting import complaint, connection_options, session_of
+from kvstore.ctl.connecting import click_error, connection_options, session_of
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.hints import hint_for
-from kvstore.ctl.output.terminal import meant, say, visible
+from kvstore.ctl.output.terminal import print_status, unescaped, visible
 from kvstore.ctl.paths import as_folder, children, resolved
 from kvstore.ctl.session import text_of
 
@@ -37,16 +37,16 @@ _ARGUMENTS: Final = {
     "watch": "[KEY or FOLDER/]",
     "help": "",
 }
-"""The shell's own commands."""
+"""The built-in commands, and the synopsis of their arguments."""
 _WITH_FLAGS: Final = {"get", "watch"}
-"""Those that kvstorectl has too: with flags, they are kvstorectl's."""
+"""Built-in commands that run as the kvstorectl command of the same name when given flags."""
 
 
 class Shell:
-    """One person's place in the store, and the commands that know it."""
+    """The current folder, and the built-in commands that resolve keys relative to it."""
 
     def __init__(self, client: "Client", flags: Sequence[str]) -> None:
-        """`flags` go before every command of kvstorectl."""
+        """`flags` are passed to every kvstorectl command."""
         self.client = client
         self.folder = b""
         self._flags = flags
@@ -55,11 +55,11 @@ class Shell:
         }
 
     def run(self, line: str) -> None:
-        """Carry out a line; what is wrong with it is said."""
+        """Run one command line, printing any error."""
         try:
             name, *words = shlex.split(line)
         except ValueError as error:
-            say(f"Error: {error}")
+            print_status(f"Error: {error}")
             return
         command = self.commands.get(name)
         if command is None or (name in _WITH_FLAGS and any(word[:1] == "-" for word in words)):
@@ -70,63 +70,65 @@ class Shell:
         try:
             signature(command).bind(*words)
         except TypeError:
-            say(f"Usage: {name} {_ARGUMENTS[name]}".rstrip())
+            print_status(f"Usage: {name} {_ARGUMENTS[name]}".rstrip())
             return
         try:
             command(*words)
         except RpcError as error:
-            say(f"Error: {text_of(error)}")
+            print_status(f"Error: {text_of(error)}")
             if hint := hint_for(error.message):
-                say(f"Hint: {hint}")
+                print_status(f"Hint: {hint}")
         except KvstoreError as error:
-            say(f"Error: {error}")
+            print_status(f"Error: {error}")
         except KeyboardInterrupt:
-            say("")
+            print_status("")
 
     def ls(self, path: str = "") -> None:
-        """List keys, and folders of keys."""
+        """List the keys and folders in a folder."""
         found = list(islice(children(self.client, self._folder(path)), _SHOWN_MAX + 1))
         for child in found[:_SHOWN_MAX]:
             click.secho(visible(child.name), fg="blue" if child.is_folder else None)
         if len(found) > _SHOWN_MAX:
-            say(f"and more: only the first {_SHOWN_MAX} are shown")
+            print_status(f"(only the first {_SHOWN_MAX} entries are shown)")
 
     def cd(self, path: str = "") -> None:
-        """Go to a folder; without one, to the top."""
+        """Change to a folder, or to the root."""
         folder = self._folder(path) if path else b""
         if folder and next(children(self.client, folder), None) is None:
-            say(f"there are no keys below {visible(folder)}")
+            print_status(f"no keys under {visible(folder)}")
             return
         self.folder = folder
 
     def get(self, key: str) -> None:
-        """Show a value."""
+        """Print the value of a key."""
         found = self.client.get(resolved(self.folder, key))
         if found is None:
-            say("there is no such key")
+            print_status("no such key")
             return
         for line in found.value[:_VALUE_SHOWN_MAX].split(b"\n"):
             click.echo(visible(line))
         if len(found.value) > _VALUE_SHOWN_MAX:
-            say(f"{len(found.value)} bytes in all: `get --print-value-only` shows them")
+            print_status(
+                f"(truncated; `get --print-value-only` prints all {len(found.value)} bytes)"
+            )
 
     def set(self, key: str, value: str) -> None:
-        """Put a value."""
+        """Set the value of a key."""
         self.client.put(resolved(self.folder, key), os.fsencode(value))
 
     def rm(self, key: str) -> None:
         """Delete a key."""
         if not self.client.delete(resolved(self.folder, key)).deleted:
-            say("there is no such key")
+            print_status("no such key")
 
     def watch(self, path: str = "") -> None:
-        """Show changes until Ctrl-C."""
+        """Print changes until Ctrl-C."""
         from kvstore.client import EVERYTHING, prefix
 
         wanted = resolved(self.folder, path)
         is_folder = not wanted or wanted.endswith(b"/")
         keys = wanted if not is_folder else prefix(wanted) if wanted else EVERYTHING
-        say("Ctrl-C ends it")
+        print_status("press Ctrl-C to stop")
         with self.client.watch(keys) as events:
             for event in events:
                 key = visible(event.kv.key)
@@ -139,14 +141,14 @@ class Shell:
         """List the commands."""
         for name, arguments in _ARGUMENTS.items():
             click.echo(f"  {name + ' ' + arguments:24}{self.commands[name].__doc__}")
-        click.echo(f"  {'exit, or Ctrl-D':24}Leave.")
-        click.echo("Every command of kvstorectl works, too, with whole keys: `get app/ --prefix`.")
+        click.echo(f"  {'exit, or Ctrl-D':24}Exit the shell.")
+        click.echo("All kvstorectl commands work too, with absolute keys: `get app/ --prefix`.")
 
     def _folder(self, path: str) -> bytes:
         return as_folder(resolved(self.folder, path))
 
     def completions(self, text: str) -> Iterator[tuple[str, int]]:
-        """Yield what the last word of `text` may become, and how many characters that replaces."""
+        """Yield completions for the last word of `text`, each with the length that it replaces."""
         start, begun = _last_word(text)
         if not text[:start].strip():
             from kvstore.ctl.commands import root
@@ -160,18 +162,20 @@ class Shell:
         folder = resolved(self.folder if is_ours else b"", path + slash)
         client = self.client.within(_COMPLETION_S)
         try:
-            for child in islice(children(client, folder, meant(name)), _COMPLETED_MAX):
+            for child in islice(children(client, folder, unescaped(name)), _COMPLETED_MAX):
                 shown = visible(child.name)
                 if command == "cd" and not child.is_folder:
                     continue
-                if is_ours or meant(shown) == os.fsencode(shown):  # kvstorectl reads no escapes
+                if is_ours or unescaped(shown) == os.fsencode(
+                    shown
+                ):  # kvstorectl does not unescape
                     yield shlex.quote(path + slash + shown), len(text) - start
         except KvstoreError:
-            return  # the command itself will say what is wrong
+            return  # running the command will report the error
 
 
 def _last_word(text: str) -> tuple[int, str]:
-    """Return where the last word of a line begins, and what it says; a quote may still be open."""
+    """Return the offset and unquoted text of a line's last word, whose quote may be unclosed."""
     start, quote = 0, ""
     for place, letter in enumerate(text):
         if quote:
@@ -182,14 +186,14 @@ def _last_word(text: str) -> tuple[int, str]:
             start = place + 1
     try:
         return start, "".join(shlex.split(text[start:] + quote))
-    except ValueError:  # it ends with a backslash
+    except ValueError:  # a trailing backslash
         return start, text[start:]
 
 
 @connection_options
 @click.command(epilog="Example: `kvstore shell --endpoints 127.0.0.1:2379`")
 def shell(**flags: str | None) -> None:
-    """Walk through the keys as through folders; Tab completes commands and keys."""
+    """Browse keys as folders in an interactive shell, with tab completion."""
     try:
         from prompt_toolkit import PromptSession
         from prompt_toolkit.completion import Completer, Completion
@@ -199,11 +203,11 @@ def shell(**flags: str | None) -> None:
             "the shell needs prompt-toolkit: pip install prompt-toolkit"
         ) from missing
 
-    running = session_of(flags)
-    given = {**flags, "user": running.settings.user, "password": running.settings.password}
+    session = session_of(flags)
+    given = {**flags, "user": session.settings.user, "password": session.settings.password}
     try:
-        with running.client() as client:
-            client.status()  # a wrong address ends it here
+        with session.client() as client:
+            client.status()  # fail early on a wrong address
             place = Shell(client, [f"--{name}={text}" for name, text in given.items() if text])
 
             class Keys(Completer):
@@ -214,16 +218,16 @@ def shell(**flags: str | None) -> None:
                     for text, replaced in place.completions(document.text_before_cursor):
                         yield Completion(text, -replaced)
 
-            session: PromptSession[str] = PromptSession(
+            prompt_session: PromptSession[str] = PromptSession(
                 history=FileHistory(str(_history_file())),
                 completer=Keys(),
                 complete_in_thread=True,
                 complete_while_typing=False,
             )
-            click.echo("`help` lists the commands; Tab completes them, and keys")
+            click.echo("`help` lists the commands; Tab completes commands and keys")
             while True:
                 try:
-                    line = session.prompt(f"{visible(place.folder) or '/'}> ").strip()
+                    line = prompt_session.prompt(f"{visible(place.folder) or '/'}> ").strip()
                 except KeyboardInterrupt:
                     continue
                 except EOFError:
@@ -233,11 +237,11 @@ def shell(**flags: str | None) -> None:
                 if line:
                     place.run(line)
     except Stop as stop:
-        raise complaint(stop) from stop
+        raise click_error(stop) from stop
 
 
 def _history_file() -> Path:
-    """Return where typed lines are kept, readable for this user only."""
+    """Return the path of the command history file, creating it with mode 0600."""
     home = os.environ.get("XDG_STATE_HOME")
     file = (Path(home) if home else Path("~/.local/state").expanduser()) / "kvstore" / "shell"
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

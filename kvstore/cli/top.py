@@ -1,4 +1,4 @@
-"""`kvstore top`: what the members of a cluster do now, again each second."""
+"""`kvstore top`: a live view of the status and request rates of a cluster's members."""
 
 import contextlib
 import select
@@ -13,17 +13,16 @@ from typing import TYPE_CHECKING
 import click
 
 from kvstore.base.clock import SystemClock
-from kvstore.ctl.connecting import complaint, connection_options, session_of
+from kvstore.ctl.connecting import click_error, connection_options, session_of
 from kvstore.ctl.failure import Stop
+from kvstore.ctl.output.terminal import format_table, live_display
 from kvstore.ctl.session import Session, metrics_of
 
 if TYPE_CHECKING:
-    from rich.console import RenderableType
-
     from kvstore.client.direct_connection import DirectConnection
 
 _MIB = 1024 * 1024
-_PATIENCE_S = 2.0
+_TIMEOUT_S = 2.0
 _RATES = {
     "PUT/s": "etcd_mvcc_put_total",
     "GET/s": "etcd_mvcc_range_total",
@@ -35,8 +34,8 @@ TITLES = ("MEMBER", "ENDPOINT", "ROLE", "REVISION", "LAG", *_RATES, "WATCHERS", 
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Seen:
-    """One look at a member."""
+class Sample:
+    """One sample of a member's status and metrics."""
 
     endpoint: str
     at: float
@@ -49,87 +48,89 @@ class Seen:
     metrics: Mapping[str, float] = field(default_factory=dict)
 
 
-def rows(before: Sequence[Seen], now: Sequence[Seen]) -> list[tuple[str, ...]]:
-    """Return the table's rows: rates are those between the two looks."""
-    earlier = {seen.endpoint: seen for seen in before}
-    newest = max((seen.applied_index for seen in now), default=0)
-    return [_row(earlier.get(seen.endpoint), seen, newest) for seen in now]
+def rows(before: Sequence[Sample], now: Sequence[Sample]) -> list[tuple[str, ...]]:
+    """Return the table's rows, with rates computed between the two samples."""
+    earlier = {sample.endpoint: sample for sample in before}
+    newest = max((sample.applied_index for sample in now), default=0)
+    return [_row(earlier.get(sample.endpoint), sample, newest) for sample in now]
 
 
-def _row(before: Seen | None, seen: Seen, newest: int) -> tuple[str, ...]:
-    if seen.role == "away":
+def _row(before: Sample | None, sample: Sample, newest: int) -> tuple[str, ...]:
+    if sample.role == "away":
         unknown = [""] * (len(TITLES) - 4)
-        return (seen.name, seen.endpoint, seen.role, *unknown, seen.note)
-    watchers = seen.metrics.get(_WATCHERS)
+        return (sample.name, sample.endpoint, sample.role, *unknown, sample.note)
+    watchers = sample.metrics.get(_WATCHERS)
     return (
-        seen.name,
-        seen.endpoint,
-        seen.role,
-        str(seen.revision),
-        str(newest - seen.applied_index),
-        *(_rate(before, seen, metric) for metric in _RATES.values()),
+        sample.name,
+        sample.endpoint,
+        sample.role,
+        str(sample.revision),
+        str(newest - sample.applied_index),
+        *(_rate(before, sample, metric) for metric in _RATES.values()),
         "-" if watchers is None else str(int(watchers)),
-        f"{seen.size_bytes / _MIB:.1f} MiB",
-        seen.note,
+        f"{sample.size_bytes / _MIB:.1f} MiB",
+        sample.note,
     )
 
 
-def _rate(before: Seen | None, seen: Seen, metric: str) -> str:
-    if before is None or metric not in seen.metrics or metric not in before.metrics:
+def _rate(before: Sample | None, sample: Sample, metric: str) -> str:
+    if before is None or metric not in sample.metrics or metric not in before.metrics:
         return "-"
-    more = max(seen.metrics[metric] - before.metrics[metric], 0)  # it may have started anew
-    return f"{more / max(seen.at - before.at, 0.001):.0f}"
+    more = max(sample.metrics[metric] - before.metrics[metric], 0)  # a restart resets counters
+    return f"{more / max(sample.at - before.at, 0.001):.0f}"
 
 
 class _Cluster:
-    """Asks all members at once."""
+    """Samples all members concurrently."""
 
-    def __init__(self, running: Session) -> None:
-        self._running = running
+    def __init__(self, session: Session) -> None:
+        self._session = session
         self._clock = SystemClock()
         self._names: dict[str, str] = {}
-        """By endpoint."""
-        self._any = running.connection()
+        """Member names by endpoint."""
+        self._any = session.connection()
         self._connections: dict[str, DirectConnection] = {}
-        """One for each endpoint: each logs in once."""
+        """One connection per endpoint, so that each logs in only once."""
 
-    def look(self) -> list[Seen]:
+    def sample_members(self) -> list[Sample]:
         self._find_members()
         with ThreadPoolExecutor(max_workers=len(self._names)) as pool:
-            return list(pool.map(self._seen, self._names))
+            return list(pool.map(self._probe, self._names))
 
     def _find_members(self) -> None:
         from kvstore.client import calls
 
         try:
-            found = self._running.exchange_over(self._any, calls.member_list(linearizable=False))
+            found = self._session.exchange_over(self._any, calls.member_list(linearizable=False))
         except Stop:
             if not self._names:
                 raise
-            return  # those that were known are shown as away
+            return  # keep showing the known members, as unreachable
         self._names = {
             member.clientURLs[0] if member.clientURLs else f"{member.ID:x}": member.name
             for member in found.members
         }
 
-    def _seen(self, endpoint: str) -> Seen:
+    def _probe(self, endpoint: str) -> Sample:
         from kvstore.base.errors import RpcError
         from kvstore.client import calls
 
         name = self._names[endpoint]
         if ":" not in endpoint:
-            return Seen(endpoint=endpoint, at=0, name=name, note="has not started")
+            return Sample(endpoint=endpoint, at=0, name=name, note="has not started")
         try:
             if endpoint not in self._connections:
-                self._connections[endpoint] = self._running.connection(endpoint)
-            status = self._connections[endpoint].exchange(calls.status(), _PATIENCE_S)
+                self._connections[endpoint] = self._session.connection(endpoint)
+            status = self._connections[endpoint].exchange(calls.status(), _TIMEOUT_S)
         except RpcError as error:
-            return Seen(endpoint=endpoint, at=0, name=name, note=error.message.rpartition(": ")[2])
+            return Sample(
+                endpoint=endpoint, at=0, name=name, note=error.message.rpartition(": ")[2]
+            )
         metrics: dict[str, float] = {}
-        with contextlib.suppress(OSError, ValueError):  # another port may serve them
-            metrics = metrics_of(self._running.settings, endpoint, _PATIENCE_S)
+        with contextlib.suppress(OSError, ValueError):  # metrics may be on another port
+            metrics = metrics_of(self._session.settings, endpoint, _TIMEOUT_S)
         role = "learner" if status.isLearner else "follower"
-        return Seen(
+        return Sample(
             endpoint=endpoint,
             at=self._clock.monotonic(),
             name=name,
@@ -146,57 +147,43 @@ class _Cluster:
 @click.command(epilog="Example: `kvstore top --interval 5`")
 @click.option(
     "--interval", "interval_s", type=click.FloatRange(0.2, 3600), default=1.0, show_default=True,
-    help="Seconds between two looks.",
+    help="Refresh interval in seconds.",
 )  # fmt: skip
 def top(interval_s: float, **flags: str | None) -> None:
-    """Show members, leader, rates and watchers, live; `q` ends it.
+    """Show the members, the leader, request rates and watchers live. Press q to quit.
 
-    In a pipe it prints one table, after two looks.
+    If the output is not a terminal, print one table after one interval and exit.
     """
-    from rich.console import Console
-    from rich.live import Live
-
-    running = session_of(flags)
-    cluster, console = _Cluster(running), Console()
+    session = session_of(flags)
+    cluster = _Cluster(session)
     try:
-        before = cluster.look()
-        if not console.is_terminal:
+        before = cluster.sample_members()
+        if not sys.stdout.isatty():
             _pause(interval_s)
-            for row in [TITLES, *rows(before, cluster.look())]:
+            for row in [TITLES, *rows(before, cluster.sample_members())]:
                 click.echo("\t".join(row))
             return
-        with (
-            _keys_at_once(),
-            Live(_table(before, before), console=console, screen=True, auto_refresh=False) as live,
-        ):
+        with _cbreak_mode(), live_display(full_screen=True) as draw:
+            draw(_table(before, before))
             while not _pause(interval_s):
-                now = cluster.look()
-                live.update(_table(before, now), refresh=True)
+                now = cluster.sample_members()
+                draw(_table(before, now))
                 before = now
     except Stop as stop:
-        raise complaint(stop) from stop
+        raise click_error(stop) from stop
     except KeyboardInterrupt:
         return
 
 
-def _table(before: Sequence[Seen], now: Sequence[Seen]) -> "RenderableType":
-    from rich.table import Table
-    from rich.text import Text
-
-    table = Table(
-        box=None, header_style="bold", expand=False, caption="q ends", caption_justify="left"
-    )
-    for title in TITLES:
-        table.add_column(title, justify="left" if title in TITLES[:3] + TITLES[-1:] else "right")
-    styles = {"leader": "green", "away": "red"}
-    for row, seen in zip(rows(before, now), now, strict=True):
-        table.add_row(*map(Text, row), style=styles.get(seen.role))
-    return table
+def _table(before: Sequence[Sample], now: Sequence[Sample]) -> str:
+    colors = [{"leader": "green", "away": "red"}.get(sample.role, "") for sample in now]
+    table = format_table(TITLES, rows(before, now), colors, right_aligned=TITLES[3:-1], fit=True)
+    return f"{table}\npress q to quit"
 
 
 @contextlib.contextmanager
-def _keys_at_once() -> Iterator[None]:
-    """Let keys arrive without Enter, and unseen."""
+def _cbreak_mode() -> Iterator[None]:
+    """Put the terminal in cbreak mode: keys are read without Enter and are not echoed."""
     if not sys.stdin.isatty():
         yield
         return
@@ -209,7 +196,7 @@ def _keys_at_once() -> Iterator[None]:
 
 
 def _pause(seconds: float) -> bool:
-    """Wait; return whether a person wants to end it."""
+    """Wait for `seconds` or a key press; return whether the user wants to quit."""
     if not sys.stdin.isatty():
         select.select([], [], [], seconds)
         return False

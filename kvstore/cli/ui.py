@@ -1,4 +1,4 @@
-"""`kvstore ui`: shows any cluster in the browser."""
+"""`kvstore ui`: serves the web UI for any kvstore or etcd cluster."""
 
 import asyncio
 import contextlib
@@ -16,22 +16,24 @@ from kvstore.ctl.settings import Settings, settings_from
 _HOST = "127.0.0.1"
 _PORT = 8379
 _VALUE_BYTES_MAX = 64 * 1024 * 1024
-"""The largest value that the page may send; the cluster has a limit of its own."""
+"""The largest request that the web UI may send. The cluster enforces its own limit."""
 _GRACE_S = 0.5
 _FLAGS = ("endpoints", "cacert", "cert", "key")
-"""The page itself asks who its user is."""
+"""No credential flags: users sign in through the web UI."""
 
 
 @partial(connection_options, names=_FLAGS)
 @click.command(
     epilog="Examples: `kvstore ui`, `kvstore ui --endpoints https://db1.lan:2379 --cacert ca.pem`"
 )
-@click.option("--port", default=_PORT, show_default=True, help="Where the page is; 0: a free port.")
+@click.option(
+    "--port", default=_PORT, show_default=True, help="Port to listen on; 0 picks a free one."
+)
 def ui(port: int, **flags: str | None) -> None:
-    """Show a cluster in the browser: ours, or a real etcd.
+    """Serve the web UI for a kvstore or etcd cluster.
 
-    Serves a page on this machine alone, and passes its requests on to the cluster. The page asks
-    for a name and a password if the cluster does. Ctrl-C ends it.
+    Listens on 127.0.0.1 only, and proxies the UI's requests to the cluster. If authentication is
+    enabled, the UI prompts for a user name and password. Press Ctrl-C to stop.
     """
     try:
         settings = settings_from({name: text for name, text in flags.items() if text})
@@ -43,7 +45,7 @@ def ui(port: int, **flags: str | None) -> None:
     try:
         listening = socket.create_server((_HOST, port))
     except OSError as problem:
-        reason = f"port {port} of this machine cannot be used: {problem.strerror}; --port 0 helps"
+        reason = f"cannot listen on port {port}: {problem.strerror}; use --port 0 for a free port"
         raise click.ClickException(reason) from problem
     asyncio.run(_serve(settings, tls, listening))
 
@@ -76,4 +78,4 @@ async def _serve(settings: Settings, tls: ssl.SSLContext, listening: socket.sock
             )
             await ended.wait()
             await listener.close(grace_s=_GRACE_S)
-            raise asyncio.CancelledError  # ends the streams that are still open
+            raise asyncio.CancelledError  # cancels the streams that are still open

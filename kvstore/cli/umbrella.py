@@ -1,7 +1,6 @@
-"""`kvstore`: the commands for people. Each is imported when it is called, so that help is quick.
+"""`kvstore`: the umbrella command. Subcommands are imported on demand, so that help is fast.
 
-Other distributions add commands by the entry-point group `kvstore.commands`; the store itself knows
-none of them.
+Other distributions add subcommands through the entry-point group `kvstore.commands`.
 """
 
 from importlib import import_module
@@ -13,22 +12,26 @@ from kvstore.base.version import form
 
 GROUP = "kvstore.commands"
 BUILT_IN = {
-    "chaos": ("kvstore.cli.chaos:chaos", "Break a cluster on purpose, and judge it."),
-    "check": ("kvstore.cli.check:check", "Judge a recorded history, and draw it."),
-    "doctor": ("kvstore.cli.doctor:doctor", "Look for what makes clusters ill."),
+    "bench": ("kvstore.cli.bench:bench", "Benchmark kvstore against etcd on this machine."),
+    "chaos": ("kvstore.cli.chaos:chaos", "Inject faults into a cluster and check its consistency."),
+    "check": ("kvstore.cli.check:check", "Check a recorded history for consistency violations."),
+    "doctor": (
+        "kvstore.cli.doctor:doctor",
+        "Diagnose disk, clock, port, certificate and member problems.",
+    ),
     "local": (
         "kvstore.local.commands:local",
-        "Run a cluster on this machine, one process a member.",
+        "Run a cluster on this machine, with one process per member.",
     ),
-    "shell": ("kvstore.cli.shell:shell", "Walk through the keys as through folders."),
-    "tls": ("kvstore.cli.tls:tls", "Make certificates for a cluster and its clients."),
-    "top": ("kvstore.cli.top:top", "Show what the members of a cluster do, live."),
-    "ui": ("kvstore.cli.ui:ui", "Show a cluster in the browser: ours, or a real etcd."),
+    "shell": ("kvstore.cli.shell:shell", "Browse keys as folders in an interactive shell."),
+    "tls": ("kvstore.cli.tls:tls", "Create a private CA and certificates."),
+    "top": ("kvstore.cli.top:top", "Show the status and request rates of the members live."),
+    "ui": ("kvstore.cli.ui:ui", "Serve the web UI for a kvstore or etcd cluster."),
 }
 
 
 class LazyGroup(click.Group):
-    """A group whose commands are found by name and imported at need."""
+    """A group that imports a command only when it is used."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of all commands, without importing them."""
@@ -44,7 +47,7 @@ class LazyGroup(click.Group):
         return super().get_command(ctx, cmd_name)
 
     def invoke(self, ctx: click.Context) -> object:
-        """Run the command; an error with a file is printed in one line, without a traceback."""
+        """Run the command. Report a file error in one line, without a traceback."""
         try:
             return super().invoke(ctx)
         except OSError as error:
@@ -71,12 +74,14 @@ class LazyGroup(click.Group):
     message=f"%(prog)s, version %(version)s ({form()})",
 )
 def main() -> None:
-    """A Raft-replicated key-value store that speaks etcd's API."""
+    """A Raft-replicated key-value store with etcd's gRPC v3 API."""
 
 
 def _command(found: object, name: str) -> click.Command:
     if not isinstance(found, click.Command):
-        raise click.ClickException(f"{name} is registered in {GROUP}, but is no command: {found!r}")
+        raise click.ClickException(
+            f"{name} is registered in {GROUP}, but is not a command: {found!r}"
+        )
     return found
 
 

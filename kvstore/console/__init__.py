@@ -1,9 +1,9 @@
-"""The web page that shows a store, at `/ui/` of a member or by `kvstore ui`.
+"""The web UI, served at `/ui/` by a member or by `kvstore ui`.
 
-`page/` is what the browser gets, as it is: plain ES modules and one style sheet, with no build
-step. It speaks the JSON of the client port (`/v3/...`), which every etcd speaks, so the server's
-part is small: `page` serves these files, and `relay` passes requests on to another cluster.
+`page/` holds the static files: ES modules and one style sheet, with no build step. The UI uses the
+JSON gateway (`/v3/...`), which etcd also has, so the server side is small: `page` serves the files,
+and `relay` proxies requests to a cluster. `site` combines the two for `kvstore ui`.
 
-In the page, `outline`, `seek`, `formats`, `differences` and `locks` are pure; `api` alone speaks to
-the server; the other modules draw.
+In `page/`, `outline`, `seek`, `formats`, `differences` and `locks` are pure, `api` makes all
+requests to the server, and the other modules render.
 """

@@ -1,4 +1,4 @@
-"""Serves the files of the page below `/ui/`."""
+"""Serves the static files of the web UI under `/ui/`."""
 
 import hashlib
 from importlib.resources import files
@@ -15,14 +15,14 @@ _TYPES = {
     "svg": "image/svg+xml",
 }
 _HEADERS = {
-    # Whatever a key or a value holds, the browser runs and loads only what comes from here.
+    # Whatever keys and values contain, the browser loads and runs same-origin resources only.
     "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
     "img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
     "frame-ancestors 'none'",
     "x-content-type-options": "nosniff",
     "referrer-policy": "no-referrer",
     "cross-origin-opener-policy": "same-origin",
-    "cache-control": "no-cache",  # ask each time, by the tag: an upgrade is seen at once
+    "cache-control": "no-cache",  # revalidate by ETag, so an upgrade takes effect immediately
 }
 _NOT_FOUND = HttpResponse(status=404, body=b"404 page not found\n", headers=_HEADERS)
 
@@ -34,13 +34,10 @@ class _File(NamedTuple):
 
 
 class Page:
-    """A handler in front of another one, for the requests below `/ui/`.
-
-    Reads its files once, when it is made.
-    """
+    """HTTP middleware that serves `/ui/`. It reads the files once, at construction."""
 
     def __init__(self, handle: HttpHandler) -> None:
-        """`handle` answers all other requests."""
+        """`handle` serves all other paths."""
         self._handle = handle
         self._files = {
             entry.name: _File(
@@ -53,7 +50,7 @@ class Page:
         }
 
     def __call__(self, request: HttpRequest, respond: Respond) -> None:
-        """Answer one request, or pass it on."""
+        """Serve a static file, or delegate the request."""
         name = request.path.removeprefix(ROOT)
         if not f"{request.path}/".startswith(ROOT):
             self._handle(request, respond)

@@ -1,7 +1,7 @@
-"""Passes the page's requests on to a cluster, and the answers back as they come.
+"""A streaming reverse proxy from the web UI to a cluster.
 
-So one small server shows any cluster, a real etcd too, and the browser needs neither its
-certificates nor its addresses.
+It lets the UI show any cluster, including etcd, without the browser needing the cluster's addresses
+or certificates.
 """
 
 import asyncio
@@ -23,19 +23,16 @@ logger = logging.getLogger(__name__)
 _CONNECT_TIMEOUT_S = 3.0
 _READ_BYTES = 64 * 1024
 _UNSENT_BYTES_MAX = 1024 * 1024
-"""Above this, the cluster is not read until the browser has taken some."""
-_PASSED_ON = ("content-type", "authorization", "accept")
+"""Back-pressure: above this, reading from the cluster pauses until the browser catches up."""
+_FORWARDED_HEADERS = ("content-type", "authorization", "accept")
 _METRICS = "/metrics"
 _LIST = "/endpoints"
-"""Where the page asks which members it can ask one by one, with the header below."""
+"""Lists the endpoints. The UI addresses one of them by its index in the header below."""
 _CHOICE = "kvstore-endpoint"
 
 
 class Relay:
-    """Answers requests with the answers of the first endpoint that can be reached.
-
-    Those of the JSON gateway and for metrics are passed on, and nothing else.
-    """
+    """Forwards only JSON gateway and metrics requests, to the first reachable endpoint."""
 
     def __init__(
         self,
@@ -43,13 +40,13 @@ class Relay:
         tls: ssl.SSLContext,
         tasks: asyncio.TaskGroup,
     ) -> None:
-        """`tls` is used for endpoints with TLS. Each request runs as one of `tasks`."""
+        """`tls` is used for TLS endpoints. Each request runs as a task in `tasks`."""
         self._rotation = Rotation(endpoints)
         self._tls = tls
         self._tasks = tasks
 
     def __call__(self, request: HttpRequest, respond: Respond) -> None:
-        """Answer one request, later."""
+        """Handle one request. A forwarded request gets its response asynchronously."""
         chosen = request.headers.get(_CHOICE, "")
         endpoints = self._rotation.endpoints
         if request.path == _LIST:
@@ -64,15 +61,15 @@ class Relay:
 
     async def _serve(self, request: HttpRequest, respond: Respond, rotation: Rotation) -> None:
         try:
-            await self._pass_on(request, respond, rotation)
+            await self._forward(request, respond, rotation)
         except h11.LocalProtocolError as problem:
             text = f"this request is not valid in HTTP/1.1: {problem}"
             respond(_problem(400, Code.INVALID_ARGUMENT, text))
-        except Exception as cause:  # it would end the task group, and with it the program
+        except Exception as cause:  # would cancel the task group and stop the server
             failure = request_failed(cause)
             respond(_problem(500, failure.code, failure.message))
 
-    async def _pass_on(self, request: HttpRequest, respond: Respond, rotation: Rotation) -> None:
+    async def _forward(self, request: HttpRequest, respond: Respond, rotation: Rotation) -> None:
         reason = ""
         for _ in rotation.endpoints:
             endpoint = rotation.current
@@ -80,19 +77,19 @@ class Relay:
                 async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                     reader, writer = await self._connect(endpoint)
             except (OSError, TimeoutError) as problem:
-                reason = f"{endpoint.name}: {str(problem) or 'no answer'}"
+                reason = f"{endpoint.name}: {str(problem) or 'timed out'}"
                 rotation.leave(endpoint)
                 continue
             try:
                 await _exchange(request, respond, endpoint, reader, writer)
             except (OSError, h11.RemoteProtocolError) as problem:
                 rotation.leave(endpoint)
-                text = f"{endpoint.name} has gone before it answered: {problem}"
+                text = f"{endpoint.name} disconnected before responding: {problem}"
                 respond(_problem(503, Code.UNAVAILABLE, text))
             finally:
                 writer.close()
             return
-        respond(_problem(503, Code.UNAVAILABLE, f"no member can be reached; the last was {reason}"))
+        respond(_problem(503, Code.UNAVAILABLE, f"no member is reachable; last error: {reason}"))
 
     async def _connect(
         self, endpoint: Endpoint
@@ -113,41 +110,43 @@ async def _exchange(
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
 ) -> None:
-    """Send one request, and answer with what comes back."""
+    """Forward one request, and relay the response."""
     connection = h11.Connection(h11.CLIENT)
-    headers = [(name, request.headers[name]) for name in _PASSED_ON if name in request.headers]
+    headers = [
+        (name, request.headers[name]) for name in _FORWARDED_HEADERS if name in request.headers
+    ]
     headers += [
         ("host", endpoint.target if not endpoint.target.startswith("unix:") else "localhost"),
         ("content-length", str(len(request.body))),
         ("connection", "close"),
     ]
     head = h11.Request(
-        # The wire has decoded these as latin-1; h11 would take text as ASCII.
+        # Our server decoded these as Latin-1, and h11 would encode a str as ASCII.
         method=request.method.encode("latin-1"),
         target=request.path,
         headers=[(name.encode(), value.encode("latin-1")) for name, value in headers],
     )
     for event in (head, h11.Data(data=request.body), h11.EndOfMessage()):
         writer.write(connection.send(event) or b"")
-    answer = _events(connection, reader)
-    start = await anext(answer)
+    events = _events(connection, reader)
+    start = await anext(events)
     assert isinstance(start, h11.Response)
     content_type = dict(start.headers).get(b"content-type", b"text/plain").decode("latin-1")
     if request.path != _METRICS and ROUTES[request.path].is_stream:
         shown = HttpResponse(status=start.status_code, content_type=content_type)
-        await _copy(answer, shown, respond, writer.close)
+        await _copy(events, shown, respond, writer.close)
         return
-    body = b"".join([bytes(event.data) async for event in answer if isinstance(event, h11.Data)])
+    body = b"".join([bytes(event.data) async for event in events if isinstance(event, h11.Data)])
     respond(HttpResponse(status=start.status_code, body=body, content_type=content_type))
 
 
 async def _events(
     connection: h11.Connection, reader: asyncio.StreamReader
 ) -> AsyncIterator[h11.Response | h11.Data]:
-    """Yield the head of an answer, then the parts of its body.
+    """Yield the response's headers, then the chunks of its body.
 
     Raises:
-        h11.RemoteProtocolError: it ended too early.
+        h11.RemoteProtocolError: the response is truncated.
     """
     while True:
         event = connection.next_event()
@@ -160,30 +159,30 @@ async def _events(
 
 
 async def _copy(
-    answer: AsyncIterator[h11.Response | h11.Data],
+    events: AsyncIterator[h11.Response | h11.Data],
     head: HttpResponse,
     respond: Respond,
     hang_up: Callable[[], None],
 ) -> None:
-    """Copy a stream until the cluster ends it, or until the browser leaves it."""
+    """Relay a streaming response until the cluster ends it or the browser disconnects."""
     if not respond.is_open:
         return
     browser = _Browser(hang_up)
     body = respond.begin(head, browser)
     try:
-        async for event in answer:
+        async for event in events:
             assert isinstance(event, h11.Data)
             body.write(bytes(event.data))
             if body.unsent_bytes > _UNSENT_BYTES_MAX:
                 browser.has_read.clear()
                 await browser.has_read.wait()
     except (OSError, h11.RemoteProtocolError) as problem:
-        logger.debug("a stream ended: %s", problem)  # the page sees its end, and asks again
+        logger.debug("a stream ended: %s", problem)  # the UI notices, and reconnects
     body.end()
 
 
 class _Browser:
-    """The `BodyEvents` of a stream that is copied."""
+    """The `BodyEvents` of a relayed stream."""
 
     def __init__(self, hang_up: Callable[[], None]) -> None:
         self._hang_up = hang_up

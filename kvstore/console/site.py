@@ -1,7 +1,7 @@
-"""What `kvstore ui` serves: the page, and behind it a cluster.
+"""The HTTP handler of `kvstore ui`: the static files, and the proxy to the cluster.
 
-The cluster may trust this program more than the browser (it has a certificate), so pages of other
-sites must not reach it: neither by another name for this machine nor by a request from afar.
+The proxy may hold a client certificate that the browser does not have, so other sites must not be
+able to use it. It checks Host against DNS rebinding, and Origin against cross-site requests.
 """
 
 from collections.abc import Collection
@@ -10,31 +10,31 @@ from kvstore.console.page import ROOT, Page
 from kvstore.rpc.http.host_whitelist import HostWhitelist
 from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
-_TO_THE_PAGE = HttpResponse(status=302, headers={"location": ROOT})
-_FOREIGN = HttpResponse(status=403, body=b"This request comes from a page of another site.\n")
+_REDIRECT_TO_UI = HttpResponse(status=302, headers={"location": ROOT})
+_CROSS_ORIGIN = HttpResponse(status=403, body=b"This request comes from a page of another site.\n")
 
 
 class Site:
-    """The handler of every request to `kvstore ui`."""
+    """Routes every request to `kvstore ui`."""
 
     def __init__(self, cluster: HttpHandler, hosts: Collection[str]) -> None:
-        """`cluster` answers all but the page; `hosts`: the names that a browser may use."""
+        """`cluster` handles all paths outside the UI. `hosts` are the allowed Host names."""
         self._cluster = cluster
         self._guarded = HostWhitelist(Page(self._handle), hosts)
 
     def __call__(self, request: HttpRequest, respond: Respond) -> None:
-        """Answer one request."""
+        """Handle one request."""
         self._guarded(request, respond)
 
     def _handle(self, request: HttpRequest, respond: Respond) -> None:
         if request.path == "/":
-            respond(_TO_THE_PAGE)
-        elif _is_foreign(request):
-            respond(_FOREIGN)
+            respond(_REDIRECT_TO_UI)
+        elif _is_cross_origin(request):
+            respond(_CROSS_ORIGIN)
         else:
             self._cluster(request, respond)
 
 
-def _is_foreign(request: HttpRequest) -> bool:
+def _is_cross_origin(request: HttpRequest) -> bool:
     origin = request.headers.get("origin")
     return origin is not None and origin != f"http://{request.headers.get('host', '')}"

@@ -1,19 +1,19 @@
-"""The parts of `kvstorectl`, a drop-in replacement for etcdctl 3.7.
+"""The implementation of `kvstorectl`, a drop-in replacement for etcdctl 3.7.
 
-    commands.py      the command tree, global flags, and the way from an error to an exit code
-    settings.py      flags and ETCDCTL_* variables, as one value
-    session.py       a client made from the settings
-    framework.py     click, made to read flags as etcdctl does; complaints.py, hints.py: errors
-    keys, transactions, watches, leases, cluster   the commands, by subject
-    history, editing, files   the past of keys, and the way back; the editor; JSON, YAML and .env
-    moments.py       the language of `--at`; past.py: revisions by their times
-    documents.py     what files hold: pure
-    contexts.py      profiles with names; context_commands.py: the commands for them
-    people.py        what people see, and what a pipe gets
-    turns.py         the queue of lock and elect: keys of the store
-    txn_grammar.py   the language that `txn` reads: pure
-    go_text.py       quoting, sizes and durations as Go prints them: pure
-    output/          a reply as simple, json, fields, table or protobuf: pure
+    commands/     the command tree, with one module per group of commands
+    output/       etcdctl's output formats, and the table printer for our own commands
+    framework     click classes that parse flags as etcdctl does, and format usage errors
+    settings      global flags, ETCDCTL_* variables and profiles, resolved into one value
+    contexts      named connection profiles
+    session       builds clients from the settings, and prints responses
+    connecting    the same connection flags, for subcommands of `kvstore`
+    failure       exit codes; `hints` suggests fixes for common errors
+    moments       parses `--at`, `--from` and `--to`; `past` resolves them and reads old revisions
+    documents     JSON, YAML and .env for `export` and `import`
+    lock_queue    the key queue behind `lock` and `elect`
+    paths         keys as folders, for `kvstore shell`
+    input_lines   reads standard input in any Unicode encoding
+    go_text       Go's quoting, byte sizes and integer parsing
 
-grpcio and the client are imported only when a command runs: `--help` and completion stay fast.
+grpcio and the client are imported only when a command runs, so `--help` and completion are fast.
 """

@@ -1,4 +1,4 @@
-"""The flags by which commands of `kvstore` reach a cluster: kvstorectl's, with its contexts."""
+"""Gives subcommands of `kvstore` the connection flags and contexts of kvstorectl."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -14,19 +14,19 @@ _FLAGS = ("endpoints", "cacert", "cert", "key", "user", "password")
 
 
 def connection_options(command: click.Command, names: Sequence[str] = _FLAGS) -> click.Command:
-    """Add the flags to a command, or only some of them."""
+    """Add the connection flags in `names` to a command."""
     for name in names:
         command.params.append(click.Option([f"--{name}"], default=None, help=STRINGS[name][1]))
     return command
 
 
 def session_of(flags: Mapping[str, str | None]) -> Session:
-    """Return the session that the flags, variables and contexts describe.
+    """Return a session configured by the flags, environment variables and contexts.
 
-    A password that is missing is asked for here, and not again.
+    Prompts once for a missing password.
 
     Raises:
-        ClickException: they make no sense.
+        ClickException: a setting is invalid.
     """
     try:
         settings = settings_from({name: text for name, text in flags.items() if text})
@@ -34,10 +34,10 @@ def session_of(flags: Mapping[str, str | None]) -> Session:
             settings = replace(settings, password=prompted("Password: "))
         return Session(settings)
     except Stop as stop:
-        raise complaint(stop) from stop
+        raise click_error(stop) from stop
 
 
-def complaint(stop: Stop) -> click.ClickException:
-    """Return the error to show for the end of a command, with what to do about it."""
+def click_error(stop: Stop) -> click.ClickException:
+    """Convert a `Stop` to a click error, adding a hint if there is one."""
     hint = hint_for(stop.why)
     return click.ClickException(f"{stop.message}\nHint: {hint}" if hint else stop.message)

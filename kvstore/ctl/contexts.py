@@ -1,7 +1,9 @@
-"""Contexts: profiles that have names, and the one that is in use.
+"""Contexts: named connection profiles, one of which can be the current one.
 
-~/.config/kvstore/contexts/NAME.json   a profile, as `KVSTORECTL_PROFILE` names one
-~/.config/kvstore/context              the name of the one in use
+They are stored in:
+
+    ~/.config/kvstore/contexts/NAME.json   a profile, in the format of `KVSTORECTL_PROFILE` files
+    ~/.config/kvstore/context              the name of the current context
 """
 
 import contextlib
@@ -19,7 +21,7 @@ _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}", re.ASCII)
 _NAME_MAX: Final = 100
 _NOT_IN_NAMES: Final = re.compile(r"[^A-Za-z0-9_.-]+", re.ASCII)
 _LOCAL_CLUSTER: Final = (".kvstore", "local")
-"""The folders in which a local cluster lies, unless its user names another."""
+"""The path components of a local cluster's default directory."""
 _PRIVATE: Final = 0o700
 
 
@@ -31,18 +33,20 @@ class Contexts:
 
     @property
     def directory(self) -> Path:
-        """Where all of it is kept."""
+        """The configuration directory."""
         home = self._environment.get("XDG_CONFIG_HOME")
         return (Path(home) if home else Path("~/.config").expanduser()) / "kvstore"
 
     def file(self, name: str) -> Path:
-        """Return the file of a context, which need not be there.
+        """Return the path of a context's file, which may not exist.
 
         Raises:
-            ValueError: no context can have this name.
+            ValueError: `name` is not a valid context name.
         """
         if not _NAME.fullmatch(name):
-            raise ValueError(f'"{name}" is no name: letters, digits, dots and dashes make one')
+            raise ValueError(
+                f'invalid context name "{name}": use letters, digits, dots, dashes and underscores'
+            )
         return self.directory / "contexts" / f"{name}.json"
 
     def names(self) -> list[str]:
@@ -51,24 +55,24 @@ class Contexts:
 
     @property
     def current(self) -> str:
-        """The name of the context in use; empty if there is none."""
+        """The name of the current context; empty if there is none."""
         try:
             return (self.directory / "context").read_text().strip()
-        except (OSError, RuntimeError, UnicodeDecodeError):  # no file, or no home
+        except (OSError, RuntimeError, UnicodeDecodeError):  # no file, or no home directory
             return ""
 
     def use(self, name: str) -> None:
-        """Take a context from now on; none if the name is empty."""
+        """Set the current context, or unset it if `name` is empty."""
         self._save(self.directory / "context", name + "\n")
 
     def add(self, name: str, profile: Mapping[str, str]) -> None:
-        """Save a profile under a name; only this user can read it."""
+        """Save a profile as a context, in a file that only this user can read."""
         self._save(self.file(name), json.dumps(profile, indent=2) + "\n")
 
     def add_local(self, directory: Path, profile: Mapping[str, str]) -> str:
-        """Add the local cluster of a folder, by the folder's name; return that of the context.
+        """Add a context for the local cluster in `directory`, and return its name.
 
-        Empty: this user has no place where it could be kept.
+        Returns an empty string if the configuration directory is not writable.
         """
         name = _local_name(directory)
         try:
@@ -78,14 +82,14 @@ class Contexts:
         return name
 
     def remove_local(self, directory: Path, profile: Mapping[str, str]) -> None:
-        """Forget the local cluster of a folder, unless another one has its name by now."""
+        """Remove a local cluster's context, unless its name now refers to another cluster."""
         name = _local_name(directory)
         with contextlib.suppress(OSError, RuntimeError, ValueError):
             if self.read(name) == profile:
                 self.remove(name)
 
     def remove(self, name: str) -> None:
-        """Forget a context."""
+        """Delete a context, and unset it if it is the current one."""
         self.file(name).unlink()
         if self.current == name:
             self.use("")
@@ -94,11 +98,11 @@ class Contexts:
         """Return a context's profile.
 
         Raises:
-            OSError, ValueError: it cannot be read, or is none.
+            OSError, ValueError: the file is unreadable or is not a profile.
         """
         content = json.loads(text_of(self.file(name).read_bytes()))
         if not isinstance(content, dict):
-            raise ValueError("it is no JSON object")  # noqa: TRY004
+            raise ValueError("not a JSON object")  # noqa: TRY004
         return {key: str(value) for key, value in content.items()}
 
     def _save(self, file: Path, text: str) -> None:

@@ -1,8 +1,7 @@
-"""Keys and values as JSON, YAML or .env. Pure.
+"""Converts keys and values to and from JSON, YAML and .env. No I/O.
 
-All three hold names and texts. What is no text, or begins with `base64:`, is written as `base64:`
-and its bytes in Base64. In JSON and YAML, `{"app": {"size": 3}}` says the same as `{"app/size":
-"3"}`.
+Data that is not valid UTF-8, or that starts with `base64:`, is written as `base64:` followed by its
+Base64 encoding. In JSON and YAML, `{"app": {"size": 3}}` is equivalent to `{"app/size": "3"}`.
 """
 
 import base64
@@ -18,8 +17,8 @@ FORMATS: Final = ("json", "yaml", "env")
 _BYTES: Final = "base64:"
 _NO_NAME: Final = re.compile(r"[^A-Za-z0-9_]", re.ASCII)
 _CONTROL: Final = re.compile(rb"[\x00-\x08\x0b-\x1f\x7f]|\xc2[\x80-\x9f]")
-_UNSEEN: Final = re.compile("[\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]")
-"""Characters that move the cursor or turn the text around; some end a line in YAML."""
+_UNPRINTABLE: Final = re.compile("[\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]")
+"""Control and bidirectional formatting characters. YAML treats some of them as line breaks."""
 _LINE: Final = re.compile(
     r"""\s*(?:\#[^\n]*|(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)=
     ((?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])*)[ \t]*(?:\#[^\n]*)?)(?:\n|\Z)""",
@@ -28,16 +27,16 @@ _LINE: Final = re.compile(
 
 
 def format_of(name: str) -> str:
-    """Return the format that a file's name tells; JSON if it tells none."""
+    """Return the format for a file name's extension; JSON by default."""
     ending = name.rpartition(".")[2].lower()
     return {"yml": "yaml", "yaml": "yaml", "env": "env"}.get(ending, "json")
 
 
 def written(pairs: Pairs, format_: str, prefix: bytes = b"") -> str:
-    """Return a document; names in .env are without `prefix`.
+    """Serialize key-value pairs. For .env, `prefix` is stripped from the names.
 
     Raises:
-        ValueError: two keys would have one name in .env, or a value does not fit into it.
+        ValueError: in .env, two keys map to the same name or a value has control characters.
     """
     if format_ == "env":
         return "".join(_env_lines(pairs, prefix))
@@ -46,14 +45,14 @@ def written(pairs: Pairs, format_: str, prefix: bytes = b"") -> str:
         text = json.dumps(content, indent=2, ensure_ascii=False) + "\n"
     else:
         text = _yaml(content)
-    return _UNSEEN.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return _UNPRINTABLE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
 def read(text: str, format_: str, prefix: bytes = b"") -> dict[bytes, bytes]:
-    """Return the keys and values of a document; `prefix` comes before each key.
+    """Parse a document into key-value pairs, prepending `prefix` to each key.
 
     Raises:
-        ValueError: it is not what it should be, and how.
+        ValueError: the document is malformed.
     """
     if format_ == "env":
         pairs = _from_env(text)
@@ -62,8 +61,8 @@ def read(text: str, format_: str, prefix: bytes = b"") -> dict[bytes, bytes]:
     else:
         import yaml
 
-        try:  # every scalar is a text here: `no` and `1.10` stay what they are
-            content = yaml.load(text, Loader=yaml.BaseLoader)  # noqa: S506 - it makes nothing but texts
+        try:  # load every scalar as a string, so that `no` and `1.10` are preserved
+            content = yaml.load(text, Loader=yaml.BaseLoader)  # noqa: S506  # BaseLoader is safe
         except yaml.YAMLError as error:
             raise ValueError(str(error)) from error
         pairs = _flat(content)
@@ -71,14 +70,14 @@ def read(text: str, format_: str, prefix: bytes = b"") -> dict[bytes, bytes]:
 
 
 def _yaml(content: dict[str, str]) -> str:
-    """Return a mapping as YAML; lines of a text stay lines."""
+    """Serialize a mapping as YAML, using block scalars for multiline strings."""
     import yaml  # slow to load
 
     class Dumper(yaml.SafeDumper):
         pass
 
     def scalar(dumper: Dumper, text: str) -> yaml.Node:
-        style = '"' if _UNSEEN.search(text) else "|" if "\n" in text else None
+        style = '"' if _UNPRINTABLE.search(text) else "|" if "\n" in text else None
         return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
     Dumper.add_representer(str, scalar)
@@ -101,13 +100,13 @@ def _bytes(text: str) -> bytes:
     try:
         return base64.b64decode(text.removeprefix(_BYTES), validate=True)
     except ValueError as error:
-        raise ValueError(f"{text[:40]}: no Base64 after `{_BYTES}`: {error}") from error
+        raise ValueError(f"{text[:40]}: invalid Base64 after `{_BYTES}`: {error}") from error
 
 
 def _flat(content: object, above: str = "") -> Iterator[tuple[str, str]]:
-    """Yield the names and texts in nested mappings."""
+    """Flatten nested mappings into slash-separated names and string values."""
     if not isinstance(content, Mapping):
-        raise ValueError("the document has to be a mapping of keys to values")  # noqa: TRY004
+        raise ValueError("the document must be a mapping of keys to values")  # noqa: TRY004
     for name, value in content.items():
         path = f"{above}{name}"
         if isinstance(value, Mapping):
@@ -115,7 +114,7 @@ def _flat(content: object, above: str = "") -> Iterator[tuple[str, str]]:
         elif isinstance(value, str):
             yield path, value
         elif value is None or isinstance(value, list):
-            raise ValueError(f"{path}: a value has to be a text, a number, or a mapping")
+            raise ValueError(f"{path}: a value must be a string, a number or a mapping")
         else:
             yield path, json.dumps(value)
 

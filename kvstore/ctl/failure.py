@@ -1,4 +1,4 @@
-"""How a command ends early: etcdctl's exit codes."""
+"""etcdctl's exit codes, and the exception that aborts a command."""
 
 from enum import IntEnum
 
@@ -17,10 +17,10 @@ class Exit(IntEnum):
 
 
 class Stop(Exception):
-    """Ends the command: `Error: <message>` on standard error, unless the message is empty."""
+    """Aborts the command with an exit code. A non-empty message prints as `Error: <message>`."""
 
     def __init__(self, code: int, message: str = "", *, why: str = "") -> None:
-        """`why`: the cause, where etcdctl has one message for many causes."""
+        """`why` is the underlying cause, for hints, where etcdctl's message is generic."""
         super().__init__(message)
         self.code = code
         self.message = message
@@ -28,7 +28,7 @@ class Stop(Exception):
 
 
 def text_of_file(problem: OSError) -> str:
-    """Return what is wrong with which file."""
+    """Format an OSError as `filename: reason`."""
     return ": ".join(str(part) for part in (problem.filename, problem.strerror) if part) or str(
         problem
     )

@@ -1,11 +1,13 @@
-"""click, made to read command lines as etcdctl does: global flags anywhere, `--flag=true`."""
+"""click classes that parse command lines, and report usage errors, as etcdctl does.
+
+Global flags may appear anywhere, and Boolean flags accept `--flag=true` and `--flag=false`.
+"""
 
 import re
 from collections.abc import Callable, Container, Mapping, Sequence
 
 import click
 
-from kvstore.ctl.complaints import UnknownCommand
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.go_text import integer
 from kvstore.ctl.session import Session, write
@@ -13,8 +15,13 @@ from kvstore.ctl.settings import BOOLEANS, STRINGS, boolean, settings_from
 
 _SHORT = {"write-out": ["-w"], "discovery-srv": ["-d"]}
 _REPEATED = frozenset(("endpoints",))
-"""Flags that may be given several times: each adds to the list."""
+"""Repeatable flags, whose values accumulate."""
 _HELP = frozenset(("-h", "--help"))
+_SIMILARITY_MIN = 0.7
+"""The minimum similarity for a suggestion.
+
+It allows one extra or missing letter in a short name.
+"""
 _SHORT_FLAG = re.compile("-[a-z]")
 SETTINGS = {"help_option_names": sorted(_HELP)}
 Command = Callable[..., None]
@@ -24,7 +31,7 @@ _AFTER_DASHES = "kvstore.ctl.after_dashes"
 def integer_option(
     name: str, text: str, *, default: int = 0, least: int | None = None
 ) -> Callable[[Command], Command]:
-    """Return the decorator of a flag for a whole number, read and refused as Go does it."""
+    """Return a decorator that adds an integer flag with Go's syntax and error messages."""
 
     def number(context: click.Context, _parameter: click.Parameter, value: str) -> int:
         why = ""
@@ -35,20 +42,20 @@ def integer_option(
         else:
             if least is None or found >= least:
                 return found
-            why = f"it has to be {least} or more"
+            why = f"must be at least {least}"
         raise click.UsageError(f'invalid argument "{value}" for "{name}" flag: {why}', context)
 
     return click.option(name, default=str(default), callback=number, metavar="INTEGER", help=text)
 
 
 def after_dashes(context: click.Context) -> Sequence[str] | None:
-    """Return the words after the first `--` of the command's line; None if it has none."""
+    """Return the arguments after the first `--`; None if there is no `--`."""
     found: Sequence[str] | None = context.meta[_AFTER_DASHES]
     return found
 
 
 def _remember(context: click.Context, parameter: click.Parameter, value: object) -> None:
-    """Keep a global flag that was given, wherever on the line it stood."""
+    """Store a global flag in the root context, wherever it appeared on the command line."""
     assert parameter.name is not None
     source = context.get_parameter_source(parameter.name)
     if source is click.core.ParameterSource.COMMANDLINE:
@@ -83,28 +90,28 @@ def global_options(*, hidden: bool = True) -> list[click.Parameter]:
     return [*strings, *booleans]
 
 
-class _Helpful(click.Command):
-    """Help with the names of the arguments, the command's own flags, and an example."""
+class _HelpWithExamples(click.Command):
+    """Formats help with argument names, the command's own flags, and examples."""
 
     def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
         """Return the flags and arguments of the usage line; some commands have no arguments."""
         return [piece for piece in super().collect_usage_pieces(ctx) if piece]
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the examples, a line each, and where the other flags are."""
+        """Write the examples, one per line, and a pointer to the global flags."""
         root = ctx.find_root().info_name
         if self.epilog:
             with formatter.section("Examples"):
                 for line in self.epilog.splitlines():
                     formatter.write(f"{'':>{formatter.current_indent}}{root} {line}\n")
         formatter.write_paragraph()
-        formatter.write(f"`{root} options` lists the flags that every command takes.\n")
+        formatter.write(f"`{root} options` lists the global flags.\n")
 
 
-class GoCommand(_Helpful):
-    """A command that also takes the global flags, and `--flag=false` for its own.
+class GoCommand(_HelpWithExamples):
+    """A command that also accepts the global flags and the `--flag=false` syntax.
 
-    Its `epilog` holds examples, a line each, without the name of the program.
+    Its `epilog` holds examples, one per line, without the program name.
     """
 
     def __init__(self, *args: object, **named: object) -> None:
@@ -118,18 +125,18 @@ class GoCommand(_Helpful):
         try:
             return super().parse_args(ctx, list(_without_truth_values(args, _flags(self))))
         except click.UsageError as error:
-            error.ctx = error.ctx or ctx  # click does not always say whose flags they are
+            error.ctx = error.ctx or ctx  # click does not always set the context
             raise
 
 
 class CommandRunner(GoCommand):
-    """A command that takes a name, and then perhaps a command line to run.
+    """A command that takes a name and, optionally, a child command to run.
 
-    Flags before that command line are its own; flags in it are left alone, with or without a `--`.
+    Flags before the child command are parsed. Later ones are passed on, with or without a `--`.
     """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Put a `--` where the other command line begins, and parse."""
+        """Insert `--` before the child command, and parse."""
         switches = _flags(self)
         name = _first_word(args, switches)
         begin = name + 1 + _first_word(args[name + 1 :], switches)
@@ -138,8 +145,8 @@ class CommandRunner(GoCommand):
         return super().parse_args(ctx, args)
 
 
-class GoGroup(_Helpful, click.Group):
-    """A group of `GoCommand`s. Flags may stand before the name, and the name may be shortened."""
+class GoGroup(_HelpWithExamples, click.Group):
+    """A group of `GoCommand`s. Flags may precede the subcommand, which may be abbreviated."""
 
     command_class = GoCommand
     group_class = type
@@ -156,8 +163,8 @@ class GoGroup(_Helpful, click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Find the command by its name, or by the beginning that only one has."""
-        begun = [name for name in self.shortened(ctx) if name.startswith(args[0])]
+        """Resolve a command by its name or by a unique prefix."""
+        begun = [name for name in self.abbreviable(ctx) if name.startswith(args[0])]
         if args[0] not in begun and len(begun) == 1:
             args = [begun[0], *args[1:]]
         if self.get_command(ctx, args[0]) is None:
@@ -166,12 +173,12 @@ class GoGroup(_Helpful, click.Group):
             return args[0], self._help_instead(args[0], ctx), args
         return super().resolve_command(ctx, args)
 
-    def shortened(self, ctx: click.Context) -> list[str]:
-        """Return the commands whose names may be shortened."""
+    def abbreviable(self, ctx: click.Context) -> list[str]:
+        """Return the commands whose names may be abbreviated."""
         return self.list_commands(ctx)
 
     def _help_instead(self, unknown: str, group: click.Context) -> click.Command:
-        """Return what runs in place of a command that the group lacks: its help, as in etcdctl."""
+        """Return a stand-in for an unknown subcommand that prints the group's help."""
 
         def show() -> None:
             click.echo(f'unknown command "{unknown}" for "{group.command_path}"', err=True)
@@ -184,9 +191,9 @@ _TAKES_ANYTHING = {"ignore_unknown_options": True, "allow_extra_args": True}
 
 
 def _first_word(args: Sequence[str], switches: Container[str]) -> int:
-    """Return where the first word is that is neither a flag nor a flag's value; or `--`.
+    """Return the index of the first positional argument or `--`.
 
-    A flag that is not known is taken to have a value, as etcdctl takes it.
+    As in etcdctl, an unknown flag is assumed to take a value.
     """
     position = 0
     while position < len(args) and args[position].startswith("-") and args[position] != "--":
@@ -197,7 +204,7 @@ def _first_word(args: Sequence[str], switches: Container[str]) -> int:
 
 
 def _command_first(args: Sequence[str], switches: Container[str]) -> list[str]:
-    """Move the first word that is neither a flag nor a flag's value to the front."""
+    """Move the first positional argument to the front."""
     position = _first_word(args, switches)
     if args[position : position + 1] == ["--"]:
         return list(args)
@@ -205,7 +212,7 @@ def _command_first(args: Sequence[str], switches: Container[str]) -> list[str]:
 
 
 def _flags(command: click.Command) -> dict[str, str | None]:
-    """Return every flag, and the one that says the opposite, if it has one."""
+    """Map each Boolean flag to its negation, or to None if it has none."""
     return {
         name: next(iter(parameter.secondary_opts), None)
         for parameter in command.params
@@ -225,8 +232,8 @@ def _without_truth_values(args: Sequence[str], flags: Mapping[str, str | None]) 
             try:
                 is_on = boolean(value)
             except Stop as refusal:
-                complaint = f'invalid argument "{value}" for "{name}" flag: {refusal.message}'
-                raise click.UsageError(complaint) from refusal
+                error_message = f'invalid argument "{value}" for "{name}" flag: {refusal.message}'
+                raise click.UsageError(error_message) from refusal
             if is_on:
                 result.append(name)
             elif opposite is not None:
@@ -238,6 +245,46 @@ def _without_truth_values(args: Sequence[str], flags: Mapping[str, str | None]) 
     return result
 
 
-def session(context: click.Context) -> Session:
-    """Return the session of the command that runs."""
+def get_session(context: click.Context) -> Session:
+    """Return the session for the running command."""
     return Session(settings_from(context.find_root().ensure_object(dict)))
+
+
+class UnknownCommand(click.UsageError):
+    """The first argument is not the name of a command."""
+
+    def __init__(self, name: str, group: click.Context, known: list[str]) -> None:
+        super().__init__(f'unknown command "{name}" for "{group.command_path}"', group)
+        self.suggestions = _similar(name, known)
+
+
+def usage_error_lines(error: click.UsageError) -> list[str]:
+    """Format a usage error as etcdctl does, with suggestions and a pointer to --help."""
+    path = error.ctx.command_path if error.ctx is not None else "kvstorectl"
+    suggestions: list[str] = []
+    match error:
+        case click.NoSuchOption():
+            error_message = _unknown_flag(error.option_name)
+            suggestions = _similar(error.option_name, error.possibilities or ())
+        case click.BadOptionUsage():
+            error_message = f"flag needs an argument: {error.option_name}"
+        case UnknownCommand():
+            error_message, suggestions = error.message, error.suggestions
+        case _:
+            error_message = error.message
+    lines = [f"Error: {error_message}"]
+    if suggestions:
+        lines += ["", "Did you mean this?", *(f"\t{name}" for name in suggestions), ""]
+    return [*lines, f"Run '{path} --help' for usage."]
+
+
+def _unknown_flag(name: str) -> str:
+    if name.startswith("--"):
+        return f"unknown flag: {name}"
+    return f"unknown shorthand flag: '{name[1:2]}' in {name}"
+
+
+def _similar(name: str, known: Sequence[str]) -> list[str]:
+    import difflib  # only needed for usage errors
+
+    return difflib.get_close_matches(name, known, cutoff=_SIMILARITY_MIN)

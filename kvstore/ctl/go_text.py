@@ -1,8 +1,6 @@
-"""Text as Go's standard library reads and writes it; etcdctl's output is made of it."""
+"""Go's string quoting, byte sizes and integer parsing, for output that matches etcdctl's."""
 
 import re
-
-from kvstore.base import go_values
 
 _ESCAPES = {
     0x07: r"\a",
@@ -21,7 +19,7 @@ _FIRST_ESCAPED = 0xDC80
 
 
 def quoted(text: bytes | str) -> str:
-    """Return Go's `%q`."""
+    """Quote `text` as Go's `%q` does."""
     characters = text if isinstance(text, str) else text.decode(errors="surrogateescape")
     return f'"{"".join(map(_quoted_character, characters))}"'
 
@@ -40,10 +38,10 @@ def _quoted_character(character: str) -> str:
 
 
 def unquoted(text: str) -> bytes:
-    """Return what a double-quoted Go string literal stands for.
+    """Decode a double-quoted Go string literal.
 
     Raises:
-        ValueError: `text` is not one.
+        ValueError: `text` is not a valid literal.
     """
     if len(text) < 2 or text[0] != '"' or text[-1] != '"':  # noqa: PLR2004  two quotes
         raise ValueError("expected quoted string")
@@ -57,13 +55,13 @@ def unquoted(text: str) -> bytes:
         found = pattern.match(text, position, end)
         if found is None:
             raise ValueError("invalid syntax")
-        hexadecimal, octal, short, long, letter, plain = found.groups()
+        hexadecimal, octal, short, long, letter, literal = found.groups()
         if hexadecimal or octal:
             result.append(int(hexadecimal, 16) if hexadecimal else int(octal, 8))
         elif short or long:
             result += chr(int(short or long, 16)).encode()
         else:
-            result += _UNESCAPES[letter] if letter else plain.encode(errors="surrogateescape")
+            result += _UNESCAPES[letter] if letter else literal.encode(errors="surrogateescape")
         position = found.end()
     return bytes(result)
 
@@ -73,34 +71,9 @@ def hexadecimal(text: bytes) -> str:
     return "".join(f"\\x{byte:02x}" for byte in text)
 
 
-def duration_s(text: str) -> float:
-    """Return the seconds of a Go duration such as `1m30s`, which has no sign here.
-
-    Raises:
-        ValueError: `text` is not one.
-    """
-    try:
-        if text[:1] not in {"+", "-"}:
-            return go_values.duration_s(text)
-    except ValueError:
-        pass
-    raise ValueError(f'time: invalid duration "{text}"')
-
-
-def duration(seconds: float) -> str:
-    """Return a duration as Go prints it: `3.005974ms`, `5.000390417s`."""
-    nanoseconds = round(seconds * 1e9)
-    for unit, size in (("s", 10**9), ("ms", 10**6), ("µs", 10**3)):
-        if nanoseconds >= size:
-            minutes, rest = divmod(nanoseconds, 60 * 10**9) if unit == "s" else (0, nanoseconds)
-            number = f"{rest // size}.{rest % size:0{len(str(size)) - 1}d}".rstrip("0").rstrip(".")
-            return f"{minutes}m{number}{unit}" if minutes else f"{number}{unit}"
-    return f"{nanoseconds}ns" if nanoseconds else "0s"
-
-
 def size(count: int) -> str:
-    """Return a number of bytes as go-humanize does: `20 kB`, `1.5 MB`."""
-    if count < 10:  # noqa: PLR2004  it knows no fractions of a byte
+    """Format a byte count as go-humanize does: `20 kB`, `1.5 MB`."""
+    if count < 10:  # noqa: PLR2004  # no fractional bytes
         return f"{count} B"
     value, unit = float(count), "B"
     for larger in ("kB", "MB", "GB", "TB", "PB", "EB"):
@@ -112,10 +85,10 @@ def size(count: int) -> str:
 
 
 def integer(text: str, base: int = 10) -> int:
-    """Return an int64.
+    """Parse an int64.
 
     Raises:
-        ValueError: with the text of Go's `strconv.ParseInt`.
+        ValueError: with the message of Go's `strconv.ParseInt`.
     """
     if re.fullmatch(r"[+-]?[0-9a-zA-Z]+", text) is not None:
         try:

@@ -1,54 +1,51 @@
-"""What to do about an error. Printed at terminals only: scripts see just etcdctl's lines."""
+"""Suggested fixes for errors. Printed only at a terminal, so scripts see etcdctl's output."""
 
 HINTS = {
     "connection refused": (
-        "nobody listens there. Is the member running, and is --endpoints right? "
-        "`kvstore local up` starts a cluster on this machine."
+        "nothing is listening there. Check that the member is running and --endpoints is "
+        "correct. `kvstore local up` starts a cluster on this machine."
     ),
     "the server closed the connection": (
-        "servers with TLS do so. Does the endpoint begin with https://, and do they want a "
-        "certificate (--cert, --key)?"
+        "the server may require TLS. Use an https:// endpoint, and pass --cert and --key if it "
+        "requires a client certificate."
     ),
     "certificate verify failed": (
-        "--cacert names the file of the authority that signed the server's certificate."
+        "pass --cacert with the CA that signed the server's certificate."
     ),
-    "(EOF)": "is there a server with TLS at that endpoint? Without TLS it begins with http://.",
-    "Handshake read failed": (
-        "is there a server with TLS at that endpoint? Without TLS it begins with http://."
-    ),
-    "[SSL: ": "is there a server with TLS at that endpoint? Without TLS it begins with http://.",
+    "(EOF)": "the server may not use TLS. If so, use an http:// endpoint.",
+    "Handshake read failed": ("the server may not use TLS. If so, use an http:// endpoint."),
+    "[SSL: ": "the server may not use TLS. If so, use an http:// endpoint.",
     "i/o timeout": (
-        "nobody answered. Is there a firewall in between, or is the member held up? "
-        "`kvstore doctor` looks."
+        "no response. Check for a firewall or a stalled member, or run `kvstore doctor`."
     ),
     "Deadline Exceeded": (
-        "a member was asked and did not answer in time: the cluster may have no leader, or be too "
-        "busy. `kvstore doctor` looks; --command-timeout waits longer."
+        "the member did not respond in time: the cluster may have no leader or be overloaded. "
+        "Run `kvstore doctor`, or raise --command-timeout."
     ),
-    "request timed out": "most likely too few members run for a majority: `kvstore doctor` looks.",
-    "no leader": "most likely too few members run for a majority: `kvstore doctor` looks.",
-    "user name is empty": "authentication is on: --user NAME:PASSWORD.",
-    "permission denied": "`kvstorectl user get NAME --detail` shows, to root, what a user may do.",
+    "request timed out": "the cluster has probably lost its quorum: run `kvstore doctor`.",
+    "no leader": "the cluster has probably lost its quorum: run `kvstore doctor`.",
+    "user name is empty": "authentication is enabled: pass --user NAME:PASSWORD.",
+    "permission denied": "as root, `kvstorectl user get NAME --detail` shows a user's permissions.",
     "database space exceeded": (
-        "compact old revisions, delete what is not needed, then `kvstorectl alarm disarm`."
+        "delete unneeded keys, compact old revisions, then run `kvstorectl alarm disarm`."
     ),
-    "corrupt cluster": "`kvstorectl alarm list` names the member to be replaced.",
+    "corrupt cluster": "`kvstorectl alarm list` shows which member to replace.",
     "revision has been compacted": (
-        "history begins at the last compaction: read without --rev, and watch on from there."
+        "the history starts at the last compaction: read without --rev, and watch from there."
     ),
-    "not enough started members": "start the member that was added last, then go on.",
-    "rpc not supported for learner": "ask a member that votes, or promote this one.",
+    "not enough started members": "start the most recently added member, then retry.",
+    "rpc not supported for learner": "use a voting member's endpoint, or promote this learner.",
 }
-"""Hints by a part of the error's text; the first that occurs in it counts."""
+"""Hints by error message substring. The first match wins."""
 
 
 _REASON = "last error: "
-"""Comes before the reason why no server was reached. The error shown does not have the reason."""
+"""Precedes the cause of a connection failure, which etcdctl's error message omits."""
 
 
 def hint_for(error: str) -> str:
-    """Return the next step after an error, or nothing if none is known."""
-    known = error.lower().replace("_", " ")  # libraries shout: CERTIFICATE_VERIFY_FAILED
+    """Return the hint for an error message; empty if there is none."""
+    known = error.lower().replace("_", " ")  # OpenSSL writes CERTIFICATE_VERIFY_FAILED
     hint = next((hint for part, hint in HINTS.items() if part.lower() in known), "")
     reason = error.partition(_REASON)[2]
     return f"{reason}: {hint}" if hint and reason else hint or reason

@@ -1,4 +1,4 @@
-"""The lines of standard input, typed or from a file as people save it."""
+"""Reads lines from standard input, converting input with a byte-order mark to UTF-8."""
 
 import sys
 from collections.abc import Iterator
@@ -8,12 +8,12 @@ from kvstore.ctl.failure import Exit, Stop
 
 
 def input_lines() -> Iterator[bytes]:
-    """Yield each line as soon as it is there, in UTF-8 and with its end.
+    """Yield each line, with its line ending, as soon as it is available.
 
-    Bytes that are no text stay as they are: keys and values may hold any.
+    Without a byte-order mark, invalid UTF-8 passes through, since keys and values may be binary.
 
     Raises:
-        Stop: the input begins with a byte-order mark, and is not in that encoding further on.
+        Stop: the input is not valid in the encoding that its byte-order mark declares.
     """
     stream = sys.stdin.buffer
     first = stream.readline()

@@ -1,9 +1,9 @@
-"""The queue behind locks and elections, as all clients of etcd make it.
+"""The queue behind locks and elections, compatible with etcd's `concurrency` package.
 
-Each participant writes the key `name/<lease in hexadecimal>`, which is deleted when its lease ends.
-The oldest key has the lock, or leads. Each other participant watches the key just before its own.
+Each participant writes the key `name/<lease ID in hex>`, attached to its lease. The owner of the
+oldest key holds the lock, or is the leader. Every other participant watches its predecessor's key.
 
-The queue consists of keys, so places in it survive when servers go and come back.
+The queue is stored as keys, so positions in it survive server restarts.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from kvstore.client import Client
 
 
-class Turn:
-    """One place in the queue under a name, for as long as its lease lives."""
+class QueueEntry:
+    """One participant's position in the queue `name`, valid for the lifetime of its lease."""
 
     def __init__(self, client: "Client", name: bytes, lease_id: int) -> None:
         self.key = b"%s/%x" % (name, lease_id)
@@ -32,14 +32,14 @@ class Turn:
         self._lease_id = lease_id
 
     def wait(self, value: bytes = b"") -> RangeResult:
-        """Queue up with `value`; return the key as it is when its turn has come.
+        """Join the queue with `value`, wait to be first, and return the participant's key.
 
         Raises:
-            LeaseNotFound: the lease ended first.
+            LeaseNotFound: the lease expired or was revoked first.
         """
         created = CreateRevision(self.key) == 0
         queue_up = txn([created], [Put(self.key, value, lease=self._lease_id)], [])
-        # Repeating it changes nothing, so it may be sent again when its outcome is unknown.
+        # The transaction is idempotent, so it can be retried after an unknown outcome.
         self._client.exchange(replace(queue_up, effect=Effect.NONE))
         while True:
             own = self._client.range(self.key)
@@ -49,7 +49,7 @@ class Turn:
                 return own
             after = ahead.header.revision + 1
             with (
-                suppress(Compacted),  # it ended long ago
+                suppress(Compacted),  # the deletion may have been compacted: check again
                 self._client.watch(ahead.kvs[0].key, start_revision=after, no_puts=True) as ends,
             ):
                 next(iter(ends))
@@ -63,26 +63,26 @@ class Turn:
 
 
 class Leaders:
-    """Follows the leader under a name, revision by revision. No I/O."""
+    """Tracks the leader of an election, revision by revision. No I/O."""
 
     def __init__(self) -> None:
         self._keys: dict[bytes, KeyValue] = {}
         self._shown: KeyValue | None = None
 
     def start(self, keys: Sequence[KeyValue]) -> KeyValue | None:
-        """Take all keys under the name; return the leader's if it is another one than before."""
+        """Reset to the election's current keys; return the leader's key if it changed."""
         self._keys = {kv.key: kv for kv in keys}
-        return self._news()
+        return self._new_leader()
 
     def change(self, events: Iterable[Event]) -> KeyValue | None:
-        """Take the events of one revision; return the leader's key if that changed."""
+        """Apply the events of one revision; return the leader's key if it changed."""
         for event in events:
             self._keys.pop(event.kv.key, None)
             if not event.is_delete:
                 self._keys[event.kv.key] = event.kv
-        return self._news()
+        return self._new_leader()
 
-    def _news(self) -> KeyValue | None:
+    def _new_leader(self) -> KeyValue | None:
         leader = min(self._keys.values(), key=lambda kv: kv.create_revision, default=None)
         if leader is None or leader == self._shown:
             return None
@@ -91,7 +91,7 @@ class Leaders:
 
 
 def leaders(client: "Client", name: bytes) -> Iterator[tuple[Header, KeyValue]]:
-    """Yield the present leader's key, and each later leader or value, without end."""
+    """Yield the current leader's key, then every change of leader or value, forever."""
     keys = prefix(name + b"/")
     seen = Leaders()
     while True:
@@ -99,7 +99,7 @@ def leaders(client: "Client", name: bytes) -> Iterator[tuple[Header, KeyValue]]:
         if leader := seen.start(now.kvs):
             yield now.header, leader
         with (
-            suppress(Compacted),  # while no server could be reached: look again
+            suppress(Compacted),  # compacted while disconnected: list again
             client.watch(keys, start_revision=now.header.revision + 1) as changes,
         ):
             for batch in changes.batches():

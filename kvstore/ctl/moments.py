@@ -1,4 +1,4 @@
-"""The language of `--at`, `--from` and `--to`: a revision, or a time. Pure."""
+"""Parses the values of `--at`, `--from` and `--to`: a revision or a time. No I/O."""
 
 import re
 from datetime import datetime, timedelta
@@ -28,22 +28,22 @@ _REVISION_DIGITS_MAX: Final = 18
 
 
 class Revision(NamedTuple):
-    """A revision, by its number; 0 is the present one."""
+    """A revision number; 0 means the current revision."""
 
     number: int
 
 
 class Moment(NamedTuple):
-    """An instant, in milliseconds since 1970."""
+    """A point in time, in Unix milliseconds."""
 
     unix_ms: int
 
 
 def parsed(text: str, now: datetime) -> Revision | Moment:
-    """Return what `text` names. `now` has a time zone; times without one are in that.
+    """Parse a revision or a past time. Times without a zone are local; `now` must be aware.
 
     Raises:
-        ValueError: it is neither a revision nor a time.
+        ValueError: `text` is neither, or is in the future.
     """
     text = text.strip()
     if text.isascii() and text.isdecimal() and len(text) <= _REVISION_DIGITS_MAX:
@@ -52,9 +52,9 @@ def parsed(text: str, now: datetime) -> Revision | Moment:
         return Revision(0)
     found = _ago(text, now) if text.endswith("ago") else _dated(text, now)
     if found is None:
-        raise ValueError(f'"{text}" is neither a revision nor a time; right would be {EXAMPLES}')
+        raise ValueError(f'"{text}" is neither a revision nor a time; examples: {EXAMPLES}')
     if found > now:
-        raise ValueError(f'"{text}" has not come yet: it is {now:%Y-%m-%d %H:%M:%S}')
+        raise ValueError(f'"{text}" is in the future: it is now {now:%Y-%m-%d %H:%M:%S}')
     return Moment(int(1000 * found.timestamp()))
 
 
@@ -92,5 +92,5 @@ def _dated(text: str, now: datetime) -> datetime | None:
 
 
 def local_time(unix_ms: int) -> str:
-    """Return a moment as people write it, in the local time zone."""
+    """Format a Unix timestamp in the local time zone."""
     return datetime.fromtimestamp(unix_ms / 1000).astimezone().strftime("%Y-%m-%d %H:%M:%S")

@@ -1,4 +1,4 @@
-"""Revisions by their times, and keys as they were."""
+"""Maps between times and revisions, and reads and compares keys at past revisions."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
@@ -15,23 +15,23 @@ if TYPE_CHECKING:
     from kvstore.wire.pb import revisions_pb2
 
 PAGE_KEYS = 1000
-_QUESTIONS_MAX = 1000
-NO_TIMES = "this server keeps no times of revisions, as etcd keeps none: name a revision instead"
+_REVISIONS_PER_REQUEST = 1000
+NO_TIMES = "this server does not record revision times (etcd does not): specify a revision instead"
 
 
 class Change(NamedTuple):
-    """A key that two revisions have differently."""
+    """A key that differs between two revisions."""
 
     key: bytes
     before: "KeyValue | None"
     after: "KeyValue | None"
 
 
-def revision_at(running: Session, text: str) -> int:
-    """Return the revision that a person names, directly or by a time; 0 is the present one.
+def revision_at(session: Session, text: str) -> int:
+    """Resolve a revision or time argument to a revision; 0 means the current one.
 
     Raises:
-        Stop: it makes no sense, is not known, or cannot be read any more.
+        Stop: the argument is invalid, or its revision is unknown or compacted.
     """
     try:
         wanted = parsed(text, datetime.now().astimezone())
@@ -39,40 +39,40 @@ def revision_at(running: Session, text: str) -> int:
         raise Stop(Exit.BAD_ARGS, str(error)) from error
     if isinstance(wanted, Revision):
         return wanted.number
-    answer = _times(running, moments=[wanted.unix_ms])
-    if answer is None:
+    response = _times(session, moments=[wanted.unix_ms])
+    if response is None:
         raise Stop(Exit.BAD_FEATURE, NO_TIMES)
-    (found,) = answer.moments
-    if found.revision >= max(answer.compact_revision, 1):
+    (found,) = response.moments
+    if found.revision >= max(response.compact_revision, 1):
         return found.revision
     when = local_time(wanted.unix_ms)
-    oldest = f"revision {answer.oldest.revision} of {local_time(answer.oldest.unix_ms)}"
-    if not answer.oldest.revision:
-        raise Stop(Exit.ERROR, "no times of revisions are known yet")
+    oldest = f"revision {response.oldest.revision} of {local_time(response.oldest.unix_ms)}"
+    if not response.oldest.revision:
+        raise Stop(Exit.ERROR, "no revision times have been recorded yet")
     if found.revision:
         raise Stop(
             Exit.ERROR,
-            f"revision {found.revision} was current at {when}, but has been compacted since; "
-            f"the oldest that can be read is {oldest}",
+            f"revision {found.revision} was current at {when}, but has been compacted; the "
+            f"oldest readable one is {oldest}",
         )
-    raise Stop(Exit.ERROR, f"nothing is known of {when}; the oldest known is {oldest}")
+    raise Stop(Exit.ERROR, f"no revision is recorded for {when}; the oldest is {oldest}")
 
 
-def times_of(running: Session, revisions: Sequence[int]) -> dict[int, int]:
-    """Return when revisions were made, in milliseconds since 1970, as far as that is known."""
+def times_of(session: Session, revisions: Sequence[int]) -> dict[int, int]:
+    """Return the Unix time in milliseconds of each revision whose time the server knows."""
     found: dict[int, int] = {}
-    for start in range(0, len(revisions), _QUESTIONS_MAX):
-        answer = _times(running, revisions=revisions[start : start + _QUESTIONS_MAX])
-        if answer is None:
+    for start in range(0, len(revisions), _REVISIONS_PER_REQUEST):
+        response = _times(session, revisions=revisions[start : start + _REVISIONS_PER_REQUEST])
+        if response is None:
             break
-        found |= {one.revision: one.unix_ms for one in answer.revisions if one.unix_ms}
+        found |= {one.revision: one.unix_ms for one in response.revisions if one.unix_ms}
     return found
 
 
 def _times(
-    running: Session, *, moments: Sequence[int] = (), revisions: Sequence[int] = ()
+    session: Session, *, moments: Sequence[int] = (), revisions: Sequence[int] = ()
 ) -> "revisions_pb2.TimesResponse | None":
-    """Ask a server; None: it is one that knows no times."""
+    """Call the Times RPC. Return None if the server does not implement it."""
     from kvstore.client.calls import Call
     from kvstore.wire.pb import revisions_pb2
 
@@ -83,7 +83,7 @@ def _times(
         lambda reply: reply,
     )
     try:
-        return running.exchange(call)
+        return session.exchange(call)
     except Stop as stop:
         if isinstance(stop.__cause__, RpcError) and stop.__cause__.code == Code.UNIMPLEMENTED:
             return None
@@ -93,7 +93,7 @@ def _times(
 def keys_at(
     client: "Client", keys: KeyRange, revision: int, *, keys_only: bool = False
 ) -> "Iterator[KeyValue]":
-    """Yield the keys of a range as of a revision, a page at a time."""
+    """Yield the keys of a range at a revision, paginating the reads."""
     while True:
         page = client.range(keys, limit=PAGE_KEYS, revision=revision, keys_only=keys_only)
         yield from page.kvs
@@ -103,7 +103,7 @@ def keys_at(
 
 
 def changes(before: "Iterable[KeyValue]", after: "Iterable[KeyValue]") -> Iterator[Change]:
-    """Yield the keys that differ between two lists in the order of keys."""
+    """Yield the keys that differ between two lists that are sorted by key."""
     olds, news = iter(before), iter(after)
     old, new = next(olds, None), next(news, None)
     while old is not None or new is not None:

@@ -1,10 +1,10 @@
-"""Keys as folders, by the slashes in them: what `kvstore shell` lists and completes."""
+"""Treats slash-separated keys as a folder tree, for `kvstore shell`."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
-from kvstore.ctl.output.terminal import meant
+from kvstore.ctl.output.terminal import unescaped
 
 if TYPE_CHECKING:
     from kvstore.client import Client
@@ -13,40 +13,40 @@ _PAGE_KEYS = 200
 
 
 class Child(NamedTuple):
-    """What a folder holds: a key, or a folder of keys, whose name ends with a slash."""
+    """An entry of a folder: a key, or a subfolder, whose name ends with a slash."""
 
     name: bytes
 
     @property
     def is_folder(self) -> bool:
-        """Whether keys lie below it."""
+        """Whether the entry is a subfolder."""
         return self.name.endswith(b"/")
 
 
 def resolved(folder: bytes, path: str) -> bytes:
-    """Return the key, or the folder's prefix, that `path` names from within `folder`.
+    """Resolve `path` relative to `folder`, into a key or a folder prefix.
 
-    Keys may begin with a slash, so `/a` is the key `/a` from everywhere, and `cd` alone leads to
-    the top. `..` is the folder above. What cannot be typed is written as `visible` shows it.
+    A path that starts with a slash is taken literally, because keys may start with one. `..` is the
+    parent folder. Unprintable bytes use the escapes of `visible`.
     """
     if path.startswith("/"):
-        return meant(path)
+        return unescaped(path)
     found = folder
     while path == ".." or path.startswith("../"):
         found = found[: found[:-1].rfind(b"/") + 1]
         path = path[3:]
-    return found + meant(path.removeprefix("./"))
+    return found + unescaped(path.removeprefix("./"))
 
 
 def as_folder(prefix: bytes) -> bytes:
-    """Return the prefix of the keys below a folder; the top is empty."""
+    """Return the key prefix of a folder. The root's is empty."""
     return prefix if not prefix or prefix.endswith(b"/") else prefix + b"/"
 
 
 def children(client: "Client", folder: bytes, begun: bytes = b"") -> Iterator[Child]:
-    """Yield what a folder holds, in order; only names that begin with `begun`.
+    """Yield the entries of a folder whose names start with `begun`, in order.
 
-    However many keys a folder below has, one request passes over them.
+    A subfolder is skipped in at most one request, however many keys it has.
     """
     prefix = folder + begun
     end = prefix_end(prefix) if prefix else ALL_KEYS_FROM

@@ -29,14 +29,14 @@ Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
 
 _METRIC = re.compile(r"^([a-z_]+) ([0-9.e+]+)$", re.MULTILINE)
-"""A metric without labels."""
+"""Matches a metric without labels."""
 
 FOREVER_S = 10 * 365 * 86400.0
-"""The timeout of commands such as watch, which wait until servers are back."""
+"""An effectively infinite timeout, for commands such as watch that wait out an outage."""
 
 
 class ClientArguments(TypedDict):
-    """The arguments of both kinds of clients."""
+    """The constructor arguments of `Client` and `AsyncClient`."""
 
     endpoints: "Sequence[str]"
     tls: "Tls | None"
@@ -49,22 +49,22 @@ class ClientArguments(TypedDict):
 def metrics_of(
     settings: Settings, endpoint: str, timeout_s: float | None = None
 ) -> dict[str, float]:
-    """Return a member's metrics without labels, by name.
+    """Scrape a member's unlabeled metrics, by name.
 
     Raises:
-        OSError: it does not serve them there.
+        OSError: the endpoint is unreachable or does not serve metrics.
     """
     import urllib.request  # slow to load
 
     scheme = "https" if settings.is_tls else "http"
     url = endpoint if "://" in endpoint else f"{scheme}://{endpoint}"
     context = settings.tls_context() if url.startswith("https") else None
-    with urllib.request.urlopen(f"{url}/metrics", timeout=timeout_s, context=context) as answer:  # noqa: S310 - a member's own address
-        return {name: float(value) for name, value in _METRIC.findall(answer.read().decode())}
+    with urllib.request.urlopen(f"{url}/metrics", timeout=timeout_s, context=context) as response:  # noqa: S310 - a member's own address
+        return {name: float(value) for name, value in _METRIC.findall(response.read().decode())}
 
 
 class Session:
-    """One run of a command."""
+    """Connects and prints on behalf of one command, according to its settings."""
 
     def __init__(self, settings: Settings) -> None:
         if settings.write_out not in FORMATS:
@@ -73,19 +73,19 @@ class Session:
 
     @contextlib.contextmanager
     def client(self, *endpoints: str) -> "Iterator[Client]":
-        """Yield a client of all endpoints, or of those named; its errors end the command."""
-        # The error repeats what grpcio logs about a failed handshake.
+        """Yield a client for `endpoints` (default: all). Its errors abort the command."""
+        # Silence grpcio's log of failed handshakes, which our error message repeats.
         os.environ.setdefault("GRPC_VERBOSITY", "NONE")
         from kvstore.client import Client
 
-        with Client(**self.client_arguments(*endpoints)) as client, _errors_end_the_command():
+        with Client(**self.client_arguments(*endpoints)) as client, _aborting_on_error():
             yield client
 
     @contextlib.contextmanager
-    def patient_client(self) -> "Iterator[Client]":
-        """Yield a client that waits for servers as long as it takes, for commands such as watch.
+    def waiting_client(self) -> "Iterator[Client]":
+        """Yield a client that waits for servers indefinitely, for commands such as watch.
 
-        If no server answers at first, it prints why: perhaps the command line is wrong.
+        If no server responds at first, print the reason, since the address may be wrong.
         """
         with self.client() as client:
             try:
@@ -100,11 +100,11 @@ class Session:
                     raise
                 click.echo(f"Waiting for a server: {hint_for(error.message)}", err=True)
             except RpcError:
-                pass  # an answer: there is a server
+                pass  # any response shows that a server is reachable
             yield client.within(FOREVER_S)
 
     def client_arguments(self, *endpoints: str) -> "ClientArguments":
-        """Return what a client of all endpoints, or of those named, is made with."""
+        """Return the arguments for a client of `endpoints` (default: all)."""
         from kvstore.client import Timing
 
         settings = self.settings
@@ -125,20 +125,20 @@ class Session:
             "token": settings.token or None,
             "timing": Timing(
                 timeout_s=settings.command_timeout_s,
-                # Without a limit of its own a connection may take as long as the command.
+                # A dial timeout of 0 falls back to the command timeout.
                 connect_timeout_s=settings.dial_timeout_s or settings.command_timeout_s,
-                # grpc-go does not probe more often either, whatever it is told.
+                # grpc-go enforces the same minimum.
                 keepalive_time_s=max(settings.keepalive_time_s, 10.0),
                 keepalive_timeout_s=settings.keepalive_timeout_s,
             ),
         }
 
     def exchange(self, call: "Call[Reply, Result]", *endpoints: str) -> Reply:
-        """Return the reply to one call; without grpcio, which takes long to load."""
+        """Send one call and return its response. Avoids grpcio, which is slow to import."""
         return self.exchange_over(self.connection(*endpoints), call)
 
     def connection(self, *endpoints: str) -> "DirectConnection":
-        """Return what carries calls to all endpoints, or to those named."""
+        """Return a direct connection to `endpoints` (default: all)."""
         from kvstore.base.clock import SystemClock
         from kvstore.client.direct_connection import DirectConnection
 
@@ -153,12 +153,12 @@ class Session:
         )
 
     def exchange_over(self, connection: "DirectConnection", call: "Call[Reply, Result]") -> Reply:
-        """Return the reply to one call; its error ends the command."""
-        with _errors_end_the_command():
+        """Send one call over `connection`. An error aborts the command."""
+        with _aborting_on_error():
             return connection.exchange(call, self.settings.command_timeout_s)
 
     def show(self, message: Message, *, values_only: bool = False) -> None:
-        """Print a reply in the format asked for."""
+        """Print a response in the `--write-out` format."""
         is_hex = self.settings.is_hex
         match self.settings.write_out:
             case "simple":
@@ -183,19 +183,19 @@ class Session:
 
 
 @contextlib.contextmanager
-def _errors_end_the_command() -> Iterator[None]:
+def _aborting_on_error() -> Iterator[None]:
     try:
         yield
     except RpcError as error:
         _show_reason(error)
-        # A login that fails is a connection that cannot be made.
+        # etcdctl reports a failed login as a connection error.
         is_login = error.message == AuthenticationFailed.message
         code = Exit.BAD_CONNECTION if is_login else Exit.ERROR
         raise Stop(code, text_of(error), why=error.message) from error
 
 
 def checked(endpoints: "Sequence[str]") -> "Sequence[str]":
-    """Return the endpoints; a text that is no endpoint ends the command."""
+    """Validate and return the endpoints. A malformed one aborts the command."""
     from kvstore.client.endpoints import Endpoint
 
     try:
@@ -207,10 +207,10 @@ def checked(endpoints: "Sequence[str]") -> "Sequence[str]":
 
 
 def tls_of(*, ca: str, certificate: str, key: str, verifies: bool, is_on: bool) -> "Tls | None":
-    """Return the TLS settings that the files make; None if connections are not encrypted.
+    """Load and validate the TLS files. Return None if TLS is off.
 
     Raises:
-        Stop: a file cannot be read, or holds something else.
+        Stop: a file is unreadable or invalid.
     """
     from kvstore.client import Tls
 
@@ -224,16 +224,18 @@ def tls_of(*, ca: str, certificate: str, key: str, verifies: bool, is_on: bool) 
         if problem.filename is not None:
             raise Stop(Exit.BAD_ARGS, text_of_file(problem)) from problem
         files = ", ".join(file for file in (ca, certificate, key) if file)
-        raise Stop(Exit.BAD_ARGS, f"{files}: no certificates and keys in PEM that fit") from problem
+        raise Stop(
+            Exit.BAD_ARGS, f"{files}: not valid PEM, or the certificate and key do not match"
+        ) from problem
     except ValueError as problem:
-        raise Stop(Exit.BAD_ARGS, f"{ca}: no certificate in PEM") from problem
+        raise Stop(Exit.BAD_ARGS, f"{ca}: no PEM certificate found") from problem
     return tls if is_on else None
 
 
 def _show_reason(error: RpcError) -> None:
-    """Print why no server was reached, in the place of etcdctl's log, where scripts look for it.
+    """Log the cause of a connection failure to stderr as JSON, where etcdctl's scripts expect it.
 
-    People read it in the hint.
+    At a terminal, the hint shows the cause instead.
     """
     from kvstore.client.direct_connection import LAST_ERROR
 
@@ -244,19 +246,19 @@ def _show_reason(error: RpcError) -> None:
 
 
 def prompted(question: str) -> str:
-    """Ask for a password; an interrupt first gives the terminal its echo back.
+    """Prompt for a password, restoring the terminal's echo on an interrupt.
 
     Raises:
-        Stop: there is nobody to answer.
+        Stop: the input is at EOF.
     """
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("error", getpass.GetPassWarning)
             return getpass.getpass(question)
-    except getpass.GetPassWarning:  # without a terminal, the input may hold the answer
-        if answer := sys.stdin.readline():
-            return answer.rstrip("\n")
+    except getpass.GetPassWarning:  # no terminal: read it from stdin
+        if line := sys.stdin.readline():
+            return line.rstrip("\n")
         raise Stop(Exit.BAD_ARGS, "failed to ask password: EOF") from None
     except EOFError:
         raise Stop(Exit.BAD_ARGS, "failed to ask password: EOF") from None
@@ -265,7 +267,7 @@ def prompted(question: str) -> str:
 
 
 def text_of(error: RpcError) -> str:
-    """Return the text that etcdctl shows: the server's own, or Go's for an endless wait."""
+    """Return etcdctl's message for an error: the server's, or Go's deadline error."""
     from kvstore.client.errors import was_never_sent
 
     if error.code is Code.DEADLINE_EXCEEDED or was_never_sent(error.code, error.message):
@@ -274,6 +276,6 @@ def text_of(error: RpcError) -> str:
 
 
 def write(line: str | bytes) -> None:
-    """Print a line of text, or of bytes as they are."""
+    """Print a line to stdout, passing bytes through unchanged."""
     data = line.encode(errors="surrogateescape") if isinstance(line, str) else line
     sys.stdout.buffer.write(data + b"\n")

@@ -1,5 +1,6 @@
-"""Global flags and `ETCDCTL_*` variables, as one value."""
+"""Resolves global flags, `ETCDCTL_*` variables and profiles into one `Settings` value."""
 
+import contextlib
 import json
 import os
 from collections.abc import Mapping
@@ -7,41 +8,41 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from kvstore.base import go_values
 from kvstore.base.saved_text import text_of
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.go_text import duration_s
 
 if TYPE_CHECKING:
     import ssl
 
 PROFILE_VARIABLE = "KVSTORECTL_PROFILE"
 PROFILE_DEFAULT = ".kvstore/local/profile.json"
-"""Where `kvstore local up` writes the profile, below the folder in which it was called."""
+"""Where `kvstore local up` writes its profile, relative to the working directory."""
 FORMATS = ("simple", "json", "fields", "table", "protobuf")
 STRINGS = {
-    "endpoints": ("127.0.0.1:2379", "gRPC endpoints"),
-    "dial-timeout": ("2s", "dial timeout for client connections"),
-    "command-timeout": ("5s", "timeout for short running command (excluding dial timeout)"),
-    "keepalive-time": ("2s", "keepalive time for client connections"),
-    "keepalive-timeout": ("6s", "keepalive timeout for client connections"),
-    "cacert": ("", "verify certificates of TLS-enabled secure servers using this CA bundle"),
-    "cert": ("", "identify secure client using this TLS certificate file"),
-    "key": ("", "identify secure client using this TLS key file"),
-    "user": ("", "username[:password] for authentication (prompt if password is not supplied)"),
-    "password": ("", "password for authentication (then --user has none)"),
-    "auth-jwt-token": ("", "a token in place of --user and --password"),
-    "discovery-srv": ("", "domain with SRV records of the members"),
-    "discovery-srv-name": ("", "service name in those records"),
-    "max-request-bytes": ("0", "accepted: this client has no limit of its own"),
-    "max-recv-bytes": ("0", "accepted: this client has no limit of its own"),
-    "write-out": ("simple", f"set the output format ({', '.join(FORMATS)})"),
+    "endpoints": ("127.0.0.1:2379", "Endpoints to connect to, comma-separated"),
+    "dial-timeout": ("2s", "Timeout for establishing a connection"),
+    "command-timeout": ("5s", "Timeout for a request, including retries"),
+    "keepalive-time": ("2s", "Idle time before a keepalive ping (at least 10s is used)"),
+    "keepalive-timeout": ("6s", "Timeout for a keepalive ping"),
+    "cacert": ("", "CA bundle that verifies the servers' certificates"),
+    "cert": ("", "Client certificate for mTLS"),
+    "key": ("", "Private key of --cert"),
+    "user": ("", "NAME[:PASSWORD] to authenticate as; prompts if there is no password"),
+    "password": ("", "Password, if --user does not include one"),
+    "auth-jwt-token": ("", "JWT to use instead of --user and --password"),
+    "discovery-srv": ("", "Discover the endpoints from this domain's SRV records"),
+    "discovery-srv-name": ("", "Suffix of the SRV service name"),
+    "max-request-bytes": ("0", "Ignored; accepted for compatibility with etcdctl"),
+    "max-recv-bytes": ("0", "Ignored; accepted for compatibility with etcdctl"),
+    "write-out": ("simple", f"Output format: {', '.join(FORMATS)}"),
 }
 BOOLEANS = {
-    "hex": (False, "print byte strings as hex encoded strings"),
-    "debug": (False, "enable client-side debug logging"),
-    "insecure-transport": (True, "disable transport security for client connections"),
-    "insecure-discovery": (True, "accept insecure SRV records"),
-    "insecure-skip-tls-verify": (False, "skip server certificate verification"),
+    "hex": (False, "Print keys, values and IDs in hexadecimal"),
+    "debug": (False, "Ignored; accepted for compatibility with etcdctl"),
+    "insecure-transport": (True, "Connect without TLS, unless TLS files or https:// are given"),
+    "insecure-discovery": (True, "Accept SRV records for endpoints without TLS"),
+    "insecure-skip-tls-verify": (False, "Do not verify the servers' certificates (insecure)"),
 }
 
 
@@ -58,12 +59,12 @@ class Settings:
     user: str
     password: str
     token: str = ""
-    """Replaces a name and a password."""
+    """Used instead of a user name and password."""
     write_out: str
     is_hex: bool
     is_secure: bool = False
     skips_verification: bool = False
-    """Whether servers' certificates are not verified."""
+    """Whether to skip the verification of server certificates."""
 
     @property
     def is_tls(self) -> bool:
@@ -89,13 +90,13 @@ class Settings:
 def settings_from(
     flags: Mapping[str, str | bool], environment: Mapping[str, str] = os.environ
 ) -> Settings:
-    """Return the settings. A flag counts before its variable, then the profile, then the default.
+    """Resolve the settings. The precedence is: flag, environment variable, profile, default.
 
-    A profile named by `KVSTORECTL_PROFILE` sets everything that flags and variables leave open. One
-    found in the working folder, or the context in use, counts only if neither names endpoints.
+    A profile named by `KVSTORECTL_PROFILE` always applies. A profile in the working directory, or
+    the current context, applies only if no flag or variable sets the endpoints.
 
     Raises:
-        Stop: a value makes no sense.
+        Stop: a value is invalid.
     """
     is_elsewhere = "endpoints" in flags or environment.get(_variable("endpoints"))
     is_named = environment.get(PROFILE_VARIABLE)
@@ -113,11 +114,12 @@ def settings_from(
         return BOOLEANS[name][0] if value is None else boolean(value)
 
     def seconds(name: str) -> float:
-        try:
-            return duration_s(text(name))
-        except ValueError as error:
-            problem = f'invalid argument "{text(name)}" for "--{name}" flag: {error}'
-            raise Stop(Exit.ERROR, problem) from error
+        value = text(name)
+        if not value.startswith(("+", "-")):
+            with contextlib.suppress(ValueError):
+                return go_values.duration_s(value)
+        reason = f'time: invalid duration "{value}"'
+        raise Stop(Exit.ERROR, f'invalid argument "{value}" for "--{name}" flag: {reason}')
 
     _refuse_empty(flags)
     endpoints = [name.strip() for name in text("endpoints").split(",")]
@@ -152,7 +154,7 @@ def _refuse_empty(flags: Mapping[str, str | bool]) -> None:
 
 
 def _found(domain: str, name: str, accepts_insecure: bool) -> list[str]:  # noqa: FBT001 - a flag
-    """Return the endpoints that a domain's SRV records name."""
+    """Discover endpoints from a domain's DNS SRV records."""
     from kvstore.server.config.discovery import DiscoveryRefused
     from kvstore.server.discovery.srv import urls_by_dns
 
@@ -162,14 +164,14 @@ def _found(domain: str, name: str, accepts_insecure: bool) -> list[str]:  # noqa
         raise Stop(Exit.ERROR, str(refusal)) from refusal
     if secure := [url for url in found if accepts_insecure or url.startswith("https:")]:
         return secure
-    raise Stop(Exit.ERROR, f"{domain} names no members with TLS, and --insecure-discovery is off")
+    raise Stop(Exit.ERROR, f"{domain} lists no TLS endpoints, and --insecure-discovery is off")
 
 
 def _profile(environment: Mapping[str, str]) -> Mapping[str, str]:
-    """Return the profile in force; empty if there is none.
+    """Return the active profile; empty if there is none.
 
-    It is the one that the variable names, by its file or as a context, or that a local cluster
-    wrote in this folder, or the context in use.
+    In order of precedence: the file or context that `KVSTORECTL_PROFILE` names, the profile of a
+    local cluster in the working directory, and the current context.
     """
     from kvstore.ctl.contexts import Contexts
 
@@ -182,7 +184,7 @@ def _profile(environment: Mapping[str, str]) -> Mapping[str, str]:
             return {}
         try:
             context = contexts.file(name)
-        except (ValueError, RuntimeError):  # a path, then; or this user has no home
+        except (ValueError, RuntimeError):  # not a context name, or no home directory
             context = file
         if context.is_file() or not named:
             file = context
@@ -194,16 +196,15 @@ def _profile(environment: Mapping[str, str]) -> Mapping[str, str]:
 
 
 def boolean(text: str) -> bool:
-    """Return what Go's `strconv.ParseBool` does.
+    """Parse a Boolean as Go's `strconv.ParseBool` does.
 
     Raises:
-        Stop: it is neither true nor false.
+        Stop: `text` is not a Boolean.
     """
-    if text in {"1", "t", "T", "TRUE", "true", "True"}:
-        return True
-    if text in {"0", "f", "F", "FALSE", "false", "False"}:
-        return False
-    raise Stop(Exit.ERROR, f'strconv.ParseBool: parsing "{text}": invalid syntax')
+    try:
+        return go_values.boolean(text)
+    except ValueError:
+        raise Stop(Exit.ERROR, f'strconv.ParseBool: parsing "{text}": invalid syntax') from None
 
 
 def _variable(name: str) -> str:

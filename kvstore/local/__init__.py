@@ -1,12 +1,12 @@
-"""Clusters on this machine, one process a member: what `kvstore local` does.
+"""`kvstore local`: clusters on this machine, with one process per member.
 
-- `commands` reads the command line.
-- `topology` decides who listens where and with which flags; it is pure.
-- `up` starts a cluster and holds it in the foreground. `background` does so in a second process.
-- `members` starts, asks and stops the members; `companion` does the same for programs of other
-  packages that run beside them. `kept_process` restarts what dies, and ends what still runs.
-- `standing` asks the other members whether they removed one that ended.
-- `tls_directory` keeps certificates, which `kvstore tls` makes for any cluster.
-- `ports` says who holds a port; `extras` says which packages an optional part lacks.
-- `view` and `table` print.
+- `commands` defines the command line.
+- `topology` computes the members' ports, directories and flags, without I/O.
+- `up` starts a cluster and supervises it, in the foreground or as a daemon.
+- `members` starts, probes and stops the members. `companion` does the same for add-ons from other
+  packages. `supervision` restarts and stops processes for both.
+- `removal` finds out whether a member exited because it was removed from the cluster.
+- `tls_directory` manages certificates, for local clusters and for `kvstore tls`.
+- `ports` finds the process that holds a port; `extras` finds missing optional dependencies.
+- `view` prints the members' states.
 """

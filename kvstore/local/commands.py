@@ -1,4 +1,4 @@
-"""`kvstore local`: a cluster on this machine, for trying and testing."""
+"""The subcommands of `kvstore local`, which runs a cluster for development and testing."""
 
 import json
 import shutil
@@ -10,7 +10,6 @@ import click
 
 from kvstore.ctl.contexts import Contexts
 from kvstore.local import companion
-from kvstore.local.kept_process import stop_pids
 from kvstore.local.members import (
     LOCK_FILE,
     PROFILE_FILE,
@@ -21,7 +20,8 @@ from kvstore.local.members import (
     running_members,
     up_lock,
 )
-from kvstore.local.standing import kept_aside
+from kvstore.local.removal import old_data_dirs
+from kvstore.local.supervision import stop_pids
 from kvstore.local.topology import (
     BASE_PORT_DEFAULT,
     MEMBERS_DEFAULT,
@@ -44,13 +44,13 @@ _directory_option = click.option(
     default=DIRECTORY_DEFAULT,
     show_default=True,
     callback=lambda _context, _option, value: value.resolve(),
-    help="Where the cluster keeps its data, logs and state.",
+    help="Directory for the cluster's data, logs and state.",
 )
 
 
 @click.group()
 def local() -> None:
-    """Run a cluster on this machine, one process a member."""
+    """Run a cluster on this machine, with one process per member."""
 
 
 @local.command(epilog="Examples: `kvstore local up`, `kvstore local up -n 1 --base-port 12379 -d`")
@@ -58,41 +58,45 @@ def local() -> None:
     "-n",
     "size",
     type=click.IntRange(1, MEMBERS_MAX),
-    help=f"Members; default {MEMBERS_DEFAULT}, or as many as there were.",
+    help=f"Number of members (default: {MEMBERS_DEFAULT}, or that of the existing cluster).",
 )
 @_directory_option
 @click.option(
     "--base-port",
     type=click.IntRange(1, 60_000),
-    help=f"Client port of the first member; default {BASE_PORT_DEFAULT}. "
-    f"The others follow at +{PORT_STEP}, peers at +1.",
+    help=f"Client port of the first member (default: {BASE_PORT_DEFAULT}). Each further "
+    f"member adds {PORT_STEP}; a peer port is the client port + 1.",
 )
 @click.option(
     "--tls/--no-tls",
     "tls",
     default=None,
-    help="Speak mutual TLS everywhere; certificates are made, and kvstorectl finds them.",
+    help="Use mTLS for clients and peers, with generated certificates that kvstorectl finds "
+    "automatically.",
 )
 @click.option(
-    "--kube", is_flag=True, help="A Kubernetes API server too; again, where there was one."
+    "--kube", is_flag=True, help="Also run a Kubernetes API server. Later runs remember this."
 )
 @click.option(
     "--nodes",
     type=click.IntRange(0, 250),
     default=0,
-    help="With --kube: controllers, a scheduler, and so many nodes that run pods as processes.",
+    help="With --kube: also run the controllers, the scheduler, and this many nodes, which "
+    "run pods as processes.",
 )
 @click.option(
     "--network",
     type=click.Choice(["loopback", "namespaces"]),
     default="loopback",
     show_default=True,
-    help="With --nodes: pods share this machine's ports, or have each a network of their own, "
-    "which takes a privileged user.",
+    help="With --nodes: pods share the host's ports (loopback), or each gets a network "
+    "namespace (namespaces; requires privileges).",
 )
-@click.option("-d", "--detach", is_flag=True, help="Return when the cluster is ready.")
+@click.option(
+    "-d", "--detach", is_flag=True, help="Run in the background; exit once the cluster is ready."
+)
 @click.pass_context
-def up(  # noqa: PLR0913 - one for each option
+def up(  # noqa: PLR0913  # one per option
     context: click.Context,
     size: int | None,
     directory: Path,
@@ -104,20 +108,21 @@ def up(  # noqa: PLR0913 - one for each option
     network: str,
     detach: bool,
 ) -> None:
-    """Start a cluster; the second time on a directory, the same one again.
+    """Start a new cluster, or restart the one in --dir.
 
-    Prints `ready: URL,URL,...` when the members answer. One that was removed (`kvstorectl member
-    remove`) is left out; one that was then added again joins as a new member, without data.
+    Prints `ready: URL,URL,...` once the members are healthy. A member that was removed with
+    `kvstorectl member remove` is not started. If it has been added again, it joins as a new member
+    with an empty data directory.
     """
     topology = _wanted(_state(directory), directory, size=size, base_port=base_port, tls=tls)
     if nodes and not kube:
-        raise click.UsageError("--nodes goes with --kube")
+        raise click.UsageError("--nodes requires --kube")
     companions = companion.remembered(directory)
     if kube:
         suffix = "" if network == "loopback" else f":{network}"
         wanted = (f"kube{suffix}", *([f"kube-nodes:{nodes}{suffix}"] if nodes else []))
         if companions and companions[0] != wanted[0]:
-            raise click.ClickException(f"the pods of {directory} have another --network")
+            raise click.ClickException(f"the cluster in {directory} uses a different --network")
         companions = wanted
     context.exit(bring_up(topology, is_detached=detach, companions=companions))
 
@@ -125,7 +130,7 @@ def up(  # noqa: PLR0913 - one for each option
 @local.command(epilog="Examples: `kvstore local stop`, `kvstore local stop --dir /tmp/cluster`")
 @_directory_option
 def stop(directory: Path) -> None:
-    """Stop the members; their data stays."""
+    """Stop the cluster and keep its data."""
     state = _existing(directory)
     with up_lock(directory) as is_alone:
         launcher_pid = None if is_alone else state.launcher_pid
@@ -134,7 +139,7 @@ def stop(directory: Path) -> None:
     if not pids and not companions and launcher_pid is None:
         click.echo("nothing is running")
         return
-    # A launcher that runs stops its processes in order. Here the processes without one are stopped.
+    # A running launcher stops its processes in order. Then stop any orphans.
     timeout_s = STOP_TIMEOUT_S + len(companions) * companion.STOP_TIMEOUT_S
     if launcher_pid is not None:
         stop_pids([launcher_pid], timeout_s=timeout_s)
@@ -147,12 +152,12 @@ def stop(directory: Path) -> None:
 @_directory_option
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def ls(directory: Path, *, as_json: bool) -> None:
-    """List the members and how they are, and what runs beside them."""
+    """List the members and add-on processes with their state."""
     state = _existing(directory)
     members = _members(state)
-    beside = companion.listed(directory, state.restarts)
+    add_ons = companion.listed(directory, state.restarts)
     if not as_json:
-        click.echo(member_lines(members, beside))
+        click.echo(member_lines(members, add_ons))
         return
     listed = [
         {
@@ -174,7 +179,7 @@ def ls(directory: Path, *, as_json: bool) -> None:
             "state": state_of(one),
             "restarts": one.restarts,
         }
-        for one in beside
+        for one in add_ons
     ]
     click.echo(json.dumps(listed, indent=2))
 
@@ -182,14 +187,14 @@ def ls(directory: Path, *, as_json: bool) -> None:
 @local.command(epilog="Examples: `kvstore local logs`, `kvstore local logs m2 -f`")
 @click.argument("name", required=False)
 @_directory_option
-@click.option("-f", "--follow", is_flag=True, help="Go on as lines are written.")
+@click.option("-f", "--follow", is_flag=True, help="Keep printing new lines.")
 def logs(name: str | None, directory: Path, *, follow: bool) -> None:
-    """Print the logs of all members, or of one."""
+    """Print the logs of all members, or of the member NAME."""
     plans = _existing(directory).topology.members
     chosen = [plan for plan in plans if name in (None, plan.name)]
     if not chosen:
         raise click.ClickException(
-            f"no member {name}; there are {', '.join(plan.name for plan in plans)}"
+            f"no member {name}; the members are {', '.join(plan.name for plan in plans)}"
         )
     offsets = dict.fromkeys((plan.name for plan in chosen), 0)
     while True:
@@ -203,21 +208,21 @@ def logs(name: str | None, directory: Path, *, follow: bool) -> None:
 
 @local.command(epilog="Examples: `kvstore local rm`, `kvstore local rm --yes`")
 @_directory_option
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 def rm(directory: Path, *, yes: bool) -> None:
-    """Remove a stopped cluster with all its data."""
+    """Delete a stopped cluster and all its data."""
     state = _existing(directory)
     running = running_members(state)
     if running:
         raise click.ClickException(
-            f"{', '.join(running)} still run; `kvstore local stop --dir {directory}` ends them"
+            f"still running: {', '.join(running)}; run `kvstore local stop --dir {directory}` first"
         )
     plans = state.topology.members
     if not yes:
         click.echo("This removes the data and logs of " + ", ".join(plan.name for plan in plans))
-        click.confirm(f"in {directory}. Go on?", abort=True)
+        click.confirm(f"in {directory}. Continue?", abort=True)
     for plan in plans:
-        for data in (plan.data_dir, *kept_aside(plan)):
+        for data in (plan.data_dir, *old_data_dirs(plan)):
             _remove_folder(data)
         plan.log_file.unlink(missing_ok=True)
     if state.topology.is_tls:
@@ -227,7 +232,7 @@ def rm(directory: Path, *, yes: bool) -> None:
     Contexts().remove_local(directory, state.topology.profile)
     for name in (companion.STATE_FILE, STATE_FILE, LOCK_FILE, PROFILE_FILE, LOG_FILE):
         directory.joinpath(name).unlink(missing_ok=True)
-    if not any(directory.iterdir()):  # files of the user stay
+    if not any(directory.iterdir()):  # keep the user's own files
         directory.rmdir()
     click.echo(f"removed: {directory}")
 
@@ -245,7 +250,7 @@ def _wanted(
     base_port: int | None,
     tls: bool | None,
 ) -> Topology:
-    """Return the cluster to start: the one that is there, or a new one as asked for."""
+    """Return the topology to start: the existing one, or a new one built from the options."""
     if state is None:
         return Topology(
             directory=directory,
@@ -302,7 +307,7 @@ def _members(state: LocalState) -> list[MemberStatus]:
 
 
 def _print_log(path: Path, offset: int, prefix: str) -> int:
-    """Print the whole lines after `offset`; return where the next ones begin."""
+    """Print the complete lines after `offset`, and return the new offset."""
     if not path.exists():
         return offset
     with path.open("rb") as log:

@@ -1,7 +1,7 @@
-"""Programs that run beside the members of a local cluster, from other distributions.
+"""Add-ons: processes from other distributions that run alongside a local cluster's members.
 
-They are found by the entry-point group `kvstore.companions`: a function from a `Place` to a `Plan`.
-A file beside the cluster's state lists its companions, so that the next `up` starts them again.
+An add-on registers a function from `Place` to `Plan` in the entry-point group `kvstore.companions`.
+A state file lists a cluster's add-ons, so that the next `up` starts them again.
 """
 
 import json
@@ -18,10 +18,10 @@ import click
 
 from kvstore.base.whole_file import write_whole
 from kvstore.local import extras
-from kvstore.local.kept_process import (
+from kvstore.local.supervision import (
     LIST_FILE,
-    KeptProcess,
-    Listed,
+    ProcessInfo,
+    SupervisedProcess,
     command_line,
     read_list,
     stop_pids,
@@ -31,7 +31,7 @@ from kvstore.local.kept_process import (
 GROUP = "kvstore.companions"
 STATE_FILE = "companions.json"
 READY = "ready: "
-"""A companion prints a line that begins so when it serves."""
+"""The prefix of the line that an add-on prints when it is ready."""
 READY_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 60.0
 _POLL_S = 0.02
@@ -39,19 +39,19 @@ _POLL_S = 0.02
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """The cluster that a companion is for."""
+    """Describes the cluster that an add-on runs against."""
 
     directory: Path
     base_port: int
     profile: Mapping[str, str]
-    """How clients connect: `endpoints`, and with TLS `cacert`, `cert` and `key`."""
+    """The client settings: `endpoints` and, with TLS, `cacert`, `cert` and `key`."""
     argument: str = ""
-    """The part of the companion's name after the colon: `2` for `kube-nodes:2`."""
+    """The part of the add-on's name after the colon: `2` for `kube-nodes:2`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """How one companion is started, and what is printed when it serves."""
+    """The command that starts an add-on, and the lines to print once it is ready."""
 
     name: str
     command: tuple[str, ...]
@@ -63,40 +63,40 @@ Planner = Callable[[Place], Plan]
 
 
 def planner(name: str) -> Planner:
-    """Return the function that plans a companion.
+    """Load an add-on's entry point.
 
     Raises:
-        click.ClickException: no installed package has this companion, or its packages are missing.
+        click.ClickException: no installed package provides the add-on, or a dependency is missing.
     """
     name = short(name)
     for entry_point in entry_points(group=GROUP, name=name):
-        extras.require(name.partition("-")[0])  # `kube-nodes` needs what `kube` does
+        extras.require(name.partition("-")[0])  # `kube-nodes` needs the `kube` extra
         found = entry_point.load()
         if callable(found):
-            return found  # type: ignore[no-any-return]  # what the group is for
-    raise click.ClickException(f"nothing that is installed brings {name}")
+            return found  # type: ignore[no-any-return]  # the entry-point group's contract
+    raise click.ClickException(f"no installed package provides {name}")
 
 
 def short(name: str) -> str:
-    """Return a companion's name without its argument."""
+    """Return an add-on's name without its argument."""
     return name.partition(":")[0]
 
 
 def remembered(directory: Path) -> tuple[str, ...]:
-    """Return the names of the companions that a cluster has."""
+    """Return the names of a cluster's add-ons."""
     return tuple(_state(directory))
 
 
 def running(directory: Path) -> dict[str, int]:
-    """Return the pids of the companions that run, by name."""
+    """Return the PIDs of the running add-ons, by name."""
     return {name: pid for name, pid in _state(directory).items() if pid and _is_of(directory, pid)}
 
 
-def listed(directory: Path, restarts: Mapping[str, int]) -> list[Listed]:
-    """Return the companions of a cluster, each followed by the processes that it keeps itself."""
+def listed(directory: Path, restarts: Mapping[str, int]) -> list[ProcessInfo]:
+    """Return a cluster's add-ons, followed by the processes that they supervise."""
     pids = running(directory)
     found = [
-        Listed(short(name), pids.get(name, 0), restarts.get(name, 0))
+        ProcessInfo(short(name), pids.get(name, 0), restarts.get(name, 0))
         for name in remembered(directory)
     ]
     for file in sorted(directory.glob(f"*/{LIST_FILE}")):
@@ -107,83 +107,82 @@ def listed(directory: Path, restarts: Mapping[str, int]) -> list[Listed]:
 
 
 def stop(directory: Path) -> list[str]:
-    """Stop the companions of a cluster whose launcher has gone; return their names."""
+    """Stop the add-ons of a cluster whose launcher has exited; return their names."""
     pids = running(directory)
-    for pid in reversed(pids.values()):  # the later ones need the earlier ones
+    for pid in reversed(pids.values()):  # later add-ons depend on earlier ones
         stop_pids([pid], timeout_s=STOP_TIMEOUT_S, runs=partial(_is_of, directory))
     _remember(directory, dict.fromkeys(_state(directory), 0))
     return list(pids)
 
 
 class Companions:
-    """The companions of a cluster that this process starts."""
+    """The add-ons that this process starts and supervises."""
 
     def __init__(self, place: Place, plans: Sequence[Plan]) -> None:
         self._directory = place.directory
         self._plans = plans
-        self._kept: dict[str, KeptProcess] = {}
+        self._supervised: dict[str, SupervisedProcess] = {}
         self.were_ready = not plans
 
     @property
-    def are_there(self) -> bool:
-        """Whether there are any."""
+    def exist(self) -> bool:
+        """Whether the cluster has any add-ons."""
         return bool(self._plans)
 
     def wait_until_ready(self) -> list[str]:
-        """Wait until each companion serves; return the lines to print.
+        """Start each add-on and wait until it is ready; return the lines to print.
 
         Raises:
-            click.ClickException: one ended before it served, or did not in time.
+            click.ClickException: an add-on exited or timed out before it was ready.
         """
         for plan in self._plans:
-            if plan.name not in self._kept:
+            if plan.name not in self._supervised:
                 self.start(plan)
-            _wait_until_ready(plan, self._kept[plan.name].process)
+            _wait_until_ready(plan, self._supervised[plan.name].process)
         self.were_ready = True
         return [line for plan in self._plans for line in plan.announcement]
 
     def start(self, plan: Plan) -> None:
-        """Start a companion and note its pid at once: `stop` must find it if this process dies."""
-        plan.log_file.write_bytes(b"")  # an old `ready: ` line must not count
-        self._kept[plan.name] = KeptProcess(partial(_start, plan))
+        """Start an add-on and record its PID, so that `stop` finds it even if this process dies."""
+        plan.log_file.write_bytes(b"")  # discard the `ready: ` line of an earlier run
+        self._supervised[plan.name] = SupervisedProcess(partial(_start, plan))
         self._remember_pids()
 
-    def keep(self) -> bool:
-        """Restart companions that have died; return whether one was restarted."""
-        is_changed = any(kept.keep() for kept in self._kept.values())
+    def restart_if_due(self) -> bool:
+        """Restart an add-on that has exited; return whether one was restarted."""
+        is_changed = any(child.restart_if_due() for child in self._supervised.values())
         if is_changed:
             self._remember_pids()
         return is_changed
 
     @property
     def restarts(self) -> dict[str, int]:
-        """How often each was started again."""
-        return {name: kept.restarts for name, kept in self._kept.items() if kept.restarts}
+        """The restart count of each add-on that has been restarted."""
+        return {name: child.restarts for name, child in self._supervised.items() if child.restarts}
 
     def end(self) -> None:
-        """End them."""
+        """Stop all add-ons."""
         if not self._plans:
             return
-        for kept in reversed(self._kept.values()):  # the later ones need the earlier ones
-            stop_processes([kept.process], timeout_s=STOP_TIMEOUT_S)
+        for child in reversed(self._supervised.values()):  # later add-ons depend on earlier ones
+            stop_processes([child.process], timeout_s=STOP_TIMEOUT_S)
         _remember(self._directory, dict.fromkeys((one.name for one in self._plans), 0))
 
     def _remember_pids(self) -> None:
-        pids = {name: kept.process.pid for name, kept in self._kept.items()}
+        pids = {name: child.process.pid for name, child in self._supervised.items()}
         _remember(self._directory, dict.fromkeys((one.name for one in self._plans), 0) | pids)
 
 
 @contextmanager
 def started(place: Place, names: Sequence[str]) -> Iterator[Companions]:
-    """Run companions inside the block.
+    """Run add-ons for the duration of the block.
 
-    The first one is started at once, and waits for the members by itself. `wait_until_ready` starts
-    the others, each when the one before it serves.
-
-    Companions belong to the cluster only once they have been ready.
+    The first add-on starts immediately and waits for the members by itself. `wait_until_ready`
+    starts each of the others once its predecessor is ready. New add-ons are recorded permanently
+    only after they have been ready once.
 
     Raises:
-        click.ClickException: one cannot be planned.
+        click.ClickException: an add-on is not installed or rejects its configuration.
     """
     before = remembered(place.directory)
     plans = [planner(name)(replace(place, argument=name.partition(":")[2])) for name in names]
@@ -205,7 +204,7 @@ def _start(plan: Plan) -> subprocess.Popen[bytes]:
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=subprocess.STDOUT,
-            start_new_session=True,  # Ctrl-C reaches the launcher, which stops them in order
+            start_new_session=True,  # Ctrl-C reaches only the launcher, for an orderly stop
         )
 
 
@@ -218,7 +217,7 @@ def _wait_until_ready(plan: Plan, process: subprocess.Popen[bytes]) -> None:
         if process.poll() is not None:
             end = "\n".join(f"  {line}" for line in lines[-10:])
             raise click.ClickException(
-                f"{plan.name} ended with code {process.returncode}; {plan.log_file}:\n{end}"
+                f"{plan.name} exited with code {process.returncode}; {plan.log_file}:\n{end}"
             )
         time.sleep(_POLL_S)
     raise click.ClickException(f"{plan.name} was not ready in time; see {plan.log_file}")
@@ -237,5 +236,5 @@ def _remember(directory: Path, pids: dict[str, int]) -> None:
 
 
 def _is_of(directory: Path, pid: int) -> bool:
-    """Whether a process that still runs names the cluster's directory in its command line."""
+    """Whether the process is running and has the cluster's directory in its command line."""
     return any(str(directory) in word for word in command_line(pid))

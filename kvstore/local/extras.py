@@ -1,4 +1,4 @@
-"""Finds which requirements of an optional part of the package are not installed."""
+"""Finds the missing dependencies of the package's optional extras."""
 
 import re
 from importlib import metadata
@@ -10,9 +10,9 @@ _NAME = re.compile(r"[A-Za-z0-9._-]+")
 
 
 def missing(extra: str) -> list[str]:
-    """Return the requirements of an extra that are not installed, as pip takes them.
+    """Return the requirement specifiers of an extra's dependencies that are not installed.
 
-    Empty if the package runs from a source tree: then its requirements are unknown.
+    Empty when running from an uninstalled source tree, which has no package metadata.
     """
     marked = re.compile(rf"""extra == ['"]{re.escape(extra)}['"]""")
     found: list[str] = []
@@ -33,11 +33,11 @@ def missing(extra: str) -> list[str]:
 
 
 def require(extra: str) -> None:
-    """Check that an extra is installed.
+    """Check that an extra's dependencies are installed.
 
     Raises:
-        click.ClickException: something is missing; the text is the command that installs it.
+        click.ClickException: some are missing. The message has the pip command to install them.
     """
     if lacking := missing(extra):
         wanted = " ".join(f"'{requirement}'" for requirement in lacking)
-        raise click.ClickException(f"packages are missing for this: pip install {wanted}")
+        raise click.ClickException(f"required packages are missing: pip install {wanted}")

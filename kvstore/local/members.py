@@ -1,4 +1,4 @@
-"""Starts, watches and ends the processes of a local cluster."""
+"""Starts, monitors and stops the member processes of a local cluster."""
 
 import fcntl
 import http.client
@@ -14,15 +14,15 @@ from pathlib import Path
 from kvstore.base.certificate_files import identify_by_files
 from kvstore.base.trust import client_context
 from kvstore.base.whole_file import write_whole
-from kvstore.local.kept_process import KeptProcess, command_line, stop_processes
-from kvstore.local.standing import Standing, keep_aside, standing
+from kvstore.local.removal import Membership, move_aside, query_membership
+from kvstore.local.supervision import SupervisedProcess, command_line, stop_processes
 from kvstore.local.tls_directory import TlsDirectory
 from kvstore.local.topology import HOST, LocalState, MemberPlan, Topology
 
 MEMBER_COMMAND = (sys.executable, "-P", "-m", "kvstore.cli.server")
 STATE_FILE = "cluster.json"
 PROFILE_FILE = "profile.json"
-"""The file by which kvstorectl finds the cluster."""
+"""The connection profile through which kvstorectl finds the cluster."""
 LOCK_FILE = "up.lock"
 HEALTH_TIMEOUT_S = 1.0
 STOP_TIMEOUT_S = 15.0
@@ -35,92 +35,103 @@ class LocalCluster:
     def __init__(self, topology: Topology, *, command: Sequence[str] = MEMBER_COMMAND) -> None:
         self.topology = topology
         self._command = command
-        self._kept: dict[str, KeptProcess] = {}
-        self._judged: set[int] = set()
-        """Pids of members that ended with code 0, and for which the reason is known."""
+        self._supervised: dict[str, SupervisedProcess] = {}
+        self._explained: set[int] = set()
+        """The PIDs of members that exited with code 0 for a known reason."""
         self.removed: dict[str, str] = {}
-        """Members that ended because the cluster removed them. The value is the `--initial-cluster`
-        with which a member joins again; empty if it was not added again."""
+        """The members that exited because they were removed from the cluster.
+
+        Each value is the `--initial-cluster` to rejoin with, or empty if the member has not been
+        added again.
+        """
 
     def start(self) -> None:
         """Start every member. Their output goes to their log files."""
         self.topology.directory.mkdir(parents=True, exist_ok=True)
         for member in self.topology.members:
-            self._kept[member.name] = KeptProcess(partial(self._start, member))
+            self._supervised[member.name] = SupervisedProcess(partial(self._start, member))
 
-    def keep(self) -> bool:
-        """Restart members that have died, except removed ones; return whether one was restarted."""
-        return any(kept.keep() for name, kept in self._kept.items() if name not in self.removed)
-
-    def is_unexplained(self, member: MemberPlan) -> bool:
-        """Whether it ended with code 0, and the other members have not yet said why.
-
-        Members end with code 0 when they are removed, and when somebody stops them.
-        """
-        return (
-            self.exit_code(member) == 0 and self.pid(member) not in self._judged and self.is_running
+    def restart_if_due(self) -> bool:
+        """Restart a member that has exited, unless it was removed; return whether one was."""
+        return any(
+            child.restart_if_due()
+            for name, child in self._supervised.items()
+            if name not in self.removed
         )
 
-    def note_removed(self) -> None:
-        """Ask the others whether they removed the members that ended with code 0; see `removed`."""
+    def is_unexplained(self, member: MemberPlan) -> bool:
+        """Whether the member exited with code 0 and the others have not yet been queried why.
+
+        A member exits with code 0 both when it is removed and when it is stopped.
+        """
+        return (
+            self.exit_code(member) == 0
+            and self.pid(member) not in self._explained
+            and self.is_running
+        )
+
+    def detect_removed(self) -> None:
+        """Query the cluster about members that exited with code 0, and update `removed`."""
         for member in filter(self.is_unexplained, self.topology.members):
-            found = self._standing(member)
+            found = self._membership(member)
             if found is not None:
-                self._judged.add(self.pid(member))
+                self._explained.add(self.pid(member))
                 if not found.is_member:
                     self.removed[member.name] = found.joined_cluster
 
-    def start_added_anew(self, *, asks_again: bool = False) -> list[str]:
-        """Start members that were removed and added again: as new ones, without data.
+    def start_rejoined(self, *, refresh: bool = False) -> list[str]:
+        """Start members that were removed and added again, with empty data directories.
 
-        Their old data are moved aside. `asks_again`: ask the cluster anew which were added.
-        Returns a line to print for each member started.
+        Their old data is moved aside. With `refresh`, first query the cluster for members added
+        since the last check. Returns one line to print per member started.
         """
         done = []
         for member in self.topology.members:
             joined_cluster = self.removed.get(member.name)
-            if joined_cluster == "" and asks_again and (found := self._standing(member)):
+            if joined_cluster == "" and refresh and (found := self._membership(member)):
                 joined_cluster = found.joined_cluster
             if joined_cluster:
-                aside = keep_aside(member)
+                aside = move_aside(member)
                 start = partial(self._start, member, joined_cluster=joined_cluster)
-                self._kept[member.name] = KeptProcess(start)
+                self._supervised[member.name] = SupervisedProcess(start)
                 del self.removed[member.name]
-                done.append(f"{member.name}: joins as a new member; its old data are in {aside}")
+                done.append(f"{member.name}: joins as a new member; its old data is in {aside}")
         return done
 
-    def _standing(self, member: MemberPlan) -> Standing | None:
+    def _membership(self, member: MemberPlan) -> Membership | None:
         others = [other for other in self.topology.members if other is not member]
-        return standing(member, [one for one in others if self.exit_code(one) is None])
+        return query_membership(member, [one for one in others if self.exit_code(one) is None])
 
     def state(self, *, launcher_pid: int | None) -> LocalState:
-        """Return what the state file should say."""
+        """Return the current contents for the state file."""
         return LocalState(
             topology=self.topology,
-            member_pids={name: kept.process.pid for name, kept in self._kept.items()},
+            member_pids={name: child.process.pid for name, child in self._supervised.items()},
             launcher_pid=launcher_pid,
-            restarts={name: kept.restarts for name, kept in self._kept.items() if kept.restarts},
+            restarts={
+                name: child.restarts for name, child in self._supervised.items() if child.restarts
+            },
         )
 
     def pid(self, member: MemberPlan) -> int:
         """Return the process id of a started member."""
-        return self._kept[member.name].process.pid
+        return self._supervised[member.name].process.pid
 
     def exit_code(self, member: MemberPlan) -> int | None:
-        """Return how the member ended; None while it runs."""
-        return self._kept[member.name].process.poll()
+        """Return the member's exit code; None while it is running."""
+        return self._supervised[member.name].process.poll()
 
     @property
     def is_running(self) -> bool:
         """Whether any member runs."""
-        return any(kept.process.poll() is None for kept in self._kept.values())
+        return any(child.process.poll() is None for child in self._supervised.values())
 
     def stop(self, *, timeout_s: float = STOP_TIMEOUT_S) -> None:
-        """Ask every member to stop, wait, and kill those that do not."""
-        stop_processes([kept.process for kept in self._kept.values()], timeout_s=timeout_s)
+        """Stop all members, killing those that do not exit within `timeout_s`."""
+        stop_processes([child.process for child in self._supervised.values()], timeout_s=timeout_s)
 
     def _start(self, member: MemberPlan, *, joined_cluster: str = "") -> subprocess.Popen[bytes]:
-        # Variables meant for another etcd must not change these members.
+        # ETCD_* variables meant for another server must not configure these members.
         environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCD_")}
         with member.log_file.open("ab") as log:
             return subprocess.Popen(
@@ -129,13 +140,13 @@ class LocalCluster:
                 stdout=log,
                 stderr=subprocess.STDOUT,
                 env=environment,
-                # A session of its own: Ctrl-C reaches the launcher, which stops the members.
+                # Ctrl-C must reach only the launcher, which then stops the members.
                 start_new_session=True,
             )
 
 
 def is_healthy(member: MemberPlan) -> bool:
-    """Whether the member says of itself that it can serve (`GET /health`)."""
+    """Whether the member's `GET /health` succeeds."""
     connection = _connection(member)
     try:
         connection.request("GET", "/health")
@@ -158,7 +169,7 @@ def _connection(member: MemberPlan) -> http.client.HTTPConnection:
 
 
 def write_profile(topology: Topology) -> Path:
-    """Write down how clients find the cluster; return where."""
+    """Write the cluster's connection profile, and return its path."""
     file = topology.directory / PROFILE_FILE
     file.write_text(json.dumps(topology.profile, indent=2) + "\n")
     return file
@@ -178,16 +189,16 @@ def read_state(directory: Path) -> LocalState | None:
 
 
 def write_state(state: LocalState) -> None:
-    """Remember the cluster; a reader sees the old state or the new one."""
+    """Write the state file atomically."""
     directory = state.topology.directory
     directory.mkdir(parents=True, exist_ok=True)
     write_whole(directory / STATE_FILE, f"{state.to_json()}\n".encode())
 
 
 def running_members(state: LocalState) -> dict[str, int]:
-    """Return the pids of the members that still run, by name.
+    """Return the PIDs of the running members, by name.
 
-    The command line has to name the data directory: the pid may belong to another process by now.
+    PIDs are reused, so a process counts only if its command line has the member's data directory.
     """
     return {
         member.name: pid
@@ -199,9 +210,9 @@ def running_members(state: LocalState) -> dict[str, int]:
 
 @contextmanager
 def up_lock(directory: Path) -> Iterator[bool]:
-    """Hold the lock that allows one `up` in a directory; yield False if another process has it.
+    """Hold the lock that allows one `up` per directory; yield False if another process holds it.
 
-    The kernel releases it when its holder ends, even by a crash.
+    The kernel releases the lock when its holder exits or crashes.
     """
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / LOCK_FILE).open("a") as file:

@@ -1,4 +1,4 @@
-"""Whether a port is free, and who holds it if not."""
+"""Checks whether ports are free, and finds the process that holds one."""
 
 import errno
 import socket
@@ -25,7 +25,7 @@ def ports_of(topology: Topology) -> list[int]:
 
 
 def free_base_port(topology: Topology) -> int | None:
-    """Return a base port under which the whole cluster would find its ports free."""
+    """Return another base port at which all of the cluster's ports are free, if there is one."""
     for base_port in range(topology.base_port + _CANDIDATE_STEP, _PORT_MAX, _CANDIDATE_STEP):
         moved = Topology(directory=topology.directory, base_port=base_port, size=topology.size)
         ports = ports_of(moved)
@@ -35,15 +35,15 @@ def free_base_port(topology: Topology) -> int | None:
 
 
 def owner(port: int, *, proc: Path = _PROC) -> str | None:
-    """Return `pid 12 (etcd --name x)` for the process that listens on `port`.
+    """Describe the process that listens on `port`, as `pid 12 (etcd --name x)`.
 
-    None where the system does not say: not Linux, or a process of another user.
+    Returns None if it cannot be determined: without /proc, or for another user's process.
     """
     inodes = {f"socket:[{inode}]" for inode in _listening_inodes(port, proc)}
     if not inodes:
         return None
     for descriptor in proc.glob("[0-9]*/fd/*"):
-        with suppress(OSError):  # the process may end, or not be ours, while we look
+        with suppress(OSError):  # the process may exit, or belong to another user
             if str(descriptor.readlink()) in inodes:
                 process = descriptor.parent.parent
                 words = process.joinpath("cmdline").read_bytes().rstrip(b"\0").split(b"\0")
@@ -54,7 +54,7 @@ def owner(port: int, *, proc: Path = _PROC) -> str | None:
 
 def _is_free(port: int) -> bool:
     with socket.socket() as probe:
-        # Members set this, too. Without it, the port of a member that just ended looks taken.
+        # Members set this too. Without it, a port with connections in TIME_WAIT seems taken.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((HOST, port))

@@ -1,4 +1,4 @@
-"""A directory of certificates: `NAME.pem` and `NAME-key.pem`, with the authority `ca`."""
+"""A directory of certificates, stored as `NAME.pem` and `NAME-key.pem`. The CA's name is `ca`."""
 
 from collections.abc import Sequence
 from datetime import datetime
@@ -9,14 +9,14 @@ import click
 
 from kvstore.base.whole_file import write_whole
 
-AUTHORITY = "ca"
+CA_NAME = "ca"
 
 
 class Names(NamedTuple):
-    """The names in a certificate."""
+    """A certificate's common name and subject alternative names."""
 
     common_name: str
-    """Empty: nobody."""
+    """Empty if the certificate has none."""
     hosts: list[str]
 
 
@@ -28,53 +28,53 @@ class TlsDirectory:
 
     @property
     def ca(self) -> Path:
-        """The authority's certificate."""
-        return self.pair(AUTHORITY)[0]
+        """The path of the CA certificate."""
+        return self.pair(CA_NAME)[0]
 
     @property
     def crl(self) -> Path:
-        """The list of revoked certificates; missing while there are none."""
+        """The path of the CRL, which exists only once a certificate has been revoked."""
         return self.path / "crl.pem"
 
     def pair(self, name: str) -> tuple[Path, Path]:
-        """Return where a certificate and its key lie."""
+        """Return the paths of a certificate and its key."""
         return self.path / f"{name}.pem", self.path / f"{name}-key.pem"
 
-    def make_authority(self, *, now: datetime, days: int) -> bool:
-        """Make an authority, unless there is one; return whether it was made."""
+    def create_ca(self, *, now: datetime, days: int) -> bool:
+        """Create a CA unless one exists; return whether it was created."""
         from kvstore.server.tls.certificates import authority
 
         if self.ca.exists():
             return False
         self.path.mkdir(parents=True, exist_ok=True, mode=0o700)
-        authority("kvstore authority", now=now, days=days).write(*self.pair(AUTHORITY))
+        authority("kvstore CA", now=now, days=days).write(*self.pair(CA_NAME))
         return True
 
-    def make(
+    def issue(
         self, file_name: str, name: str, hosts: Sequence[str], *, now: datetime, days: int
     ) -> None:
-        """Make a certificate, in place of one that is there.
+        """Issue a certificate, replacing any with the same file name.
 
         Raises:
-            click.ClickException: there is no authority here.
+            click.ClickException: the directory has no CA.
         """
         from kvstore.server.tls.certificates import KeyPair, signed
 
         try:
-            by = KeyPair.read(*self.pair(AUTHORITY))
+            by = KeyPair.read(*self.pair(CA_NAME))
         except (OSError, ValueError, TypeError) as problem:
             raise click.ClickException(
-                f"no authority in {self.path} ({problem}); `kvstore tls init` makes one"
+                f"no CA in {self.path} ({problem}); create one with `kvstore tls init`"
             ) from problem
         signed(by, name, list(dict.fromkeys(hosts)), now=now, days=days).write(
             *self.pair(file_name)
         )
 
     def names(self, file_name: str) -> Names | None:
-        """Return whom a certificate names; None if there is none.
+        """Return the names in a certificate; None if the file does not exist.
 
         Raises:
-            click.ClickException: it cannot be read.
+            click.ClickException: the certificate cannot be read.
         """
         from cryptography import x509
         from cryptography.x509.oid import NameOID
@@ -86,7 +86,8 @@ class TlsDirectory:
             return None
         except (OSError, ValueError) as problem:
             raise click.ClickException(
-                f"the names in {file} cannot be read ({problem}); move it away to make a new one"
+                f"cannot read the names in {file} ({problem}); remove it to create a new "
+                "certificate"
             ) from problem
         common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         try:
@@ -98,10 +99,10 @@ class TlsDirectory:
         return Names(str(common[-1].value) if common else "", hosts)
 
     def revoke(self, name: str, *, now: datetime, days: int) -> int:
-        """List a certificate as revoked; return how many are.
+        """Add a certificate to the CRL, and return the number of revoked certificates.
 
         Raises:
-            click.ClickException: there is no such certificate, or no authority.
+            click.ClickException: the certificate or the CA is missing or unreadable.
         """
         from cryptography import x509
         from cryptography.hazmat.primitives.serialization import Encoding
@@ -109,7 +110,7 @@ class TlsDirectory:
         from kvstore.server.tls.certificates import KeyPair, revocations
 
         try:
-            by = KeyPair.read(*self.pair(AUTHORITY))
+            by = KeyPair.read(*self.pair(CA_NAME))
             certificate = x509.load_pem_x509_certificate(self.pair(name)[0].read_bytes())
         except (OSError, ValueError, TypeError) as problem:
             raise click.ClickException(f"cannot revoke {name}: {problem}") from problem
@@ -122,7 +123,7 @@ class TlsDirectory:
         return len(serials)
 
     def member_flags(self) -> list[str]:
-        """Return the flags of a member that speaks mutual TLS with everybody."""
+        """Return the member flags that enable mTLS for both clients and peers."""
         certificate, key = self.pair("member")
         return [
             f"--cert-file={certificate}",
@@ -136,6 +137,6 @@ class TlsDirectory:
         ]
 
     def client(self) -> dict[str, str]:
-        """Return kvstorectl's flags for the client, by name."""
+        """Return kvstorectl's TLS settings for the client certificate, by flag name."""
         certificate, key = self.pair("client")
         return {"cacert": str(self.ca), "cert": str(certificate), "key": str(key)}

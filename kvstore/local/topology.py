@@ -1,6 +1,6 @@
 """The members of a local cluster: their ports, directories and flags.
 
-Pure: the same arguments give the same members, so a second `up` starts the same cluster again.
+These are a pure function of the options, so a later `up` restarts the same cluster.
 """
 
 import json
@@ -20,7 +20,7 @@ FORMAT = 1
 """The version of the state file."""
 
 _HISTORY_KEPT = "1h"
-"""Local clusters compact older history by themselves, or their disks would fill."""
+"""The auto-compaction retention, which keeps a long-running local cluster from filling the disk."""
 
 
 class UnknownState(Exception):
@@ -40,17 +40,17 @@ class MemberPlan:
 
     @property
     def peer_port(self) -> int:
-        """Its port for peers."""
+        """The port for peer traffic."""
         return self.client_port + 1
 
     @property
     def client_url(self) -> str:
-        """Its URL for clients."""
+        """The URL for client traffic."""
         return f"{self._scheme}://{HOST}:{self.client_port}"
 
     @property
     def peer_url(self) -> str:
-        """Its URL for peers."""
+        """The URL for peer traffic."""
         return f"{self._scheme}://{HOST}:{self.peer_port}"
 
     @property
@@ -60,13 +60,13 @@ class MemberPlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Topology:
-    """A local cluster; what is in it never changes while its directory exists."""
+    """The layout of a local cluster, which is fixed for the lifetime of its directory."""
 
     directory: Path
     base_port: int
     size: int
     is_tls: bool = False
-    """Mutual TLS, between members and with clients; certificates lie in `tls_directory`."""
+    """Whether peers and clients use mTLS, with the certificates in `tls_directory`."""
 
     @property
     def tls_directory(self) -> Path:
@@ -75,7 +75,7 @@ class Topology:
 
     @property
     def profile(self) -> dict[str, str]:
-        """The settings that kvstorectl needs, by the names of its flags."""
+        """The connection settings for kvstorectl, by flag name."""
         found = {"endpoints": self.client_urls}
         return found | TlsDirectory(self.tls_directory).client() if self.is_tls else found
 
@@ -99,9 +99,9 @@ class Topology:
         return ",".join(member.client_url for member in self.members)
 
     def flags(self, member: MemberPlan, *, joined_cluster: str = "") -> list[str]:
-        """Return the command line of `member`, without the program.
+        """Return the command-line flags of `member`.
 
-        `joined_cluster`: the members of a running cluster that it joins, itself among them.
+        To join a running cluster, pass its members, including this one, as `joined_cluster`.
         """
         cluster = ",".join(f"{other.name}={other.peer_url}" for other in self.members)
         return [
@@ -122,14 +122,14 @@ class Topology:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocalState:
-    """The content of the state file: the cluster, and the processes last started for it."""
+    """The contents of the state file: the topology, and the processes last started for it."""
 
     topology: Topology
     member_pids: Mapping[str, int]
     launcher_pid: int | None
-    """The `up` that runs the members; None if they run in the background without one."""
+    """The `up` process that supervises the members; None if they run unsupervised."""
     restarts: Mapping[str, int] = field(default_factory=dict)
-    """How often the launcher started something again, by name."""
+    """Restart counts, by member or add-on name."""
 
     def to_json(self) -> str:
         """Return the text of the state file."""
@@ -148,10 +148,10 @@ class LocalState:
 
     @classmethod
     def from_json(cls, text: str, directory: Path) -> "LocalState":
-        """Read the text of the state file that lies in `directory`.
+        """Parse the contents of the state file in `directory`.
 
         Raises:
-            UnknownState: it was written by another release, or is damaged.
+            UnknownState: the file is corrupt or has an unsupported format version.
         """
         try:
             stored = json.loads(text)

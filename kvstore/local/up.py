@@ -1,4 +1,4 @@
-"""`kvstore local up`: start a cluster, wait until it serves, and hold it in the foreground."""
+"""`kvstore local up`: starts a cluster, waits until it is ready, and supervises it."""
 
 import os
 import signal
@@ -9,12 +9,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 
 import click
 
 from kvstore.ctl.contexts import Contexts
+from kvstore.ctl.output.terminal import live_display
 from kvstore.local import companion
-from kvstore.local.background import in_background
 from kvstore.local.members import (
     MEMBER_COMMAND,
     PROFILE_FILE,
@@ -29,15 +30,17 @@ from kvstore.local.members import (
 from kvstore.local.ports import free_base_port, owner, ports_of, taken_ports
 from kvstore.local.tls_directory import TlsDirectory
 from kvstore.local.topology import LocalState, MemberPlan, Topology
-from kvstore.local.view import LinesView, MemberStatus, View, try_this
+from kvstore.local.view import LinesView, MemberStatus, TableView, View, try_this
 
 READY_TIMEOUT_S = 60.0
 EXIT_MEMBERS_ENDED = 1
 LOG_FILE = "launcher.log"
-"""The log of a launcher in the background: which processes died, and which were restarted."""
+"""The log of a detached launcher, which records process exits and restarts."""
 TLS_HOSTS = ("localhost", "127.0.0.1", "::1")
-_AUTHORITY_DAYS = 3650
+_CA_DAYS = 3650
 _CERTIFICATE_DAYS = 3650
+_DETACHED = b"\0"
+"""Sent by the child when it detaches, to distinguish that from an exit."""
 _POLL_S = 0.02
 _REFRESH_S = 1.0
 _LOG_LINES_SHOWN = 10
@@ -50,21 +53,20 @@ def up(
     command: Sequence[str] = MEMBER_COMMAND,
     companions: Sequence[str] = (),
 ) -> int:
-    """Start the cluster, print `ready: URL,URL,...`, and stay unless detached.
+    """Start the cluster, print `ready: URL,URL,...`, and keep running unless detached.
 
-    With companions, members and companions are restarted when they die; detached, a launcher in the
-    background does that.
+    If there are add-ons, members and add-ons are restarted when they exit. When detached, a
+    background launcher does that.
 
-    Returns the exit code: 0 after SIGINT, SIGTERM or `stop`; 1 when every member ended by itself.
+    Returns the exit code: 0 after SIGINT, SIGTERM or `stop`; 1 if all members exited on their own.
 
     Raises:
-        click.ClickException: the cluster cannot be started, or did not become ready; nothing of it
-            is left running.
+        click.ClickException: the cluster did not start or become ready. No process is left running.
     """
     if is_detached and companions:
         log_file = topology.directory / LOG_FILE
-        return in_background(
-            lambda leave: _up(topology, command, companions, when_ready=leave), log_file
+        return _daemonize(
+            lambda detach: _up(topology, command, companions, when_ready=detach), log_file
         )
     return _up(topology, command, companions, is_detached=is_detached)
 
@@ -84,12 +86,12 @@ def _up(
             raise click.ClickException(
                 f"the cluster in {topology.directory} is already running"
                 + "".join(f", {name} as pid {pid}" for name, pid in running.items())
-                + f"; `kvstore local stop --dir {topology.directory}` ends it"
+                + f"; stop it with `kvstore local stop --dir {topology.directory}`"
             )
         _check_ports(topology)
         for name in companions:
-            companion.planner(name)  # fails before anything is written if one is not installed
-        # Written before any member runs: a second `up` must find the same cluster.
+            companion.planner(name)  # if it is not installed, fail before writing anything
+        # Written before any member starts, so that a later `up` finds the same topology.
         write_state(LocalState(topology=topology, member_pids={}, launcher_pid=None))
         cluster = LocalCluster(topology, command=command)
         with _stop_signals() as stopping:
@@ -112,14 +114,14 @@ def _run(
         Contexts().add_local(cluster.topology.directory, cluster.topology.profile)
         cluster.start()
         write_state(cluster.state(launcher_pid=os.getpid()))
-        with companion.started(_place(cluster), companions) as beside:
+        with companion.started(_place(cluster), companions) as add_ons:
             serving = _wait_until_ready(cluster, stopping, LinesView())
             if stopping.is_set():
                 return 0
-            write_state(cluster.state(launcher_pid=os.getpid()))  # some may have started anew
-            for line in beside.wait_until_ready():
+            write_state(cluster.state(launcher_pid=os.getpid()))  # some members may have rejoined
+            for line in add_ons.wait_until_ready():
                 print(line, flush=True)
-            if serving and not cluster.topology.is_tls:  # browsers have no certificate for it
+            if serving and not cluster.topology.is_tls:  # browsers have no client certificate
                 print(f"page: {serving[0].client_url}/ui/", flush=True)
             print(f"ready: {','.join(member.client_url for member in serving)}", flush=True)
             if is_detached:
@@ -128,12 +130,10 @@ def _run(
                 return 0
             when_ready()
             if not sys.stdout.isatty():
-                return _hold(cluster, beside, stopping, LinesView())
-            from kvstore.local.table import TableView
-
+                return _supervise(cluster, add_ons, stopping, LinesView())
             print(try_this(cluster.topology.directory / PROFILE_FILE), flush=True)
-            with TableView() as table:
-                return _hold(cluster, beside, stopping, table)
+            with live_display() as draw:
+                return _supervise(cluster, add_ons, stopping, TableView(draw))
     finally:
         if not is_left_running:
             cluster.stop()
@@ -141,12 +141,12 @@ def _run(
 
 
 def _make_certificates(topology: Topology) -> None:
-    """Make the certificates that are missing; a second `up` uses the same ones."""
+    """Create the CA and the certificates, unless an earlier `up` has done so."""
     directory = TlsDirectory(topology.tls_directory)
     now = datetime.now(UTC)
-    if directory.make_authority(now=now, days=_AUTHORITY_DAYS):
-        directory.make("member", "member", TLS_HOSTS, now=now, days=_CERTIFICATE_DAYS)
-        directory.make("client", "client", [], now=now, days=_CERTIFICATE_DAYS)
+    if directory.create_ca(now=now, days=_CA_DAYS):
+        directory.issue("member", "member", TLS_HOSTS, now=now, days=_CERTIFICATE_DAYS)
+        directory.issue("client", "client", [], now=now, days=_CERTIFICATE_DAYS)
 
 
 def _place(cluster: LocalCluster) -> companion.Place:
@@ -161,14 +161,14 @@ def _place(cluster: LocalCluster) -> companion.Place:
 def _wait_until_ready(
     cluster: LocalCluster, stopping: threading.Event, view: View
 ) -> list[MemberPlan]:
-    """Wait for all members; return those that serve.
+    """Wait until every member is healthy or has exited, and return the healthy ones.
 
-    A majority is enough if the other members have ended.
+    Exited members are tolerated as long as a quorum remains.
     """
     deadline = time.monotonic() + READY_TIMEOUT_S
     while True:
-        cluster.note_removed()
-        for line in cluster.start_added_anew():
+        cluster.detect_removed()
+        for line in cluster.start_rejoined():
             print(line, flush=True)
         members = [
             member for member in _shown(cluster, view, "starting") if member.state != "removed"
@@ -191,37 +191,37 @@ def _wait_until_ready(
         if time.monotonic() > deadline:
             late = ", ".join(member.plan.name for member in members if member.state == "starting")
             raise click.ClickException(
-                f"not ready after {READY_TIMEOUT_S:.0f} s: {late} did not answer GET /health; "
-                f"their logs are in {cluster.topology.directory}"
+                f"not ready after {READY_TIMEOUT_S:.0f} s: {late} did not respond to GET "
+                f"/health; their logs are in {cluster.topology.directory}"
             )
 
 
-def _hold(
+def _supervise(
     cluster: LocalCluster,
-    beside: companion.Companions,
+    add_ons: companion.Companions,
     stopping: threading.Event,
     view: View,
 ) -> int:
-    """Show the members until a signal comes or none is left; with companions, restart the dead."""
+    """Show the members until a signal arrives or all exit. With add-ons, restart what exits."""
     while True:
-        cluster.note_removed()
+        cluster.detect_removed()
         _shown(cluster, view, "not answering")
         if stopping.wait(_REFRESH_S):
             return 0
-        if beside.are_there:
-            joined = cluster.start_added_anew(asks_again=True)
+        if add_ons.exist:
+            joined = cluster.start_rejoined(refresh=True)
             for line in joined:
                 print(line, flush=True)
-            if any([joined, cluster.keep(), beside.keep()]):
+            if any([joined, cluster.restart_if_due(), add_ons.restart_if_due()]):
                 state = cluster.state(launcher_pid=os.getpid())
-                write_state(replace(state, restarts={**state.restarts, **beside.restarts}))
+                write_state(replace(state, restarts={**state.restarts, **add_ons.restarts}))
         elif not cluster.is_running:
             _shown(cluster, view, "not answering")
             return EXIT_MEMBERS_ENDED
 
 
 def _shown(cluster: LocalCluster, view: View, waiting: str) -> list[MemberStatus]:
-    """Show the members as they are now, and return them; `waiting`: the state of a silent one."""
+    """Show and return the members' statuses. `waiting` is the state of an unresponsive member."""
     members = []
     for plan in cluster.topology.members:
         code = cluster.exit_code(plan)
@@ -243,7 +243,7 @@ def _check_ports(topology: Topology) -> None:
     port = taken[0]
     other = free_base_port(topology)
     raise click.ClickException(
-        f"port {port} is taken by {owner(port) or 'a process that the system does not name'}"
+        f"port {port} is taken by {owner(port) or 'an unknown process'}"
         + (f"; other ports are free: kvstore local up --base-port {other}" if other else "")
     )
 
@@ -255,7 +255,7 @@ def _log_end(member: MemberStatus) -> str:
 
 @contextmanager
 def _stop_signals() -> Iterator[threading.Event]:
-    """Yield an event that SIGINT, SIGTERM and SIGHUP set instead of ending the process."""
+    """Yield an event that SIGINT, SIGTERM and SIGHUP set instead of terminating the process."""
     stopping = threading.Event()
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
     before = {number: signal.signal(number, lambda *_: stopping.set()) for number in numbers}
@@ -264,3 +264,45 @@ def _stop_signals() -> Iterator[threading.Event]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
+
+
+def _daemonize(work: Callable[[Callable[[], None]], int], log_file: Path) -> int:
+    """Run `work` in a forked child that can detach. Return the exit code in both processes.
+
+    `work` receives a callback. Calling it makes the parent return 0, while the child continues in
+    the background with its output redirected from the terminal to `log_file`. If `work` returns
+    without calling it, both processes return its exit code.
+    """
+    reading, writing = os.pipe()
+    sys.stdout.flush()
+    pid = os.fork()
+    if pid:
+        os.close(writing)
+        return _wait(pid, reading)
+    os.close(reading)
+    os.setsid()
+    os.dup2(writing, sys.stdout.fileno())
+    os.close(writing)
+
+    def detach() -> None:
+        print(_DETACHED.decode(), end="", flush=True)
+        log_file.parent.mkdir(parents=True, exist_ok=True)
+        with log_file.open("ab") as log, Path(os.devnull).open("rb") as nothing:
+            os.dup2(nothing.fileno(), sys.stdin.fileno())
+            os.dup2(log.fileno(), sys.stdout.fileno())
+            os.dup2(log.fileno(), sys.stderr.fileno())
+
+    return work(detach)
+
+
+def _wait(pid: int, reading: int) -> int:
+    """Relay the child's output until it detaches or exits; return the exit code."""
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda number, _: os.kill(pid, number))
+    with open(reading, "rb") as output:
+        for line in output:
+            if line == _DETACHED:
+                return 0
+            sys.stdout.write(line.decode(errors="replace"))
+            sys.stdout.flush()
+    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])

@@ -3,36 +3,39 @@
 import shlex
 import shutil
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from kvstore.ctl.output.terminal import format_table
 from kvstore.ctl.settings import PROFILE_VARIABLE
-from kvstore.local.kept_process import Listed
+from kvstore.local.supervision import ProcessInfo
 from kvstore.local.topology import MemberPlan
+
+_COLORS = {"healthy": "green", "starting": "yellow", "not answering": "yellow"}
 
 
 class MemberStatus(NamedTuple):
-    """The row of one member."""
+    """One member's row in a status table."""
 
     plan: MemberPlan
     pid: int
     state: str
     """`starting`, `healthy`, `not answering`, `removed`, or `exited with code N`."""
     restarts: int = 0
-    """How often the launcher started it again."""
+    """How many times the launcher has restarted the member."""
 
 
 class View(Protocol):
     """Shows the state of the members while the launcher runs."""
 
     def show(self, members: list[MemberStatus]) -> None:
-        """Show the members as they are now."""
+        """Show the members' current statuses."""
         ...
 
 
 class LinesView:
-    """One line for each change of state of a member."""
+    """Prints one line whenever a member changes state."""
 
     def __init__(self) -> None:
         self._shown: Mapping[str, str] = {}
@@ -45,8 +48,24 @@ class LinesView:
         self._shown = {member.plan.name: member.state for member in members}
 
 
+class TableView:
+    """Redraws a table of the members in place, with the function that `live_display` yields."""
+
+    def __init__(self, draw: Callable[[str], None]) -> None:
+        self._draw = draw
+
+    def show(self, members: list[MemberStatus]) -> None:
+        """Redraw the table. Nothing is truncated, because users copy addresses from it."""
+        titles = ("NAME", "PID", "STATE", "CLIENTS", "PEERS", "LOG")
+        rows = [
+            (plan.name, str(pid), state, plan.client_url, plan.peer_url, str(plan.log_file))
+            for plan, pid, state, _ in members
+        ]
+        self._draw(format_table(titles, rows, [_COLORS.get(one.state, "red") for one in members]))
+
+
 def try_this(profile: Path) -> str:
-    """Return the lines that tell a newcomer what to do next; they work in any folder."""
+    """Return example commands for a new user, which work from any directory."""
     kvstorectl = "kvstorectl"
     if shutil.which(kvstorectl) is None:
         kvstorectl = shlex.quote(str(Path(sys.executable).with_name(kvstorectl)))
@@ -62,10 +81,9 @@ def try_this(profile: Path) -> str:
     )
 
 
-def member_lines(members: list[MemberStatus], beside: Sequence[Listed] = ()) -> str:
-    """Return a plain table for `ls`: the members, and what runs beside them (pid 0: stopped)."""
-    rows = [("NAME", "PID", "STATE", "RESTARTS", "CLIENTS", "DATA")]
-    rows += [
+def member_lines(members: list[MemberStatus], add_ons: Sequence[ProcessInfo] = ()) -> str:
+    """Return the table for `ls`: the members, then the add-on processes."""
+    rows = [
         (
             member.plan.name,
             str(member.pid or "-"),
@@ -78,23 +96,19 @@ def member_lines(members: list[MemberStatus], beside: Sequence[Listed] = ()) -> 
     ]
     rows += [
         (one.name, str(one.pid or "-"), state_of(one), str(one.restarts), "-", "-")
-        for one in beside
+        for one in add_ons
     ]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join(
-        "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
-        for row in rows
-    )
+    return format_table(("NAME", "PID", "STATE", "RESTARTS", "CLIENTS", "DATA"), rows)
 
 
-def state_of(beside: Listed) -> str:
-    """Return the state of a program that runs beside the members."""
-    return "running" if beside.pid else "stopped"
+def state_of(add_ons: ProcessInfo) -> str:
+    """Return the state of an add-on process."""
+    return "running" if add_ons.pid else "stopped"
 
 
 def _line(member: MemberStatus) -> str:
     name, url = member.plan.name, member.plan.peer_url
     if member.state == "removed":
-        return f"{name}: removed; kvstorectl member add {name} --peer-urls {url} lets it in again"
+        return f"{name}: removed; to rejoin: kvstorectl member add {name} --peer-urls {url}"
     line = f"{name}: {member.state} (pid {member.pid}, {member.plan.client_url})"
     return f"{line}, see {member.plan.log_file}" if member.state.startswith("exited") else line

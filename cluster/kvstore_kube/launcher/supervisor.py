@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from kvstore.local.kept_process import (
+from kvstore.local.supervision import (
     LIST_FILE,
-    KeptProcess,
+    SupervisedProcess,
     command_line,
     read_list,
     stop_processes,
@@ -41,17 +41,17 @@ class Supervisor:
     def __init__(self, programs: Sequence[Program], directory: Path) -> None:
         self._programs = programs
         self._list_file = directory / LIST_FILE
-        self._kept: dict[str, KeptProcess] = {}
+        self._kept: dict[str, SupervisedProcess] = {}
 
     def run(self, stopping: threading.Event) -> None:
         """Keep all processes running until `stopping` is set, then stop them."""
         self._kill_orphans()
         try:
             for program in self._programs:
-                self._kept[program.name] = KeptProcess(partial(_start, program))
+                self._kept[program.name] = SupervisedProcess(partial(_start, program))
             write_list(self._list_file, self._kept)
             while not stopping.wait(_POLL_S):
-                if any(kept.keep() for kept in self._kept.values()):
+                if any(kept.restart_if_due() for kept in self._kept.values()):
                     write_list(self._list_file, self._kept)
         finally:
             self._stop()

@@ -1,4 +1,9 @@
-"""The command tree, and how a command's end becomes an exit code."""
+"""The command tree, and the mapping from exceptions to exit codes.
+
+Commands are imported on demand from the module that `_SECTIONS` names. The remaining modules are
+helpers: `auth` for `users` and `roles`, `txn_grammar` for `transactions`, and `streamed_order` for
+`keys`.
+"""
 
 import contextlib
 import sys
@@ -7,9 +12,8 @@ from importlib import import_module
 
 import click
 
-from kvstore.ctl.complaints import lines_about
 from kvstore.ctl.failure import Exit, Stop, text_of_file
-from kvstore.ctl.framework import GoGroup
+from kvstore.ctl.framework import GoGroup, usage_error_lines
 
 _SECTIONS = {
     "Keys and values": {
@@ -21,7 +25,7 @@ _SECTIONS = {
         "lease": "leases:lease",
         "compaction": "keys:compaction",
     },
-    "The past, and files": {
+    "History, files and contexts": {
         "history": "history:history",
         "diff": "history:diff",
         "revert": "history:revert",
@@ -30,7 +34,7 @@ _SECTIONS = {
         "import": "files:import_",
         "context": "contexts:context",
     },
-    "The cluster": {
+    "Cluster": {
         "member": "members:member",
         "endpoint": "cluster:endpoint",
         "alarm": "cluster:alarm",
@@ -40,16 +44,16 @@ _SECTIONS = {
         "downgrade": "maintenance:downgrade",
         "check": "checks:check",
     },
-    "One at a time": {
+    "Locks and elections": {
         "lock": "locks:lock",
         "elect": "locks:elect",
     },
-    "Who may do what": {
+    "Authentication and RBAC": {
         "auth": "users:auth",
         "user": "users:user",
         "role": "roles:role",
     },
-    "Others": {
+    "Other commands": {
         "make-mirror": "mirrors:make_mirror",
         "completion": "completions:completion",
         "options": "help:options",
@@ -58,14 +62,14 @@ _SECTIONS = {
     },
 }
 _SUMMARY = 100
-"""Characters of a command's help that the list of all commands shows."""
+"""The maximum length of a command's summary in the command list."""
 _COMMANDS = {name: place for section in _SECTIONS.values() for name, place in section.items()}
-_OURS = _SECTIONS["The past, and files"]
-"""Commands that etcdctl has not."""
+_EXTENSIONS = _SECTIONS["History, files and contexts"]
+"""The commands that etcdctl does not have."""
 
 
 class _Root(GoGroup):
-    """All commands; the module of one is imported when it is asked for."""
+    """The root group. It imports a command's module only when the command is used."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names, without importing anything."""
@@ -80,9 +84,9 @@ class _Root(GoGroup):
         assert isinstance(command, click.Command)
         return command
 
-    def shortened(self, ctx: click.Context) -> list[str]:
-        """Return etcdctl's commands: `co` goes on meaning what it does there."""
-        return [name for name in self.list_commands(ctx) if name not in _OURS]
+    def abbreviable(self, ctx: click.Context) -> list[str]:
+        """Return only etcdctl's commands, so that abbreviations resolve as they do in etcdctl."""
+        return [name for name in self.list_commands(ctx) if name not in _EXTENSIONS]
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands by subject."""
@@ -100,19 +104,18 @@ class _Root(GoGroup):
     help="A command line client for kvstore and etcd.",
     epilog="put greeting hello\nget greeting\nput --help",
 )
-def root() -> None:
-    """Hold all commands."""
+def root() -> None: ...
 
 
-def run(arguments: Sequence[str]) -> int:  # noqa: PLR0911  one way out an exit code
+def run(arguments: Sequence[str]) -> int:  # noqa: PLR0911  # one return per exit code
     """Run a command line; return its exit code."""
     try:
         root.main(list(arguments), prog_name="kvstorectl", standalone_mode=False)
         sys.stdout.flush()
     except Stop as stop:
         if stop.message:
-            _complain(stop.message)
-        _help_with(stop.why)
+            _print_error(stop.message)
+        _print_hint(stop.why)
         return stop.code
     except click.exceptions.NoArgsIsHelpError as error:
         click.echo(error.format_message())
@@ -122,20 +125,20 @@ def run(arguments: Sequence[str]) -> int:  # noqa: PLR0911  one way out an exit 
             click.echo(error.ctx.get_help())
             return Exit.OK
         sys.stdout.flush()
-        sys.stderr.write("\n".join(lines_about(error)) + "\n")
+        sys.stderr.write("\n".join(usage_error_lines(error)) + "\n")
         return Exit.ERROR
-    except (BrokenPipeError, SystemExit):  # click exits where nobody reads what it prints
+    except (BrokenPipeError, SystemExit):  # click exits on a broken pipe
         return Exit.IO
     except OSError as problem:
-        _complain(text_of_file(problem))
+        _print_error(text_of_file(problem))
         return Exit.ERROR
     except (KeyboardInterrupt, click.Abort):
         return 130
     return Exit.OK
 
 
-def _help_with(error: str) -> None:
-    """Tell a person at a terminal what to do next."""
+def _print_hint(error: str) -> None:
+    """Print a hint for the error, if stderr is a terminal."""
     if sys.stderr.isatty():
         from kvstore.ctl.hints import hint_for
 
@@ -143,7 +146,7 @@ def _help_with(error: str) -> None:
             sys.stderr.write(f"Hint: {hint}\n")
 
 
-def _complain(message: str) -> None:
+def _print_error(message: str) -> None:
     with contextlib.suppress(BrokenPipeError):
         sys.stdout.flush()
     sys.stderr.write(f"Error: {message}\n")

@@ -1,4 +1,4 @@
-"""Commands that make one call of the Auth service and print its answer."""
+"""Helpers for commands that call the Auth service and print its response."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ import click
 from google.protobuf.message import Message
 
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoCommand, session
+from kvstore.ctl.framework import GoCommand, get_session
 from kvstore.ctl.session import Session, write
 from kvstore.wire.pb import rpc_pb2
 
@@ -22,15 +22,15 @@ _WITHOUT_FIELDS = (
 
 @dataclass(frozen=True, slots=True)
 class OneRpc(Generic[_Reply]):
-    """A command with a fixed number of arguments, and the call that it makes."""
+    """A command that takes a fixed number of arguments and makes one Auth RPC."""
 
     name: str
     help: str
     arguments: str
-    """Their names, for the help."""
+    """The argument names for the usage line."""
     example: str
     words: int
-    complaint: str
+    error_message: str
     """The error for a wrong number of arguments."""
     rpc: str
     request: Callable[[Sequence[str]], Message]
@@ -39,13 +39,13 @@ class OneRpc(Generic[_Reply]):
     """Returns the lines of the simple format."""
 
     def add_to(self, group: click.Group) -> None:
-        """Make it a command of `group`."""
+        """Register the command in `group`."""
 
         def run(words: tuple[str, ...]) -> None:
-            exactly(words, self.words, self.complaint)
-            running = session(click.get_current_context())
-            reply = asked(running, self.rpc, self.request(words), self.reply)
-            show(running, reply, lambda: self.lines(words, reply))
+            require_arguments(words, self.words, self.error_message)
+            session = get_session(click.get_current_context())
+            reply = call_auth(session, self.rpc, self.request(words), self.reply)
+            show(session, reply, lambda: self.lines(words, reply))
 
         argument = click.Argument(["words"], nargs=-1, metavar=self.arguments)
         group.add_command(
@@ -55,26 +55,26 @@ class OneRpc(Generic[_Reply]):
         )
 
 
-def asked(running: Session, name: str, request: Message, reply: type[_Reply]) -> _Reply:
-    """Return the answer of one method of the Auth service."""
+def call_auth(session: Session, name: str, request: Message, reply: type[_Reply]) -> _Reply:
+    """Call one method of the Auth service and return its response."""
     from kvstore.client.calls import Call, Effect
 
     call = Call(f"/etcdserverpb.Auth/{name}", request, reply, lambda found: found, Effect.ONCE)
-    return running.exchange(call)
+    return session.exchange(call)
 
 
-def show(running: Session, reply: Message, lines: Callable[[], Sequence[str]]) -> None:
-    """Print a reply. `lines` are its simple format."""
-    if running.settings.write_out == "simple":
+def show(session: Session, reply: Message, lines: Callable[[], Sequence[str]]) -> None:
+    """Print a response. `lines` produces its `simple` format."""
+    if session.settings.write_out == "simple":
         for line in lines():
             write(line)
-    elif running.settings.write_out == "fields" and isinstance(reply, _WITHOUT_FIELDS):
+    elif session.settings.write_out == "fields" and isinstance(reply, _WITHOUT_FIELDS):
         raise Stop(Exit.BAD_FEATURE, "fields not supported as output format")
     else:
-        running.show(reply)
+        session.show(reply)
 
 
-def exactly(words: Sequence[str], count: int, complaint: str) -> None:
-    """Refuse another number of arguments."""
+def require_arguments(words: Sequence[str], count: int, error_message: str) -> None:
+    """Fail with `error_message` unless there are exactly `count` arguments."""
     if len(words) != count:
-        raise Stop(Exit.BAD_ARGS, complaint)
+        raise Stop(Exit.BAD_ARGS, error_message)

@@ -1,7 +1,7 @@
-"""check perf, check datascale: is this cluster fast enough, and how much memory do data take?
+"""The `check perf` and `check datascale` commands: write throughput and memory use.
 
-Loads, limits and texts are etcdctl's. One Python process can send some thousand writes a second,
-which is less than the loads l and xl ask for.
+The loads, thresholds and output match etcdctl's. One Python process sends only a few thousand
+writes per second, which is below the rates of the l and xl loads.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ import click
 
 from kvstore.base.errors import RpcError
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoGroup, session
+from kvstore.ctl.framework import GoGroup, get_session
 from kvstore.ctl.go_text import quoted
 from kvstore.ctl.session import Session, metrics_of, text_of, write
 
@@ -34,19 +34,19 @@ _DATA_BYTES = 512
 _MEMORY = "process_resident_memory_bytes"
 _ALIASES = {"small": "s", "medium": "m", "large": "l", "xLarge": "xl"}
 _PERF = {"s": (150, 50), "m": (1000, 200), "l": (8000, 500), "xl": (15000, 1000)}
-"""Writes a second, and clients, by load."""
+"""Writes per second and number of clients, by load."""
 _DATASCALE = {
     "s": (10_000, 50),
     "m": (100_000, 200),
     "l": (1_000_000, 500),
     "xl": (3_000_000, 1000),
 }
-"""Keys, and clients, by load."""
+"""Number of keys and of clients, by load."""
 
 
 @dataclass(slots=True)
 class Results:
-    """The results of all writes."""
+    """The latencies and errors of a load test's writes."""
 
     seconds: list[float] = field(default_factory=list)
     errors: Counter[str] = field(default_factory=Counter)
@@ -54,17 +54,15 @@ class Results:
 
 
 def _writes_keys(prefix: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """The arguments that both commands take; `prefix` is where they write by default."""
+    """Add the options that both commands share. `prefix` is the default key prefix."""
 
     def decorated(command: Callable[..., None]) -> Callable[..., None]:
         for add in (
             click.pass_context,
-            click.option(
-                "--auto-defrag", is_flag=True, help="Defragment when the test is finished"
-            ),
-            click.option("--auto-compact", is_flag=True, help="Compact when the test is finished"),
-            click.option("--prefix", default=prefix, help="The prefix of the keys written"),
-            click.option("--load", default="s", help="s(small), m(medium), l(large), xl(xLarge)"),
+            click.option("--auto-defrag", is_flag=True, help="Defragment after the test"),
+            click.option("--auto-compact", is_flag=True, help="Compact after the test"),
+            click.option("--prefix", default=prefix, help="Prefix of the test's keys"),
+            click.option("--load", default="s", help="Size of the load: s, m, l or xl"),
             click.argument("words", nargs=-1, metavar=""),
         ):
             command = add(command)
@@ -73,12 +71,13 @@ def _writes_keys(prefix: str) -> Callable[[Callable[..., None]], Callable[..., N
     return decorated
 
 
-@click.group(cls=GoGroup, help="commands for checking properties of the etcd cluster")
-def check() -> None:
-    """Hold the check commands."""
+@click.group(cls=GoGroup, help="Run load tests against the cluster")
+def check() -> None: ...
 
 
-@check.command(help="Check the performance of the etcd cluster", epilog="check perf --load m")
+@check.command(
+    help="Check write throughput and latency for 60 seconds", epilog="check perf --load m"
+)
 @_writes_keys("/etcdctl-check-perf/")
 def perf(  # noqa: PLR0913 - etcdctl's flags
     context: click.Context,
@@ -91,18 +90,18 @@ def perf(  # noqa: PLR0913 - etcdctl's flags
 ) -> None:
     del words
     rate, clients = _of_load(_PERF, load)
-    running = session(context)
-    _refuse_leftovers(running, prefix)
-    results = asyncio.run(_perf(running, prefix, rate=rate, clients=clients))
-    _clean_up(running, prefix, compacts=auto_compact, defragments=auto_defrag)
-    verdict, lines = judged(results, rate)
+    session = get_session(context)
+    _refuse_leftovers(session, prefix)
+    results = asyncio.run(_perf(session, prefix, rate=rate, clients=clients))
+    _clean_up(session, prefix, compacts=auto_compact, defragments=auto_defrag)
+    verdict, lines = evaluate(results, rate)
     for line in lines:
         write(line)
     if not verdict:
         raise Stop(Exit.ERROR)
 
 
-def judged(results: Results, rate: int) -> tuple[bool, list[str]]:
+def evaluate(results: Results, rate: int) -> tuple[bool, list[str]]:
     """Return whether the cluster passes, and what to print."""
     lines = []
     if results.errors:
@@ -124,7 +123,7 @@ def judged(results: Results, rate: int) -> tuple[bool, list[str]]:
 
 
 @check.command(
-    help="Check the memory usage of holding data on a given server endpoint.",
+    help="Measure how much memory the first endpoint needs for a data set",
     epilog="check datascale --load s",
 )
 @_writes_keys("/etcdctl-check-datascale/")
@@ -139,16 +138,16 @@ def datascale(  # noqa: PLR0913 - etcdctl's flags
 ) -> None:
     del words
     keys, clients = _of_load(_DATASCALE, load)
-    running = session(context)
-    _refuse_leftovers(running, prefix)
-    before = _memory(running, "before")
+    session = get_session(context)
+    _refuse_leftovers(session, prefix)
+    before = _memory(session, "before")
     write(
         f"Start data scale check for work load [{keys} key-value pairs, {2 * _DATA_BYTES} bytes "
         f"per key-value, {clients} concurrent clients]."
     )
-    results = asyncio.run(_fill(running, prefix, keys=keys, clients=clients))
-    after = _memory(running, "after")
-    _clean_up(running, prefix, compacts=auto_compact, defragments=auto_defrag)
+    results = asyncio.run(_fill(session, prefix, keys=keys, clients=clients))
+    after = _memory(session, "after")
+    _clean_up(session, prefix, compacts=auto_compact, defragments=auto_defrag)
     if results.errors:
         write("FAIL: too many errors")
         for text, count in results.errors.items():
@@ -165,10 +164,10 @@ def _of_load(loads: dict[str, tuple[int, int]], name: str) -> tuple[int, int]:
     return found
 
 
-def _refuse_leftovers(running: Session, prefix: str) -> None:
+def _refuse_leftovers(session: Session, prefix: str) -> None:
     from kvstore.client import prefix as keys_of
 
-    with running.client() as client:
+    with session.client() as client:
         if client.range(keys_of(prefix), limit=1).kvs:
             raise Stop(
                 Exit.INVALID_INPUT,
@@ -177,11 +176,11 @@ def _refuse_leftovers(running: Session, prefix: str) -> None:
             )
 
 
-def _clean_up(running: Session, prefix: str, *, compacts: bool, defragments: bool) -> None:
+def _clean_up(session: Session, prefix: str, *, compacts: bool, defragments: bool) -> None:
     from kvstore.client import admin_calls
     from kvstore.client import prefix as keys_of
 
-    with running.client() as client:
+    with session.client() as client:
         try:
             deleted = client.within(_CLEANUP_S).delete(keys_of(prefix))
             if compacts:
@@ -189,25 +188,25 @@ def _clean_up(running: Session, prefix: str, *, compacts: bool, defragments: boo
         except RpcError as error:
             write(f"FAIL: Cleanup failed during key deletion: ERROR({text_of(error)})")
             return
-    for name in running.settings.endpoints if defragments else ():
-        running.exchange(admin_calls.defragment(), name)
+    for name in session.settings.endpoints if defragments else ():
+        session.exchange(admin_calls.defragment(), name)
         write(f"Finished defragmenting etcd member[{name}]")
 
 
 @contextlib.asynccontextmanager
-async def _connected(running: Session, count: int) -> "AsyncIterator[list[AsyncClient]]":
+async def _connected(session: Session, count: int) -> "AsyncIterator[list[AsyncClient]]":
     """Yield `count` clients, each with its own connection."""
     from kvstore.client import AsyncClient
 
     async with contextlib.AsyncExitStack() as stack:
         yield [
-            await stack.enter_async_context(AsyncClient(**running.client_arguments()))
+            await stack.enter_async_context(AsyncClient(**session.client_arguments()))
             for _ in range(count)
         ]
 
 
-async def _perf(running: Session, prefix: str, *, rate: int, clients: int) -> Results:
-    """Offer writes at a steady rate, or more slowly if they are not taken as fast."""
+async def _perf(session: Session, prefix: str, *, rate: int, clients: int) -> Results:
+    """Write at a fixed rate, or more slowly under back-pressure."""
     value = bytes(_VALUE_BYTES)
     waiting: asyncio.Queue[bytes | None] = asyncio.Queue(clients)
     started = time.monotonic()
@@ -224,10 +223,10 @@ async def _perf(running: Session, prefix: str, *, rate: int, clients: int) -> Re
                 if number % rate == 0:
                     bar.update(1)
 
-    return await _written(running, waiting, offer(), value, clients)
+    return await _run_writers(session, waiting, offer(), value, clients)
 
 
-async def _fill(running: Session, prefix: str, *, keys: int, clients: int) -> Results:
+async def _fill(session: Session, prefix: str, *, keys: int, clients: int) -> Results:
     waiting: asyncio.Queue[bytes | None] = asyncio.Queue(clients)
 
     async def offer() -> None:
@@ -236,17 +235,17 @@ async def _fill(running: Session, prefix: str, *, keys: int, clients: int) -> Re
                 await waiting.put(f"{prefix}{number:0{_DATA_BYTES}d}".encode())
                 bar.update(1)
 
-    return await _written(running, waiting, offer(), bytes(_DATA_BYTES), clients)
+    return await _run_writers(session, waiting, offer(), bytes(_DATA_BYTES), clients)
 
 
-async def _written(
-    running: Session,
+async def _run_writers(
+    session: Session,
     waiting: "asyncio.Queue[bytes | None]",
     offer: Coroutine[object, object, None],
     value: bytes,
     clients: int,
 ) -> Results:
-    """Put every key that is offered, with all clients; end with the offer."""
+    """Put every key that `offer` enqueues, using all clients, until `offer` finishes."""
     results = Results()
 
     async def put_all(client: "AsyncClient") -> None:
@@ -259,7 +258,7 @@ async def _written(
             else:
                 results.seconds.append(time.monotonic() - started)
 
-    async with _connected(running, clients) as connected, asyncio.TaskGroup() as tasks:
+    async with _connected(session, clients) as connected, asyncio.TaskGroup() as tasks:
         for client in connected:
             tasks.create_task(put_all(client))
         started = time.monotonic()
@@ -270,9 +269,9 @@ async def _written(
     return results
 
 
-def _memory(running: Session, when: str) -> float:
+def _memory(session: Session, when: str) -> float:
     """Return the resident memory of the first endpoint's process, in bytes."""
-    settings = running.settings
+    settings = session.settings
     try:
         metrics = metrics_of(settings, settings.endpoints[0])
         if _MEMORY in metrics:

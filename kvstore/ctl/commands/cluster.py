@@ -1,4 +1,4 @@
-"""member list, endpoint status, health, hashkv, alarm list, version."""
+"""The `member list`, `endpoint`, `alarm` and `version` commands."""
 
 import contextlib
 import time
@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 import click
 from google.protobuf.message import Message
 
+from kvstore.base.go_values import format_duration
 from kvstore.base.version import ETCD_SERIES, ETCD_VERSION
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoCommand, GoGroup, integer_option, session
-from kvstore.ctl.go_text import duration, quoted, size
+from kvstore.ctl.framework import GoCommand, GoGroup, get_session, integer_option
+from kvstore.ctl.go_text import quoted, size
 from kvstore.ctl.output.fields_format import header_lines
-from kvstore.ctl.output.json_format import Json, dumped, plain
+from kvstore.ctl.output.json_format import Json, as_struct, dumped
 from kvstore.ctl.output.simple_format import member_row
 from kvstore.ctl.output.table_format import table_lines
 from kvstore.ctl.session import Session, write
@@ -28,45 +29,44 @@ Reply_contra = TypeVar("Reply_contra", bound=Message, contravariant=True)
 
 
 class Fields(Protocol[Reply_contra]):
-    """The lines of one endpoint's reply under `-w fields`."""
+    """Formats one endpoint's response for `-w fields`."""
 
     def __call__(self, name: str, reply: Reply_contra, /, *, is_hex: bool) -> list[str]: ...
 
 
-@click.group(cls=GoGroup, help="Membership related commands")
-def member() -> None:
-    """Hold the member commands."""
+@click.group(cls=GoGroup, help="List and change the cluster's members")
+def member() -> None: ...
 
 
-@member.command("list", help="Lists all members in the cluster", epilog="member list -w table")
+@member.command("list", help="List the members", epilog="member list -w table")
 @click.argument("words", nargs=-1, metavar="")
-@click.option("--consistency", default="l", help="Linearizable(l) or Serializable(s)")
+@click.option("--consistency", default="l", help="l (linearizable) or s (serializable)")
 @click.pass_context
 def list_members(context: click.Context, words: tuple[str, ...], consistency: str) -> None:
     from kvstore.client import calls
 
     del words  # etcdctl ignores them
-    running = session(context)
-    reply = running.exchange(calls.member_list(linearizable=consistency != "s"))
-    if running.settings.write_out != "table":
-        running.show(reply)
+    session = get_session(context)
+    reply = session.exchange(calls.member_list(linearizable=consistency != "s"))
+    if session.settings.write_out != "table":
+        session.show(reply)
         return
     titles = ("ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner")
     _print_table(titles, [member_row(member) for member in reply.members])
 
 
-_CLUSTER_HELP = "use all endpoints from the cluster member list"
+_CLUSTER_HELP = "Use the endpoints of all members"
 _of_cluster = click.option("--cluster", is_flag=True, help=_CLUSTER_HELP)
 
 
-@click.group(cls=GoGroup, help="Endpoint related commands")
+@click.group(cls=GoGroup, help="Inspect the health, status and hash of endpoints")
 @click.option("--cluster", is_flag=True, expose_value=False, help=_CLUSTER_HELP)
 def endpoint() -> None:
-    """Hold the endpoint commands; each has the flag, wherever it stands."""
+    """Accept --cluster before the subcommand, which then parses it."""
 
 
 @endpoint.command(
-    help="Prints out the status of the endpoints", epilog="endpoint status --cluster -w table"
+    help="Print the status of each endpoint", epilog="endpoint status --cluster -w table"
 )
 @click.argument("words", nargs=-1, metavar="")
 @_of_cluster
@@ -75,9 +75,9 @@ def status(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> 
     from kvstore.client import calls
 
     del words
-    running = session(context)
-    replies, failure = _asked(
-        running, endpoints_of(running, cluster=cluster), calls.status, "status"
+    session = get_session(context)
+    replies, failure = _call_each(
+        session, endpoints_of(session, cluster=cluster), calls.status, "status"
     )
     titles = (
         "endpoint",
@@ -98,7 +98,7 @@ def status(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> 
         "downgrade enabled",
     )
     _show_each(
-        running, "Status", replies=replies, titles=titles, row=_status_row, fields=_status_fields
+        session, "Status", replies=replies, titles=titles, row=_status_row, fields=_status_fields
     )
     if failure is not None:
         raise Stop(Exit.ERROR)
@@ -147,19 +147,19 @@ def _status_fields(name: str, reply: rpc_pb2.StatusResponse, *, is_hex: bool) ->
 
 
 @endpoint.command(
-    help="Prints the KV history hash of the endpoints", epilog="endpoint hashkv --cluster"
+    help="Print a hash of each endpoint's keyspace", epilog="endpoint hashkv --cluster"
 )
 @click.argument("words", nargs=-1, metavar="")
-@integer_option("--rev", "maximum revision to hash (default: all revisions)")
+@integer_option("--rev", "Hash the history up to this revision (default: the latest)")
 @_of_cluster
 @click.pass_context
 def hashkv(context: click.Context, words: tuple[str, ...], rev: int, *, cluster: bool) -> None:
     from kvstore.client import calls
 
     del words
-    running = session(context)
-    names = endpoints_of(running, cluster=cluster)
-    replies, failure = _asked(running, names, lambda: calls.hash_kv(rev), "hash")
+    session = get_session(context)
+    names = endpoints_of(session, cluster=cluster)
+    replies, failure = _call_each(session, names, lambda: calls.hash_kv(rev), "hash")
     if failure is not None:
         raise failure
 
@@ -176,20 +176,21 @@ def hashkv(context: click.Context, words: tuple[str, ...], rev: int, *, cluster:
         ]
 
     titles = ("endpoint", "hash", "hash_revision")
-    _show_each(running, "HashKV", replies=replies, titles=titles, row=row, fields=fields)
+    _show_each(session, "HashKV", replies=replies, titles=titles, row=row, fields=fields)
 
 
 @endpoint.command(
-    help="Checks the healthiness of the endpoints", epilog="endpoint health --cluster"
+    help="Check that each endpoint can serve linearizable reads and has no alarms",
+    epilog="endpoint health --cluster",
 )
 @click.argument("words", nargs=-1, metavar="")
 @_of_cluster
 @click.pass_context
 def health(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> None:
     del words
-    running = session(context)
-    found = [_health(running, name) for name in endpoints_of(running, cluster=cluster)]
-    match running.settings.write_out:
+    session = get_session(context)
+    found = [_health(session, name) for name in endpoints_of(session, cluster=cluster)]
+    match session.settings.write_out:
         case "simple":
             for name, took, error in found:
                 if error:
@@ -217,26 +218,26 @@ def health(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> 
         raise Stop(Exit.ERROR, "unhealthy cluster")
 
 
-def _health(running: Session, name: str) -> tuple[str, str, str]:
-    """Return the endpoint, how long it took, and what is wrong with it."""
+def _health(session: Session, name: str) -> tuple[str, str, str]:
+    """Probe an endpoint. Return its name, the latency, and an error message or an empty string."""
     from kvstore.client import Get, calls
     from kvstore.client.errors import AttemptFailed
 
-    connection = running.connection(name)
-    with contextlib.suppress(AttemptFailed):  # the request that follows reports it
-        connection.metadata(connection.rotation.current)  # a login takes long, on purpose
+    connection = session.connection(name)
+    with contextlib.suppress(AttemptFailed):  # the request below reports the failure
+        connection.metadata(connection.rotation.current)  # keep the slow login out of the latency
     started = time.monotonic()
     error = ""
     try:
-        running.exchange_over(connection, calls.range_call(calls.range_request(Get("health"))))
+        session.exchange_over(connection, calls.range_call(calls.range_request(Get("health"))))
     except Stop as stop:
-        # A quorum had to answer even this refusal, so the member is healthy.
+        # This rejection also needed a quorum, so the member is healthy.
         if stop.message != "etcdserver: permission denied":
             error = stop.message
-    took = duration(time.monotonic() - started)
+    took = format_duration(time.monotonic() - started)
     if not error:
         try:
-            alarms = running.exchange_over(connection, calls.alarms()).alarms
+            alarms = session.exchange_over(connection, calls.alarms()).alarms
         except Stop:
             error = "Unable to fetch the alarm list"
         else:
@@ -250,12 +251,11 @@ def _health_json(name: str, took: str, error: str) -> Json:
     return {**shown, "error": error} if error else shown
 
 
-@click.group(cls=GoGroup, help="Alarm related commands")
-def alarm() -> None:
-    """Hold the alarm commands."""
+@click.group(cls=GoGroup, help="List and clear alarms")
+def alarm() -> None: ...
 
 
-@alarm.command("list", help="Lists all alarms", epilog="alarm list")
+@alarm.command("list", help="List the active alarms", epilog="alarm list")
 @click.argument("words", nargs=-1, metavar="")
 @click.pass_context
 def list_alarms(context: click.Context, words: tuple[str, ...]) -> None:
@@ -263,11 +263,11 @@ def list_alarms(context: click.Context, words: tuple[str, ...]) -> None:
 
     if words:
         raise Stop(Exit.BAD_ARGS, "alarm list command accepts no arguments")
-    running = session(context)
-    running.show(running.exchange(calls.alarms()))
+    session = get_session(context)
+    session.show(session.exchange(calls.alarms()))
 
 
-@alarm.command("disarm", help="Disarms all alarms", epilog="alarm disarm")
+@alarm.command("disarm", help="Clear all alarms", epilog="alarm disarm")
 @click.argument("words", nargs=-1, metavar="")
 @click.pass_context
 def disarm_alarms(context: click.Context, words: tuple[str, ...]) -> None:
@@ -275,18 +275,20 @@ def disarm_alarms(context: click.Context, words: tuple[str, ...]) -> None:
 
     if words:
         raise Stop(Exit.BAD_ARGS, "alarm disarm command accepts no arguments")
-    running = session(context)
-    found = running.exchange(calls.alarms())
+    session = get_session(context)
+    found = session.exchange(calls.alarms())
     disarmed = rpc_pb2.AlarmResponse(header=found.header)
     for one in calls.alarms().decode(found):
-        reply = running.exchange(calls.disarm(one))
+        reply = session.exchange(calls.disarm(one))
         disarmed.header.CopyFrom(reply.header)
         disarmed.alarms.extend(reply.alarms)
-    running.show(disarmed)
+    session.show(disarmed)
 
 
 @click.command(
-    cls=GoCommand, help="Prints the version of etcdctl that this one stands for", epilog="version"
+    cls=GoCommand,
+    help="Print the etcdctl version that kvstorectl is compatible with",
+    epilog="version",
 )
 @click.argument("words", nargs=-1, metavar="")
 def version(words: tuple[str, ...]) -> None:
@@ -295,36 +297,36 @@ def version(words: tuple[str, ...]) -> None:
     write(f"API version: {ETCD_SERIES}")
 
 
-def endpoints_of(running: Session, *, cluster: bool) -> Sequence[str]:
-    """Return the endpoints named, or those of all members."""
+def endpoints_of(session: Session, *, cluster: bool) -> Sequence[str]:
+    """Return the configured endpoints or, with `cluster`, the client URLs of all members."""
     if not cluster:
-        return running.settings.endpoints
+        return session.settings.endpoints
     from kvstore.client import calls
 
-    members = running.exchange(calls.member_list(linearizable=True)).members
+    members = session.exchange(calls.member_list(linearizable=True)).members
     return [url for member in members for url in member.clientURLs]
 
 
-def _asked(
-    running: Session,
+def _call_each(
+    session: Session,
     names: Sequence[str],
     call: "Callable[[], Call[Reply, Result]]",
     what: str,
 ) -> tuple[list[tuple[str, Reply]], Stop | None]:
-    """Return the replies of the endpoints that answer, and the failure of the last that did not."""
+    """Call each endpoint. Return the responses, and the last failure if there was one."""
     replies: list[tuple[str, Reply]] = []
     failure: Stop | None = None
     for name in names:
         try:
-            replies.append((name, running.exchange(call(), name)))
+            replies.append((name, session.exchange(call(), name)))
         except Stop as stop:
             click.echo(f"Failed to get the {what} of endpoint {name} ({stop.message})", err=True)
             failure = stop
     return replies, failure
 
 
-def _show_each(  # noqa: PLR0913  how one endpoint looks in each format
-    running: Session,
+def _show_each(  # noqa: PLR0913  # one argument per output format
+    session: Session,
     kind: str,
     *,
     replies: Sequence[tuple[str, Reply]],
@@ -332,15 +334,15 @@ def _show_each(  # noqa: PLR0913  how one endpoint looks in each format
     row: Callable[[str, Reply], list[str]],
     fields: "Fields[Reply]",
 ) -> None:
-    match running.settings.write_out:
+    match session.settings.write_out:
         case "simple":
             for name, reply in replies:
                 write(", ".join(row(name, reply)))
         case "json":
-            write(dumped([{"Endpoint": name, kind: plain(reply)} for name, reply in replies]))
+            write(dumped([{"Endpoint": name, kind: as_struct(reply)} for name, reply in replies]))
         case "fields":
             for name, reply in replies:
-                for line in fields(name, reply, is_hex=running.settings.is_hex):
+                for line in fields(name, reply, is_hex=session.settings.is_hex):
                     write(line)
         case "table":
             _print_table(titles, [row(name, reply) for name, reply in replies])

@@ -1,4 +1,4 @@
-"""completion: scripts that let a shell complete our commands. click brings three of the four."""
+"""The `completion` command. click supports bash, zsh and fish; PowerShell is added here."""
 
 import os
 
@@ -24,25 +24,25 @@ Register-ArgumentCompleter -Native -CommandName %(prog_name)s -ScriptBlock {
 
 
 class PowerShellComplete(ShellComplete):
-    """PowerShell, which click does not know: it gets a line for each name."""
+    """Completion for PowerShell, which reads one candidate per line."""
 
     name = "powershell"
     source_template = _POWERSHELL
 
     def get_completion_args(self) -> tuple[list[str], str]:
-        """Return the words before the one to complete, and that one's beginning."""
+        """Return the preceding arguments and the incomplete word."""
         words = os.environ["COMP_WORDS"].split()
         begun = os.environ.get("COMP_CWORD", "")
         return words[1:-1] if begun and words[-1] == begun else words[1:], begun
 
     def format_completion(self, item: CompletionItem) -> str:
-        """Return a line."""
+        """Format one candidate."""
         return str(item.value)
 
 
 @click.command(
     cls=GoCommand,
-    help="Generate completion script (bash, zsh, fish, powershell)",
+    help="Print a shell completion script (bash, zsh, fish, powershell)",
     epilog="completion bash > /etc/bash_completion.d/kvstorectl",
 )
 @click.argument("words", nargs=-1, metavar="[bash|zsh|fish|powershell]")
@@ -57,6 +57,6 @@ def completion(context: click.Context, words: tuple[str, ...]) -> None:
     variable = f"_{root.info_name}_COMPLETE".replace("-", "_").upper()
     kind = get_completion_class(words[0])
     assert kind is not None
-    # Not `source()` of the class itself: it starts bash to look at its version.
+    # Avoid `source()`, which runs bash to check its version.
     shell = kind(root.command, {}, root.info_name, variable)
     write(shell.source_template % shell.source_vars())

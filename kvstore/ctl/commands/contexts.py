@@ -1,4 +1,4 @@
-"""context: named connections."""
+"""The `context` commands, which manage named connection profiles."""
 
 from pathlib import Path
 
@@ -7,24 +7,22 @@ import click
 from kvstore.ctl.contexts import Contexts
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, GoGroup
-from kvstore.ctl.output.terminal import say, show_table
+from kvstore.ctl.output.terminal import print_status, show_table
 from kvstore.ctl.session import write
 from kvstore.ctl.settings import PROFILE_DEFAULT, STRINGS
 
 _FILES = ("cacert", "cert", "key")
 
 
-@click.group(cls=GoGroup, help="Named connections: add one, use it, and see which there are")
+@click.group(cls=GoGroup, help="Manage named connection profiles")
 def context() -> None: ...
 
 
 @context.command(
     cls=GoCommand,
-    help="""Keeps the connection that the other flags describe under a name.
-
-    It holds every flag of `options` that stands on this line, a password too: only you can read the
-    file. An existing context of that name is replaced.
-    """,
+    help="Save the connection flags on this command line as a context.\n\n"
+    "All global flags (see `options`) are saved, including a password, in a file that "
+    "only you can read. An existing context of that name is replaced.",
     epilog="context add prod --endpoints https://db1.example:2379 --cacert ca.pem --user anna",
 )
 @click.argument("name", metavar="NAME")
@@ -33,7 +31,7 @@ def add(call: click.Context, name: str) -> None:
     flags: dict[str, object] = call.find_root().ensure_object(dict)
     profile = {flag: str(value) for flag, value in flags.items() if flag in STRINGS}
     if "endpoints" not in profile:
-        raise Stop(Exit.BAD_ARGS, "which cluster? --endpoints HOST:PORT[,HOST:PORT...] says it")
+        raise Stop(Exit.BAD_ARGS, "--endpoints HOST:PORT[,HOST:PORT...] is required")
     for flag in _FILES:
         if flag in profile:
             profile[flag] = str(Path(profile[flag]).absolute())
@@ -42,15 +40,13 @@ def add(call: click.Context, name: str) -> None:
     except ValueError as error:
         raise Stop(Exit.BAD_ARGS, str(error)) from error
     write(f"context {name} added")
-    say(f"`kvstorectl context use {name}` takes it from now on")
+    print_status(f"select it with `kvstorectl context use {name}`")
 
 
 @context.command(
     cls=GoCommand,
-    help="""Takes a context from now on, for all commands that name no cluster.
-
-    Without NAME, none is in use any more.
-    """,
+    help="Select the context for commands that specify no endpoints.\n\n"
+    "Without NAME, unset the current context.",
     epilog="context use prod\ncontext use",
 )
 @click.argument("name", metavar="[NAME]", default="")
@@ -61,11 +57,11 @@ def use(name: str) -> None:
     contexts.use(name)
     write(f"using {name}" if name else "no context is in use")
     if name and Path(PROFILE_DEFAULT).is_file():
-        say("in this folder, its own local cluster goes before it")
+        print_status("in this directory, the local cluster takes precedence")
 
 
 @context.command(
-    cls=GoCommand, help="Lists the contexts; a star marks the one in use", epilog="context ls"
+    cls=GoCommand, help="List the contexts; * marks the current one", epilog="context ls"
 )
 def ls() -> None:
     contexts = Contexts()
@@ -80,10 +76,12 @@ def ls() -> None:
         rows.append((mark, name, profile.get("endpoints", ""), user))
     show_table(("", "NAME", "ENDPOINTS", "USER"), rows, ["green" if row[0] else "" for row in rows])
     if not rows:
-        say("there is none yet: `kvstorectl context add NAME --endpoints HOST:PORT`")
+        print_status(
+            "no contexts yet; add one with `kvstorectl context add NAME --endpoints HOST:PORT`"
+        )
 
 
-@context.command(cls=GoCommand, help="Forgets a context", epilog="context rm prod")
+@context.command(cls=GoCommand, help="Delete a context", epilog="context rm prod")
 @click.argument("name", metavar="NAME")
 def rm(name: str) -> None:
     contexts = Contexts()
@@ -95,4 +93,4 @@ def rm(name: str) -> None:
 
 def _unknown(name: str, contexts: Contexts) -> Stop:
     known = ", ".join(contexts.names()) or "none"
-    return Stop(Exit.BAD_ARGS, f'there is no context "{name}"; there is {known}')
+    return Stop(Exit.BAD_ARGS, f'there is no context "{name}"; available: {known}')

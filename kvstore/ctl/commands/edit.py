@@ -1,4 +1,4 @@
-"""edit: a value in the editor, written back only if nobody changed it meanwhile."""
+"""The `edit` command: opens a value in an editor, and saves it with a compare-and-swap."""
 
 import os
 import shlex
@@ -10,8 +10,8 @@ import click
 
 from kvstore.base.errors import RpcError
 from kvstore.ctl.failure import Exit, Stop, text_of_file
-from kvstore.ctl.framework import GoCommand, session
-from kvstore.ctl.output.terminal import say, visible
+from kvstore.ctl.framework import GoCommand, get_session
+from kvstore.ctl.output.terminal import print_status, visible
 from kvstore.ctl.session import write
 
 _NAME_MAX = 40
@@ -19,11 +19,9 @@ _NAME_MAX = 40
 
 @click.command(
     cls=GoCommand,
-    help="""Opens a value in your editor ($VISUAL, $EDITOR or vi), and puts what you save.
-
-    If somebody changes the key meanwhile, nothing is put, and your text is kept in a file. A key
-    that is not there is created. Its lease stays.
-    """,
+    help="Edit a value in $VISUAL, $EDITOR or vi.\n\n"
+    "If the key is modified concurrently, nothing is written and your text is kept in "
+    "a file. A missing key is created; an existing key keeps its lease.",
     epilog="edit app/config.yaml",
 )
 @click.argument("name", metavar="KEY")
@@ -31,20 +29,20 @@ _NAME_MAX = 40
 def edit(context: click.Context, name: str) -> None:
     from kvstore.client import ModRevision, Put
 
-    running = session(context)
+    session = get_session(context)
     key = os.fsencode(name)
-    with running.client() as client:
+    with session.client() as client:
         seen = client.get(key)
         before = b"" if seen is None else seen.value
-        _refuse_what_is_no_text(before)
+        _require_utf8(before)
         file = _file_for(key, before)
         _open_editor(file)
         after = file.read_bytes()
         if after.endswith(b"\n") and not before.endswith(b"\n"):
-            after = after[:-1]  # editors end the last line
+            after = after[:-1]  # editors append a final newline
         if after == before:
             file.unlink()
-            say("nothing changed")
+            print_status("nothing changed")
             return
         try:
             reply = client.txn(
@@ -52,29 +50,30 @@ def edit(context: click.Context, name: str) -> None:
                 success=[Put(key, after, lease=seen.lease if seen else 0)],
             )
         except RpcError:
-            say(f"your text is kept in {file}")
+            print_status(f"your text is kept in {file}")
             raise
     if not reply.succeeded:
         raise Stop(
             Exit.ERROR,
-            f"somebody changed {visible(key)} meanwhile, and nothing was put; "
-            f"your text is kept in {file}",
+            f"{visible(key)} was modified concurrently, so nothing was written; your text is "
+            f"kept in {file}",
         )
     file.unlink()
     write(f"done, revision {reply.header.revision}")
 
 
-def _refuse_what_is_no_text(value: bytes) -> None:
+def _require_utf8(value: bytes) -> None:
     try:
         value.decode()
     except UnicodeDecodeError as error:
         raise Stop(
-            Exit.BAD_ARGS, "the value is no text; `get --print-value-only` and `put` take any bytes"
+            Exit.BAD_ARGS,
+            "the value is not valid UTF-8; use `get --print-value-only` and `put` for binary data",
         ) from error
 
 
 def _file_for(key: bytes, value: bytes) -> Path:
-    """Return a file that only this user can read, named so that editors know its kind."""
+    """Write `value` to a private temporary file, named after the key for syntax highlighting."""
     name = "".join(
         letter if letter.isalnum() or letter in "._-" else "_"
         for letter in visible(key.rpartition(b"/")[2])[-_NAME_MAX:]
@@ -92,6 +91,8 @@ def _open_editor(file: Path) -> None:
     except (OSError, ValueError) as problem:
         file.unlink()
         why = text_of_file(problem) if isinstance(problem, OSError) else str(problem)
-        raise Stop(Exit.ERROR, f"no editor ({why}): set EDITOR to the one you like") from problem
+        raise Stop(Exit.ERROR, f"cannot start the editor ({why}); set EDITOR") from problem
     if ended.returncode:
-        raise Stop(Exit.ERROR, f"{editor} ended with {ended.returncode}; your text is in {file}")
+        raise Stop(
+            Exit.ERROR, f"{editor} exited with code {ended.returncode}; your text is in {file}"
+        )

@@ -1,4 +1,4 @@
-"""export and import: keys and values as files."""
+"""The `export` and `import` commands, which convert between keys and JSON, YAML or .env files."""
 
 import os
 import sys
@@ -12,8 +12,8 @@ import click
 from kvstore.ctl.commands.history import below
 from kvstore.ctl.documents import FORMATS, format_of, read, written
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoCommand, session
-from kvstore.ctl.output.terminal import say
+from kvstore.ctl.framework import GoCommand, get_session
+from kvstore.ctl.output.terminal import print_status
 from kvstore.ctl.past import keys_at, revision_at
 from kvstore.ctl.session import write
 
@@ -30,22 +30,27 @@ Pair = tuple[bytes, bytes]
 
 @click.command(
     cls=GoCommand,
-    help="""Writes all keys that begin with PREFIX, and their values, as JSON, YAML or .env.
-
-    In .env, names are without the prefix, and have only letters, digits and underscores.
-    """,
+    help="Print the keys under PREFIX and their values as JSON, YAML or .env.\n\n"
+    "In .env, the prefix is stripped from the names, and characters other than letters "
+    "and digits become underscores.",
     epilog="export app/ > app.json\nexport app/ --format env > .env",
 )
 @click.argument("prefix", default="", metavar="[PREFIX]")
 @click.option(
-    "--format", "format_", type=click.Choice(FORMATS), default="json", help="what to write"
+    "--format",
+    "format_",
+    type=click.Choice(FORMATS),
+    default="json",
+    help="Output format (default: json)",
 )
-@click.option("--at", "moment", default="now", metavar="MOMENT", help="as of a revision or a time")
+@click.option(
+    "--at", "moment", default="now", metavar="MOMENT", help="Export at this revision or time"
+)
 @click.pass_context
 def export(context: click.Context, prefix: str, format_: str, moment: str) -> None:
-    running = session(context)
-    revision = revision_at(running, moment)
-    with running.client() as client:
+    session = get_session(context)
+    revision = revision_at(session, moment)
+    with session.client() as client:
         keys = below(prefix)
         revision = revision or client.range(keys, count_only=True).header.revision
         pairs = [(kv.key, kv.value) for kv in keys_at(client, keys, revision)]
@@ -58,22 +63,26 @@ def export(context: click.Context, prefix: str, format_: str, moment: str) -> No
 @click.command(
     "import",
     cls=GoCommand,
-    help="""Puts the keys and values of a file: JSON, YAML or .env, as `export` writes them.
-
-    Keys that have their value already are left alone, and none is deleted. `-` reads standard
-    input.
-    """,
+    help="Put the keys and values from a JSON, YAML or .env file, as written by "
+    "`export`.\n\n"
+    "Keys that already have the right value are skipped, and no key is deleted. Use "
+    "`-` as FILE for standard input.",
     epilog="import app.json\nimport .env --prefix app/",
 )
 @click.argument("file", metavar="FILE")
-@click.option("--format", "format_", type=click.Choice(FORMATS), help="default: as FILE is named")
-@click.option("--prefix", default="", help="what comes before each name")
-@click.option("--dry-run", is_flag=True, help="only say what would be put")
+@click.option(
+    "--format",
+    "format_",
+    type=click.Choice(FORMATS),
+    help="Input format (default: by the extension of FILE)",
+)
+@click.option("--prefix", default="", help="Prefix to prepend to each key")
+@click.option("--dry-run", is_flag=True, help="Count the changes without writing them")
 @click.pass_context
 def import_(
     context: click.Context, file: str, format_: str | None, prefix: str, *, dry_run: bool
 ) -> None:
-    running = session(context)
+    session = get_session(context)
     data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
     try:
         wanted = read(data.decode("utf-8-sig"), format_ or format_of(file), os.fsencode(prefix))
@@ -81,14 +90,14 @@ def import_(
         raise Stop(Exit.INVALID_INPUT, f"{file}: {error}") from error
     if b"" in wanted:
         raise Stop(Exit.INVALID_INPUT, f"{file}: a key is empty")
-    with running.client() as client:
+    with session.client() as client:
         new = [pair for pair in wanted.items() if not _has(client, pair)]
         if not dry_run:
             for part in _parts(new):
                 _put(client, part)
-    write(f"{len(new)} put, {len(wanted) - len(new)} as they were")
+    write(f"{len(new)} put, {len(wanted) - len(new)} unchanged")
     if dry_run:
-        say("nothing was put: --dry-run")
+        print_status("nothing was put: --dry-run")
 
 
 def _has(client: "Client", pair: Pair) -> bool:
@@ -97,7 +106,7 @@ def _has(client: "Client", pair: Pair) -> bool:
 
 
 def _parts(pairs: Sequence[Pair]) -> Iterator[list[Pair]]:
-    """Yield parts that fit into a transaction."""
+    """Split `pairs` into batches that each fit in one transaction."""
     rest = iter(pairs)
     while part := list(islice(rest, _OPERATIONS_MAX)):
         size, start = 0, 0

@@ -1,4 +1,4 @@
-"""help and options: what `--help` prints, asked for by name."""
+"""The `help` and `options` commands."""
 
 import click
 
@@ -6,7 +6,7 @@ from kvstore.ctl.framework import GoCommand, global_options
 from kvstore.ctl.session import write
 
 
-@click.command("help", cls=GoCommand, help="Help about any command", epilog="help user add")
+@click.command("help", cls=GoCommand, help="Show the help for a command", epilog="help user add")
 @click.argument("words", nargs=-1, metavar="[COMMAND]")
 @click.pass_context
 def help_(context: click.Context, words: tuple[str, ...]) -> None:
@@ -16,18 +16,18 @@ def help_(context: click.Context, words: tuple[str, ...]) -> None:
         found = command.get_command(context, word) if isinstance(command, click.Group) else None
         if found is None:
             click.echo(f"Unknown help topic [`{' '.join(words)}`]", err=True)
-            break  # as etcdctl: show the help of the words before
+            break  # like etcdctl, show the help of the last known command
         context = click.Context(found, info_name=word, parent=context)
     write(context.get_help())
 
 
-@click.command(cls=GoCommand, help="Show the flags that every command takes", epilog="options")
+@click.command(cls=GoCommand, help="List the global flags", epilog="options")
 @click.argument("words", nargs=-1, metavar="")
 @click.pass_context
 def options(context: click.Context, words: tuple[str, ...]) -> None:
     del words  # etcdctl ignores them
     formatter = context.make_formatter()
     shown = [option.get_help_record(context) for option in global_options(hidden=False)]
-    with formatter.section("Every command takes these flags, anywhere on its line"):
+    with formatter.section("Global flags, accepted anywhere on the command line"):
         formatter.write_dl([record for record in shown if record is not None])
     write(formatter.getvalue().rstrip())

@@ -1,4 +1,4 @@
-"""history, diff, revert: the past of keys, and the way back."""
+"""The `history`, `diff` and `revert` commands, which read and restore past revisions."""
 
 import difflib
 import json
@@ -13,9 +13,9 @@ import click
 from kvstore.base.errors import Compacted
 from kvstore.base.key_range import KeyRange
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoCommand, integer_option, session
+from kvstore.ctl.framework import GoCommand, get_session, integer_option
 from kvstore.ctl.moments import local_time
-from kvstore.ctl.output.terminal import say, show_table, visible
+from kvstore.ctl.output.terminal import print_status, show_table, visible
 from kvstore.ctl.past import Change, changes_between, revision_at, times_of
 from kvstore.ctl.session import write
 
@@ -23,60 +23,58 @@ if TYPE_CHECKING:
     from kvstore.client import Client, Comparison, Event, Operation
 
 _REVERTED_MAX = 127
-"""Keys in one transaction: etcd takes 128 comparisons, and one is for the whole range."""
+"""The most keys per revert. etcd allows 128 comparisons, and one guards the whole range."""
 
 
 @click.command(
     cls=GoCommand,
-    help="""Shows every change of a key that is kept: its revision, when it was made, and the value.
-
-    A compaction ends the history: it leaves only what the key was at that revision.
-    """,
+    help="Show the revision, time and value of each change to a key.\n\n"
+    "The history starts with the key's state at the last compaction.",
     epilog="history app/colour\nhistory app/colour --limit 3",
 )
 @click.argument("name", metavar="KEY")
-@integer_option("--limit", "show only the newest changes, this many", default=0, least=0)
+@integer_option("--limit", "Show only this many of the latest changes", default=0, least=0)
 @click.pass_context
 def history(context: click.Context, name: str, limit: int) -> None:
-    running = session(context)
-    with running.client() as client:
+    session = get_session(context)
+    with session.client() as client:
         events = _history(client, os.fsencode(name))[-limit:]
-    times = times_of(running, [event.kv.mod_revision for event in events])
+    times = times_of(session, [event.kv.mod_revision for event in events])
     rows = [
         (
             str(event.kv.mod_revision),
             local_time(times[event.kv.mod_revision]) if event.kv.mod_revision in times else "-",
-            _done(event),
+            _event_kind(event),
             visible(event.kv.value),
         )
         for event in events
     ]
-    if running.settings.write_out == "json":
+    if session.settings.write_out == "json":
         for row in rows:
             write(json.dumps(dict(zip(("revision", "time", "what", "value"), row, strict=True))))
         return
-    colours = {"created": "green", "deleted": "red"}
+    colors = {"created": "green", "deleted": "red"}
     show_table(
-        ("REVISION", "TIME", "WHAT", "VALUE"), rows, [colours.get(row[2], "") for row in rows]
+        ("REVISION", "TIME", "WHAT", "VALUE"), rows, [colors.get(row[2], "") for row in rows]
     )
     if not rows:
-        say("nothing is known of this key")
+        print_status("this key has no history")
 
 
-def _done(event: "Event") -> str:
+def _event_kind(event: "Event") -> str:
     if event.is_delete:
         return "deleted"
     return "created" if event.is_create else "changed"
 
 
 def _history(client: "Client", key: bytes) -> "list[Event]":
-    """Return the changes of a key from the oldest on that can be read."""
+    """Return all changes to a key that have not been compacted, oldest first."""
     from kvstore.client import Event
 
     try:
         return _changes(client, key, 1)
     except Compacted as compacted:
-        # Its history begins with what it was at the compaction.
+        # Start with the key's state at the compaction revision.
         oldest = compacted.compact_revision
     first = client.get(key, revision=oldest)
     later = _changes(client, key, oldest + 1)
@@ -84,7 +82,7 @@ def _history(client: "Client", key: bytes) -> "list[Event]":
 
 
 def _changes(client: "Client", key: bytes, since: int) -> "list[Event]":
-    """Return the changes of a key from a revision until now."""
+    """Return the changes to a key from revision `since` up to the current revision."""
     until = client.range(key, count_only=True).header.revision
     events: list[Event] = []
     if since > until:
@@ -102,21 +100,27 @@ def _changes(client: "Client", key: bytes, since: int) -> "list[Event]":
 
 @click.command(
     cls=GoCommand,
-    help="""Shows what differs between two moments, or between one and now.
-
-    Both are named by a revision or a time, such as "10 min ago". Without PREFIX, all keys are
-    compared.
-    """,
+    help="Show how keys differ between two revisions or times.\n\n"
+    'A MOMENT is a revision or a time, such as "10 min ago". Without PREFIX, all keys '
+    "are compared.",
     epilog='diff app/ --from "10 min ago"\ndiff app/ --from 4711 --to 4800',
 )
 @click.argument("prefix", default="", metavar="[PREFIX]")
-@click.option("--from", "since", required=True, metavar="MOMENT", help="the earlier one")
-@click.option("--to", "until", default="now", metavar="MOMENT", help="the later one")
+@click.option(
+    "--from", "since", required=True, metavar="MOMENT", help="Revision or time to compare from"
+)
+@click.option(
+    "--to",
+    "until",
+    default="now",
+    metavar="MOMENT",
+    help="Revision or time to compare to (default: now)",
+)
 @click.pass_context
 def diff(context: click.Context, prefix: str, since: str, until: str) -> None:
-    running = session(context)
-    start, end = revision_at(running, since), revision_at(running, until)
-    with running.client() as client:
+    session = get_session(context)
+    start, end = revision_at(session, since), revision_at(session, until)
+    with session.client() as client:
         keys = below(prefix)
         now = client.range(keys, count_only=True).header.revision
         for change in changes_between(client, keys, start or now, end or now):
@@ -124,7 +128,7 @@ def diff(context: click.Context, prefix: str, since: str, until: str) -> None:
 
 
 def _show(change: Change) -> None:
-    """Print a change: the key, then its lines as `diff` writes them."""
+    """Print a changed key, followed by a unified diff of its value."""
     key = visible(change.key)
     if change.before is None:
         click.secho(f"+ {key}", fg="green", bold=True)
@@ -149,46 +153,47 @@ def _different_lines(change: Change) -> Iterator[str]:
 
 @click.command(
     cls=GoCommand,
-    help="""Brings a key, or all keys of a prefix, back to what they were.
-
-    It shows first what it would change, and asks. All of it is one transaction, which is refused
-    if somebody changes these keys meanwhile. Keys come back without their leases.
-    """,
+    help="Restore a key or a prefix to an earlier revision or time.\n\n"
+    "Shows the changes and prompts for confirmation, then applies them in one "
+    "transaction, which fails if the keys were modified concurrently. Leases are not "
+    "restored.",
     epilog='revert app/colour --to "10 min ago"\nrevert app/ --prefix --to 4711 --yes',
 )
 @click.argument("name", metavar="KEY")
-@click.option("--prefix", is_flag=True, help="bring back all keys that begin with KEY")
-@click.option("--to", "moment", required=True, metavar="MOMENT", help="a revision, or a time")
-@click.option("--yes", is_flag=True, help="do not ask")
+@click.option("--prefix", is_flag=True, help="Restore all keys that start with KEY")
+@click.option(
+    "--to", "moment", required=True, metavar="MOMENT", help="Revision or time to restore to"
+)
+@click.option("--yes", is_flag=True, help="Do not prompt for confirmation")
 @click.pass_context
 def revert(context: click.Context, name: str, moment: str, *, prefix: bool, yes: bool) -> None:
-    running = session(context)
-    revision = revision_at(running, moment)
+    session = get_session(context)
+    revision = revision_at(session, moment)
     keys = below(name) if prefix else KeyRange.single(os.fsencode(name))
-    with running.client() as client:
+    with session.client() as client:
         now = client.range(keys, count_only=True).header.revision
         plan = list(changes_between(client, keys, now, revision or now))
         for change in plan:
             _show(change)
         if not plan:
-            say("nothing to do: it is as it was")
+            print_status("nothing to do: no key differs")
             return
         if len(plan) > _REVERTED_MAX:
             raise Stop(
                 Exit.BAD_ARGS,
-                f"{len(plan)} keys differ, and a transaction takes {_REVERTED_MAX}: "
-                "bring them back by longer prefixes",
+                f"{len(plan)} keys differ, but a transaction is limited to {_REVERTED_MAX}: "
+                "revert longer prefixes one at a time",
             )
         if not yes:
-            _ask(f"Change {len(plan)} {'key' if len(plan) == 1 else 'keys'}?")
+            _confirm(f"Change {len(plan)} {'key' if len(plan) == 1 else 'keys'}?")
         reply = client.txn(_conditions(keys, plan, now), _steps(plan))
     if not reply.succeeded:
-        raise Stop(Exit.ERROR, "somebody changed these keys meanwhile: nothing was brought back")
+        raise Stop(Exit.ERROR, "the keys were modified concurrently: nothing was reverted")
     write(f"done, revision {reply.header.revision}")
 
 
 def _conditions(keys: KeyRange, plan: list[Change], seen: int) -> "list[Comparison]":
-    """Return that no key of the range has changed after `seen`, and that `plan` starts from now."""
+    """Return comparisons that fail if a key in the range was written or deleted after `seen`."""
     from kvstore.client import ModRevision
 
     return [
@@ -206,16 +211,16 @@ def _steps(plan: list[Change]) -> "list[Operation]":
     ]
 
 
-def _ask(question: str) -> None:
-    """Go on only if a person agrees."""
+def _confirm(question: str) -> None:
+    """Prompt for confirmation, and abort the command without it."""
     if not sys.stdin.isatty():
-        raise Stop(Exit.BAD_ARGS, "nobody can be asked here: add --yes to change it")
+        raise Stop(Exit.BAD_ARGS, "cannot prompt for confirmation without a terminal: add --yes")
     if not click.confirm(question, err=True):
         raise Stop(Exit.INTERRUPTED, "nothing was changed")
 
 
 def below(prefix: str) -> KeyRange:
-    """Return the keys that begin with `prefix`; all without one."""
+    """Return the range of keys that start with `prefix`; all keys if it is empty."""
     from kvstore.client import EVERYTHING
     from kvstore.client import prefix as keys_with
 

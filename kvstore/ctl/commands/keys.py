@@ -1,4 +1,4 @@
-"""put, get, del, compaction."""
+"""The `put`, `get`, `del` and `compaction` commands."""
 
 import os
 import sys
@@ -8,7 +8,7 @@ import click
 
 from kvstore.base.key_range import ALL_KEYS_FROM, prefix_end
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoCommand, session
+from kvstore.ctl.framework import GoCommand, get_session
 from kvstore.ctl.go_text import integer, quoted
 from kvstore.ctl.session import write
 
@@ -20,24 +20,22 @@ WARNING_S = 2.0
 
 @click.command(
     cls=GoCommand,
-    help="""Puts the given key into the store.
-
-    Without VALUE, the value is what standard input holds. A key or value that begins with a dash
-    stands behind `--`.
-    """,
+    help="Set the value of a key.\n\n"
+    "Without VALUE, the value is read from standard input. Put `--` before a key or "
+    "value that starts with a dash.",
     epilog="put greeting hello\nput config < config.yaml",
 )
 @click.argument("words", nargs=-1, metavar="KEY [VALUE]")
-@click.option("--lease", default="0", help="lease ID (in hexadecimal) to attach to the key")
-@click.option("--prev-kv", is_flag=True, help="return the previous key-value pair")
-@click.option("--ignore-value", is_flag=True, help="updates the key using its current value")
-@click.option("--ignore-lease", is_flag=True, help="updates the key using its current lease")
+@click.option("--lease", default="0", help="Attach the key to this lease (hexadecimal ID)")
+@click.option("--prev-kv", is_flag=True, help="Print the previous key and value")
+@click.option("--ignore-value", is_flag=True, help="Keep the key's current value")
+@click.option("--ignore-lease", is_flag=True, help="Keep the key's current lease")
 @click.pass_context
 def put(context: click.Context, /, **parameters: object) -> None:
     from kvstore.client import calls
 
-    running = session(context)
-    running.show(running.exchange(calls.put_call(put_request(parameters, may_read=True))))
+    session = get_session(context)
+    session.show(session.exchange(calls.put_call(put_request(parameters, may_read=True))))
 
 
 def put_request(parameters: dict[str, object], *, may_read: bool) -> "rpc_pb2.PutRequest":
@@ -75,51 +73,53 @@ def put_request(parameters: dict[str, object], *, may_read: bool) -> "rpc_pb2.Pu
 
 @click.command(
     cls=GoCommand,
-    help="Gets the key or a range of keys",
+    help="Read a key or a range of keys",
     epilog="get greeting\nget app/ --prefix --keys-only",
 )
 @click.argument("words", nargs=-1, metavar="KEY [RANGE_END]")
-@click.option("--consistency", default="l", help="Linearizable(l) or Serializable(s)")
-@click.option("--order", default="", help="Order of results; ASCEND or DESCEND")
-@click.option("--sort-by", default="", help="CREATE, KEY, MODIFY, VALUE, or VERSION")
-@click.option("--limit", default="0", help="Maximum number of results")
-@click.option("--rev", default="0", help="Specify the kv revision")
-@click.option("--at", "moment", default="", metavar="MOMENT", help='As of a time: "10 min ago"')
-@click.option("--min-create-rev", default="0", help="Minimum create revision")
-@click.option("--max-create-rev", default="0", help="Maximum create revision")
-@click.option("--min-mod-rev", default="0", help="Minimum modification revision")
-@click.option("--max-mod-rev", default="0", help="Maximum modification revision")
-@click.option("--prefix", is_flag=True, help="Get keys with matching prefix")
-@click.option("--from-key", is_flag=True, help="Get keys greater than or equal to the given key")
-@click.option("--keys-only", is_flag=True, help="Get only the keys")
-@click.option("--count-only", is_flag=True, help="Get only the count")
-@click.option("--stream", is_flag=True, help="Let the server send the list in parts (3.7)")
-@click.option("--print-value-only", is_flag=True, help='Only write values, with "simple"')
+@click.option("--consistency", default="l", help="l (linearizable) or s (serializable)")
+@click.option("--order", default="", help="Sort order: ASCEND or DESCEND")
+@click.option("--sort-by", default="", help="Sort by CREATE, KEY, MODIFY, VALUE or VERSION")
+@click.option("--limit", default="0", help="Return at most this many keys")
+@click.option("--rev", default="0", help="Read at this revision")
+@click.option(
+    "--at", "moment", default="", metavar="MOMENT", help='Read at this time, such as "10 min ago"'
+)
+@click.option("--min-create-rev", default="0", help="Skip keys created before this revision")
+@click.option("--max-create-rev", default="0", help="Skip keys created after this revision")
+@click.option("--min-mod-rev", default="0", help="Skip keys last modified before this revision")
+@click.option("--max-mod-rev", default="0", help="Skip keys last modified after this revision")
+@click.option("--prefix", is_flag=True, help="Read all keys that start with KEY")
+@click.option("--from-key", is_flag=True, help="Read all keys from KEY onward, in byte order")
+@click.option("--keys-only", is_flag=True, help="Omit the values")
+@click.option("--count-only", is_flag=True, help="Print only the number of keys (needs -w fields)")
+@click.option("--stream", is_flag=True, help="Stream the response in chunks (needs etcd 3.7's API)")
+@click.option("--print-value-only", is_flag=True, help="Omit the keys (needs -w simple)")
 @click.pass_context
 def get(context: click.Context, /, **parameters: object) -> None:
     from kvstore.client import calls
 
-    running = session(context)
+    session = get_session(context)
     if parameters["moment"]:
         from kvstore.ctl.past import revision_at
 
         if parameters["rev"] != "0":
             raise _both("--at", "--rev")
-        parameters["rev"] = str(revision_at(running, str(parameters["moment"])))
+        parameters["rev"] = str(revision_at(session, str(parameters["moment"])))
     request = get_request(parameters)
-    if request.count_only and running.settings.write_out != "fields":
+    if request.count_only and session.settings.write_out != "fields":
         raise Stop(Exit.BAD_ARGS, "--count-only is only for `--write-out=fields`")
     values_only = bool(parameters["print_value_only"])
-    if values_only and running.settings.write_out != "simple":
+    if values_only and session.settings.write_out != "simple":
         raise Stop(Exit.BAD_ARGS, "print-value-only is only for `--write-out=simple`")
     if parameters["stream"]:
         from kvstore.ctl.commands.streamed_order import put_in_order, to_stream
 
-        reply = running.exchange(calls.range_stream(to_stream(request))).range_response
+        reply = session.exchange(calls.range_stream(to_stream(request))).range_response
         put_in_order(reply, request)
     else:
-        reply = running.exchange(calls.range_call(request))
-    running.show(reply, values_only=values_only)
+        reply = session.exchange(calls.range_call(request))
+    session.show(reply, values_only=values_only)
 
 
 def get_request(parameters: dict[str, object]) -> "rpc_pb2.RangeRequest":
@@ -167,23 +167,25 @@ def get_request(parameters: dict[str, object]) -> "rpc_pb2.RangeRequest":
 
 @click.command(
     cls=GoCommand,
-    help="Removes the specified key or range of keys [key, range_end)",
+    help="Delete a key, or the range [KEY, RANGE_END)",
     epilog="del greeting\ndel app/ --prefix",
 )
 @click.argument("words", nargs=-1, metavar="KEY [RANGE_END]")
-@click.option("--prefix", is_flag=True, help="delete keys with matching prefix")
-@click.option("--from-key", is_flag=True, help="delete keys from the given one on")
-@click.option("--prev-kv", is_flag=True, help="return deleted key-value pairs")
-@click.option("--range", "is_range", is_flag=True, help="delete a range without a warning")
+@click.option("--prefix", is_flag=True, help="Delete all keys that start with KEY")
+@click.option("--from-key", is_flag=True, help="Delete all keys from KEY onward, in byte order")
+@click.option("--prev-kv", is_flag=True, help="Print the deleted keys and values")
+@click.option(
+    "--range", "is_range", is_flag=True, help="Delete a range without the warning and delay"
+)
 @click.pass_context
 def delete(context: click.Context, /, **parameters: object) -> None:
     from kvstore.client import calls
 
-    running = session(context)
+    session = get_session(context)
     request = delete_request(parameters)
     if len(_words(parameters)) > 1 and not parameters["is_range"]:
         _warn_of_range(request)
-    running.show(running.exchange(calls.delete_call(request)))
+    session.show(session.exchange(calls.delete_call(request)))
 
 
 def delete_request(parameters: dict[str, object]) -> "rpc_pb2.DeleteRangeRequest":
@@ -196,7 +198,7 @@ def delete_request(parameters: dict[str, object]) -> "rpc_pb2.DeleteRangeRequest
 
 
 def _warn_of_range(request: "rpc_pb2.DeleteRangeRequest") -> None:
-    """Wait before a range is deleted, so that a person can still stop it, as etcdctl 3.6 does."""
+    """Warn and wait before deleting a range, so the user can cancel, as etcdctl 3.6 does."""
     import threading
 
     click.echo(
@@ -208,9 +210,13 @@ def _warn_of_range(request: "rpc_pb2.DeleteRangeRequest") -> None:
     threading.Event().wait(WARNING_S)
 
 
-@click.command(cls=GoCommand, help="Compacts the event history in etcd", epilog="compaction 1234")
+@click.command(
+    cls=GoCommand, help="Discard the history before a revision", epilog="compaction 1234"
+)
 @click.argument("words", nargs=-1, metavar="REVISION")
-@click.option("--physical", is_flag=True, help="wait until the old revisions are removed")
+@click.option(
+    "--physical", is_flag=True, help="Wait until the old revisions are removed from the backend"
+)
 @click.pass_context
 def compaction(context: click.Context, words: tuple[str, ...], *, physical: bool) -> None:
     from kvstore.client import calls
@@ -221,12 +227,12 @@ def compaction(context: click.Context, words: tuple[str, ...], *, physical: bool
         revision = integer(words[0])
     except ValueError as error:
         raise Stop(Exit.ERROR, str(error)) from error
-    session(context).exchange(calls.compact(revision, physical=physical))
+    get_session(context).exchange(calls.compact(revision, physical=physical))
     write(f"compacted revision {revision}")
 
 
 def key_and_end(command: str, parameters: dict[str, object]) -> tuple[bytes, bytes]:
-    """Return `key` and `range_end` of a command with --prefix and --from-key."""
+    """Return the request's `key` and `range_end`, applying --prefix and --from-key."""
     words = _words(parameters)
     if parameters["prefix"] and parameters["from_key"]:
         raise _both("--prefix", "--from-key")

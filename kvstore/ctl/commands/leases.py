@@ -1,4 +1,4 @@
-"""lease grant, revoke, timetolive, list, keep-alive."""
+"""The `lease` commands: grant, revoke, timetolive, list and keep-alive."""
 
 import threading
 import time
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoGroup, session
+from kvstore.ctl.framework import GoGroup, get_session
 from kvstore.ctl.go_text import integer
 from kvstore.ctl.output.simple_format import lease as shown
 from kvstore.ctl.session import write
@@ -18,12 +18,11 @@ if TYPE_CHECKING:
     from kvstore.wire.pb import rpc_pb2
 
 
-@click.group(cls=GoGroup, help="Lease related commands")
-def lease() -> None:
-    """Hold the lease commands."""
+@click.group(cls=GoGroup, help="Grant, renew, inspect and revoke leases")
+def lease() -> None: ...
 
 
-@lease.command(help="Creates leases", epilog="lease grant 60")
+@lease.command(help="Create a lease with a TTL in seconds", epilog="lease grant 60")
 @click.argument("words", nargs=-1, metavar="TTL")
 @click.pass_context
 def grant(context: click.Context, words: tuple[str, ...]) -> None:
@@ -35,77 +34,80 @@ def grant(context: click.Context, words: tuple[str, ...]) -> None:
         ttl_s = integer(words[0])
     except ValueError as error:
         raise Stop(Exit.BAD_ARGS, f"bad TTL ({error})") from error
-    running = session(context)
+    session = get_session(context)
     try:
-        reply = running.exchange(calls.grant(ttl_s, lease_id=0))
+        reply = session.exchange(calls.grant(ttl_s, lease_id=0))
     except Stop as stop:
         raise _named("failed to grant lease", stop) from stop
-    running.show(reply)
+    session.show(reply)
 
 
-@lease.command(help="Revokes leases", epilog="lease revoke 32695410dcc0ca06")
+@lease.command(help="Revoke a lease and delete its keys", epilog="lease revoke 32695410dcc0ca06")
 @click.argument("words", nargs=-1, metavar="LEASE_ID")
 @click.pass_context
 def revoke(context: click.Context, words: tuple[str, ...]) -> None:
     from kvstore.client import calls
 
     lease_id = _lease_id(words, "lease revoke command needs 1 argument")
-    running = session(context)
+    session = get_session(context)
     try:
-        reply = running.exchange(calls.revoke(lease_id))
+        reply = session.exchange(calls.revoke(lease_id))
     except Stop as stop:
         raise _named("failed to revoke lease", stop) from stop
-    if running.settings.write_out == "simple":
+    if session.settings.write_out == "simple":
         write(f"lease {shown(lease_id)} revoked")
     else:
-        running.show(reply)
+        session.show(reply)
 
 
-@lease.command(help="Get lease information", epilog="lease timetolive 32695410dcc0ca06 --keys")
+@lease.command(
+    help="Print a lease's granted and remaining TTL",
+    epilog="lease timetolive 32695410dcc0ca06 --keys",
+)
 @click.argument("words", nargs=-1, metavar="LEASE_ID")
-@click.option("--keys", is_flag=True, help="Get keys attached to this lease")
+@click.option("--keys", is_flag=True, help="Also list the attached keys")
 @click.pass_context
 def timetolive(context: click.Context, words: tuple[str, ...], *, keys: bool) -> None:
     from kvstore.client import calls
 
     lease_id = _lease_id(words, "lease timetolive command needs lease ID as argument")
-    running = session(context)
-    running.show(running.exchange(calls.time_to_live(lease_id, keys=keys)))
+    session = get_session(context)
+    session.show(session.exchange(calls.time_to_live(lease_id, keys=keys)))
 
 
-@lease.command("list", help="List all active leases", epilog="lease list")
+@lease.command("list", help="List the IDs of all leases", epilog="lease list")
 @click.argument("words", nargs=-1, metavar="")
 @click.pass_context
 def list_leases(context: click.Context, words: tuple[str, ...]) -> None:
     from kvstore.client import calls
 
     del words  # etcdctl ignores them
-    running = session(context)
-    running.show(running.exchange(calls.leases()))
+    session = get_session(context)
+    session.show(session.exchange(calls.leases()))
 
 
 @lease.command(
-    "keep-alive", help="Keeps leases alive (renew)", epilog="lease keep-alive 32695410dcc0ca06"
+    "keep-alive", help="Renew a lease until interrupted", epilog="lease keep-alive 32695410dcc0ca06"
 )
 @click.argument("words", nargs=-1, metavar="LEASE_ID")
-@click.option("--once", is_flag=True, help="Renews the lease once and exits")
+@click.option("--once", is_flag=True, help="Renew once and exit")
 @click.pass_context
 def keep_alive(context: click.Context, words: tuple[str, ...], *, once: bool) -> None:
     lease_id = _lease_id(words, "lease keep-alive command needs lease ID as argument")
-    running = session(context)
-    with running.client() as client:
+    session = get_session(context)
+    with session.client() as client:
         for reply in _renewals(client, lease_id):
-            running.show(reply)
+            session.show(reply)
             if once:
                 return
     if once:
         raise Stop(Exit.BAD_CONNECTION, "etcdserver: requested lease not found")
-    if running.settings.write_out == "simple":
+    if session.settings.write_out == "simple":
         write(f"lease {shown(lease_id)} expired or revoked.")
 
 
 def _renewals(client: "Client", lease_id: int) -> "Iterator[rpc_pb2.LeaseKeepAliveResponse]":
-    """Renew a lease for as long as it lives; servers may go and come back in the meantime."""
+    """Renew a lease until it expires or is revoked, retrying while servers are unavailable."""
     from kvstore.client import OutcomeUnknown, Unavailable, calls
     from kvstore.client.leasing import Renewal
 
@@ -129,9 +131,9 @@ def _renewals(client: "Client", lease_id: int) -> "Iterator[rpc_pb2.LeaseKeepAli
                 break
 
 
-def _lease_id(words: tuple[str, ...], complaint: str) -> int:
+def _lease_id(words: tuple[str, ...], error_message: str) -> int:
     if len(words) != 1:
-        raise Stop(Exit.BAD_ARGS, complaint)
+        raise Stop(Exit.BAD_ARGS, error_message)
     try:
         return integer(words[0], 16)
     except ValueError as error:

@@ -1,43 +1,44 @@
-"""defrag, move-leader, downgrade: what operators do to single members."""
+"""The `defrag`, `move-leader` and `downgrade` commands."""
 
 import time
 
 import click
 
+from kvstore.base.go_values import format_duration
 from kvstore.ctl.commands.cluster import endpoints_of
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoCommand, GoGroup, session
-from kvstore.ctl.go_text import duration, quoted
+from kvstore.ctl.framework import GoCommand, GoGroup, get_session
+from kvstore.ctl.go_text import quoted
 from kvstore.ctl.session import write
 from kvstore.wire.pb import rpc_pb2
 
 
 @click.command(
     cls=GoCommand,
-    help="Defragments the storage of the etcd members with given endpoints",
+    help="Defragment the storage of each endpoint",
     epilog="defrag --cluster",
 )
 @click.argument("words", nargs=-1, metavar="")
-@click.option("--cluster", is_flag=True, help="use all endpoints from the cluster member list")
+@click.option("--cluster", is_flag=True, help="Use the endpoints of all members")
 @click.pass_context
 def defrag(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> None:
     from kvstore.client import admin_calls
 
     del words
-    running = session(context)
+    session = get_session(context)
     failures = 0
-    for name in endpoints_of(running, cluster=cluster):
+    for name in endpoints_of(session, cluster=cluster):
         started = time.monotonic()
         try:
-            running.exchange(admin_calls.defragment(), name)
+            session.exchange(admin_calls.defragment(), name)
         except Stop as stop:
-            took = duration(time.monotonic() - started)
+            took = format_duration(time.monotonic() - started)
             click.echo(
                 f"Failed to defragment etcd member[{name}]. took {took}. ({stop.message})", err=True
             )
             failures += 1
         else:
-            took = duration(time.monotonic() - started)
+            took = format_duration(time.monotonic() - started)
             write(f"Finished defragmenting etcd member[{name}]. took {took}")
     if failures:
         raise Stop(Exit.ERROR)
@@ -46,7 +47,7 @@ def defrag(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> 
 @click.command(
     "move-leader",
     cls=GoCommand,
-    help="Transfers leadership to another etcd cluster member.",
+    help="Transfer leadership to another member",
     epilog="move-leader 8211f1d0f64f3269",
 )
 @click.argument("words", nargs=-1, metavar="MEMBER_ID")
@@ -61,39 +62,36 @@ def move_leader(context: click.Context, words: tuple[str, ...]) -> None:
     except ValueError:
         text = f"strconv.ParseUint: parsing {quoted(words[0])}: invalid syntax"
         raise Stop(Exit.BAD_ARGS, text) from None
-    running = session(context)
-    for name in running.settings.endpoints:
-        status = running.exchange(calls.status(), name)
+    session = get_session(context)
+    for name in session.settings.endpoints:
+        status = session.exchange(calls.status(), name)
         if status.header.member_id == status.leader:
-            running.exchange(admin_calls.move_leader(target), name)
+            session.exchange(admin_calls.move_leader(target), name)
             write(f"Leadership transferred from {status.leader:x} to {target:x}")
             return
-    listed = " ".join(running.settings.endpoints)
+    listed = " ".join(session.settings.endpoints)
     raise Stop(Exit.BAD_ARGS, f"no leader endpoint given at [{listed}]")
 
 
-@click.group(cls=GoGroup, help="Downgrade related commands")
-def downgrade() -> None:
-    """Hold the downgrade commands."""
+@click.group(cls=GoGroup, help="Manage a downgrade of the cluster version")
+def downgrade() -> None: ...
 
 
-@downgrade.command(
-    help="Validate downgrade capability before starting downgrade", epilog="downgrade validate 3.5"
-)
+@downgrade.command(help="Check that the cluster can be downgraded", epilog="downgrade validate 3.5")
 @click.argument("words", nargs=-1, metavar="TARGET_VERSION")
 @click.pass_context
 def validate(context: click.Context, words: tuple[str, ...]) -> None:
     _downgrade(context, rpc_pb2.DowngradeRequest.VALIDATE, _target(words), "validate")
 
 
-@downgrade.command(help="Start a downgrade action to cluster", epilog="downgrade enable 3.5")
+@downgrade.command(help="Start a downgrade", epilog="downgrade enable 3.5")
 @click.argument("words", nargs=-1, metavar="TARGET_VERSION")
 @click.pass_context
 def enable(context: click.Context, words: tuple[str, ...]) -> None:
     _downgrade(context, rpc_pb2.DowngradeRequest.ENABLE, _target(words), "enable")
 
 
-@downgrade.command(help="Cancel the ongoing downgrade action to cluster", epilog="downgrade cancel")
+@downgrade.command(help="Cancel the downgrade in progress", epilog="downgrade cancel")
 @click.argument("words", nargs=-1, metavar="")
 @click.pass_context
 def cancel(context: click.Context, words: tuple[str, ...]) -> None:
@@ -117,9 +115,9 @@ def _downgrade(
 ) -> None:
     from kvstore.client import admin_calls
 
-    running = session(context)
-    reply = running.exchange(admin_calls.downgrade(action, version))
-    if running.settings.write_out == "simple":
+    session = get_session(context)
+    reply = session.exchange(admin_calls.downgrade(action, version))
+    if session.settings.write_out == "simple":
         write(f"Downgrade {what} success, cluster version {reply.version}")
     else:
-        running.show(reply)
+        session.show(reply)

@@ -1,27 +1,25 @@
-"""member add, remove, update, promote: changes of the membership."""
+"""The `member` commands that change the membership: add, remove, update and promote."""
 
 import click
 from google.protobuf.message import Message
 
 from kvstore.ctl.commands.cluster import member
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import session
+from kvstore.ctl.framework import get_session
 from kvstore.ctl.go_text import quoted
 from kvstore.ctl.session import Session, write
 from kvstore.wire.pb import rpc_pb2
 
-_peer_urls = click.option(
-    "--peer-urls", default="", help="comma separated peer URLs for the new member."
-)
+_peer_urls = click.option("--peer-urls", default="", help="The member's peer URLs, comma-separated")
 
 
 @member.command(
-    help="Adds a member into the cluster",
+    help="Add a member",
     epilog="member add node4 --peer-urls http://node4.example:2380",
 )
 @click.argument("words", nargs=-1, metavar="NAME")
 @_peer_urls
-@click.option("--learner", is_flag=True, help="indicates if the new member is raft learner")
+@click.option("--learner", is_flag=True, help="Add it as a non-voting learner")
 @click.pass_context
 def add(context: click.Context, words: tuple[str, ...], peer_urls: str, *, learner: bool) -> None:
     from kvstore.client import admin_calls
@@ -29,14 +27,14 @@ def add(context: click.Context, words: tuple[str, ...], peer_urls: str, *, learn
     if not words:
         raise Stop(Exit.BAD_ARGS, "member name not provided")
     if len(words) > 1:
-        meant = [f", did you mean --peer-urls={word}" for word in words if word[:4] == "http"]
-        raise Stop(Exit.BAD_ARGS, "too many arguments" + "".join(meant))
+        suggestions = [f", did you mean --peer-urls={word}" for word in words if word[:4] == "http"]
+        raise Stop(Exit.BAD_ARGS, "too many arguments" + "".join(suggestions))
     if not peer_urls:
         raise Stop(Exit.BAD_ARGS, "member peer urls not provided")
-    running = session(context)
-    reply = running.exchange(admin_calls.member_add(peer_urls.split(","), is_learner=learner))
-    if running.settings.write_out != "simple":
-        running.show(reply)
+    session = get_session(context)
+    reply = session.exchange(admin_calls.member_add(peer_urls.split(","), is_learner=learner))
+    if session.settings.write_out != "simple":
+        session.show(reply)
         return
     how = " as learner " if reply.member.isLearner else " "
     write(f"Member {reply.member.ID:16x} added{how}to cluster {reply.header.cluster_id:16x}")
@@ -45,7 +43,7 @@ def add(context: click.Context, words: tuple[str, ...], peer_urls: str, *, learn
 
 
 def environment_lines(name: str, reply: rpc_pb2.MemberAddResponse) -> list[str]:
-    """Return the variables with which the new member is to be started."""
+    """Return the environment variables to start the new member with."""
     cluster = [
         f"{name if each.ID == reply.member.ID else each.name}={url}"
         for each in reply.members
@@ -60,20 +58,20 @@ def environment_lines(name: str, reply: rpc_pb2.MemberAddResponse) -> list[str]:
     ]
 
 
-@member.command(help="Removes a member from the cluster", epilog="member remove 8211f1d0f64f3269")
+@member.command(help="Remove a member", epilog="member remove 8211f1d0f64f3269")
 @click.argument("words", nargs=-1, metavar="MEMBER_ID")
 @click.pass_context
 def remove(context: click.Context, words: tuple[str, ...]) -> None:
     from kvstore.client import admin_calls
 
     member_id = _member_id(words)
-    running = session(context)
-    reply = running.exchange(admin_calls.member_remove(member_id))
-    _show(running, reply, f"Member {member_id:16x} removed from cluster")
+    session = get_session(context)
+    reply = session.exchange(admin_calls.member_remove(member_id))
+    _show(session, reply, f"Member {member_id:16x} removed from cluster")
 
 
 @member.command(
-    help="Updates a member in the cluster",
+    help="Change a member's peer URLs",
     epilog="member update 8211f1d0f64f3269 --peer-urls http://node2.example:2380",
 )
 @click.argument("words", nargs=-1, metavar="MEMBER_ID")
@@ -85,13 +83,13 @@ def update(context: click.Context, words: tuple[str, ...], peer_urls: str) -> No
     member_id = _member_id(words)
     if not peer_urls:
         raise Stop(Exit.BAD_ARGS, "member peer urls not provided")
-    running = session(context)
-    reply = running.exchange(admin_calls.member_update(member_id, peer_urls.split(",")))
-    _show(running, reply, f"Member {member_id:16x} updated in cluster")
+    session = get_session(context)
+    reply = session.exchange(admin_calls.member_update(member_id, peer_urls.split(",")))
+    _show(session, reply, f"Member {member_id:16x} updated in cluster")
 
 
 @member.command(
-    help="Promotes a non-voting member in the cluster", epilog="member promote 8211f1d0f64f3269"
+    help="Promote a learner to a voting member", epilog="member promote 8211f1d0f64f3269"
 )
 @click.argument("words", nargs=-1, metavar="MEMBER_ID")
 @click.pass_context
@@ -99,9 +97,9 @@ def promote(context: click.Context, words: tuple[str, ...]) -> None:
     from kvstore.client import admin_calls
 
     member_id = _member_id(words)
-    running = session(context)
-    reply = running.exchange(admin_calls.member_promote(member_id))
-    _show(running, reply, f"Member {member_id:16x} promoted in cluster")
+    session = get_session(context)
+    reply = session.exchange(admin_calls.member_promote(member_id))
+    _show(session, reply, f"Member {member_id:16x} promoted in cluster")
 
 
 def _member_id(words: tuple[str, ...]) -> int:
@@ -114,9 +112,9 @@ def _member_id(words: tuple[str, ...]) -> int:
         raise Stop(Exit.BAD_ARGS, problem + "invalid syntax), expecting ID in Hex") from None
 
 
-def _show(running: Session, reply: Message, sentence: str) -> None:
-    if running.settings.write_out != "simple":
-        running.show(reply)
+def _show(session: Session, reply: Message, sentence: str) -> None:
+    if session.settings.write_out != "simple":
+        session.show(reply)
         return
     header = getattr(reply, "header", rpc_pb2.ResponseHeader())
     write(f"{sentence} {header.cluster_id:16x}")

@@ -1,6 +1,6 @@
-"""make-mirror: copies keys to another cluster, and goes on with every change.
+"""The `make-mirror` command: copies keys to another cluster, then replicates every change.
 
-Either cluster may be etcd's. Only keys and values are copied, no revisions and leases.
+Either cluster may be etcd. Only keys and values are copied, not revisions or leases.
 """
 
 import os
@@ -13,7 +13,7 @@ import click
 from kvstore.base.errors import OutcomeUnknown, PermissionDenied, RpcError, Unavailable
 from kvstore.base.key_range import KeyRange
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoCommand, integer_option, session
+from kvstore.ctl.framework import GoCommand, get_session, integer_option
 from kvstore.ctl.past import keys_at
 from kvstore.ctl.session import FOREVER_S, checked, prompted, text_of, tls_of, write
 
@@ -22,31 +22,38 @@ if TYPE_CHECKING:
 
 REPORT_S = 30.0
 Change = tuple[bytes, bytes | None]
-"""A key and its new value; None deletes it."""
+"""A key and its new value, or None for a deletion."""
 
 
 @click.command(
     "make-mirror",
     cls=GoCommand,
-    help="Makes a mirror at the destination etcd cluster",
+    help="Copy keys to another cluster, and keep replicating changes",
     epilog="make-mirror copy.example:2379\nmake-mirror copy.example:2379 --prefix app/",
 )
 @click.argument("words", nargs=-1, metavar="DESTINATION")
-@click.option("--prefix", default="", help="Key-value prefix to mirror")
-@integer_option("--rev", "Specify the kv revision to start to mirror")
-@integer_option("--max-txn-ops", "Operations a transaction", default=128, least=1)
-@click.option("--dest-prefix", default="", help="prefix at the destination in place of --prefix")
-@click.option("--no-dest-prefix", is_flag=True, help="mirror to the root of the destination")
-@click.option("--dest-cert", default="", help="certificate file to show to the destination")
-@click.option("--dest-key", default="", help="its key file")
-@click.option("--dest-cacert", default="", help="CA bundle to verify the destination with")
+@click.option("--prefix", default="", help="Mirror only the keys with this prefix")
+@integer_option("--rev", "Replicate from this revision, without an initial copy")
+@integer_option(
+    "--max-txn-ops",
+    "Maximum number of operations per transaction (default: 128)",
+    default=128,
+    least=1,
+)
+@click.option(
+    "--dest-prefix", default="", help="Replace --prefix with this prefix at the destination"
+)
+@click.option("--no-dest-prefix", is_flag=True, help="Strip --prefix at the destination")
+@click.option("--dest-cert", default="", help="Client certificate for the destination")
+@click.option("--dest-key", default="", help="Private key of --dest-cert")
+@click.option("--dest-cacert", default="", help="CA bundle that verifies the destination")
 @click.option(
     "--dest-insecure-transport/--no-dest-insecure-transport",
     default=True,
-    help="Disable transport security for client connections",
+    help="Connect to the destination without TLS, unless TLS files are given",
 )
-@click.option("--dest-user", default="", help="username[:password] at the destination")
-@click.option("--dest-password", default="", help="password at the destination")
+@click.option("--dest-user", default="", help="NAME[:PASSWORD] for the destination")
+@click.option("--dest-password", default="", help="Password for the destination")
 @click.pass_context
 def make_mirror(  # noqa: PLR0913 - etcdctl's flags
     context: click.Context,
@@ -80,9 +87,9 @@ def make_mirror(  # noqa: PLR0913 - etcdctl's flags
     tls = tls_of(
         ca=dest_cacert, certificate=dest_cert, key=dest_key, verifies=True, is_on=is_secure
     )
-    running = session(context)
+    session = get_session(context)
     with (
-        running.patient_client() as source,
+        session.waiting_client() as source,
         Client(checked(words), tls=tls, user=user or None, password=password) as to,
     ):
         mirror = Mirror(
@@ -103,7 +110,7 @@ def make_mirror(  # noqa: PLR0913 - etcdctl's flags
 
 
 class Mirror:
-    """One copy under way; `copied` counts keys put and deleted."""
+    """Replicates a key range to another cluster. `copied` counts the puts and deletions."""
 
     def __init__(
         self,
@@ -123,7 +130,7 @@ class Mirror:
         self.copied = 0
 
     def run(self, *, after: int) -> None:
-        """Follow the changes after a revision; 0: copy what is there now, and follow from then."""
+        """Replicate the changes after revision `after`. With 0, copy the current keys first."""
         revision = after or self._copy_all()
         with self._source.watch(self._keys(), start_revision=revision + 1) as watch:
             for batch in watch.batches():
@@ -131,7 +138,7 @@ class Mirror:
                     self._write([self._change(event) for event in events])
 
     def _copy_all(self) -> int:
-        """Copy every key as of one revision; return that."""
+        """Copy all keys at the current revision, and return that revision."""
         keys = self._keys()
         revision = self._source.range(keys, count_only=True).header.revision
         for kv in keys_at(self._source, keys, revision):
@@ -139,9 +146,9 @@ class Mirror:
         return revision
 
     def _write(self, changes: Sequence[Change]) -> None:
-        """Make changes at the destination; while it is away, try again until it is back.
+        """Apply changes to the destination, retrying while it is unavailable.
 
-        It has to answer the first time, so that a wrong address ends the mirror.
+        The first write is not retried, so that a wrong address fails the command.
         """
         from kvstore.client import Delete, Put
 
@@ -160,14 +167,14 @@ class Mirror:
         self.copied += len(changes)
 
     def _holds(self, changes: Sequence[Change]) -> bool:
-        """Wait for the destination; return whether it has what a write without an answer wrote."""
-        patient = self._destination.within(FOREVER_S)
+        """Wait for the destination; return whether a write of unknown outcome was applied."""
+        destination = self._destination.within(FOREVER_S)
         try:
             for key, value in changes:
-                found = patient.get(key)
+                found = destination.get(key)
                 if (None if found is None else found.value) != value:
                     return False
-        except PermissionDenied:  # this user may write but not read: write again
+        except PermissionDenied:  # the user may write but not read, so repeat the write
             return False
         return True
 
@@ -186,7 +193,7 @@ class Mirror:
 
 
 def _by_revision(events: "Sequence[Event]", count_max: int) -> "Iterator[list[Event]]":
-    """Yield the events of each revision, in parts of at most `count_max`."""
+    """Group events by revision, in batches of at most `count_max`."""
     part: list[Event] = []
     for event in events:
         if part and (event.kv.mod_revision != part[0].kv.mod_revision or len(part) == count_max):

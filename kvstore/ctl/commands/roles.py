@@ -1,4 +1,4 @@
-"""role add, delete, get, list, grant-permission, revoke-permission."""
+"""The `role` commands: add, delete, get, list, grant-permission and revoke-permission."""
 
 import os
 from collections.abc import Iterator, Sequence
@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 import click
 
 from kvstore.base.key_range import ALL_KEYS_FROM, prefix_end
-from kvstore.ctl.commands.auth import OneRpc, asked, show
+from kvstore.ctl.commands.auth import OneRpc, call_auth, show
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoGroup, session
+from kvstore.ctl.framework import GoGroup, get_session
 from kvstore.wire.pb import auth_pb2, rpc_pb2
 
 _TYPES = auth_pb2.Permission.Type
@@ -16,19 +16,18 @@ _READS = (auth_pb2.Permission.READ, auth_pb2.Permission.READWRITE)
 _WRITES = (auth_pb2.Permission.WRITE, auth_pb2.Permission.READWRITE)
 
 
-@click.group(cls=GoGroup, help="Role related commands")
-def role() -> None:
-    """Hold the role commands."""
+@click.group(cls=GoGroup, help="Manage roles and their permissions")
+def role() -> None: ...
 
 
 @role.command(
     name="grant-permission",
-    help="Grants a key to a role",
+    help="Grant a role read, write or readwrite access to a key or range",
     epilog="role grant-permission reader read app/ --prefix",
 )
 @click.argument("words", nargs=-1, metavar="ROLE TYPE KEY [RANGE_END]")
-@click.option("--prefix", is_flag=True, help="grant a prefix permission")
-@click.option("--from-key", is_flag=True, help="grant a permission of keys from the given one on")
+@click.option("--prefix", is_flag=True, help="Grant access to all keys that start with KEY")
+@click.option("--from-key", is_flag=True, help="Grant access to all keys from KEY onward")
 @click.pass_context
 def grant_permission(
     context: click.Context, words: tuple[str, ...], *, prefix: bool, from_key: bool
@@ -40,24 +39,26 @@ def grant_permission(
             "as its argument",
         )
     kind = words[1].upper()
-    if kind not in _TYPES.keys():  # noqa: SIM118 - an enum's wrapper
+    if kind not in _TYPES.keys():  # noqa: SIM118  # a protobuf enum wrapper, not a dict
         raise Stop(Exit.BAD_ARGS, f"invalid permission type: {words[1]}")
     key, end = _range(words[2:], prefix=prefix, from_key=from_key)
     permission = auth_pb2.Permission(permType=_TYPES.Value(kind), key=key, range_end=end)
-    running = session(context)
+    session = get_session(context)
     request = rpc_pb2.AuthRoleGrantPermissionRequest(name=words[0], perm=permission)
-    reply = asked(running, "RoleGrantPermission", request, rpc_pb2.AuthRoleGrantPermissionResponse)
-    show(running, reply, lambda: [f"Role {words[0]} updated"])
+    reply = call_auth(
+        session, "RoleGrantPermission", request, rpc_pb2.AuthRoleGrantPermissionResponse
+    )
+    show(session, reply, lambda: [f"Role {words[0]} updated"])
 
 
 @role.command(
     name="revoke-permission",
-    help="Revokes a key from a role",
+    help="Revoke a role's permission on a key or range",
     epilog="role revoke-permission reader app/ --prefix",
 )
 @click.argument("words", nargs=-1, metavar="ROLE KEY [RANGE_END]")
-@click.option("--prefix", is_flag=True, help="revoke a prefix permission")
-@click.option("--from-key", is_flag=True, help="revoke a permission of keys from the given one on")
+@click.option("--prefix", is_flag=True, help="Revoke the permission on the prefix KEY")
+@click.option("--from-key", is_flag=True, help="Revoke the permission on all keys from KEY onward")
 @click.pass_context
 def revoke_permission(
     context: click.Context, words: tuple[str, ...], *, prefix: bool, from_key: bool
@@ -68,12 +69,12 @@ def revoke_permission(
             "role revoke-permission command requires role name and key [endkey] as its argument",
         )
     key, end = _range(words[1:], prefix=prefix, from_key=from_key)
-    running = session(context)
+    session = get_session(context)
     request = rpc_pb2.AuthRoleRevokePermissionRequest(role=words[0], key=key, range_end=end)
-    reply = asked(
-        running, "RoleRevokePermission", request, rpc_pb2.AuthRoleRevokePermissionResponse
+    reply = call_auth(
+        session, "RoleRevokePermission", request, rpc_pb2.AuthRoleRevokePermissionResponse
     )
-    show(running, reply, lambda: [_revoked(words[0], words[1], end)])
+    show(session, reply, lambda: [_revoked(words[0], words[1], end)])
 
 
 def _shown(permission: auth_pb2.Permission) -> str:
@@ -93,7 +94,7 @@ def _revoked(role_name: str, key: str, end: bytes) -> str:
 
 
 def _range(words: Sequence[str], *, prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
-    """Return key and range end, as the flags mean them."""
+    """Return a permission's key and range end, applying --prefix and --from-key."""
     key = os.fsencode(words[0])
     if prefix and from_key:
         raise Stop(Exit.BAD_ARGS, "--from-key and --prefix flags are mutually exclusive")
@@ -114,7 +115,7 @@ def _text(key: bytes) -> str:
 
 
 def role_lines(name: str, reply: rpc_pb2.AuthRoleGetResponse) -> Iterator[str]:
-    """Yield the simple form of a role: what it may read, and what it may write."""
+    """Yield a role's read and write permissions in the `simple` format."""
     yield f"Role {name}"
     for title, kinds in (("KV Read:", _READS), ("KV Write:", _WRITES)):
         yield title
@@ -128,7 +129,7 @@ def role_lines(name: str, reply: rpc_pb2.AuthRoleGetResponse) -> Iterator[str]:
 _COMMANDS = (
     OneRpc(
         "add",
-        "Adds a new role",
+        "Create a role",
         "ROLE",
         "role add reader",
         1,
@@ -140,7 +141,7 @@ _COMMANDS = (
     ),
     OneRpc(
         "delete",
-        "Deletes a role",
+        "Delete a role",
         "ROLE",
         "role delete reader",
         1,
@@ -152,7 +153,7 @@ _COMMANDS = (
     ),
     OneRpc(
         "get",
-        "Gets detailed information of a role",
+        "Print a role's permissions",
         "ROLE",
         "role get reader",
         1,
@@ -164,7 +165,7 @@ _COMMANDS = (
     ),
     OneRpc(
         "list",
-        "Lists all roles",
+        "List the roles",
         "",
         "role list",
         0,

@@ -1,4 +1,4 @@
-"""snapshot save, status, restore: backups as files."""
+"""The `snapshot` commands: save, status and restore."""
 
 import os
 import sys
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kvstore.ctl.failure import Exit, Stop, text_of_file
-from kvstore.ctl.framework import GoGroup, integer_option, session
+from kvstore.ctl.framework import GoGroup, get_session, integer_option
 from kvstore.ctl.go_text import size
 from kvstore.ctl.output.json_format import dumped
 from kvstore.ctl.output.table_format import table_lines
@@ -23,21 +23,18 @@ _PRIVATE = 0o600
 _DIGEST_BYTES, _BLOCK_BYTES = 32, 512
 
 
-@click.group(cls=GoGroup, help="Manages etcd node snapshots")
-def snapshot() -> None:
-    """Hold the snapshot commands."""
+@click.group(cls=GoGroup, help="Save, inspect and restore backups")
+def snapshot() -> None: ...
 
 
-@snapshot.command(
-    help="Stores an etcd node backend snapshot to a given file", epilog="snapshot save backup.db"
-)
+@snapshot.command(help="Save a snapshot of one member to a file", epilog="snapshot save backup.db")
 @click.argument("words", nargs=-1, metavar="FILE")
 @click.pass_context
 def save(context: click.Context, words: tuple[str, ...]) -> None:
     if len(words) != 1:
         raise Stop(Exit.BAD_ARGS, "snapshot save expects one argument <filename>")
-    running = session(context)
-    endpoints = running.settings.endpoints
+    session = get_session(context)
+    endpoints = session.settings.endpoints
     if len(endpoints) != 1:
         listed = " ".join(endpoints)
         text = f"snapshot must be requested to one selected node, not multiple [{listed}]"
@@ -46,19 +43,19 @@ def save(context: click.Context, words: tuple[str, ...]) -> None:
 
     def blobs() -> Iterator[bytes]:
         nonlocal version
-        for blob, said in client.snapshot():
-            version = said or version
+        for blob, chunk_version in client.snapshot():
+            version = chunk_version or version
             yield blob
             progress(len(blob))
 
     path = Path(words[0])
     try:
-        with running.client() as client, _bar("receiving", 0) as progress:
+        with session.client() as client, _bar("receiving", 0) as progress:
             _save(path, blobs())
     except OSError as problem:
         text = f"could not save the snapshot: {text_of_file(problem)}"
         raise Stop(Exit.INTERRUPTED, text) from problem
-    # A pipe or a device gets the snapshot and nothing else.
+    # If the target is a pipe or device it may be stdout, so keep messages out of it.
     is_file = path.is_file()
     click.echo(f"Snapshot saved at {path}", err=not is_file)
     if version:
@@ -66,32 +63,33 @@ def save(context: click.Context, words: tuple[str, ...]) -> None:
 
 
 def _save(path: Path, blobs: Iterator[bytes]) -> None:
-    """Write a backup whole or not at all. A pipe or a device is written to, and never replaced."""
+    """Write a snapshot file atomically. A pipe or device is written to, never replaced."""
     from kvstore.backend.disk_space import write_through
 
     if path.exists() and not path.is_file():
         with path.open("wb") as target:
-            _refuse_torn(sum(map(target.write, blobs)))
+            _require_digest(sum(map(target.write, blobs)))
         return
-    path = path.resolve()  # replace the file that a link leads to, not the link
+    path = path.resolve()  # replace a symlink's target, not the symlink
     part = path.with_name(path.name + ".part")
     descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, _PRIVATE)
     try:
         with os.fdopen(descriptor, "wb") as file:
-            _refuse_torn(write_through(file, blobs))  # a member may have its log on this disk
+            _require_digest(write_through(file, blobs))  # a member's WAL may share this disk
         part.rename(path)
     except BaseException:
         part.unlink(missing_ok=True)
         raise
 
 
-def _refuse_torn(size: int) -> None:
+def _require_digest(size: int) -> None:
     if size % _BLOCK_BYTES != _DIGEST_BYTES:
         raise Stop(Exit.INTERRUPTED, f"sha256 checksum not found [bytes: {size}]")
 
 
 @snapshot.command(
-    help="Gets backend snapshot status of a given file", epilog="snapshot status backup.db -w table"
+    help="Print the hash, revision, key count and size of a snapshot file",
+    epilog="snapshot status backup.db -w table",
 )
 @click.argument("words", nargs=-1, metavar="FILE")
 @click.pass_context
@@ -114,7 +112,7 @@ def status(context: click.Context, words: tuple[str, ...]) -> None:
         size(found.bytes),
         found.version,
     ]
-    match session(context).settings.write_out:
+    match get_session(context).settings.write_out:
         case "simple":
             write(", ".join(row))
         case "json":
@@ -147,23 +145,33 @@ def status(context: click.Context, words: tuple[str, ...]) -> None:
 
 
 @snapshot.command(
-    help="Restores an etcd member snapshot to an etcd directory",
+    help="Create a member's data directory from a snapshot file",
     epilog="snapshot restore backup.db --data-dir restored",
 )
 @click.argument("words", nargs=-1, metavar="FILE")
-@click.option("--data-dir", default="", help="Path to the data directory")
-@click.option("--wal-dir", default="", help="Path to the WAL directory")
-@click.option("--name", default="default", help="Human-readable name for this member")
-@click.option("--initial-cluster", default="", help="Initial cluster configuration for restore")
-@click.option("--initial-cluster-token", default="etcd-cluster", help="Initial cluster token")
+@click.option("--data-dir", default="", help="Data directory to create (default: NAME.etcd)")
+@click.option("--wal-dir", default="", help="Separate directory for the WAL")
+@click.option("--name", default="default", help="Name of the restored member")
+@click.option(
+    "--initial-cluster", default="", help="Members of the new cluster, as NAME=PEER_URL,..."
+)
+@click.option(
+    "--initial-cluster-token",
+    default="etcd-cluster",
+    help="Token that distinguishes the new cluster from others",
+)
 @click.option(
     "--initial-advertise-peer-urls",
     default="http://localhost:2380",
-    help="List of this member's peer URLs to advertise to the rest of the cluster",
+    help="Peer URLs of the restored member, comma-separated",
 )
-@click.option("--skip-hash-check", is_flag=True, help="Ignore snapshot integrity hash value")
-@integer_option("--bump-revision", "How much to increase the latest revision")
-@click.option("--mark-compacted", is_flag=True, help="Mark the latest revision as compacted")
+@click.option("--skip-hash-check", is_flag=True, help="Do not verify the snapshot's checksum")
+@integer_option("--bump-revision", "Add this amount to the restored revision")
+@click.option(
+    "--mark-compacted",
+    is_flag=True,
+    help="Compact up to the restored revision (with --bump-revision)",
+)
 def restore(  # noqa: PLR0913, PLR0917 - etcdutl's flags
     words: tuple[str, ...],
     data_dir: str,

@@ -1,4 +1,4 @@
-"""`get --stream` with --sort-by or --order: servers stream in the order of keys only."""
+"""Client-side sorting for `get --stream`, because servers stream in key order only."""
 
 from kvstore.wire.pb import rpc_pb2
 
@@ -13,18 +13,18 @@ _SORT_BY = {
 
 
 def to_stream(wanted: rpc_pb2.RangeRequest) -> rpc_pb2.RangeRequest:
-    """Return the request whose answer `put_in_order` can turn into what is wanted."""
-    asked = rpc_pb2.RangeRequest()
-    asked.CopyFrom(wanted)
+    """Return the unsorted request whose response `put_in_order` can sort as `wanted` specifies."""
+    request = rpc_pb2.RangeRequest()
+    request.CopyFrom(wanted)
     if _is_sorted(wanted):
         for name in ("sort_order", "sort_target", "limit"):
-            asked.ClearField(name)
-        asked.keys_only = wanted.keys_only and wanted.sort_target != _Request.VALUE
-    return asked
+            request.ClearField(name)
+        request.keys_only = wanted.keys_only and wanted.sort_target != _Request.VALUE
+    return request
 
 
 def put_in_order(reply: rpc_pb2.RangeResponse, wanted: rpc_pb2.RangeRequest) -> None:
-    """Sort a whole streamed answer, and drop what was not asked for."""
+    """Sort a complete streamed response, then apply the limit and keys-only options."""
     if not _is_sorted(wanted):
         return
     name = _SORT_BY[wanted.sort_target]
@@ -39,5 +39,5 @@ def put_in_order(reply: rpc_pb2.RangeResponse, wanted: rpc_pb2.RangeRequest) -> 
 
 
 def _is_sorted(wanted: rpc_pb2.RangeRequest) -> bool:
-    """Say whether the order is not that of keys."""
+    """Whether the request needs an order other than ascending by key."""
     return wanted.sort_order == _Request.DESCEND or wanted.sort_target != _Request.KEY

@@ -1,4 +1,4 @@
-"""txn."""
+"""The `txn` command."""
 
 import sys
 from collections.abc import Callable, Iterator
@@ -9,7 +9,7 @@ import click
 
 from kvstore.ctl.commands.txn_grammar import comparison, operation
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoCommand, session
+from kvstore.ctl.framework import GoCommand, get_session
 from kvstore.ctl.input_lines import input_lines
 from kvstore.ctl.session import write
 
@@ -18,10 +18,10 @@ Part = TypeVar("Part")
 
 @click.command(
     cls=GoCommand,
-    help="""Txn processes all the requests in one transaction.
+    help="""Run a transaction that is read from standard input.
 
-    It reads three lists from standard input, each with an empty line at its end: what has to be
-    true, what to do if all of it is, and what to do otherwise.
+    The input has three sections, each ended by an empty line: the comparisons, the operations to
+    run if all of them hold, and the operations to run otherwise.
 
     \b
         value("leader") = "anna"
@@ -32,12 +32,12 @@ Part = TypeVar("Part")
     \b
         get leader
     \b
-    Compared are value, version, create, mod (revisions) and lease, by =, !=, < and >.
+    Compare value, version, create (revision), mod (revision) or lease with =, !=, < or >.
     """,
     epilog="txn --interactive\ntxn < changes.txt",
 )
 @click.argument("words", nargs=-1, metavar="")
-@click.option("-i", "--interactive", is_flag=True, help="Input transaction in interactive mode")
+@click.option("-i", "--interactive", is_flag=True, help="Prompt for each section")
 @click.pass_context
 def txn(context: click.Context, words: tuple[str, ...], *, interactive: bool) -> None:
     from kvstore.client import calls
@@ -46,14 +46,14 @@ def txn(context: click.Context, words: tuple[str, ...], *, interactive: bool) ->
     if words:
         raise Stop(Exit.BAD_ARGS, "txn command does not accept argument")
 
-    running = session(context)
+    session = get_session(context)
     lines = input_lines()
 
     def part(title: str, read: Callable[[str], Part], *, is_last: bool = False) -> list[Part]:
         if interactive:
             write(title)
             sys.stdout.flush()
-        # A file may end without the last empty line. At a terminal, Ctrl-D means giving up.
+        # A file may omit the final empty line. At a terminal, Ctrl-D aborts.
         may_end = is_last and not sys.stdin.isatty()
         return [read(line) for line in iter(partial(_line, lines, may_end=may_end), "")]
 
@@ -62,7 +62,7 @@ def txn(context: click.Context, words: tuple[str, ...], *, interactive: bool) ->
         success=part("success requests (get, put, del):", operation),
         failure=part("failure requests (get, put, del):", operation, is_last=True),
     )
-    running.show(running.exchange(calls.txn_call(request)))
+    session.show(session.exchange(calls.txn_call(request)))
 
 
 def _line(lines: Iterator[bytes], *, may_end: bool) -> str:

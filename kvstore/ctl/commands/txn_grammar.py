@@ -1,4 +1,4 @@
-"""The language of `txn`: comparisons and operations, one a line."""
+"""Parses the input of `txn`: comparisons and operations, one per line."""
 
 import os
 import re
@@ -31,10 +31,10 @@ _OPERATORS = {"=": "EQUAL", "!=": "NOT_EQUAL", ">": "GREATER", "<": "LESS"}
 
 
 def comparison(line: str) -> "rpc_pb2.Compare":
-    """Read a line such as `mod("k") > "0"`.
+    """Parse a comparison such as `mod("k") > "0"`.
 
     Raises:
-        Stop: with exit code 3 and etcdctl's text.
+        Stop: the line is invalid; with exit code 3 and etcdctl's message.
     """
     from kvstore.wire.pb import rpc_pb2
 
@@ -64,7 +64,7 @@ def comparison(line: str) -> "rpc_pb2.Compare":
 
 
 def _operands(line: str, target: str, rest: str) -> tuple[bytes, str, bytes]:
-    """Scan `"key") operator "operand"`; an error shows the part that was read."""
+    """Parse `"key") operator "operand"`. An error message shows the part parsed so far."""
     found = _REST.match(rest)
     key, operator, operand = found.groups() if found else (None, "", None)
     if key is not None and operand is not None:
@@ -95,10 +95,10 @@ def words(line: str) -> list[str]:
 
 
 def operation(line: str) -> "rpc_pb2.RequestOp":
-    """Read a line such as `put k v --lease=1f`.
+    """Parse an operation such as `put k v --lease=1f`.
 
     Raises:
-        Stop: with etcdctl's exit code and text.
+        Stop: the line is invalid; with etcdctl's exit code and message.
     """
     from kvstore.wire.pb import rpc_pb2
 

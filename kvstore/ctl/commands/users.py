@@ -1,75 +1,71 @@
-"""auth enable, disable, status; user add, delete, get, list, passwd, grant-role, revoke-role."""
+"""The `auth` and `user` commands."""
 
 import sys
 
 import click
 
 from kvstore.base.errors import RootRoleMissing
-from kvstore.ctl.commands.auth import OneRpc, asked, exactly, show
+from kvstore.ctl.commands.auth import OneRpc, call_auth, require_arguments, show
 from kvstore.ctl.commands.roles import role_lines
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoGroup, session
+from kvstore.ctl.framework import GoGroup, get_session
 from kvstore.ctl.session import prompted, write
 from kvstore.wire.pb import rpc_pb2
 
 # --- auth
 
 
-@click.group(cls=GoGroup, help="Enable or disable authentication")
-def auth() -> None:
-    """Hold the auth commands."""
+@click.group(cls=GoGroup, help="Turn authentication on or off, or show its status")
+def auth() -> None: ...
 
 
-@auth.command(help="Enables authentication", epilog="auth enable")
+@auth.command(help="Enable authentication; the root user must exist", epilog="auth enable")
 @click.argument("words", nargs=-1, metavar="")
 @click.pass_context
 def enable(context: click.Context, words: tuple[str, ...]) -> None:
-    exactly(words, 0, "auth enable command does not accept any arguments")
-    running = session(context)
+    require_arguments(words, 0, "auth enable command does not accept any arguments")
+    session = get_session(context)
     request = rpc_pb2.AuthEnableRequest()
     try:
-        asked(running, "AuthEnable", request, rpc_pb2.AuthEnableResponse)
+        call_auth(session, "AuthEnable", request, rpc_pb2.AuthEnableResponse)
     except Stop as stop:
         if stop.message != RootRoleMissing.message:
             raise
-        # What every operator would do next.
+        # Like etcdctl, create the root role and grant it to the root user.
         root = rpc_pb2.AuthRoleAddRequest(name="root")
-        asked(running, "RoleAdd", root, rpc_pb2.AuthRoleAddResponse)
+        call_auth(session, "RoleAdd", root, rpc_pb2.AuthRoleAddResponse)
         granted = rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root")
-        asked(running, "UserGrantRole", granted, rpc_pb2.AuthUserGrantRoleResponse)
-        asked(running, "AuthEnable", request, rpc_pb2.AuthEnableResponse)
+        call_auth(session, "UserGrantRole", granted, rpc_pb2.AuthUserGrantRoleResponse)
+        call_auth(session, "AuthEnable", request, rpc_pb2.AuthEnableResponse)
     write("Authentication Enabled")
 
 
-@auth.command(help="Disables authentication", epilog="auth disable")
+@auth.command(help="Disable authentication", epilog="auth disable")
 @click.argument("words", nargs=-1, metavar="")
 @click.pass_context
 def disable(context: click.Context, words: tuple[str, ...]) -> None:
-    exactly(words, 0, "auth disable command does not accept any arguments")
+    require_arguments(words, 0, "auth disable command does not accept any arguments")
     request = rpc_pb2.AuthDisableRequest()
-    asked(session(context), "AuthDisable", request, rpc_pb2.AuthDisableResponse)
+    call_auth(get_session(context), "AuthDisable", request, rpc_pb2.AuthDisableResponse)
     write("Authentication Disabled")
 
 
 # --- user
 
 
-@click.group(cls=GoGroup, help="User related commands")
-def user() -> None:
-    """Hold the user commands."""
+@click.group(cls=GoGroup, help="Manage users and their roles")
+def user() -> None: ...
 
 
-@user.command(help="Adds a new user", epilog="user add alice\nuser add alice --no-password")
+@user.command(help="Create a user", epilog="user add alice\nuser add alice --no-password")
 @click.argument("words", nargs=-1, metavar="NAME[:PASSWORD]")
 @click.option(
     "--interactive/--no-interactive",
     default=True,
-    help="Read password from stdin instead of interactive terminal",
+    help="Prompt for the password (default), or read it from stdin",
 )
-@click.option("--new-user-password", default="", help="Supply password from the command line flag")
-@click.option(
-    "--no-password", is_flag=True, help="Create a user without password (CN based auth only)"
-)
+@click.option("--new-user-password", default="", help="Password of the new user")
+@click.option("--no-password", is_flag=True, help="Allow authentication by client certificate only")
 @click.pass_context
 def add(
     context: click.Context,
@@ -79,7 +75,7 @@ def add(
     new_user_password: str,
     no_password: bool,
 ) -> None:
-    exactly(words, 1, "user add command requires user name as its argument")
+    require_arguments(words, 1, "user add command requires user name as its argument")
     name, password = words[0], ""
     if no_password:
         pass
@@ -93,55 +89,57 @@ def add(
         password = _password(name, interactive=interactive)
     request = rpc_pb2.AuthUserAddRequest(name=name, password=password)
     request.options.no_password = no_password
-    running = session(context)
-    reply = asked(running, "UserAdd", request, rpc_pb2.AuthUserAddResponse)
-    show(running, reply, lambda: [f"User {name} created"])
+    session = get_session(context)
+    reply = call_auth(session, "UserAdd", request, rpc_pb2.AuthUserAddResponse)
+    show(session, reply, lambda: [f"User {name} created"])
 
 
-@user.command(help="Gets detailed information of a user", epilog="user get alice --detail")
+@user.command(help="Print a user's roles", epilog="user get alice --detail")
 @click.argument("words", nargs=-1, metavar="NAME")
-@click.option("--detail", is_flag=True, help="Show permissions of roles granted to the user")
+@click.option("--detail", is_flag=True, help="Also print each role's permissions")
 @click.pass_context
 def get(context: click.Context, words: tuple[str, ...], *, detail: bool) -> None:
-    exactly(words, 1, "user get command requires user name as its argument")
-    running = session(context)
+    require_arguments(words, 1, "user get command requires user name as its argument")
+    session = get_session(context)
     request = rpc_pb2.AuthUserGetRequest(name=words[0])
-    reply = asked(running, "UserGet", request, rpc_pb2.AuthUserGetResponse)
+    reply = call_auth(session, "UserGet", request, rpc_pb2.AuthUserGetResponse)
     if not detail:
         roles = "".join(f" {role}" for role in reply.roles)
-        show(running, reply, lambda: [f"User: {words[0]}", f"Roles:{roles}"])
+        show(session, reply, lambda: [f"User: {words[0]}", f"Roles:{roles}"])
         return
     write(f"User: {words[0]}")
     for role in reply.roles:
         write("")
         role_request = rpc_pb2.AuthRoleGetRequest(role=role)
-        found = asked(running, "RoleGet", role_request, rpc_pb2.AuthRoleGetResponse)
-        if running.settings.write_out == "simple":
+        found = call_auth(session, "RoleGet", role_request, rpc_pb2.AuthRoleGetResponse)
+        if session.settings.write_out == "simple":
             for line in role_lines(role, found):
                 write(line)
         else:
-            running.show(found)
+            session.show(found)
 
 
-@user.command(help="Changes password of user", epilog="user passwd alice")
+@user.command(help="Change a user's password", epilog="user passwd alice")
 @click.argument("words", nargs=-1, metavar="NAME")
 @click.option(
     "--interactive/--no-interactive",
     default=True,
-    help="If true, read password from stdin instead of interactive terminal",
+    help="Prompt for the password (default), or read it from stdin",
 )
 @click.pass_context
 def passwd(context: click.Context, words: tuple[str, ...], *, interactive: bool) -> None:
-    exactly(words, 1, "user passwd command requires user name as its argument")
+    require_arguments(words, 1, "user passwd command requires user name as its argument")
     password = _password(words[0], interactive=interactive)
-    running = session(context)
+    session = get_session(context)
     request = rpc_pb2.AuthUserChangePasswordRequest(name=words[0], password=password)
-    reply = asked(running, "UserChangePassword", request, rpc_pb2.AuthUserChangePasswordResponse)
-    show(running, reply, lambda: ["Password updated"])
+    reply = call_auth(
+        session, "UserChangePassword", request, rpc_pb2.AuthUserChangePasswordResponse
+    )
+    show(session, reply, lambda: ["Password updated"])
 
 
 def _password(name: str, *, interactive: bool) -> str:
-    """Return a new password: asked for twice, or the first word of the input."""
+    """Read a new password: prompt for it twice, or take the first word on stdin."""
     if not interactive:
         words = sys.stdin.readline().split()
         return words[0] if words else ""
@@ -157,7 +155,7 @@ def _password(name: str, *, interactive: bool) -> str:
 _AUTH_COMMANDS = (
     OneRpc(
         "status",
-        "Returns authentication status",
+        "Print whether authentication is enabled",
         "",
         "auth status",
         0,
@@ -174,7 +172,7 @@ _AUTH_COMMANDS = (
 _USER_COMMANDS = (
     OneRpc(
         "delete",
-        "Deletes a user",
+        "Delete a user",
         "NAME",
         "user delete alice",
         1,
@@ -186,7 +184,7 @@ _USER_COMMANDS = (
     ),
     OneRpc(
         "list",
-        "Lists all users",
+        "List the users",
         "",
         "user list",
         0,
@@ -198,7 +196,7 @@ _USER_COMMANDS = (
     ),
     OneRpc(
         "grant-role",
-        "Grants a role to a user",
+        "Grant a role to a user",
         "NAME ROLE",
         "user grant-role alice reader",
         2,
@@ -210,7 +208,7 @@ _USER_COMMANDS = (
     ),
     OneRpc(
         "revoke-role",
-        "Revokes a role from a user",
+        "Revoke a role from a user",
         "NAME ROLE",
         "user revoke-role alice reader",
         2,

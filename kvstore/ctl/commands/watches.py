@@ -1,4 +1,4 @@
-"""watch: one watch, or many under an interactive prompt."""
+"""The `watch` command: one watch, or several in interactive mode."""
 
 import os
 import subprocess
@@ -16,7 +16,7 @@ from kvstore.base.key_range import KeyRange
 from kvstore.client.errors import WatchCanceled
 from kvstore.ctl.commands.txn_grammar import words as split
 from kvstore.ctl.failure import Exit, Stop
-from kvstore.ctl.framework import GoCommand, after_dashes, integer_option, session
+from kvstore.ctl.framework import GoCommand, after_dashes, get_session, integer_option
 from kvstore.ctl.go_text import quoted
 from kvstore.ctl.input_lines import input_lines
 from kvstore.ctl.session import Session, write
@@ -28,41 +28,43 @@ if TYPE_CHECKING:
 
 @click.command(
     cls=GoCommand,
-    help="Watches events stream on keys or prefixes",
+    help="Print changes to a key or range, and optionally run COMMAND for each",
     epilog="watch app/ --prefix\nwatch greeting -- ./reload.sh",
 )
 @click.argument("words", nargs=-1, metavar="[KEY [RANGE_END]] [-- COMMAND [ARGUMENT]...]")
-@click.option("-i", "--interactive", is_flag=True, help="Interactive mode")
-@click.option("--prefix", is_flag=True, help="Watch on a prefix if prefix is set")
-@integer_option("--rev", "Revision to start watching")
-@click.option("--prev-kv", is_flag=True, help="get the previous key-value pair")
-@click.option("--progress-notify", is_flag=True, help="get periodic watch progress notification")
+@click.option(
+    "-i", "--interactive", is_flag=True, help="Read `watch` and `progress` commands from stdin"
+)
+@click.option("--prefix", is_flag=True, help="Watch all keys that start with KEY")
+@integer_option("--rev", "Start at this revision")
+@click.option("--prev-kv", is_flag=True, help="Also print the previous key and value")
+@click.option("--progress-notify", is_flag=True, help="Print periodic progress notifications")
 @click.pass_context
 def watch(context: click.Context, /, **parameters: object) -> None:
-    running = session(context)
+    session = get_session(context)
     if parameters["interactive"]:
-        _interactive(running)
+        _interactive(session)
         return
     wanted = _wanted(context)
     with (
-        running.patient_client() as client,
-        _ended_by_the_server(running),
+        session.waiting_client() as client,
+        _reporting_cancellation(session),
         wanted.opened(client) as stream,
     ):
-        _follow(running, stream, wanted.command)
+        _follow(session, stream, wanted.command)
     raise Stop(Exit.INTERRUPTED, "watch is canceled by the server")
 
 
 @dataclass(frozen=True, slots=True)
-class _Wanted:
-    """The watch that a line asks for."""
+class _WatchArguments:
+    """The parsed arguments of one watch."""
 
     keys: bytes | KeyRange
     start_revision: int
     previous: bool
     progress_notify: bool
     command: Sequence[str]
-    """To run for each event."""
+    """The command to run for each event."""
 
     def opened(self, client: "Client") -> "Watch":
         return client.watch(
@@ -73,7 +75,7 @@ class _Wanted:
         )
 
 
-def _wanted(context: click.Context) -> _Wanted:
+def _wanted(context: click.Context) -> _WatchArguments:
     from kvstore.client import between, prefix
 
     parameters = context.params
@@ -81,7 +83,7 @@ def _wanted(context: click.Context) -> _Wanted:
     if command is not None and not command:
         raise Stop(Exit.BAD_ARGS, "bad number of arguments (found separator --, but no commands)")
     words = _keys(parameters["words"], command or ())
-    if not 1 <= len(words) <= 2:  # noqa: PLR2004 - a key, and perhaps an end
+    if not 1 <= len(words) <= 2:  # noqa: PLR2004  # a key and an optional range end
         raise Stop(Exit.BAD_ARGS, "bad number of arguments")
     if len(words) > 1 and parameters["prefix"]:
         raise Stop(Exit.BAD_ARGS, "`range_end` and `--prefix` are mutually exclusive")
@@ -92,7 +94,7 @@ def _wanted(context: click.Context) -> _Wanted:
     elif len(words) > 1:
         end = os.fsencode(words[1])
         keys = KeyRange(key, None) if end == b"\x00" else between(key, end)
-    return _Wanted(
+    return _WatchArguments(
         keys,
         parameters["rev"],
         parameters["prev_kv"],
@@ -102,7 +104,7 @@ def _wanted(context: click.Context) -> _Wanted:
 
 
 def _keys(words: Sequence[str], command: Sequence[str]) -> Sequence[str]:
-    """Return the words that are keys; without any, the environment names them."""
+    """Return the key arguments, falling back to the ETCDCTL_WATCH_* variables."""
     key, end = (os.environ.get(f"ETCDCTL_WATCH_{name}", "") for name in ("KEY", "RANGE_END"))
     if end and not key:
         text = f"ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={quoted(end)}"
@@ -111,56 +113,56 @@ def _keys(words: Sequence[str], command: Sequence[str]) -> Sequence[str]:
     return named or [word for word in (key, end) if word]
 
 
-def _interactive(running: Session) -> None:
-    """Open a watch for each line of the input that asks for one; they run beside each other."""
+def _interactive(session: Session) -> None:
+    """Read `watch` and `progress` commands from stdin. The watches run concurrently."""
     streams: list[Watch] = []
-    with running.patient_client() as client:
+    with session.waiting_client() as client:
         for line in filter(None, input_lines()):
             text = line.decode(errors="surrogateescape").strip()
             match split(text):
                 case []:
-                    _say(f"Invalid command: {text} (watch and progress supported)")
+                    _print_error(f"Invalid command: {text} (watch and progress supported)")
                 case ["progress", *_]:
                     for stream in streams:
                         stream.request_progress()
                 case ["watch", *arguments]:
                     if (found := _from_line(text, arguments)) is not None:
-                        with _ended_by_the_server(running):
+                        with _reporting_cancellation(session):
                             stream = found.opened(client).__enter__()
                             streams.append(stream)
                             threading.Thread(
-                                target=_follow_beside,
-                                args=(running, stream, found.command),
+                                target=_follow_in_thread,
+                                args=(session, stream, found.command),
                                 daemon=True,
                             ).start()
                 case _:
-                    _say(f"Invalid command {text} (only support watch)")
+                    _print_error(f"Invalid command {text} (only support watch)")
         for stream in streams:
             stream.close()
     raise Stop(Exit.INVALID_INPUT, "error reading watch request line: EOF")
 
 
-def _from_line(line: str, arguments: Sequence[str]) -> _Wanted | None:
-    """Return the watch that a line asks for; None, after printing why, if it makes no sense."""
+def _from_line(line: str, arguments: Sequence[str]) -> _WatchArguments | None:
+    """Parse an interactive `watch` line. If it is invalid, print why and return None."""
     try:
         context = watch.make_context("watch", list(arguments))
         if context.params["words"] or os.environ.get("ETCDCTL_WATCH_KEY"):
             return _wanted(context)
-        _say(f"Invalid command {line} (command type or key is not provided)")
+        _print_error(f"Invalid command {line} (command type or key is not provided)")
     except (click.UsageError, Stop) as error:
-        _say(f"Invalid command {line} ({error})")
+        _print_error(f"Invalid command {line} ({error})")
     return None
 
 
-def _say(line: str) -> None:
+def _print_error(line: str) -> None:
     click.echo(line, err=True)
 
 
 @contextmanager
-def _ended_by_the_server(running: Session) -> Iterator[None]:
-    """Report why the server refused or ended a watch; a failed login counts as no connection.
+def _reporting_cancellation(session: Session) -> Iterator[None]:
+    """Report a watch that the server rejected or canceled. A failed login propagates.
 
-    Formats for programs also get a response, with the oldest revision that can still be watched.
+    Machine-readable formats also get a final response with the compaction revision.
     """
     try:
         yield
@@ -168,29 +170,29 @@ def _ended_by_the_server(running: Session) -> Iterator[None]:
         raise
     except (RpcError, WatchCanceled) as error:
         reason = error.message if isinstance(error, RpcError) else error.reason
-        _say(f"watch was canceled ({reason})")
-        running.show(_refusal(error.compact_revision if isinstance(error, Compacted) else 0))
+        _print_error(f"watch was canceled ({reason})")
+        session.show(_refusal(error.compact_revision if isinstance(error, Compacted) else 0))
 
 
-def _follow_beside(running: Session, stream: "Watch", command: Sequence[str]) -> None:
-    """Follow a watch in a thread of its own, whose end leaves the others alone."""
+def _follow_in_thread(session: Session, stream: "Watch", command: Sequence[str]) -> None:
+    """Run `_follow` as a thread whose watch can end without affecting the others."""
     try:
-        with _ended_by_the_server(running):
-            _follow(running, stream, command)
+        with _reporting_cancellation(session):
+            _follow(session, stream, command)
     except (_CommandFailed, AuthenticationFailed) as failure:
-        _say(f"Error: {failure.message}")
+        _print_error(f"Error: {failure.message}")
         if isinstance(failure, _CommandFailed):
-            os._exit(failure.code)  # as etcdctl: a command that fails ends the program
+            os._exit(failure.code)  # as in etcdctl, a failing command exits the process
 
 
-def _follow(running: Session, stream: "Watch", command: Sequence[str]) -> None:
-    """Print what a watch brings, and run the command for each event."""
+def _follow(session: Session, stream: "Watch", command: Sequence[str]) -> None:
+    """Print a watch's events, and run the command for each."""
     for batch in stream.batches():
-        if not batch.events and running.settings.write_out == "simple":
+        if not batch.events and session.settings.write_out == "simple":
             write(f"progress notify: {batch.revision}")
             sys.stdout.flush()
             continue
-        running.show(_response(batch))
+        session.show(_response(batch))
         for event in batch.events if command else ():
             _execute(event, batch.revision, command)
 
@@ -225,7 +227,7 @@ def _refusal(compact_revision: int) -> "rpc_pb2.WatchResponse":
 
 
 def _response(batch: "WatchBatch") -> "rpc_pb2.WatchResponse":
-    """Return the message that a batch came from, as far as it is printed."""
+    """Rebuild the printed fields of the WatchResponse that a batch came from."""
     from kvstore.wire.pb import kv_pb2, rpc_pb2
 
     def key_value(kv: object) -> kv_pb2.KeyValue | None:

@@ -1,5 +1,6 @@
-"""Replies as text: one function per format, all over the protobuf reply. Pure.
+"""Output formatting.
 
-etcdctl prints Go structures; where these are not simply the messages (leases, watch responses,
-endpoint lists), the shape is given in `shapes`.
+`simple_format`, `json_format`, `fields_format` and `table_format` are pure functions that render
+protobuf responses byte for byte as etcdctl does. `terminal` prints the tables and messages of the
+commands that etcdctl does not have, including those of `kvstore`.
 """

@@ -1,4 +1,4 @@
-"""`-w fields`: a line `"Name" : value` for everything; with `--hex`, ids in hexadecimal."""
+"""`-w fields`: one `"Name" : value` line per field. With `--hex`, IDs are hexadecimal."""
 
 from collections.abc import Iterator
 
@@ -19,12 +19,12 @@ def header_lines(header: rpc_pb2.ResponseHeader, *, is_hex: bool) -> Iterator[st
     yield f'"ClusterID" : {_member_id(header.cluster_id, is_hex=is_hex)}'
     yield f'"MemberID" : {_member_id(header.member_id, is_hex=is_hex)}'
     if header.revision > 0:
-        # Replies that are not about keys have none.
+        # Only responses about keys have a revision.
         yield f'"Revision" : {header.revision}'
     yield f'"RaftTerm" : {header.raft_term}'
 
 
-def _body(message: Message, *, is_hex: bool) -> Iterator[str]:  # noqa: C901, PLR0912  one case a reply
+def _body(message: Message, *, is_hex: bool) -> Iterator[str]:  # noqa: C901, PLR0912  # one case per response type
     match message:
         case rpc_pb2.RangeResponse():
             for kv in message.kvs:

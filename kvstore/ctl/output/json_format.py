@@ -1,4 +1,4 @@
-"""`-w json`: what Go's encoding/json makes of etcd's structures."""
+"""`-w json`: reproduces the output of Go's encoding/json for etcd's client structs."""
 
 import base64
 import json
@@ -12,14 +12,14 @@ Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | Non
 
 
 def json_text(message: Message, *, is_hex: bool) -> str:
-    """Return the reply as JSON; `is_hex` only changes the ids in a list of members."""
+    """Return a response as JSON. `is_hex` affects only the IDs in a member list."""
     if is_hex and isinstance(message, rpc_pb2.MemberListResponse):
         return dumped(_members_in_hex(message))
     return dumped(shaped(message))
 
 
 def dumped(value: Json) -> str:
-    """Return compact JSON, with the characters escaped that Go escapes."""
+    """Return compact JSON with Go's HTML-safe escaping."""
     text = json.dumps(value, separators=(",", ":"), ensure_ascii=False)
     for character in "<>&\u2028\u2029":
         text = text.replace(character, f"\\u{ord(character):04x}")
@@ -27,7 +27,7 @@ def dumped(value: Json) -> str:
 
 
 def shaped(message: Message) -> Json:
-    """Return the structure that Go's client has for `message`."""
+    """Convert `message` to the shape of the Go client's struct for it."""
     match message:
         case rpc_pb2.LeaseGrantResponse():
             return {
@@ -49,9 +49,9 @@ def shaped(message: Message) -> Json:
         case rpc_pb2.LeaseLeasesResponse():
             return {**_header(message.header), "leases": [{"id": one.ID} for one in message.leases]}
         case rpc_pb2.WatchResponse():
-            events: list[Json] = [plain(event) for event in message.events]
+            events: list[Json] = [as_struct(event) for event in message.events]
             return {
-                "Header": plain(message.header),
+                "Header": as_struct(message.header),
                 "Events": None if message.canceled else events,
                 "CompactRevision": message.compact_revision,
                 "Canceled": message.canceled,
@@ -59,11 +59,11 @@ def shaped(message: Message) -> Json:
                 "CancelReason": message.cancel_reason,
             }
         case _:
-            return plain(message)
+            return as_struct(message)
 
 
-def plain(message: Message) -> "dict[str, Json]":
-    """Return a message as Go's generated structure: zero fields are left out."""
+def as_struct(message: Message) -> "dict[str, Json]":
+    """Convert a message to the shape of its generated Go struct, omitting zero values."""
     result: dict[str, Json] = {}
     for field, value in message.ListFields():
         if field.is_repeated:
@@ -71,7 +71,7 @@ def plain(message: Message) -> "dict[str, Json]":
         else:
             shown = _single(value)
         if field.containing_oneof is not None:
-            # Go holds a oneof as an untagged interface: its own name, capitalised, around it.
+            # Go marshals a oneof as an untagged interface field, under its capitalized name.
             shown = {field.name: shown}
             result[field.containing_oneof.name.capitalize()] = shown
         else:
@@ -103,14 +103,14 @@ def _members_in_hex(message: rpc_pb2.MemberListResponse) -> "dict[str, Json]":
 
 def _single(value: "Message | bytes | str | int | bool") -> Json:
     if isinstance(value, Message):
-        return plain(value)
+        return as_struct(value)
     if isinstance(value, bytes):
         return _base64(value)
     return value
 
 
 def _header(header: rpc_pb2.ResponseHeader) -> "dict[str, Json]":
-    return plain(header)
+    return as_struct(header)
 
 
 def _base64(text: bytes) -> str:

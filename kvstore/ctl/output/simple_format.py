@@ -1,4 +1,4 @@
-"""`-w simple`: keys and values on lines of their own, and sentences. Bytes pass unchanged."""
+"""`-w simple`, the default format: each key and value on its own line, as raw bytes."""
 
 from collections.abc import Callable, Iterator
 
@@ -17,7 +17,7 @@ def simple_lines(
     yield from _lines(message, shown, values_only)
 
 
-def _lines(  # noqa: C901, PLR0912  one case a reply
+def _lines(  # noqa: C901, PLR0912  # one case per response type
     message: Message,
     shown: Callable[[bytes], bytes],
     values_only: bool,  # noqa: FBT001
@@ -87,7 +87,7 @@ def _key_and_value(kv: kv_pb2.KeyValue, shown: Callable[[bytes], bytes]) -> Iter
 
 
 def lease(lease_id: int) -> str:
-    """Return Go's `%016x` of an int64."""
+    """Format a lease ID as Go's `%016x` does."""
     return f"{lease_id:016x}"
 
 

@@ -1,4 +1,4 @@
-"""What `kvstore doctor` concludes; and one look at this machine."""
+"""The findings of `kvstore doctor`, from given measurements and from this machine."""
 
 import errno
 import json
@@ -13,11 +13,11 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from kvstore.base.limits import GIB, MIB
 from kvstore.cli import doctor_findings as findings
 from kvstore.cli.doctor import doctor
-from kvstore.cli.doctor_findings import Finding, Grade, MemberSeen
+from kvstore.cli.doctor_findings import Finding, Grade, MemberReport
 from tests.support.certificate_chains import CA, SERVER_ONLY, issue
 
 FAST, SLOW = [0.001] * 200, [0.001] * 190 + [0.05] * 10
-GOOD = MemberSeen(endpoint="a:1", raft_index=9, used_bytes=1, quota_bytes=10)
+GOOD = MemberReport(endpoint="a:1", raft_index=9, used_bytes=1, quota_bytes=10)
 
 
 def bad(found: Sequence[Finding]) -> list[str]:
@@ -48,36 +48,38 @@ def bad(found: Sequence[Finding]) -> list[str]:
         (findings.certificate("c.pem", -3), Grade.BAD),
     ],
 )
-def test_each_look_is_graded_and_what_is_bad_has_its_cure(finding: Finding, grade: Grade) -> None:
+def test_each_measurement_is_graded_and_bad_ones_suggest_a_fix(
+    finding: Finding, grade: Grade
+) -> None:
     assert finding.grade is grade
     assert bool(finding.fix) or grade is not Grade.BAD
 
 
-def test_healthy_members_are_good() -> None:
+def test_healthy_members_have_no_bad_findings() -> None:
     assert bad(findings.members([GOOD, GOOD])) == []
 
 
 @pytest.mark.parametrize(
     ("member", "check"),
     [
-        (MemberSeen(endpoint="b:1", problem="connection refused"), "members"),
-        (MemberSeen(endpoint="b:1", has_leader=False, raft_index=9), "members"),
-        (MemberSeen(endpoint="b:1", raft_index=9, used_bytes=9, quota_bytes=10), "quota"),
-        (MemberSeen(endpoint="b:1", raft_index=9, alarms=("alarm:NOSPACE",)), "alarms"),
-        (MemberSeen(endpoint="b:1", raft_index=9, alarms=("alarm:CORRUPT",)), "alarms"),
-        (MemberSeen(endpoint="b:1", raft_index=9, clock_ahead_s=-7.0), "skew"),
-        (MemberSeen(endpoint="b:1", raft_index=9, certificate_days=2.0), "certificates"),
-        (MemberSeen(endpoint="b:1", raft_index=99_999), "members"),
+        (MemberReport(endpoint="b:1", problem="connection refused"), "members"),
+        (MemberReport(endpoint="b:1", has_leader=False, raft_index=9), "members"),
+        (MemberReport(endpoint="b:1", raft_index=9, used_bytes=9, quota_bytes=10), "quota"),
+        (MemberReport(endpoint="b:1", raft_index=9, alarms=("alarm:NOSPACE",)), "alarms"),
+        (MemberReport(endpoint="b:1", raft_index=9, alarms=("alarm:CORRUPT",)), "alarms"),
+        (MemberReport(endpoint="b:1", raft_index=9, clock_ahead_s=-7.0), "skew"),
+        (MemberReport(endpoint="b:1", raft_index=9, certificate_days=2.0), "certificates"),
+        (MemberReport(endpoint="b:1", raft_index=99_999), "members"),
     ],
 )
-def test_what_is_wrong_with_a_member_is_found(member: MemberSeen, check: str) -> None:
+def test_each_member_problem_is_reported(member: MemberReport, check: str) -> None:
     found = findings.members([GOOD, member])
     assert bad(found) == [check]
     assert all(one.fix for one in found if one.grade is Grade.BAD)
 
 
 @pytest.mark.slow
-def test_it_measures_this_machine_and_says_so_in_json() -> None:
+def test_the_machine_checks_are_reported_as_json() -> None:
     ended = CliRunner().invoke(doctor, ["--no-members", "--json"])
     found = json.loads(ended.stdout)
     assert [one["check"] for one in found] == ["disk", "space", "loop", "clock", "files"]
@@ -85,7 +87,7 @@ def test_it_measures_this_machine_and_says_so_in_json() -> None:
 
 
 @pytest.mark.slow
-def test_certificates_that_members_would_refuse_are_found_before_any_runs(tmp_path: Path) -> None:
+def test_certificates_that_members_would_reject_are_reported_offline(tmp_path: Path) -> None:
     root = issue("root", None, CA)
     peer = issue("peer", root, SERVER_ONLY).files(tmp_path / "peer", [root])
     short_key = rsa.generate_private_key(65537, 1024)
@@ -106,10 +108,10 @@ def test_certificates_that_members_would_refuse_are_found_before_any_runs(tmp_pa
 
 
 @pytest.mark.slow
-def test_an_endpoint_that_is_not_there_is_bad() -> None:
+def test_an_unreachable_endpoint_is_bad() -> None:
     ended = CliRunner().invoke(doctor, ["--endpoints", "127.0.0.1:1"])
     assert ended.exit_code == 1
-    assert "BAD  members: 127.0.0.1:1 does not answer" in ended.output
+    assert "BAD  members: 127.0.0.1:1 does not respond" in ended.output
 
 
 @pytest.mark.slow
@@ -123,9 +125,7 @@ def test_a_data_directory_of_etcd_is_bad(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_disk_that_takes_no_write_is_a_finding(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_full_disk_is_a_finding(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def pwrite(*_: object) -> int:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 

@@ -74,7 +74,7 @@ def test_merge_then_remove_restores_the_file(own: Path, tmp_path: Path) -> None:
     assert "does not have this cluster" in run_command(directory, "--remove")
 
 
-def test_a_second_cluster_gets_a_name_of_its_own(own: Path, tmp_path: Path) -> None:
+def test_a_second_cluster_gets_a_distinct_name(own: Path, tmp_path: Path) -> None:
     first, second = local_cluster(tmp_path / "a"), local_cluster(tmp_path / "b", port=2)
     run_command(first, "--merge")
     assert "added kvstore-2 to" in run_command(second, "--merge")
@@ -104,9 +104,7 @@ def test_the_clusters_own_file_is_not_merged_into_itself(
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_file_keeps_the_encoding_that_an_editor_gave_it(
-    own: Path, tmp_path: Path, encoding: str
-) -> None:
+def test_the_file_keeps_its_encoding(own: Path, tmp_path: Path, encoding: str) -> None:
     own.write_text(WRITTEN_BY_HAND, encoding=encoding)
     directory = local_cluster(tmp_path / "a")
     run_command(directory, "--merge")
@@ -120,7 +118,7 @@ def test_a_missing_kubeconfig_is_created(own: Path, tmp_path: Path) -> None:
     assert names(own, "contexts") == ["kvstore"]
 
 
-def test_without_a_flag_it_is_printed_and_nothing_changes(own: Path, tmp_path: Path) -> None:
+def test_without_flags_the_kubeconfig_is_only_printed(own: Path, tmp_path: Path) -> None:
     directory = local_cluster(tmp_path / "a")
     assert run_command(directory) == kubeconfig_of(directory).read_text()
     assert own.read_text() == WRITTEN_BY_HAND

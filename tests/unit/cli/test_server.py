@@ -1,4 +1,4 @@
-"""`kvstored` answers what needs no server by itself."""
+"""`kvstored` handles --version, --help and configuration errors without starting a server."""
 
 import json
 import socket
@@ -28,7 +28,7 @@ def test_help_goes_to_stdout(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.slow
-def test_a_member_with_simple_tokens_loads_no_library_for_others() -> None:
+def test_the_jwt_library_is_not_imported_for_simple_tokens() -> None:
     script = "import sys, kvstore.server.server; print('jwt' in sys.modules)"
     command = [sys.executable, "-c", script]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == "False\n"
@@ -44,7 +44,9 @@ def test_a_mistyped_flag_exits_with_2_and_two_lines(capsys: pytest.CaptureFixtur
     assert "did you mean" not in capsys.readouterr().err
 
 
-def test_a_taken_port_is_one_line(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_a_port_in_use_is_logged_without_a_traceback(
+    capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         url = f"http://127.0.0.1:{taken.getsockname()[1]}"
         flags = [f"--data-dir={tmp_path}", f"--listen-client-urls={url}"]
@@ -55,7 +57,7 @@ def test_a_taken_port_is_one_line(capsys: pytest.CaptureFixture[str], tmp_path: 
     assert "stacktrace" not in last
 
 
-def test_settings_that_cannot_be_obeyed_exit_with_1_and_a_line_for_each(
+def test_invalid_settings_exit_with_1_and_one_line_each(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert kvstored(["--logger=x", "--discovery=a.com"], {}) == 1

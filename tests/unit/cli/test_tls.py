@@ -1,4 +1,4 @@
-"""Making and renewing certificates."""
+"""Creating and renewing certificates."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ from kvstore.cli.tls import tls
 
 
 @pytest.mark.parametrize(("flags", "names"), [([], ["alice"]), (["--no-common-name"], [])])
-def test_a_client_has_a_common_name_unless_it_is_to_have_none(
+def test_a_client_certificate_has_a_common_name_unless_disabled(
     flags: list[str], names: list[str], tmp_path: Path
 ) -> None:
     for words in (["init"], ["client", "alice", *flags]):
@@ -38,7 +38,7 @@ def test_renewed_certificates_keep_their_names_unless_others_are_given(tmp_path:
     assert names("--host", "db2.lan") == ("kv", [*here, "db2.lan"])
 
 
-def test_renewed_keys_stay_readable_for_whom_the_owner_chose(tmp_path: Path) -> None:
+def test_renewal_preserves_the_permissions_of_keys(tmp_path: Path) -> None:
     for _ in range(2):
         done = CliRunner().invoke(tls, ["init", "--dir", str(tmp_path)])
         assert done.exit_code == 0, done.output

@@ -1,12 +1,12 @@
 """The rows of `kvstore top`."""
 
-from kvstore.cli.top import TITLES, Seen, rows
+from kvstore.cli.top import TITLES, Sample, rows
 
 PUTS = "etcd_mvcc_put_total"
 
 
-def seen(at: float, puts: float, *, applied: int = 10) -> Seen:
-    return Seen(
+def sample(at: float, puts: float, *, applied: int = 10) -> Sample:
+    return Sample(
         endpoint="http://m1:2379",
         at=at,
         name="m1",
@@ -18,27 +18,27 @@ def seen(at: float, puts: float, *, applied: int = 10) -> Seen:
     )
 
 
-def test_rates_are_those_between_two_looks() -> None:
-    (row,) = rows([seen(1.0, 100)], [seen(3.0, 500)])
+def test_rates_are_computed_between_two_samples() -> None:
+    (row,) = rows([sample(1.0, 100)], [sample(3.0, 500)])
     shown = dict(zip(TITLES, row, strict=True))
     assert shown["PUT/s"] == "200"
     assert (shown["WATCHERS"], shown["SPACE"]) == ("2", "3.0 MiB")
-    assert shown["TXN/s"] == "-", "this member does not tell"
+    assert shown["TXN/s"] == "-", "the metric is missing"
 
 
-def test_a_member_that_started_anew_has_no_negative_rate() -> None:
-    (row,) = rows([seen(1.0, 100)], [seen(2.0, 5)])
+def test_a_restarted_member_has_no_negative_rate() -> None:
+    (row,) = rows([sample(1.0, 100)], [sample(2.0, 5)])
     assert row[TITLES.index("PUT/s")] == "0"
 
 
-def test_a_lag_is_what_the_others_have_applied_more() -> None:
-    behind = Seen(endpoint="http://m2:2379", at=1.0, role="follower", applied_index=4)
-    found = rows([], [seen(1.0, 1), behind])
+def test_lag_is_the_distance_to_the_highest_applied_index() -> None:
+    behind = Sample(endpoint="http://m2:2379", at=1.0, role="follower", applied_index=4)
+    found = rows([], [sample(1.0, 1), behind])
     assert [row[TITLES.index("LAG")] for row in found] == ["0", "6"]
 
 
-def test_a_member_that_is_away_says_why() -> None:
-    away = Seen(endpoint="http://m2:2379", at=0.0, name="m2", note="connection refused")
+def test_an_unreachable_member_shows_the_error() -> None:
+    away = Sample(endpoint="http://m2:2379", at=0.0, name="m2", note="connection refused")
     (row,) = rows([], [away])
     assert len(row) == len(TITLES)
     assert (row[2], row[-1]) == ("away", "connection refused")

@@ -1,4 +1,4 @@
-"""`kvstore` finds its commands late, its own and those of other distributions."""
+"""`kvstore` imports its commands lazily, including those of other distributions."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""The asyncio client's channel, against a server of this process that says what it is told to."""
+"""The asyncio client's channel, against a scripted in-process server."""
 
 import asyncio
 import gc
@@ -26,11 +26,11 @@ def headers(number: int, *fields: tuple[bytes, bytes], is_end: bool = False) -> 
 
 
 class Server(asyncio.Protocol):
-    """Notes what comes, write by write."""
+    """Records each chunk of data that it receives."""
 
     def __init__(self) -> None:
         self.writes: list[bytes] = []
-        self.has_heard = asyncio.Event()
+        self.has_received = asyncio.Event()
         self.transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -40,12 +40,12 @@ class Server(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self.writes.append(data)
-        self.has_heard.set()
+        self.has_received.set()
 
-    async def heard(self, wanted: bytes) -> None:
+    async def received(self, wanted: bytes) -> None:
         while wanted not in b"".join(self.writes):
-            self.has_heard.clear()
-            await self.has_heard.wait()
+            self.has_received.clear()
+            await self.has_received.wait()
 
 
 @asynccontextmanager
@@ -61,57 +61,57 @@ async def connected() -> AsyncIterator[tuple[AsyncChannel, Server]]:
             channel.close()
 
 
-def call(channel: AsyncChannel, message: bytes = b"ask", timeout_s: float = 5.0):
+def call(channel: AsyncChannel, message: bytes = b"req", timeout_s: float = 5.0):
     return channel.unary(PATH, message, timeout_s=timeout_s, metadata=(), is_stream=False)
 
 
-def answer(number: int) -> bytes:
+def response(number: int) -> bytes:
     begin = headers(number, (b":status", b"200"))
     data = frames.frame(frames.DATA, 0, number, REPLY)
     return begin + data + headers(number, (b"grpc-status", b"0"), is_end=True)
 
 
-async def test_calls_of_one_turn_leave_in_one_write() -> None:
+async def test_calls_of_one_loop_iteration_are_sent_in_one_write() -> None:
     async with connected() as (channel, server):
         first = asyncio.ensure_future(call(channel, b"first"))
-        await server.heard(b"first")
-        server.transport.write(answer(1))
+        await server.received(b"first")
+        server.transport.write(response(1))
         assert await first == b"reply"
         server.writes.clear()
         many = asyncio.gather(*(call(channel, b"call%d" % number) for number in range(20)))
-        await server.heard(b"call19")
+        await server.received(b"call19")
         assert len(server.writes) == 1
-        server.transport.write(b"".join(answer(number) for number in range(3, 43, 2)))
+        server.transport.write(b"".join(response(number) for number in range(3, 43, 2)))
         assert await many == [b"reply"] * 20
 
 
-async def test_messages_that_have_come_are_read_without_another_turn_of_the_loop() -> None:
-    """Or who follows a busy server would fall behind by every message."""
+async def test_buffered_messages_are_read_without_yielding_to_the_loop() -> None:
+    """Otherwise a watcher of a busy server would fall further behind with every message."""
     async with connected() as (channel, server):
         stream = await channel.stream(PATH)
         stream.send(b"watch")
-        await server.heard(b"watch")
+        await server.received(b"watch")
         begin = headers(1, (b":status", b"200"))
         server.transport.write(begin + frames.frame(frames.DATA, 0, 1, REPLY * 500))
         assert await stream.read() == b"reply"
-        turns: list[None] = []
-        asyncio.get_running_loop().call_soon(turns.append, None)
+        iterations: list[None] = []
+        asyncio.get_running_loop().call_soon(iterations.append, None)
         assert [await stream.read() for _ in range(499)] == [b"reply"] * 499
-        assert not turns
+        assert not iterations
 
 
-async def test_a_reader_is_let_go_when_its_stream_is_cancelled() -> None:
+async def test_canceling_a_stream_wakes_its_reader() -> None:
     async with connected() as (channel, server):
         stream = await channel.stream(PATH)
         stream.send(b"watch")
-        await server.heard(b"watch")
+        await server.received(b"watch")
         asyncio.get_running_loop().call_soon(stream.cancel)
         with pytest.raises(AttemptFailed) as end:
             await stream.read()
         assert end.value.code is Code.CANCELLED
 
 
-async def test_a_server_that_is_silent_while_a_call_waits_is_given_up() -> None:
+async def test_a_silent_server_fails_the_keepalive() -> None:
     async with connected() as (channel, server):
         with pytest.raises(AttemptFailed, match="keepalive") as end:
             await call(channel)
@@ -120,30 +120,30 @@ async def test_a_server_that_is_silent_while_a_call_waits_is_given_up() -> None:
         assert frames.ping_frame(bytes(8), is_ack=False) in b"".join(server.writes)
 
 
-async def test_a_call_ends_when_its_time_is_up_and_the_server_knows() -> None:
+async def test_a_call_that_times_out_resets_its_stream() -> None:
     async with connected() as (channel, server):
         with pytest.raises(AttemptFailed) as end:
             await call(channel, timeout_s=0.01)
         assert end.value.code is Code.DEADLINE_EXCEEDED
-        await server.heard(frames.rst_stream_frame(1, frames.ErrorCode.CANCEL))
+        await server.received(frames.rst_stream_frame(1, frames.ErrorCode.CANCEL))
 
 
-async def test_after_a_loss_the_next_call_has_a_new_connection() -> None:
+async def test_the_next_call_reconnects_after_a_connection_loss() -> None:
     async with connected() as (channel, server):
         lost = asyncio.ensure_future(call(channel))
-        await server.heard(b"ask")
+        await server.received(b"req")
         server.transport.abort()
         with pytest.raises(AttemptFailed) as end:
             await lost
         assert not was_never_sent(end.value.code, end.value.text)
         server.writes.clear()
         again = asyncio.ensure_future(call(channel, b"again"))
-        await server.heard(b"again")
-        server.transport.write(answer(1))
+        await server.received(b"again")
+        server.transport.write(response(1))
         assert await again == b"reply"
 
 
-async def test_what_never_left_is_known_not_to_have_happened() -> None:
+async def test_a_connection_failure_is_reported_as_never_sent() -> None:
     async with connected() as (channel, _):
         pass
     with pytest.raises(AttemptFailed) as end:
@@ -151,12 +151,12 @@ async def test_what_never_left_is_known_not_to_have_happened() -> None:
     assert was_never_sent(end.value.code, end.value.text)
 
 
-async def test_an_answer_is_freed_without_the_garbage_collector() -> None:
+async def test_a_finished_stream_is_freed_without_the_garbage_collector() -> None:
     async with connected() as (channel, server):
         stream = await channel.stream(PATH)
-        stream.send(b"ask", is_last=True)
-        await server.heard(b"ask")
-        server.transport.write(answer(1))
+        stream.send(b"req", is_last=True)
+        await server.received(b"req")
+        server.transport.write(response(1))
         assert await stream.read() == b"reply"
         await stream.wait(for_end=True)
         kept = weakref.ref(stream)

@@ -1,4 +1,4 @@
-"""What a client does when a call fails."""
+"""The client's retry and failover policy."""
 
 import pytest
 
@@ -41,7 +41,7 @@ def test_a_call_that_was_never_sent_goes_to_the_next_endpoint(effect: Effect) ->
     assert call.endpoint.name == "h1:1"
 
 
-def test_a_read_goes_round_the_endpoints_until_its_deadline() -> None:
+def test_a_read_is_retried_round_robin_until_its_deadline() -> None:
     call = attempts(Effect.NONE, rotation())
     pauses = [call.failed(Code.UNAVAILABLE, "Socket closed", now=0.1) for _ in range(4)]
     assert pauses == [0.0, 0.025, 0.025, 0.05]
@@ -52,7 +52,7 @@ def test_a_read_goes_round_the_endpoints_until_its_deadline() -> None:
 @pytest.mark.parametrize(
     ("effect", "kind"), [(Effect.NONE, Unavailable), (Effect.ONCE, OutcomeUnknown)]
 )
-def test_a_last_attempt_without_time_does_not_hide_why_the_others_failed(
+def test_a_final_timeout_does_not_hide_the_earlier_error(
     effect: Effect, kind: type[RpcError]
 ) -> None:
     call = attempts(effect, rotation())
@@ -61,7 +61,7 @@ def test_a_last_attempt_without_time_does_not_hide_why_the_others_failed(
         call.failed(Code.DEADLINE_EXCEEDED, "Deadline Exceeded", now=1.0)
 
 
-def test_a_certificate_that_is_not_believed_is_tried_once_an_endpoint() -> None:
+def test_an_untrusted_certificate_is_tried_once_per_endpoint() -> None:
     distrusted = f"{NEVER_SENT}: [SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed"
     call = attempts(Effect.NONE, rotation(2))
     assert call.failed(Code.UNAVAILABLE, distrusted, now=0.1) == 0.0
@@ -90,7 +90,9 @@ def test_a_stale_token_is_renewed_once_even_for_a_write() -> None:
         (Code.UNKNOWN, "context deadline exceeded", OutcomeUnknown),
     ],
 )
-def test_a_failed_write_says_what_may_be_concluded(code: Code, text: str, kind: type) -> None:
+def test_the_error_class_of_a_failed_write_reflects_its_outcome(
+    code: Code, text: str, kind: type
+) -> None:
     assert isinstance(error_of(code, text, is_write=True), kind)
 
 
@@ -105,12 +107,14 @@ def test_a_failed_write_says_what_may_be_concluded(code: Code, text: str, kind: 
         ("unixs:localhost:1", "unix:localhost:1", True),
     ],
 )
-def test_endpoints_are_read_with_and_without_a_scheme(text: str, target: str, is_tls: bool) -> None:
+def test_endpoints_are_parsed_with_and_without_a_scheme(
+    text: str, target: str, is_tls: bool
+) -> None:
     endpoint = Endpoint.parse(text, tls=False)
     assert (endpoint.target, endpoint.is_tls) == (target, is_tls)
 
 
 @pytest.mark.parametrize("text", ["", "ftp://h:1", "http://"])
-def test_what_is_no_endpoint_is_refused(text: str) -> None:
+def test_a_malformed_endpoint_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="endpoint"):
         Endpoint.parse(text, tls=False)

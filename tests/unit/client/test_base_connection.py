@@ -1,4 +1,4 @@
-"""Who logs in, and how often."""
+"""When the client logs in, and how concurrent calls share a login."""
 
 import threading
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ THREADS = 8
 
 
 class Server(BaseConnection):
-    """A connection to a server that takes the newest of its tokens, and no other."""
+    """A fake connection to a server that accepts only its latest token."""
 
     def __init__(self, credentials: Credentials) -> None:
         super().__init__(
@@ -29,7 +29,7 @@ class Server(BaseConnection):
         self.logins = 0
         self.login_timeout_s = 0.0
         self.valid: Metadata = ()
-        self.all_asked = threading.Barrier(THREADS)
+        self.all_rejected = threading.Barrier(THREADS)
 
     def send(
         self,
@@ -48,7 +48,7 @@ class Server(BaseConnection):
                 rpc_pb2.AuthenticateResponse(token=token).SerializeToString()
             )
         if metadata != self.valid:
-            self.all_asked.wait()  # all were refused before one of them logs in again
+            self.all_rejected.wait()  # all are rejected before any logs in again
             raise AttemptFailed(Code.UNAUTHENTICATED, "etcdserver: invalid auth token")
         return call.reply_type()
 
@@ -56,7 +56,7 @@ class Server(BaseConnection):
         assert seconds == 0.0
 
 
-def ask_at_once(server: Server) -> None:
+def call_concurrently(server: Server) -> None:
     threads = [
         threading.Thread(target=server.exchange, args=(calls.leases(), 5.0)) for _ in range(THREADS)
     ]
@@ -66,30 +66,30 @@ def ask_at_once(server: Server) -> None:
         thread.join()
 
 
-def test_one_login_serves_all_who_wait_for_it() -> None:
+def test_concurrent_calls_share_one_login() -> None:
     server = Server(("root", "secret"))
-    ask_at_once(server)
+    call_concurrently(server)
     assert server.logins == 1
     server.valid = (("token", "after a restart"),)
-    ask_at_once(server)
+    call_concurrently(server)
     assert server.logins == 2
 
 
-def test_who_waited_for_a_login_in_vain_has_no_second_time_for_one() -> None:
-    """Otherwise a member that does not answer holds each caller for a multiple of the timeout."""
+def test_waiting_for_another_login_counts_toward_the_timeout() -> None:
+    """Otherwise an unresponsive member blocks each caller for a multiple of the timeout."""
     server = Server(("root", "secret"))
     server.timing = Timing(timeout_s=0.05)
-    with server._logging_in:
+    with server._login_lock:
         server.metadata(server.rotation.current)
     assert server.login_timeout_s < 0.01
 
 
-def test_a_token_of_ones_own_is_used_as_it_is() -> None:
+def test_a_supplied_token_is_never_renewed() -> None:
     server = Server("brought along")
     server.valid = (("token", "brought along"),)
     server.exchange(calls.leases(), 5.0)
     server.valid = ()
-    server.all_asked = threading.Barrier(1)
+    server.all_rejected = threading.Barrier(1)
     with pytest.raises(RequestRefused, match="invalid auth token"):
         server.exchange(calls.leases(), 5.0)
     assert server.logins == 0

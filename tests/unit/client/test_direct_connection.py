@@ -1,4 +1,4 @@
-"""What becomes of calls that never leave."""
+"""How the direct connection reports calls that were never sent."""
 
 import contextlib
 import socket
@@ -22,7 +22,7 @@ def connection(port: int) -> DirectConnection:
 
 
 @pytest.mark.parametrize("call", [calls.status(), calls.put("k", "v", lease=0, previous=False)])
-def test_an_endpoint_that_nobody_serves_is_told_with_the_reason(call: calls.Call) -> None:
+def test_a_refused_connection_is_reported_with_its_cause(call: calls.Call) -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         port = unused.getsockname()[1]
@@ -30,12 +30,12 @@ def test_an_endpoint_that_nobody_serves_is_told_with_the_reason(call: calls.Call
             connection(port).exchange(call, 0.1)
 
 
-def test_a_server_that_hangs_up_before_a_word_has_seen_nothing_of_a_write() -> None:
-    """So its outcome is known: nothing changed."""
+def test_a_write_is_not_sent_before_the_servers_settings() -> None:
+    """So a disconnect before then is `Unavailable`, not `OutcomeUnknown`."""
     with socket.create_server(("127.0.0.1", 0)) as server:
 
         def hang_up() -> None:
-            with contextlib.suppress(OSError):  # the end of the test
+            with contextlib.suppress(OSError):  # raised at the end of the test
                 while True:
                     server.accept()[0].close()
 

@@ -1,4 +1,4 @@
-"""Calls over one connection, against frames as servers send them."""
+"""The client's HTTP/2 state machine, fed with server frames."""
 
 from collections.abc import Iterator
 
@@ -39,10 +39,10 @@ def bodies(data: bytes) -> list[bytes]:
     return [payload for kind, _, payload in sent(data) if kind == frames.DATA]
 
 
-def ended_by(answer: bytes) -> Http2Call:
+def ended_by(response: bytes) -> Http2Call:
     connection = opened()
     call = begun(connection)
-    connection.receive_data(answer)
+    connection.receive_data(response)
     return call
 
 
@@ -54,17 +54,17 @@ def opened(settings: bytes = SETTINGS) -> Http2Calls:
     return connection
 
 
-def begun(connection: Http2Calls, message: bytes = b"ask", *, is_last: bool = True) -> Http2Call:
+def begun(connection: Http2Calls, message: bytes = b"req", *, is_last: bool = True) -> Http2Call:
     call = connection.call(HEADERS, lambda: None)
     call.send(message, is_last=is_last)
     connection.data_to_send()
     return call
 
 
-def test_nothing_of_a_call_leaves_before_the_server_has_spoken() -> None:
+def test_no_call_is_sent_before_the_servers_settings() -> None:
     connection = Http2Calls()
     call = connection.call(HEADERS, lambda: None)
-    call.send(b"ask", is_last=True)
+    call.send(b"req", is_last=True)
     assert [kind for kind, _, _ in sent(connection.data_to_send()[len(frames.PREFACE) :])] == [
         frames.SETTINGS,
         frames.WINDOW_UPDATE,
@@ -76,23 +76,23 @@ def test_nothing_of_a_call_leaves_before_the_server_has_spoken() -> None:
     assert call.number == 1
 
 
-def test_a_reply_may_come_in_any_pieces() -> None:
+def test_a_response_may_be_split_at_any_byte() -> None:
     connection = opened()
     call = begun(connection)
-    answer = BEGIN + frames.frame(frames.DATA, 0, 1, REPLY[:6]) + frames.frame(0, 0, 1, REPLY[6:])
-    for byte in answer + GOOD:
+    response = BEGIN + frames.frame(frames.DATA, 0, 1, REPLY[:6]) + frames.frame(0, 0, 1, REPLY[6:])
+    for byte in response + GOOD:
         assert call.end is None
         connection.receive_data(bytes((byte,)))
     assert call.reply() == b"reply"
 
 
-def test_calls_are_answered_in_any_order_and_wake_only_their_own_reader() -> None:
+def test_responses_arrive_in_any_order_and_wake_only_their_own_reader() -> None:
     connection = opened()
     woken: list[int] = []
     calls = []
     for number in (1, 3, 5):
         calls.append(connection.call(HEADERS, lambda number=number: woken.append(number)))
-        calls[-1].send(b"ask", is_last=True)
+        calls[-1].send(b"req", is_last=True)
     connection.data_to_send()
     for number in (5, 1):
         reply = frames.frame(frames.DATA, 0, number, b"\0\0\0\0\1%d" % number)
@@ -101,10 +101,10 @@ def test_calls_are_answered_in_any_order_and_wake_only_their_own_reader() -> Non
     assert set(woken) == {5, 1}
 
 
-def test_of_a_stream_the_first_reply_is_enough_and_the_request_stays_open() -> None:
+def test_a_stream_yields_its_first_response_while_the_request_stays_open() -> None:
     connection = opened()
     call = connection.call(HEADERS, lambda: None)
-    call.send(b"ask", is_last=False)
+    call.send(b"req", is_last=False)
     assert all(not flags for kind, flags, _ in sent(connection.data_to_send()) if kind == 0)
     connection.receive_data(BEGIN + frames.frame(frames.DATA, 0, 1, REPLY))
     assert call.reply() == b"reply"
@@ -130,8 +130,8 @@ def test_a_long_request_waits_for_both_windows() -> None:
     assert b"".join(parts) == b"\0" + len(message).to_bytes(4, "big") + message
 
 
-def test_a_server_may_send_a_window_more_than_what_is_taken() -> None:
-    """Who does not read stops the server, and not this process by its memory."""
+def test_the_window_is_replenished_only_as_messages_are_consumed() -> None:
+    """A slow reader applies back-pressure instead of exhausting this process's memory."""
     connection = opened()
     call = begun(connection, is_last=False)
     message = frames.frame(frames.DATA, 0, 1, b"\0\0\0\x27\x10" + bytes(10_000))
@@ -154,7 +154,7 @@ def test_calls_over_the_limit_of_the_server_wait_for_others_to_end() -> None:
     assert second.number == 3
 
 
-def test_a_server_that_leaves_ends_what_it_has_not_looked_at_and_goes_on_with_the_rest() -> None:
+def test_goaway_fails_unprocessed_calls_and_lets_the_others_finish() -> None:
     connection = opened()
     first, second = begun(connection), begun(connection)
     connection.receive_data(frames.goaway_frame(1, ErrorCode.NO_ERROR))
@@ -166,7 +166,7 @@ def test_a_server_that_leaves_ends_what_it_has_not_looked_at_and_goes_on_with_th
     assert connection.is_idle
 
 
-def test_what_comes_for_a_call_that_was_cancelled_is_dropped() -> None:
+def test_frames_for_a_canceled_call_are_dropped() -> None:
     connection = opened()
     call = begun(connection)
     call.cancel(Code.DEADLINE_EXCEEDED, "too late")
@@ -177,7 +177,7 @@ def test_what_comes_for_a_call_that_was_cancelled_is_dropped() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "code", "text"),
+    ("response", "code", "text"),
     [
         (
             headers(
@@ -198,21 +198,21 @@ def test_what_comes_for_a_call_that_was_cancelled_is_dropped() -> None:
         (frames.goaway_frame(0, ErrorCode.NO_ERROR), Code.UNAVAILABLE, "there is no connection"),
     ],
 )
-def test_what_is_no_reply_has_a_status(answer: bytes, code: Code, text: str) -> None:
+def test_each_kind_of_failure_maps_to_a_status(response: bytes, code: Code, text: str) -> None:
     with pytest.raises(AttemptFailed, match=text) as found:
-        ended_by(answer).reply()
+        ended_by(response).reply()
     assert found.value.code is code
 
 
 @pytest.mark.parametrize(
-    "answer", [b"HTTP/1.1 400 Bad Request\r\n\r\n", b"\x15\3\1\0\2\2\x16\0\0\0\0"]
+    "response", [b"HTTP/1.1 400 Bad Request\r\n\r\n", b"\x15\3\1\0\2\2\x16\0\0\0\0"]
 )
-def test_what_is_no_http_2_is_told_apart(answer: bytes) -> None:
+def test_other_protocols_are_a_protocol_error(response: bytes) -> None:
     with pytest.raises(ProtocolError):
-        Http2Calls().receive_data(answer)
+        Http2Calls().receive_data(response)
 
 
-def test_pings_are_answered() -> None:
+def test_pings_are_acknowledged() -> None:
     connection = opened()
     connection.receive_data(frames.ping_frame(b"12345678", is_ack=False))
     assert connection.data_to_send() == frames.ping_frame(b"12345678", is_ack=True)

@@ -1,4 +1,4 @@
-"""Keys, comparisons and leases, as values."""
+"""Encoding of keys and comparisons, and lease expiry estimates."""
 
 from array import array
 from ctypes import c_int
@@ -60,7 +60,7 @@ def test_a_comparison_is_a_message_and_never_a_truth_value() -> None:
         bool(condition)
 
 
-def test_a_lease_is_believed_no_longer_than_since_its_renewal_was_sent() -> None:
+def test_a_lease_ttl_counts_from_when_the_renewal_was_sent() -> None:
     renewal = Renewal(9, granted_at=100.0)
     assert renewal.wait_s(100.0) == 3.0
     renewal.renewed(9, sent_at=103.0)

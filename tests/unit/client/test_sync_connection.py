@@ -11,7 +11,7 @@ from kvstore.client import Client
 
 @pytest.fixture
 def stuck(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
-    """Make channels that cannot close, as after an interrupt where grpcio begins a call."""
+    """Make `close` hang on channels, as after a signal interrupts grpcio starting a call."""
     ended = threading.Event()
 
     class Channel:
@@ -26,7 +26,7 @@ def stuck(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
     ended.set()
 
 
-def test_a_client_closes_though_an_interrupt_has_left_a_call_half_begun(
+def test_a_client_closes_even_if_a_channel_hangs_after_an_interrupt(
     stuck: threading.Event,
 ) -> None:
     with pytest.raises(KeyboardInterrupt), Client("127.0.0.1:1") as client:

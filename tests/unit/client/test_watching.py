@@ -1,4 +1,4 @@
-"""A watch over several streams: nothing lost, nothing twice."""
+"""A watch resumes on a new stream without losing or repeating events."""
 
 import pytest
 
@@ -30,7 +30,7 @@ def start_revision(progress: WatchProgress) -> int:
     return progress.create_request().create_request.start_revision
 
 
-def test_a_watch_from_now_on_that_saw_nothing_resumes_where_now_was() -> None:
+def test_a_watch_without_events_resumes_after_its_creation_revision() -> None:
     progress = progress_of(WatchOptions())
     assert start_revision(progress) == 0
     assert progress.receive(created(7)) is None
@@ -60,7 +60,7 @@ def test_a_progress_notification_moves_the_resume_point() -> None:
     assert start_revision(progress) == 10
 
 
-def test_a_canceled_watch_says_why() -> None:
+def test_a_canceled_watch_raises_its_reason() -> None:
     progress = progress_of(WatchOptions())
     with pytest.raises(Compacted) as refusal:
         progress.receive(rpc_pb2.WatchResponse(canceled=True, compact_revision=5))
@@ -69,7 +69,7 @@ def test_a_canceled_watch_says_why() -> None:
         progress.receive(rpc_pb2.WatchResponse(canceled=True, cancel_reason="permission"))
 
 
-def test_a_refused_watch_is_tried_with_a_new_token_before_the_user_is_blamed() -> None:
+def test_a_denied_watch_is_retried_once_with_a_new_token() -> None:
     progress = progress_of(WatchOptions(), can_log_in=True)
     refused = rpc_pb2.WatchResponse(
         canceled=True,

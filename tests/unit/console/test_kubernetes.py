@@ -1,4 +1,4 @@
-"""The page reads what a real kube-apiserver stores: as our own reader of protobuf does."""
+"""The web UI decodes the protobuf objects that kube-apiserver stores, as our Python codec does."""
 
 import base64
 import json
@@ -58,7 +58,7 @@ OBJECTS = [
 
 
 def pruned(value: Any) -> Any:
-    """Return it without the empty structs that Go writes."""
+    """Return `value` without the empty structs that Go writes."""
     if isinstance(value, dict):
         return {
             key: found for key, one in value.items() if (found := pruned(one)) not in ({}, None)
@@ -91,11 +91,11 @@ def test_a_stored_object_is_shown_as_it_was_written(kind: Kind, content: dict[st
     assert yaml.startswith(f"apiVersion: {kind.api_version}\nkind: {kind.kind}\nmetadata:\n")
 
 
-def test_what_is_cut_short_or_unknown_is_shown_as_bytes() -> None:
+def test_truncated_or_unknown_objects_are_shown_as_bytes() -> None:
     value = stored(*OBJECTS[0])
     unknown = value.replace(b"Secret", b"Sacred")
     assert shown([value[:-9], unknown, b"k8s\0", b"k8s\0\xff\xff"]) == [[None, None]] * 4
 
 
-def test_the_table_of_fields_is_that_of_the_release() -> None:
+def test_the_generated_field_table_is_up_to_date() -> None:
     assert Path(FILE).read_text() == text(), "run tools/generate_page_kinds.py"

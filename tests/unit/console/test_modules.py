@@ -1,6 +1,6 @@
-"""Runs the claims about the page's pure modules, which are written in JavaScript beside this file.
+"""Runs the JavaScript tests in this directory, which cover the web UI's pure modules.
 
-Playwright brings the program that runs them, so no browser is needed.
+They run on the Node.js that Playwright bundles, so no browser is needed.
 """
 
 import subprocess
@@ -13,7 +13,7 @@ HERE = Path(__file__).parent
 
 
 @pytest.mark.parametrize("script", sorted(HERE.glob("*.mjs")), ids=lambda script: script.stem)
-def test_what_the_modules_promise_holds(script: Path) -> None:
+def test_the_javascript_tests_pass(script: Path) -> None:
     node, _ = compute_driver_executable()
     done = subprocess.run(
         [node, "--no-warnings", "--test", str(script)], capture_output=True, text=True, check=False

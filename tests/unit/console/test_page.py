@@ -1,4 +1,4 @@
-"""What is served to browsers, and to whom."""
+"""Serving the web UI's files, and its Host and Origin checks."""
 
 import re
 from pathlib import Path
@@ -12,7 +12,7 @@ from kvstore.wire.http import Body, BodyEvents, HttpRequest, HttpResponse, Respo
 FILES = Path(__file__).resolve().parents[3] / "kvstore" / "console" / "page"
 
 
-class Answer:
+class Responder:
     is_open = True
     response: HttpResponse
 
@@ -29,20 +29,20 @@ def elsewhere(_: HttpRequest, respond: Respond) -> None:
 
 def get(path: str, method: str = "GET", *, site: bool = False, **headers: str) -> HttpResponse:
     handle = Site(elsewhere, ("localhost",)) if site else Page(elsewhere)
-    answer = Answer()
+    respond = Responder()
     named = {name.replace("_", "-"): value for name, value in headers.items()}
-    handle(HttpRequest(method=method, path=path, query="", headers=named, body=b""), answer)
-    return answer.response
+    handle(HttpRequest(method=method, path=path, query="", headers=named, body=b""), respond)
+    return respond.response
 
 
-def test_the_page_forbids_scripts_and_addresses_of_others() -> None:
+def test_the_content_security_policy_allows_only_the_same_origin() -> None:
     policy = get("/ui/").headers["content-security-policy"]
     assert "default-src 'none'" in policy
     assert "unsafe" not in policy
     assert not re.search(r"https?:", policy)
 
 
-def test_no_file_of_the_page_names_another_address_or_writes_markup() -> None:
+def test_no_file_loads_remote_resources_or_writes_raw_html() -> None:
     for file in FILES.iterdir():
         text = file.read_text().replace("http://www.w3.org/2000/svg", "")
         assert not re.search(r"(src|href|url\(|import|fetch).{0,4}https?://", text), file.name
@@ -55,7 +55,7 @@ def test_every_module_that_a_module_imports_is_served() -> None:
             assert get(f"/ui/{name}").status == 200, f"{file.name} imports {name}"
 
 
-def test_a_file_that_the_browser_has_is_not_sent_again() -> None:
+def test_a_matching_etag_gets_304() -> None:
     first = get("/ui/main.js")
     assert first.content_type.startswith("text/javascript")
     assert get("/ui/main.js", if_none_match=first.headers["etag"]).status == 304
@@ -72,9 +72,7 @@ def test_a_file_that_the_browser_has_is_not_sent_again() -> None:
         ("/health", "GET", 418),
     ],
 )
-def test_what_is_no_file_of_the_page_is_refused_or_passed_on(
-    path: str, method: str, status: int
-) -> None:
+def test_other_requests_are_rejected_or_delegated(path: str, method: str, status: int) -> None:
     assert get(path, method).status == status
 
 
@@ -88,7 +86,5 @@ def test_what_is_no_file_of_the_page_is_refused_or_passed_on(
         ({"host": "evil.example"}, 421),
     ],
 )
-def test_pages_of_other_sites_do_not_reach_the_cluster_behind_ours(
-    headers: dict[str, str], status: int
-) -> None:
+def test_cross_site_requests_do_not_reach_the_cluster(headers: dict[str, str], status: int) -> None:
     assert get("/v3/kv/put", "POST", site=True, **headers).status == status

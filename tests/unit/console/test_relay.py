@@ -1,4 +1,4 @@
-"""`kvstore ui` passes requests on, and ends what nobody reads any more."""
+"""`kvstore ui` proxies requests, and closes streams that the browser has abandoned."""
 
 import asyncio
 import json
@@ -16,7 +16,7 @@ EVENT = b'{"result":{"created":true}}\n'
 
 
 class Cluster:
-    """Answers a range at once, and a watch with one message and silence."""
+    """Responds to a range immediately, and to a watch with one message and then nothing."""
 
     def __init__(self) -> None:
         self.requests: list[bytes] = []
@@ -45,13 +45,13 @@ class Browser:
     events: BodyEvents
 
     def __init__(self) -> None:
-        self.answered = asyncio.Event()
+        self.responded = asyncio.Event()
         self.status = 0
         self.body = b""
 
     def __call__(self, response: HttpResponse) -> None:
         self.status, self.body = response.status, response.body
-        self.answered.set()
+        self.responded.set()
 
     def begin(self, head: HttpResponse, events: BodyEvents) -> "Browser":
         self.status, self.events = head.status, events
@@ -59,7 +59,7 @@ class Browser:
 
     def write(self, data: bytes) -> None:
         self.body += data
-        self.answered.set()
+        self.responded.set()
 
     def end(self) -> None:
         pass
@@ -67,7 +67,7 @@ class Browser:
 
 @asynccontextmanager
 async def relayed(*names: str) -> AsyncIterator[tuple[Cluster, Relay]]:
-    """Yield a cluster, and a relay to it behind endpoints where nobody listens."""
+    """Yield a fake cluster, and a relay that tries the endpoints `names` before it."""
     cluster = Cluster()
     server = await asyncio.start_server(cluster.serve, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
@@ -76,58 +76,58 @@ async def relayed(*names: str) -> AsyncIterator[tuple[Cluster, Relay]]:
         yield cluster, Relay(endpoints, ssl.create_default_context(), tasks)
 
 
-def ask(relay: Relay, path: str, **headers: str) -> Browser:
+def send(relay: Relay, path: str, **headers: str) -> Browser:
     browser = Browser()
     relay(HttpRequest(method="POST", path=path, query="", headers=headers, body=b"{}"), browser)
     return browser
 
 
-async def test_the_next_endpoint_is_asked_when_one_cannot_be_reached() -> None:
+async def test_an_unreachable_endpoint_fails_over_to_the_next() -> None:
     async with relayed("unix:/nobody/listens") as (cluster, relay):
-        browser = ask(relay, "/v3/kv/range", authorization="token", cookie="not for the cluster")
-        await browser.answered.wait()
+        browser = send(relay, "/v3/kv/range", authorization="token", cookie="not for the cluster")
+        await browser.responded.wait()
         assert (browser.status, browser.body) == (400, b"{}")
         assert b"authorization: token" in cluster.requests[0]
         assert b"cookie" not in cluster.requests[0]
 
 
-async def test_a_stream_ends_at_the_cluster_when_the_browser_leaves() -> None:
+async def test_the_upstream_stream_is_closed_when_the_browser_disconnects() -> None:
     async with relayed() as (cluster, relay):
-        browser = ask(relay, "/v3/watch")
-        await browser.answered.wait()
+        browser = send(relay, "/v3/watch")
+        await browser.responded.wait()
         assert browser.body == EVENT
         assert not cluster.has_lost_a_client.is_set()
         browser.events.closed()
         await cluster.has_lost_a_client.wait()
 
 
-async def test_a_cluster_that_is_away_is_an_answer_in_json() -> None:
+async def test_an_unreachable_cluster_gets_a_json_error() -> None:
     async with asyncio.TaskGroup() as tasks:
         nobody = Endpoint.parse("unix:/nobody/listens", tls=False)
-        browser = ask(Relay([nobody], ssl.create_default_context(), tasks), "/v3/kv/range")
-        await browser.answered.wait()
+        browser = send(Relay([nobody], ssl.create_default_context(), tasks), "/v3/kv/range")
+        await browser.responded.wait()
     assert browser.status == 503
-    assert "no member can be reached" in json.loads(browser.body)["message"]
+    assert "no member is reachable" in json.loads(browser.body)["message"]
 
 
-async def test_only_the_api_is_passed_on() -> None:
+async def test_only_api_requests_are_forwarded() -> None:
     async with relayed() as (cluster, relay):
-        assert ask(relay, "/debug/vars").status == 404
+        assert send(relay, "/debug/vars").status == 404
         assert cluster.requests == []
 
 
-async def test_a_header_that_is_not_ascii_is_passed_on_as_it_came() -> None:
+async def test_a_non_ascii_header_is_forwarded_unchanged() -> None:
     async with relayed() as (cluster, relay):
         headers = {"accept": "é".encode().decode("latin-1"), "kvstore-endpoint": "9" * 5000}
-        await ask(relay, "/metrics", **headers).answered.wait()
+        await send(relay, "/metrics", **headers).responded.wait()
         assert "accept: é".encode() in cluster.requests[0]
 
 
 @pytest.mark.parametrize(("accept", "status"), [("a\0b", 400), ("\N{SNOWMAN}", 500)])
-async def test_a_request_that_cannot_be_passed_on_fails_alone(accept: str, status: int) -> None:
+async def test_an_invalid_request_does_not_stop_the_relay(accept: str, status: int) -> None:
     async with relayed() as (cluster, relay):
         cluster.expects_requests = False
-        browser = ask(relay, "/metrics", accept=accept)
-        await browser.answered.wait()
+        browser = send(relay, "/metrics", accept=accept)
+        await browser.responded.wait()
         await cluster.has_lost_a_client.wait()
     assert browser.status == status

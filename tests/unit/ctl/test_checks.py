@@ -2,13 +2,13 @@ from collections import Counter
 
 import pytest
 
-from kvstore.ctl.commands.checks import Results, judged
+from kvstore.ctl.commands.checks import Results, evaluate
 
 GOOD = Results(seconds=[0.01] * 9000, total_s=60.0)
 
 
 def test_a_cluster_that_keeps_up_passes() -> None:
-    assert judged(GOOD, rate=150) == (
+    assert evaluate(GOOD, rate=150) == (
         True,
         [
             "PASS: Throughput is 151 writes/s",
@@ -29,8 +29,8 @@ def test_a_cluster_that_keeps_up_passes() -> None:
         (Results(), "FAIL: Throughput too low: 1 writes/s"),
     ],
 )
-def test_every_shortcoming_is_named_and_fails(results: Results, line: str) -> None:
-    passes, lines = judged(results, rate=150)
+def test_each_missed_threshold_is_reported_and_fails(results: Results, line: str) -> None:
+    passes, lines = evaluate(results, rate=150)
     assert not passes
     assert line in lines
     assert lines[-1] == "FAIL"

@@ -6,7 +6,7 @@ from kvstore.ctl.failure import Exit
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_each_shell_is_told_whom_to_ask(
+def test_each_shell_gets_a_script_that_calls_kvstorectl(
     shell: str, capfdbinary: pytest.CaptureFixture[bytes]
 ) -> None:
     assert run(["completion", shell]) == Exit.OK

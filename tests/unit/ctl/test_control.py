@@ -22,8 +22,8 @@ control.main()
 """
 
 
-def test_an_interrupt_ends_a_command_that_is_stuck_in_a_library() -> None:
-    """As grpc is, one time in five, when it is interrupted while it closes a channel."""
+def test_an_interrupt_terminates_a_command_that_is_stuck_in_a_library() -> None:
+    """grpc can hang like this if it is interrupted while closing a channel."""
     command = [sys.executable, "-c", STUCK]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None

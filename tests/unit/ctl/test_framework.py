@@ -1,4 +1,4 @@
-"""Where flags may stand on kvstorectl's command line."""
+"""Flag placement and usage errors on kvstorectl's command line."""
 
 import click
 import pytest
@@ -8,8 +8,8 @@ from kvstore.ctl.commands.locks import lock
 from kvstore.ctl.settings import settings_from
 
 
-def told(words: list[str]) -> list[str]:
-    """Return what the root passes on to a command, its name first."""
+def dispatched(words: list[str]) -> list[str]:
+    """Return the arguments that the root group dispatches, starting with the command's name."""
     with root.make_context("kvstorectl", words) as context:
         return [*context._protected_args, *context.args]
 
@@ -26,8 +26,8 @@ def told(words: list[str]) -> list[str]:
         ("put -- -a -b", "put -- -a -b"),
     ],
 )
-def test_flags_before_the_command_are_the_commands(given: str, read: str) -> None:
-    assert told(given.split()) == read.split()
+def test_flags_before_the_command_are_passed_to_it(given: str, read: str) -> None:
+    assert dispatched(given.split()) == read.split()
 
 
 def test_every_command_takes_the_global_flags() -> None:
@@ -55,7 +55,7 @@ def test_help_is_a_command_too(capsys: pytest.CaptureFixture[str]) -> None:
     assert capsys.readouterr().out == wanted
 
 
-def test_the_flag_of_all_endpoint_commands_may_stand_before_them() -> None:
+def test_the_cluster_flag_may_precede_an_endpoint_subcommand() -> None:
     with click.Context(root) as context:
         endpoint = root.get_command(context, "endpoint")
     assert isinstance(endpoint, click.Group)
@@ -82,7 +82,7 @@ def test_flags_of_lock_may_follow_the_name_and_those_of_its_command_are_left_alo
     assert (parameters["ttl"], " ".join(parameters["words"])) == (ttl, words)
 
 
-def test_every_endpoint_of_a_flag_given_twice_counts() -> None:
+def test_repeated_endpoints_flags_accumulate() -> None:
     line = ["--endpoints", "a:1", "get", "k", "--endpoints=b:1,c:1"]
     with root.make_context("kvstorectl", line) as context:
         name, command, rest = root.resolve_command(
@@ -94,7 +94,7 @@ def test_every_endpoint_of_a_flag_given_twice_counts() -> None:
 
 
 @pytest.mark.parametrize("group", ["user", "member", "endpoint"])
-def test_a_command_that_a_group_lacks_shows_the_groups_help(
+def test_an_unknown_subcommand_shows_the_groups_help(
     group: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run([group, "--help"]) == 0
@@ -106,7 +106,7 @@ def test_a_command_that_a_group_lacks_shows_the_groups_help(
 
 
 @pytest.mark.parametrize(
-    ("line", "complaint", "meant", "path"),
+    ("line", "error_message", "meant", "path"),
     [
         ("gett a", 'unknown command "gett" for "kvstorectl"', "get", ""),
         ("bogus", 'unknown command "bogus" for "kvstorectl"', None, ""),
@@ -121,13 +121,13 @@ def test_a_command_that_a_group_lacks_shows_the_groups_help(
         ),
     ],
 )
-def test_a_typing_error_is_told_with_what_was_meant(
-    line: str, complaint: str, meant: str | None, path: str, capsys: pytest.CaptureFixture[str]
+def test_a_typo_is_reported_with_a_suggestion(
+    line: str, error_message: str, meant: str | None, path: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(line.split()) == 1
     suggestion = ["", "Did you mean this?", f"\t{meant}", ""] if meant else []
     assert capsys.readouterr().err.splitlines() == [
-        f"Error: {complaint}",
+        f"Error: {error_message}",
         *suggestion,
         f"Run 'kvstorectl{path} --help' for usage.",
     ]

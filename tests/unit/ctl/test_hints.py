@@ -1,4 +1,4 @@
-"""Errors come with a next step, for people only."""
+"""Errors come with a hint, at a terminal only."""
 
 import sys
 
@@ -18,11 +18,11 @@ NOT_THE_SERVERS = {
     "i/o timeout",
     "Deadline Exceeded",
 }
-"""What clients and TLS say; the rest are texts of ours, which may change."""
+"""Messages from the client and TLS libraries. The others are server errors, checked below."""
 
 
 def messages() -> list[str]:
-    """Every text that a member refuses with."""
+    """Return the message of every error that a member can send."""
     kinds = [each for each in vars(errors).values() if isinstance(each, type)]
     return [str(each.message) for each in kinds if isinstance(getattr(each, "message", None), str)]
 
@@ -33,15 +33,15 @@ def test_a_hint_belongs_to_an_error_that_exists(part: str) -> None:
 
 
 @pytest.mark.parametrize("is_terminal", [True, False])
-def test_only_people_are_told_what_to_do(
+def test_hints_are_printed_only_at_a_terminal(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], is_terminal: bool
 ) -> None:
     monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
     assert run(["get", "a", "--endpoints=127.0.0.1:1", "--command-timeout=100ms"]) == 1
-    said = capsys.readouterr().err
-    assert "Error: context deadline exceeded\n" in said
-    assert ("connection refused: nobody listens there." in said) is is_terminal
+    stderr = capsys.readouterr().err
+    assert "Error: context deadline exceeded\n" in stderr
+    assert ("connection refused: nothing is listening there." in stderr) is is_terminal
 
 
-def test_every_hint_ends_as_a_sentence_does() -> None:
+def test_every_hint_ends_with_punctuation() -> None:
     assert [hint for hint in HINTS.values() if hint[-1] not in ".?"] == []

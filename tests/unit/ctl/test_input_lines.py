@@ -1,4 +1,4 @@
-"""What is piped into kvstorectl is read as people save it."""
+"""kvstorectl reads piped input in the encodings that editors use."""
 
 import io
 import sys
@@ -17,14 +17,14 @@ def lines(monkeypatch: pytest.MonkeyPatch, saved: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_lines_are_utf_8_whatever_they_were(monkeypatch: pytest.MonkeyPatch, encoding: str) -> None:
+def test_lines_are_converted_to_utf_8(monkeypatch: pytest.MonkeyPatch, encoding: str) -> None:
     assert lines(monkeypatch, TEXT.encode(encoding)) == TEXT.encode()
 
 
-def test_bytes_that_are_no_text_stay(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_binary_data_passes_through(monkeypatch: pytest.MonkeyPatch) -> None:
     assert lines(monkeypatch, b"put a \xff\xfe\n") == b"put a \xff\xfe\n"
 
 
-def test_half_a_character_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncated_utf_16_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(Stop, match="UTF-16"):
         lines(monkeypatch, TEXT.encode("utf-16")[:-1])

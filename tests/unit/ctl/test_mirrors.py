@@ -1,4 +1,4 @@
-"""What a mirror writes when the destination does not answer."""
+"""How a mirror retries when responses from the destination are lost."""
 
 from collections.abc import Sequence
 from typing import Self
@@ -11,7 +11,7 @@ from kvstore.ctl.commands.mirrors import Mirror
 
 
 class Destination:
-    """A store that loses some answers, before or after it has written."""
+    """A fake store that fails some writes, before (b) or after (a) applying them."""
 
     def __init__(self, losses: str, *, is_readable: bool = True) -> None:
         self.written: dict[bytes, bytes] = {}
@@ -46,7 +46,7 @@ class Destination:
 
 def mirror(destination: Destination) -> Mirror:
     return Mirror(
-        destination,  # type: ignore[arg-type]  # never read from here
+        destination,  # type: ignore[arg-type]  # the source is never read
         destination,  # type: ignore[arg-type]
         prefix=b"",
         replacement=b"",
@@ -58,7 +58,7 @@ def mirror(destination: Destination) -> Mirror:
     ("losses", "is_readable", "writes"),
     [(".", True, 2), (".b", True, 2), (".a", True, 2), (".bba", True, 2), (".a", False, 3)],
 )
-def test_a_write_without_an_answer_is_repeated_only_if_it_did_not_happen(
+def test_a_write_with_an_unknown_outcome_is_repeated_only_if_it_was_not_applied(
     losses: str, is_readable: bool, writes: int
 ) -> None:
     destination = Destination(losses, is_readable=is_readable)
@@ -69,6 +69,6 @@ def test_a_write_without_an_answer_is_repeated_only_if_it_did_not_happen(
     assert (destination.writes, copy.copied) == (writes, 4)
 
 
-def test_a_destination_that_never_answered_ends_the_mirror() -> None:
+def test_a_failed_first_write_stops_the_mirror() -> None:
     with pytest.raises(OutcomeUnknown):
         mirror(Destination("b"))._write([(b"a", b"1")])

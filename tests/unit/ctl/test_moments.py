@@ -1,4 +1,4 @@
-"""What `--at` understands."""
+"""Parsing the values of `--at`."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -24,23 +24,23 @@ def test_a_number_is_a_revision(text: str, revision: int) -> None:
         ("3 weeks ago", timedelta(weeks=3)),
         ("14:00", timedelta(minutes=30)),
         ("14:29:59", timedelta(seconds=1)),
-        ("15:00", timedelta(hours=23, minutes=30)),  # of yesterday
+        ("15:00", timedelta(hours=23, minutes=30)),  # yesterday
         ("2026-01-31T14:00:00Z", timedelta(minutes=30)),
         ("2026-01-31 15:00+01:00", timedelta(minutes=30)),
     ],
 )
-def test_times_are_read_as_people_write_them(text: str, ago: timedelta) -> None:
+def test_relative_and_absolute_times_are_parsed(text: str, ago: timedelta) -> None:
     assert parsed(text, NOW) == Moment(int(1000 * (NOW - ago).timestamp()))
 
 
 @pytest.mark.parametrize(
     "text", ["", "ago", "soon", "10 ago", "x min ago", "10 parsecs ago", "25:00", "9" * 30, "-1"]
 )
-def test_what_is_neither_is_refused_with_examples(text: str) -> None:
+def test_invalid_input_is_rejected_with_examples(text: str) -> None:
     with pytest.raises(ValueError, match="10 min ago"):
         parsed(text, NOW)
 
 
 def test_the_future_is_refused() -> None:
-    with pytest.raises(ValueError, match="has not come yet"):
+    with pytest.raises(ValueError, match="is in the future"):
         parsed("2026-01-31T14:31:00Z", NOW)

@@ -1,11 +1,13 @@
-"""Replies in the formats of etcdctl 3.7; recorded from 3.7.4."""
+"""Responses in the output formats of etcdctl, as recorded from 3.7.4."""
 
+import click
 import pytest
 
 from kvstore.ctl.commands.txn_grammar import operation
 from kvstore.ctl.output.fields_format import fields_lines
 from kvstore.ctl.output.json_format import json_text
 from kvstore.ctl.output.table_format import table_lines
+from kvstore.ctl.output.terminal import format_table
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
 HEADER = rpc_pb2.ResponseHeader(cluster_id=0xAB, member_id=0xC, raft_term=2)
@@ -24,7 +26,7 @@ def test_fields_leave_out_a_revision_of_zero() -> None:
     ]
 
 
-def test_fields_in_hex_show_ids_so_and_leases_in_sixteen_digits() -> None:
+def test_hex_fields_show_hex_ids_and_sixteen_digit_leases() -> None:
     reply = rpc_pb2.RangeResponse(header=HEADER, kvs=[kv_pb2.KeyValue(key=b"k", lease=0x1F)])
 
     lines = list(fields_lines(reply, is_hex=True))
@@ -49,7 +51,7 @@ def test_fields_in_hex_show_ids_so_and_leases_in_sixteen_digits() -> None:
         ),
     ],
 )
-def test_json_in_hex_is_another_list_of_members(*, is_hex: bool, expected: str) -> None:
+def test_hex_changes_the_json_of_a_member_list(*, is_hex: bool, expected: str) -> None:
     assert json_text(MEMBERS, is_hex=is_hex) == expected
 
 
@@ -57,7 +59,7 @@ def test_titles_of_tables_have_spaces_for_underscores() -> None:
     assert list(table_lines(("hash_revision",), [["1"]]))[1] == "│ HASH REVISION │"
 
 
-def test_get_passes_on_the_limits_of_revisions() -> None:
+def test_get_passes_on_the_revision_filters() -> None:
     request = operation(
         "get a --min-create-rev 1 --max-create-rev 2 --min-mod-rev=3 --max-mod-rev=4"
     ).request_range
@@ -71,10 +73,19 @@ def test_get_passes_on_the_limits_of_revisions() -> None:
     )
 
 
-def test_a_watch_in_json_tells_why_it_ended() -> None:
+def test_a_canceled_watch_in_json_has_its_reason() -> None:
     reply = rpc_pb2.WatchResponse(canceled=True, cancel_reason="compacted")
 
     assert json_text(reply, is_hex=False) == (
         '{"Header":{},"Events":null,"CompactRevision":0,"Canceled":true,"Created":false,'
         '"CancelReason":"compacted"}'
     )
+
+
+def test_a_table_fits_the_terminal_by_truncating_its_widest_column(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("COLUMNS", "16")
+    rows = [("7", "x" * 100), ("1234", "y")]
+    table = format_table(("REV", "VALUE"), rows, right_aligned=("REV",), fit=True)
+    assert click.unstyle(table).splitlines() == [" REV  VALUE", "   7  xxxxxxxxx…", "1234  y"]

@@ -6,12 +6,12 @@ from hypothesis import strategies as st
 
 from kvstore.base.key_range import KeyRange
 from kvstore.client import Header, KeyValue, RangeResult
-from kvstore.ctl.output.terminal import meant, visible
+from kvstore.ctl.output.terminal import unescaped, visible
 from kvstore.ctl.paths import as_folder, children, resolved
 
 
 class Keys:
-    """A client that knows nothing but keys, and sends few at a time."""
+    """A fake client that serves keys without values, in small pages."""
 
     def __init__(self, keys: set[bytes]) -> None:
         self._keys = sorted(keys)
@@ -29,12 +29,12 @@ NAMES = st.text("ab/", min_size=1, max_size=6).map(str.encode) | st.binary(min_s
 
 
 @given(st.binary() | st.text().map(str.encode))
-def test_what_is_shown_can_be_typed(key: bytes) -> None:
-    assert meant(visible(key)) == key
+def test_escaping_round_trips(key: bytes) -> None:
+    assert unescaped(visible(key)) == key
 
 
 @given(st.sets(NAMES), st.sampled_from([b"", b"a/", b"/", b"a/b/"]), st.sampled_from([b"", b"a"]))
-def test_a_folder_lists_what_lies_in_it(keys: set[bytes], folder: bytes, begun: bytes) -> None:
+def test_a_folder_lists_its_direct_children(keys: set[bytes], folder: bytes, begun: bytes) -> None:
     below = sorted(key[len(folder) :] for key in keys if key.startswith(folder + begun))
     wanted = [name[: name.find(b"/") + 1] or name for name in below]
     found = [child.name for child in children(Keys(keys), folder, begun)]  # type: ignore[arg-type]
@@ -63,9 +63,11 @@ def test_a_large_folder_costs_one_request() -> None:
         (b"app/", "", b"app/"),
     ],
 )
-def test_a_path_names_a_key_from_where_one_is(folder: bytes, path: str, expected: bytes) -> None:
+def test_a_path_is_resolved_relative_to_the_current_folder(
+    folder: bytes, path: str, expected: bytes
+) -> None:
     assert resolved(folder, path) == expected
 
 
-def test_the_top_has_no_slash() -> None:
+def test_the_root_has_no_slash() -> None:
     assert [as_folder(prefix) for prefix in (b"", b"a", b"a/")] == [b"", b"a/", b"a/"]

@@ -1,4 +1,4 @@
-"""Which profile kvstorectl takes account of, and how it may have been saved."""
+"""The precedence and file encodings of kvstorectl's profiles and contexts."""
 
 import codecs
 import json
@@ -23,7 +23,7 @@ def test_endpoints_leave_the_rest_of_a_named_profile_in_force(tmp_path: Path) ->
     assert settings.ca_file == PROFILE["cacert"]
 
 
-def test_the_folders_local_cluster_is_forgotten_when_endpoints_are_given(
+def test_the_local_clusters_profile_is_ignored_when_endpoints_are_given(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / PROFILE_DEFAULT
@@ -50,7 +50,7 @@ def test_profiles_are_read_as_editors_save_them(saved: bytes, tmp_path: Path) ->
     assert settings.ca_file == PROFILE["cacert"]
 
 
-def test_a_context_counts_where_nothing_else_names_a_cluster(
+def test_a_context_applies_when_nothing_else_sets_the_endpoints(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -69,7 +69,7 @@ def test_a_context_counts_where_nothing_else_names_a_cluster(
     assert settings_from({}, environment).endpoints == ("127.0.0.1:2379",)
 
 
-def test_the_folders_local_cluster_goes_before_the_context_in_use(
+def test_the_local_cluster_takes_precedence_over_the_current_context(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     environment = {"XDG_CONFIG_HOME": str(tmp_path / "config")}
@@ -90,18 +90,18 @@ def test_only_its_user_can_read_a_context(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "../x", "a/b", ".x", "-x", "x\n"])
-def test_a_context_has_a_plain_name(name: str, tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match="is no name"):
+def test_invalid_context_names_are_rejected(name: str, tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match="invalid context name"):
         Contexts({"XDG_CONFIG_HOME": str(tmp_path)}).file(name)
 
 
-def test_a_named_profile_that_is_nowhere_is_an_error(tmp_path: Path) -> None:
+def test_a_missing_named_profile_is_an_error(tmp_path: Path) -> None:
     environment = {"XDG_CONFIG_HOME": str(tmp_path), "KVSTORECTL_PROFILE": "nowhere"}
     with pytest.raises(Stop, match="nowhere"):
         settings_from({}, environment)
 
 
-def test_a_local_cluster_is_known_by_its_folder(tmp_path: Path) -> None:
+def test_a_local_clusters_context_is_named_after_its_directory(tmp_path: Path) -> None:
     contexts = Contexts({"XDG_CONFIG_HOME": str(tmp_path / "config")})
     for folder in ("my shop/.kvstore/local", "other"):
         name = contexts.add_local(tmp_path / folder, PROFILE)
@@ -112,6 +112,6 @@ def test_a_local_cluster_is_known_by_its_folder(tmp_path: Path) -> None:
     assert contexts.names() == ["local-other"]
 
 
-def test_without_a_home_a_local_cluster_is_just_not_remembered(tmp_path: Path) -> None:
+def test_without_a_config_directory_no_context_is_added(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     assert Contexts({"XDG_CONFIG_HOME": str(tmp_path / "file")}).add_local(tmp_path, PROFILE) == ""

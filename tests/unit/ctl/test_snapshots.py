@@ -1,4 +1,4 @@
-"""Where `kvstorectl snapshot save` writes to."""
+"""How `kvstorectl snapshot save` writes to files, symlinks and pipes."""
 
 import os
 import threading
@@ -10,10 +10,10 @@ from kvstore.ctl.commands.snapshots import _save
 from kvstore.ctl.failure import Stop
 
 WHOLE = b"d" * 32
-"""A backup is whole blocks, and a digest."""
+"""The smallest valid backup: zero 512-byte blocks and a digest."""
 
 
-def test_a_link_stays_and_what_it_leads_to_is_replaced(tmp_path: Path) -> None:
+def test_a_symlinks_target_is_replaced(tmp_path: Path) -> None:
     target, link = tmp_path / "target", tmp_path / "link"
     target.write_bytes(b"old")
     link.symlink_to(target)
@@ -34,7 +34,7 @@ def test_a_pipe_is_written_to(tmp_path: Path) -> None:
     assert pipe.is_fifo()
 
 
-def test_a_torn_backup_leaves_the_last_one_alone(tmp_path: Path) -> None:
+def test_a_truncated_backup_does_not_replace_the_previous_one(tmp_path: Path) -> None:
     file = tmp_path / "backup"
     file.write_bytes(b"old")
     with pytest.raises(Stop, match="sha256 checksum not found"):

@@ -1,4 +1,4 @@
-"""`get --stream --sort-by`: what a server streams by keys, in the order that was asked for."""
+"""`get --stream --sort-by` sorts the streamed keys on the client."""
 
 import pytest
 
@@ -22,7 +22,7 @@ PAIRS = [
         (Request(sort_order=Request.DESCEND, sort_target=Request.VALUE, limit=2), b"ba", True),
     ],
 )
-def test_pairs_come_in_the_order_that_was_asked_for(
+def test_pairs_are_sorted_as_requested(
     wanted: rpc_pb2.RangeRequest, keys: bytes, *, has_more: bool
 ) -> None:
     reply = rpc_pb2.RangeResponse(kvs=PAIRS, count=3)
@@ -31,7 +31,7 @@ def test_pairs_come_in_the_order_that_was_asked_for(
     assert reply.more == has_more
 
 
-def test_a_server_is_asked_for_no_order_and_for_all_that_sorting_needs() -> None:
+def test_the_streamed_request_is_unsorted_and_has_all_that_sorting_needs() -> None:
     wanted = Request(
         key=b"a", limit=1, keys_only=True, sort_order=Request.ASCEND, sort_target=Request.VALUE
     )
@@ -41,6 +41,6 @@ def test_a_server_is_asked_for_no_order_and_for_all_that_sorting_needs() -> None
     assert [(pair.key, pair.value) for pair in reply.kvs] == [(b"c", b"")]
 
 
-def test_a_list_by_keys_is_left_to_the_server() -> None:
+def test_key_order_is_left_to_the_server() -> None:
     wanted = Request(key=b"a", limit=1, keys_only=True, sort_order=Request.ASCEND)
     assert to_stream(wanted) == wanted

@@ -1,4 +1,4 @@
-"""What `kvstorectl watch` watches, and what it runs for each event."""
+"""How `kvstorectl watch` parses its keys and its command."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def wanted(line: str, monkeypatch: pytest.MonkeyPatch, key: str = "", end: str =
         ("--rev 1 -- echo a", "k", b"k", ["echo", "a"]),
     ],
 )
-def test_what_follows_the_dashes_is_no_key(
+def test_arguments_after_the_dashes_are_the_command(
     line: str,
     in_environment: str,
     keys: bytes,
@@ -35,7 +35,7 @@ def test_what_follows_the_dashes_is_no_key(
 
 
 @pytest.mark.parametrize(
-    ("line", "end", "complaint"),
+    ("line", "end", "error_message"),
     [
         ("-- echo a", "", "bad number of arguments"),
         ("k --", "", "bad number of arguments (found separator --, but no commands)"),
@@ -43,9 +43,9 @@ def test_what_follows_the_dashes_is_no_key(
         ("k", "l", 'ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END="l"'),
     ],
 )
-def test_what_makes_no_sense_is_refused_in_etcdctls_words(
-    line: str, end: str, complaint: str, monkeypatch: pytest.MonkeyPatch
+def test_invalid_arguments_get_etcdctls_messages(
+    line: str, end: str, error_message: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pytest.raises(Stop) as refusal:
         wanted(line, monkeypatch, end=end)
-    assert (refusal.value.code, refusal.value.message) == (128, complaint)
+    assert (refusal.value.code, refusal.value.message) == (128, error_message)

@@ -1,4 +1,4 @@
-"""Whoever lacks packages for a part of this one is told what to install."""
+"""Missing optional dependencies produce the command that installs them."""
 
 from importlib import metadata
 from pathlib import Path
@@ -10,11 +10,11 @@ from kvstore.local import companion, extras
 from kvstore_kube.launcher import envtest_programs
 
 
-def test_what_is_installed_is_not_missing() -> None:
+def test_an_installed_extra_is_accepted() -> None:
     extras.require("kube")
 
 
-def test_what_is_missing_is_named_as_pip_takes_it(
+def test_missing_dependencies_are_reported_as_a_pip_command(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     found = metadata.version
@@ -36,7 +36,7 @@ def test_what_is_missing_is_named_as_pip_takes_it(
     assert not list(tmp_path.iterdir())
 
 
-def test_a_source_tree_that_nobody_installed_asks_for_nothing(
+def test_an_uninstalled_source_tree_reports_nothing_missing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(extras, "DISTRIBUTION", "no-such-distribution")

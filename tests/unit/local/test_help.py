@@ -1,4 +1,4 @@
-"""Every command of `kvstore local` explains itself, by examples that can be typed."""
+"""Every `kvstore local` command has help for its options, and examples that parse."""
 
 import re
 import shlex

@@ -1,4 +1,4 @@
-"""A port that is taken is found before a member stumbles over it, and its owner is named."""
+"""Ports in use are detected before a member starts, and their owner is named."""
 
 import os
 import socket
@@ -22,20 +22,20 @@ def test_a_port_with_a_listener_is_taken(taken: int) -> None:
     assert taken_ports([taken]) == [taken]
 
 
-def test_a_port_whose_listener_has_gone_is_free(taken: int) -> None:
+def test_a_port_is_free_after_its_listener_closes(taken: int) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
     assert taken_ports([port, taken]) == [taken]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux's /proc")
 def test_the_owner_of_a_port_is_named(taken: int) -> None:
     found = owner(taken)
     assert found is not None
     assert found.startswith(f"pid {os.getpid()} (")
 
 
-def test_where_the_system_does_not_tell_there_is_no_owner(tmp_path: Path) -> None:
+def test_without_proc_the_owner_is_unknown(tmp_path: Path) -> None:
     assert owner(2379, proc=tmp_path) is None
 
 

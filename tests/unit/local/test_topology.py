@@ -1,4 +1,4 @@
-"""Who makes up a local cluster is decided by three values, and remembered exactly."""
+"""A local cluster's topology follows from its options, and round-trips through the state file."""
 
 from pathlib import Path
 
@@ -23,7 +23,7 @@ def test_every_member_keeps_its_data_under_the_directory() -> None:
     assert all(member.data_dir.parent == Path("/d") for member in TOPOLOGY.members)
 
 
-def test_the_flags_make_a_configuration_without_problems() -> None:
+def test_the_flags_form_a_valid_configuration() -> None:
     for member in TOPOLOGY.members:
         config = load(TOPOLOGY.flags(member), {})
         assert config.bootstrap_problems() == []
@@ -38,6 +38,6 @@ def test_the_state_is_read_back_as_it_was_written() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[]", "7", '{"format": 2}', '{"format": 1}'])
-def test_a_state_that_cannot_be_read_is_an_error_that_says_so(text: str) -> None:
+def test_an_unreadable_state_is_an_error(text: str) -> None:
     with pytest.raises(UnknownState):
         LocalState.from_json(text, Path("/d"))

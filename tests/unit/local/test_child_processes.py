@@ -1,4 +1,4 @@
-"""Programs that commands start do not import what lies in the folder where somebody calls them."""
+"""Child processes do not import modules from the user's working directory."""
 
 import subprocess
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ from kvstore_kube.launcher import companion, nodes
 
 
 def program(command: Sequence[str]) -> list[str]:
-    """The command up to its first own flag."""
+    """Return the command with --help in place of its arguments."""
     module = command.index("-m") + 1
     return [*command[: module + 1], "--help"]
 
@@ -36,7 +36,7 @@ def started(tmp_path: Path) -> list[Sequence[str]]:
     ]
 
 
-def test_modules_of_the_users_folder_are_not_ours(
+def test_modules_in_the_working_directory_do_not_shadow_ours(
     tmp_path: Path, started: list[Sequence[str]]
 ) -> None:
     folder = tmp_path / "project"

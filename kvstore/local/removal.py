@@ -1,4 +1,4 @@
-"""Asks a cluster why a member ended by itself: members do so when they are removed."""
+"""Finds out whether a member exited because it was removed from the cluster."""
 
 import asyncio
 import ssl
@@ -14,43 +14,43 @@ from kvstore.local.topology import MemberPlan
 if TYPE_CHECKING:
     from kvstore.transport.address import PeerAddress
 
-_ASK_TIMEOUT_S = 1.0
+_QUERY_TIMEOUT_S = 1.0
 
 
-class Standing(NamedTuple):
+class Membership(NamedTuple):
     """Whether a member still belongs to its cluster."""
 
     is_member: bool
     joined_cluster: str = ""
-    """If it was removed and added again: the `--initial-cluster` with which it joins."""
+    """If it was removed and added again, the `--initial-cluster` to rejoin with."""
 
 
-def standing(member: MemberPlan, others: Sequence[MemberPlan]) -> Standing | None:
-    """Ask the others about the member whose data lie in the directory of `member`.
+def query_membership(member: MemberPlan, others: Sequence[MemberPlan]) -> Membership | None:
+    """Query `others` for the membership of the member ID in the data directory of `member`.
 
-    Returns None if nobody answers.
+    Returns None if none of them responds.
     """
     from kvstore.member.bootstrap import stored_identity
     from kvstore.transport.discovery import CannotDescribe, describe_cluster
 
     identity = stored_identity(member.data_dir)
     if identity is None:
-        return Standing(is_member=True)  # it ended before it had joined a cluster
+        return Membership(is_member=True)  # it exited before joining a cluster
     question = describe_cluster(
         [other.peer_url for other in others],
         lambda address: _context(member, address),
-        timeout_s=_ASK_TIMEOUT_S,
+        timeout_s=_QUERY_TIMEOUT_S,
     )
     try:
         membership = asyncio.run(question).membership
     except CannotDescribe:
         return None
     if identity.member_id in membership.members:
-        return Standing(is_member=True)
+        return Membership(is_member=True)
     if not any(member.peer_url in urls for urls in membership.peer_urls.values()):
-        return Standing(is_member=False)
+        return Membership(is_member=False)
     names = {plan.peer_url: plan.name for plan in (member, *others)}
-    return Standing(
+    return Membership(
         is_member=False,
         joined_cluster=",".join(
             f"{names.get(url, f'{known:x}')}={url}"
@@ -60,14 +60,16 @@ def standing(member: MemberPlan, others: Sequence[MemberPlan]) -> Standing | Non
     )
 
 
-def kept_aside(member: MemberPlan) -> list[Path]:
-    """Return the data that `keep_aside` has moved out of the way of `member`."""
+def old_data_dirs(member: MemberPlan) -> list[Path]:
+    """Return the old data directories of `member` that `move_aside` has renamed."""
     return sorted(member.data_dir.parent.glob(f"{member.data_dir.name}.removed-*"))
 
 
-def keep_aside(member: MemberPlan) -> Path:
-    """Move the data of a removed member out of the way; return where they are."""
-    number = 1 + max((int(path.name.rpartition("-")[2]) for path in kept_aside(member)), default=0)
+def move_aside(member: MemberPlan) -> Path:
+    """Rename the data directory of a removed member, and return its new path."""
+    number = 1 + max(
+        (int(path.name.rpartition("-")[2]) for path in old_data_dirs(member)), default=0
+    )
     return member.data_dir.rename(f"{member.data_dir}.removed-{number}")
 
 

@@ -1,6 +1,6 @@
-"""Every command of `kvstore` with mistakes that everybody makes: one line, and never a traceback.
+"""Common usage errors in any `kvstore` command produce a one-line error, never a traceback.
 
-The commands are found by walking through the program: a new one is walked, too.
+The commands are discovered from the command tree, so new ones are covered automatically.
 """
 
 from collections.abc import Iterator
@@ -14,14 +14,14 @@ from kvstore.cli.umbrella import main
 from tests.support.click_commands import commands
 
 NOWHERE = "/proc/nowhere/file"
-"""A path that cannot be made, not even by root."""
+"""A path that not even root can create."""
 
 
 COMMANDS = dict(commands(main))
 
 
-def said(name: str, *words: str) -> str:
-    """Call a command that has to refuse; return its last line."""
+def run_command(name: str, *words: str) -> str:
+    """Run a command that must fail, and return its last line of output."""
     result = CliRunner().invoke(main, [*name.split(), *words])
     assert result.exit_code not in {0, None}, result.output
     assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
@@ -31,7 +31,7 @@ def said(name: str, *words: str) -> str:
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_a_mistyped_option_is_named(name: str) -> None:
-    assert "--nonsense" in said(name, "--nonsense")
+    assert "--nonsense" in run_command(name, "--nonsense")
 
 
 def _paths() -> Iterator[tuple[str, str]]:
@@ -52,16 +52,16 @@ NEEDED = {
     "kube diff": ["pod", "web"],
     "kube history": ["pod", "web"],
 }
-"""Arguments without which a command does not come to look at the paths of its options."""
-ASK_FOR_A_SERVER = {"kube controller-manager", "kube dns", "kube kubelet"}
-"""Commands that look for their API server before they look at all paths."""
+"""The arguments that a command requires before it validates its path options."""
+NEED_AN_API_SERVER = {"kube controller-manager", "kube dns", "kube kubelet"}
+"""Commands that look for their API server before validating all paths."""
 
 
 @pytest.mark.parametrize(("name", "option"), list(_paths()))
-def test_a_path_that_cannot_be_is_named(
+def test_an_unusable_path_is_named(
     name: str, option: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     words = [option, NOWHERE, *NEEDED.get(name, ())] if option else [NOWHERE]
-    line = said(name, *words)
-    assert "nowhere" in line or (name in ASK_FOR_A_SERVER and "pod" in line)
+    line = run_command(name, *words)
+    assert "nowhere" in line or (name in NEED_AN_API_SERVER and "pod" in line)

@@ -1,4 +1,4 @@
-"""Who leads, as the keys of an election come and go."""
+"""Tracking an election's leader as its keys are created and deleted."""
 
 from kvstore.client.values import Event, KeyValue
 from kvstore.ctl.lock_queue import Leaders
@@ -25,7 +25,7 @@ def test_the_oldest_key_leads_and_the_next_one_follows() -> None:
     assert leaders.change([gone(b"z", 9)]) == clara
 
 
-def test_a_new_value_of_the_leader_is_news_once() -> None:
+def test_a_new_value_of_the_leader_is_reported_once() -> None:
     leaders = Leaders()
     assert leaders.start([]) is None
     first = candidate(b"a", 5)
@@ -35,7 +35,7 @@ def test_a_new_value_of_the_leader_is_news_once() -> None:
     assert leaders.change([put(second)]) == second
 
 
-def test_what_happens_within_one_revision_is_seen_as_a_whole() -> None:
+def test_the_events_of_one_revision_are_applied_atomically() -> None:
     leaders = Leaders()
     first, second, third = (candidate(name, at) for name, at in ((b"a", 1), (b"b", 2), (b"c", 3)))
     leaders.start([first, second, third])

@@ -1,7 +1,4 @@
-"""Processes that a launcher keeps: it restarts those that die, lists them in a file, and ends them.
-
-The first restart comes after a second, the next ones after longer and longer delays.
-"""
+"""Process supervision: restarts with exponential backoff, shutdown, and a process list on disk."""
 
 import json
 import os
@@ -18,36 +15,36 @@ from kvstore.base.whole_file import write_whole
 _WAIT_FIRST_S = 1.0
 _WAIT_MAX_S = 10.0
 _STEADY_AFTER_S = 30.0
-"""After running this long, a process restarts with the shortest delay."""
+"""A process that has run for this long has its restart backoff reset."""
 LIST_FILE = "processes.json"
-"""The file in which a launcher lists its processes, in its own directory below the cluster's."""
+"""A launcher's process list, in its subdirectory of the cluster's directory."""
 _PROC = Path("/proc")
-_LOOKS_MAX = 50
-_LOOK_AGAIN_S = 0.001
+_CMDLINE_READS_MAX = 50
+_CMDLINE_RETRY_S = 0.001
 _POLL_S = 0.02
 
 
-class KeptProcess:
-    """One process, started at once by `start`, and again by `keep` after it has died."""
+class SupervisedProcess:
+    """A child process that is started on construction and restarted by `restart_if_due`."""
 
     def __init__(self, start: Callable[[], subprocess.Popen[bytes]]) -> None:
         self._start = start
         self._started_at = time.monotonic()
-        self._deaths = 0
-        """How often in a row it died soon after its start."""
+        self._quick_exits = 0
+        """The number of consecutive exits shortly after a start."""
         self._due: float | None = None
         self.process = start()
         self.restarts = 0
 
-    def keep(self) -> bool:
-        """Restart the process if it has died and its delay is over; return whether it was."""
+    def restart_if_due(self) -> bool:
+        """Restart the process if it has exited and its backoff has elapsed; return whether so."""
         if self.process.poll() is None:
             return False
         now = time.monotonic()
         if self._due is None:
             is_steady = now - self._started_at >= _STEADY_AFTER_S
-            self._deaths = 1 if is_steady else self._deaths + 1
-            self._due = now + min(_WAIT_FIRST_S * 2.0 ** (self._deaths - 1), _WAIT_MAX_S)
+            self._quick_exits = 1 if is_steady else self._quick_exits + 1
+            self._due = now + min(_WAIT_FIRST_S * 2.0 ** (self._quick_exits - 1), _WAIT_MAX_S)
         if now < self._due:
             return False
         self.process, self._started_at, self._due = self._start(), now, None
@@ -56,7 +53,7 @@ class KeptProcess:
 
 
 def stop_processes(processes: Sequence[subprocess.Popen[bytes]], *, timeout_s: float) -> None:
-    """Ask processes to end, wait for all together, and kill those that do not end in time."""
+    """Send SIGTERM to the processes, and SIGKILL to those still running after `timeout_s`."""
     for process in processes:
         process.terminate()
     deadline = time.monotonic() + timeout_s
@@ -71,9 +68,9 @@ def stop_processes(processes: Sequence[subprocess.Popen[bytes]], *, timeout_s: f
 def stop_pids(
     pids: Iterable[int], *, timeout_s: float, runs: Callable[[int], bool] | None = None
 ) -> None:
-    """Do as `stop_processes` with processes that another process started.
+    """Like `stop_processes`, for processes that are not our children.
 
-    `runs` says whether a pid still belongs to the process that is meant.
+    `runs` checks that a PID still belongs to the intended process.
     """
     runs = runs or (lambda pid: bool(command_line(pid)))
     left = set(pids)
@@ -91,43 +88,45 @@ def _signal(pids: Iterable[int], number: signal.Signals) -> None:
             os.kill(pid, number)
 
 
-class Listed(NamedTuple):
-    """One process in a launcher's list."""
+class ProcessInfo(NamedTuple):
+    """One entry of a launcher's process list."""
 
     name: str
     pid: int
-    """0: it does not run."""
+    """0 if the process is not running."""
     restarts: int
 
 
-def write_list(file: Path, kept: Mapping[str, KeptProcess]) -> None:
-    """Write the list for `read_list`; a reader sees the old list or the new one, never a part."""
-    listed = {name: [one.process.pid, one.restarts] for name, one in kept.items()}
+def write_list(file: Path, children: Mapping[str, SupervisedProcess]) -> None:
+    """Write the process list atomically."""
+    listed = {name: [one.process.pid, one.restarts] for name, one in children.items()}
     write_whole(file, f"{json.dumps(listed)}\n".encode())
 
 
-def read_list(file: Path) -> list[Listed]:
-    """Return the list as it was last written; empty if there is no file."""
+def read_list(file: Path) -> list[ProcessInfo]:
+    """Read the process list; empty if the file does not exist."""
     try:
         found = json.loads(file.read_text())
     except FileNotFoundError:
         return []
-    return [Listed(str(name), int(pid), int(restarts)) for name, (pid, restarts) in found.items()]
+    return [
+        ProcessInfo(str(name), int(pid), int(restarts)) for name, (pid, restarts) in found.items()
+    ]
 
 
 def command_line(pid: int) -> list[str]:
-    """Return the words of a process's command line; empty when it has ended."""
+    """Return a process's argv; empty if it has exited."""
     if _PROC.joinpath("self").exists():
-        return [word.decode(errors="replace") for word in _words(_PROC / str(pid))]
+        return [word.decode(errors="replace") for word in _argv(_PROC / str(pid))]
     listed = subprocess.run(
         ["ps", "-o", "command=", "-p", str(pid)], check=False, capture_output=True, text=True
     )
     return listed.stdout.split()
 
 
-def _words(process: Path) -> list[bytes]:
-    """Return the words in /proc. A process that has just been started has none for a moment."""
-    for _ in range(_LOOKS_MAX):
+def _argv(process: Path) -> list[bytes]:
+    """Read argv from /proc, retrying because it is briefly empty while a process starts."""
+    for _ in range(_CMDLINE_READS_MAX):
         try:
             words = (process / "cmdline").read_bytes().split(b"\0")[:-1]
             state = (process / "stat").read_bytes().rpartition(b")")[2].split()[0]
@@ -135,5 +134,5 @@ def _words(process: Path) -> list[bytes]:
             return []
         if words or state == b"Z":
             return words
-        time.sleep(_LOOK_AGAIN_S)
+        time.sleep(_CMDLINE_RETRY_S)
     return []
