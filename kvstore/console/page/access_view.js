@@ -1,9 +1,9 @@
-// Users, their roles, and what each role may do.
+// The Access view: users, their roles, and each role's permissions.
 
 import { fromBase64, prefixEnd, shownKey } from "./bytes.js";
 import { h, table } from "./dom.js";
 
-const MAY = { READ: "read", WRITE: "write", READWRITE: "read and write" };
+const PERMISSION_NAMES = { READ: "read", WRITE: "write", READWRITE: "read and write" };
 
 export class AccessView {
   #api;
@@ -16,7 +16,7 @@ export class AccessView {
   hide() {}
 
   async show() {
-    this.element.replaceChildren(h("p", { class: "quiet" }, "Asking …"));
+    this.element.replaceChildren(h("p", { class: "quiet" }, "Loading …"));
     try {
       const status = await this.#api.call("auth/status").catch((error) => ({ problem: error }));
       if (status.problem && !status.problem.isDenied) throw status.problem;
@@ -27,19 +27,19 @@ export class AccessView {
       ]);
       const isOn = status.enabled || this.#api.user;
       this.element.replaceChildren(
-        isOn ? "" : h("p", { class: "message" }, "Authentication is off: whoever reaches this cluster may do anything. ", h("code", {}, "kvstorectl auth enable"), " switches it on."),
-        isAll ? "" : h("p", { class: "quiet" }, "This is what concerns you. Users with the role root see everybody."),
+        isOn ? "" : h("p", { class: "message" }, "Authentication is off: any client that can connect has full access. ", h("code", {}, "kvstorectl auth enable"), " enables it."),
+        isAll ? "" : h("p", { class: "quiet" }, "Only your own user and roles are shown. Listing all of them requires the root role."),
         h("h1", {}, "Users"),
         users.length ? table(["User", "Roles"], users.map((name, i) => [name, (userRoles[i].roles ?? []).join(", ") || "none"]), "Users") : h("p", { class: "quiet" }, "There are no users."),
         h("h1", {}, "Roles"),
-        roles.length ? table(["Role", "May"], roles.map((name, i) => [name, rightsOf(name, permissions[i].perm ?? [])]), "Roles") : h("p", { class: "quiet" }, "There are no roles."),
+        roles.length ? table(["Role", "Permissions"], roles.map((name, i) => [name, permissionsOf(name, permissions[i].perm ?? [])]), "Roles") : h("p", { class: "quiet" }, "There are no roles."),
       );
     } catch (error) {
       this.element.replaceChildren(h("p", { class: "message" }, error.message));
     }
   }
 
-  /** The names of all users and roles, or of those that somebody without the role root may see. */
+  /** List all users and roles or, without the root role, the current user and their roles. */
   async #names() {
     try {
       const [{ users = [] }, { roles = [] }] = await Promise.all([this.#api.call("auth/user/list"), this.#api.call("auth/role/list")]);
@@ -52,10 +52,10 @@ export class AccessView {
   }
 }
 
-function rightsOf(role, permissions) {
-  if (role === "root") return "do everything";
-  if (permissions.length === 0) return "do nothing";
-  return h("div", {}, permissions.map((one) => h("div", {}, `${MAY[one.permType ?? "READ"]} `, h("span", { class: "mono" }, rangeName(fromBase64(one.key), fromBase64(one.range_end))))));
+function permissionsOf(role, permissions) {
+  if (role === "root") return "all";
+  if (permissions.length === 0) return "none";
+  return h("div", {}, permissions.map((one) => h("div", {}, `${PERMISSION_NAMES[one.permType ?? "READ"]} `, h("span", { class: "mono" }, rangeName(fromBase64(one.key), fromBase64(one.range_end))))));
 }
 
 function rangeName(from, end) {

@@ -1,4 +1,4 @@
-// Speaks the JSON of the client port (`/v3/...`), as any etcd does.
+// A client for the JSON gateway (`/v3/...`) of kvstore and etcd.
 
 import { fromBase64, toBase64 } from "./bytes.js";
 
@@ -6,7 +6,7 @@ const CODE_PERMISSION_DENIED = 7;
 const CODE_UNAVAILABLE = 14;
 const CODE_UNAUTHENTICATED = 16;
 const CODE_UNKNOWN = 2;
-const CODES = { 404: 5, 503: CODE_UNAVAILABLE }; // of answers that are no JSON
+const CODES = { 404: 5, 503: CODE_UNAVAILABLE }; // gRPC codes for HTTP errors without a JSON body
 const WHOLE_RANGE = "\0";
 
 export class ApiError extends Error {
@@ -19,7 +19,7 @@ export class ApiError extends Error {
     return this.code === CODE_PERMISSION_DENIED;
   }
 
-  get isAway() {
+  get isUnavailable() {
     return this.code === CODE_UNAVAILABLE;
   }
 
@@ -39,24 +39,24 @@ export class Api {
   #token = "";
   #signingIn = null;
 
-  /** `askUser(reason, signIn)` shows the form and ends when `signIn(name, password)` succeeded. */
-  constructor(askUser) {
-    this.askUser = askUser;
+  /** `promptSignIn(reason, signIn)` shows the sign-in form, and resolves once `signIn` succeeds. */
+  constructor(promptSignIn) {
+    this.promptSignIn = promptSignIn;
     this.user = "";
-    this.onReach = () => {}; // told true or false: whether the server answers
-    this.onUser = () => {}; // told who has signed in
-    this.onRevision = () => {}; // told the store's revision, with each answer
+    this.onReach = () => {}; // called with whether the server is reachable
+    this.onUser = () => {}; // called with the user's name after a sign-in
+    this.onRevision = () => {}; // called with the revision of each response
   }
 
-  /** One call; if it needs a user, the page asks for one, and the call is made again. */
+  /** Send a unary request. If it needs authentication, prompt the user to sign in and retry. */
   async call(path, body = {}, { signal, endpoint } = {}) {
     for (;;) {
       const token = this.#token;
       try {
         const response = await this.#send(path, JSON.stringify(body), signal, endpoint);
-        const answer = await response.json();
-        if (answer.header?.revision) this.onRevision(Number(answer.header.revision));
-        return answer;
+        const result = await response.json();
+        if (result.header?.revision) this.onRevision(Number(result.header.revision));
+        return result;
       } catch (error) {
         if (!(error instanceof ApiError) || !error.needsUser) throw error;
         await this.#signInAgain(token, error.message);
@@ -64,10 +64,7 @@ export class Api {
     }
   }
 
-  /**
-   * The messages of a stream, as they come. `requests` go out at once.
-   * The caller ends it with `signal`.
-   */
+  /** Send all `requests` on a stream, and yield its responses until `signal` aborts it. */
   async *stream(path, requests, signal) {
     const token = this.#token;
     let response;
@@ -120,7 +117,7 @@ export class Api {
       const found = JSON.parse(text);
       problem = found.error?.code ? found.error : found;
     } catch {
-      // It is no JSON: the text says what there is to say.
+      // Not JSON: use the body as the message.
     }
     if (endpoint === null) this.onReach(problem.code !== CODE_UNAVAILABLE);
     throw new ApiError(problem.code, problem.message ?? text);
@@ -128,34 +125,34 @@ export class Api {
 
   #lost() {
     this.onReach(false);
-    return new ApiError(CODE_UNAVAILABLE, "The server does not answer.");
+    return new ApiError(CODE_UNAVAILABLE, "The server is not responding.");
   }
 
   async #signInAgain(refused, reason) {
-    if (this.#token !== refused) return; // somebody has signed in meanwhile
-    this.#signingIn ??= this.askUser(reason, (name, password) => this.signIn(name, password)).finally(() => {
+    if (this.#token !== refused) return; // the user has already signed in again
+    this.#signingIn ??= this.promptSignIn(reason, (name, password) => this.signIn(name, password)).finally(() => {
       this.#signingIn = null;
     });
     await this.#signingIn;
   }
 
-  /** Take a token. It stays in this object's memory: a reload asks again. */
+  /** Obtain a token. It is kept only in memory, so a reload requires a new sign-in. */
   async signIn(name, password) {
     const body = JSON.stringify({ name, password });
     this.#token = "";
-    const answer = await (await this.#send("auth/authenticate", body)).json();
-    this.#token = answer.token;
+    const response = await (await this.#send("auth/authenticate", body)).json();
+    this.#token = response.token;
     this.user = name;
     this.onUser(name);
   }
 
-  /** The addresses behind `kvstore ui`, each of which can be asked; a member serves only itself. */
+  /** List the endpoints behind `kvstore ui`. A member that serves the UI has only itself. */
   async endpoints() {
     const response = await fetch("/endpoints").catch(() => null);
     return response?.ok ? response.json() : [""];
   }
 
-  /** The metrics of a member as text; null if it has none here. */
+  /** Fetch the member's metrics as text; null if this port does not serve them. */
   async metrics() {
     const response = await fetch("/metrics").catch(() => null);
     return response?.ok ? response.text() : null;
@@ -163,29 +160,29 @@ export class Api {
 
   // --- keys
 
-  /** The keys of a range, without their values, and how many there are in all. */
+  /** Read the keys of a range, without values, and their total count. */
   async keys(from, end, { limit = 0, revision = 0, signal } = {}) {
     const request = { ...rangeOf(from, end), keys_only: true, limit, revision };
     return readRange(await this.call("kv/range", request, { signal }));
   }
 
   async count(from, end, revision = 0) {
-    const answer = await this.call("kv/range", { ...rangeOf(from, end), count_only: true, revision });
-    return Number(answer.count ?? 0);
+    const response = await this.call("kv/range", { ...rangeOf(from, end), count_only: true, revision });
+    return Number(response.count ?? 0);
   }
 
-  /** One key with its value; null if there is none. `found.asOf` is the revision of the answer. */
+  /** Read one key: `kv` is null if it does not exist, and `asOf` is the response's revision. */
   async get(key, revision = 0) {
-    const answer = await this.call("kv/range", { key: toBase64(key), revision });
-    const found = answer.kvs?.[0];
-    return { kv: found ? readKeyValue(found) : null, asOf: Number(answer.header.revision) };
+    const response = await this.call("kv/range", { key: toBase64(key), revision });
+    const found = response.kvs?.[0];
+    return { kv: found ? readKeyValue(found) : null, asOf: Number(response.header.revision) };
   }
 
   async txn(compare, success, failure = []) {
     return this.call("kv/txn", { compare, success, failure });
   }
 
-  /** The oldest revision that can still be read: a watch of the distant past is told so. */
+  /** Find the compaction revision by starting a watch at revision 1, which reports it. */
   async oldestRevision(somewhere) {
     const stopping = new AbortController();
     const watch = { create_request: { key: toBase64(`${somewhere}\0console`), start_revision: 1 } };
@@ -194,7 +191,7 @@ export class Api {
       for await (const message of this.stream("watch", [watch, progress], stopping.signal)) {
         if (message.compact_revision) return Number(message.compact_revision);
         if (!message.created) return 1;
-        // Nobody says that nothing was compacted: what a short while later has not come, will not.
+        // If nothing is compacted the server sends no further message, so stop after a short wait.
         setTimeout(() => stopping.abort(), 400);
       }
     } catch (error) {
@@ -206,17 +203,17 @@ export class Api {
   }
 }
 
-/** The fields of a request for [from, end); `end` is null for the end of all keys. */
+/** Return the request fields for [from, end). A null `end` means the end of the keyspace. */
 export function rangeOf(from, end) {
   return { key: toBase64(from || WHOLE_RANGE), range_end: toBase64(end ?? WHOLE_RANGE) };
 }
 
-export function readRange(answer) {
+export function readRange(response) {
   return {
-    keys: (answer.kvs ?? []).map(readKeyValue),
-    count: Number(answer.count ?? 0),
-    hasMore: Boolean(answer.more),
-    asOf: Number(answer.header?.revision ?? 0),
+    keys: (response.kvs ?? []).map(readKeyValue),
+    count: Number(response.count ?? 0),
+    hasMore: Boolean(response.more),
+    asOf: Number(response.header?.revision ?? 0),
   };
 }
 
@@ -231,8 +228,8 @@ export function readKeyValue(found) {
   };
 }
 
-/** A comparison that holds while the key is as it was seen; `seen` is null for a key that was absent. */
-export const isAsSeen = (key, seen) => ({
+/** A comparison that holds if the key is unchanged since `seen`, which is null for an absent key. */
+export const isUnchanged = (key, seen) => ({
   key: toBase64(key),
   target: "MOD",
   result: "EQUAL",

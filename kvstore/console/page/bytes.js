@@ -1,10 +1,10 @@
-// Keys and values are bytes, not text. Here they are "binary strings": each character, 0 to 255, is
-// one byte. So `<` orders keys as the server does, and a Map can hold them.
+// Keys and values are bytes, held as binary strings with one character (0 to 255) per byte. That
+// way `<` orders keys as the server does, and they work as Map keys.
 
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const encoder = new TextEncoder();
 
-// Characters that would be invisible, or would turn the text around them.
+// Control, invisible and bidirectional formatting characters.
 const HIDDEN = /[\u0000-\u001f\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]/u;
 
 export const fromBase64 = (text) => atob(text ?? "");
@@ -24,10 +24,10 @@ function fromArray(array) {
   return parts.join("");
 }
 
-/** The bytes of a text in UTF-8. */
+/** Encode text as UTF-8. */
 export const encode = (text) => fromArray(encoder.encode(text));
 
-/** The text that these bytes are in UTF-8; null if they are none. */
+/** Decode UTF-8; null if the bytes are invalid. */
 export function decode(bytes) {
   try {
     return decoder.decode(toArray(bytes));
@@ -36,10 +36,10 @@ export function decode(bytes) {
   }
 }
 
-/** Whether a text can be shown and edited as it is. */
-export const isPlain = (text) => !HIDDEN.test(text.replace(/[\n\r\t]/g, ""));
+/** Whether text can be shown and edited without escaping. */
+export const isPrintable = (text) => !HIDDEN.test(text.replace(/[\n\r\t]/g, ""));
 
-/** A key on one line: what cannot be seen is written as \xNN, byte for byte. `readKey` reads it. */
+/** Format a key on one line, escaping unprintable bytes as \xNN. The inverse of `readKey`. */
 export function shownKey(bytes) {
   const text = decode(bytes);
   if (text !== null && !HIDDEN.test(text) && !text.includes("\\")) return text;
@@ -61,7 +61,7 @@ export function shownKey(bytes) {
   return shown;
 }
 
-/** The bytes of a key that a person wrote, with \xNN for a byte and \\ for a backslash. */
+/** Parse a key typed by the user, with \xNN for a byte and \\ for a backslash. */
 export function readKey(text) {
   const parts = text.split(/(\\x[0-9a-fA-F]{2}|\\\\)/);
   return parts
@@ -72,7 +72,7 @@ export function readKey(text) {
     .join("");
 }
 
-/** The first key after all that begin with `prefix`; null if nothing comes after them. */
+/** Return the exclusive end of the range of `prefix`; null for the end of the keyspace. */
 export function prefixEnd(prefix) {
   for (let i = prefix.length - 1; i >= 0; i--) {
     const byte = prefix.charCodeAt(i);
@@ -81,7 +81,7 @@ export function prefixEnd(prefix) {
   return null;
 }
 
-/** Whether `key` comes before `end`, which is null for the end of all keys. */
+/** Whether `key` sorts before `end`. A null `end` means the end of the keyspace. */
 export const isBefore = (key, end) => end === null || (key !== null && key < end);
 
 function lengthOfCharacter(firstByte) {

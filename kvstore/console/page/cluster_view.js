@@ -1,14 +1,14 @@
-// The cluster: members, space, alarms and rates; leases, and locks with those who wait.
+// The Cluster view: members, disk usage, alarms, request rates, leases and locks.
 
 import { fromBase64, prefixEnd, shownKey } from "./bytes.js";
 import { h, number, size, table } from "./dom.js";
-import { inTurn, lockNames } from "./locks.js";
-import { CHARTS, between, picture, readMetrics, shownValue } from "./metrics.js";
+import { lockQueue, lockNames } from "./locks.js";
+import { CHARTS, between, sparkline, readMetrics, shownValue } from "./metrics.js";
 
 const EVERY_MS = 2000;
 const SAMPLES = 60;
 const LEASES_MAX = 100;
-const AT_ONCE = 4;
+const CONCURRENCY = 4;
 
 export class ClusterView {
   #api;
@@ -16,8 +16,8 @@ export class ClusterView {
   #samples = CHARTS.map(() => []);
   #last = null;
   #endpoints = null;
-  #isAsking = false;
-  #alarms = { known: [], isAsked: false };
+  #isLoading = false;
+  #alarms = { known: [], isLoading: false };
 
   constructor(api) {
     this.#api = api;
@@ -40,14 +40,14 @@ export class ClusterView {
 
   async #tick() {
     const timer = (this.#timer = setTimeout(() => this.#tick(), EVERY_MS));
-    if (document.visibilityState !== "visible" || this.#isAsking) return;
-    this.#isAsking = true;
+    if (document.visibilityState !== "visible" || this.#isLoading) return;
+    this.#isLoading = true;
     try {
       await Promise.all([this.#showMembers(), this.#showRates()]);
     } catch (error) {
       if (timer === this.#timer) this.members.replaceChildren(h("p", { class: "message" }, error.message));
     } finally {
-      this.#isAsking = false;
+      this.#isLoading = false;
     }
   }
 
@@ -55,46 +55,46 @@ export class ClusterView {
 
   async #showMembers() {
     this.#endpoints ??= await this.#api.endpoints();
-    this.#askForAlarms();
-    const [{ members }, ...answers] = await Promise.all([
+    this.#loadAlarms();
+    const [{ members }, ...responses] = await Promise.all([
       this.#api.call("cluster/member/list"),
       ...this.#endpoints.map((_, i) => this.#api.call("maintenance/status", {}, { endpoint: i }).catch(() => null)),
     ]);
-    const known = new Map(answers.filter(Boolean).map((status) => [status.header.member_id, status]));
+    const known = new Map(responses.filter(Boolean).map((status) => [status.header.member_id, status]));
     const newest = Math.max(...[...known.values()].map((status) => Number(status.raftIndex ?? 0)));
     const leader = [...known.values()].find((status) => status.leader)?.leader;
     const rows = members.map((member) => this.#member(member, known.get(member.ID), { leader, newest }));
     this.members.replaceChildren(
       h("h1", {}, "Members"),
       ...this.#alarms.known.map((alarm) => h("p", { class: "message bad" }, `Alarm ${alarm.alarm} at ${nameOf(members, alarm.memberID)}: ${ALARMS[alarm.alarm] ?? ""}`)),
-      !leader && known.size > 0 ? h("p", { class: "message bad" }, "There is no leader: nothing can be written until most members are linked again.") : "",
-      table(["Member", "Role", "Version", "Behind by", "Data", "Address"], rows, "Members"),
-      known.size < members.length && this.#endpoints.length === 1 ? h("p", { class: "quiet" }, "A member's page knows its own numbers. Follow an address to see those of another.") : "",
+      !leader && known.size > 0 ? h("p", { class: "message bad" }, "There is no leader: writes fail until a quorum of members is connected again.") : "",
+      table(["Member", "Role", "Version", "Lag", "Data", "Address"], rows, "Members"),
+      known.size < members.length && this.#endpoints.length === 1 ? h("p", { class: "quiet" }, "This UI shows only its own member's status. Open another member's address to see that one.") : "",
     );
   }
 
-  /** Without a leader nobody answers this for a while: the rest is shown meanwhile. */
-  async #askForAlarms() {
-    if (this.#alarms.isAsked) return;
-    this.#alarms.isAsked = true;
-    const answer = await this.#api.call("maintenance/alarm", { action: "GET" }).catch(() => ({}));
-    this.#alarms = { known: answer.alarms ?? [], isAsked: false };
+  /** Runs in the background, because this request blocks while there is no leader. */
+  async #loadAlarms() {
+    if (this.#alarms.isLoading) return;
+    this.#alarms.isLoading = true;
+    const response = await this.#api.call("maintenance/alarm", { action: "GET" }).catch(() => ({}));
+    this.#alarms = { known: response.alarms ?? [], isLoading: false };
   }
 
   #member(member, status, { leader, newest }) {
     const address = member.clientURLs?.[0] ?? "";
     const isLearner = member.isLearner;
-    const role = member.ID === leader ? h("span", { class: "badge new" }, "leads") : isLearner ? "learns" : "follows";
+    const role = member.ID === leader ? h("span", { class: "badge new" }, "leader") : isLearner ? "learner" : "follower";
     if (!status) {
       const link = /^https?:/.test(address) ? h("a", { href: `${address}/ui/#/cluster`, rel: "noreferrer" }, address) : address;
-      const isAway = this.#endpoints.length > 1;
-      return [member.name || "(not started)", isAway ? h("span", { class: "badge deleted" }, "away") : role, "", "", "", link];
+      const isUnavailable = this.#endpoints.length > 1;
+      return [member.name || "(not started)", isUnavailable ? h("span", { class: "badge deleted" }, "unreachable") : role, "", "", "", link];
     }
     const behind = newest - Number(status.raftAppliedIndex ?? 0);
     const [used, all] = [Number(status.dbSizeInUse ?? 0), Number(status.dbSize ?? 0)];
     const quota = Number(status.dbSizeQuota ?? 0);
     const space = h("span", { title: `${size(all)} on disk` }, quota ? h("meter", { min: 0, max: quota, high: quota * 0.8, value: all }) : "", ` ${size(used)}${quota ? ` of ${size(quota)}` : ""}`);
-    return [member.name, role, status.version, behind > 0 ? `${number(behind)} entries` : "nothing", space, address];
+    return [member.name, role, status.version, behind > 0 ? `${number(behind)} entries` : "none", space, address];
   }
 
   // --- rates
@@ -110,7 +110,7 @@ export class ClusterView {
           const values = this.#samples[i];
           values.push(between(chart, this.#last.found, found, seconds));
           if (values.length > SAMPLES) values.shift();
-          return h("figure", {}, h("figcaption", {}, chart.name, h("strong", {}, `${shownValue(values.at(-1))}${chart.unit}`)), picture(values, SAMPLES));
+          return h("figure", {}, h("figcaption", {}, chart.name, h("strong", {}, `${shownValue(values.at(-1))}${chart.unit}`)), sparkline(values, SAMPLES));
         }),
       );
     }
@@ -123,25 +123,25 @@ export class ClusterView {
     try {
       const { leases = [] } = await this.#api.call("lease/leases");
       const seen = [];
-      for (let i = 0; i < Math.min(leases.length, LEASES_MAX); i += AT_ONCE) {
-        const part = leases.slice(i, Math.min(i + AT_ONCE, LEASES_MAX));
+      for (let i = 0; i < Math.min(leases.length, LEASES_MAX); i += CONCURRENCY) {
+        const part = leases.slice(i, Math.min(i + CONCURRENCY, LEASES_MAX));
         seen.push(...(await Promise.all(part.map(({ ID }) => this.#lease(ID)))));
       }
       const names = lockNames(seen.filter(Boolean));
-      const locks = await Promise.all(names.map(async (name) => [name, inTurn(name, (await this.#api.keys(`${name}/`, prefixEnd(`${name}/`), { limit: LEASES_MAX })).keys)]));
+      const locks = await Promise.all(names.map(async (name) => [name, lockQueue(name, (await this.#api.keys(`${name}/`, prefixEnd(`${name}/`), { limit: LEASES_MAX })).keys)]));
       this.leases.replaceChildren(
-        h("header", { class: "key-head" }, h("h1", {}, "Locks and elections"), h("button", { class: "quiet", onclick: () => this.#showLeases() }, "Look again")),
-        locks.length === 0 ? h("p", { class: "quiet" }, "Nobody holds a lock.") : table(["Name", "Held by", "Waiting"], locks.map(([name, keys]) => [linkTo(name, shownKey(name)), claims(keys.slice(0, 1), name), claims(keys.slice(1), name)]), "Locks"),
+        h("header", { class: "key-head" }, h("h1", {}, "Locks and elections"), h("button", { class: "quiet", onclick: () => this.#showLeases() }, "Refresh")),
+        locks.length === 0 ? h("p", { class: "quiet" }, "No locks are held.") : table(["Name", "Held by", "Waiting"], locks.map(([name, keys]) => [linkTo(name, shownKey(name)), claims(keys.slice(0, 1), name), claims(keys.slice(1), name)]), "Locks"),
         h("h1", {}, "Leases"),
-        leases.length === 0 ? h("p", { class: "quiet" }, "There are no leases.") : table(["Lease", "Ends in", "Keys"], seen.filter(Boolean).map(leaseRow), "Leases"),
-        leases.length > LEASES_MAX ? h("p", { class: "quiet" }, `${number(leases.length)} leases in all.`) : "",
+        leases.length === 0 ? h("p", { class: "quiet" }, "There are no leases.") : table(["Lease", "Expires in", "Keys"], seen.filter(Boolean).map(leaseRow), "Leases"),
+        leases.length > LEASES_MAX ? h("p", { class: "quiet" }, `${number(leases.length)} leases in total.`) : "",
       );
     } catch (error) {
-      this.leases.replaceChildren(h("p", { class: "quiet" }, error.isDenied ? "You may not see leases." : error.message));
+      this.leases.replaceChildren(h("p", { class: "quiet" }, error.isDenied ? "You do not have permission to list leases." : error.message));
     }
   }
 
-  /** A lease with its keys; null if it has ended, or if this user may not see it. */
+  /** Fetch a lease with its keys; null if it has expired or the user lacks permission. */
   async #lease(id) {
     const found = await this.#api.call("lease/timetolive", { ID: id, keys: true }).catch(() => null);
     if (found === null || Number(found.TTL ?? 0) < 0) return null;
@@ -150,16 +150,16 @@ export class ClusterView {
 }
 
 const ALARMS = {
-  NOSPACE: "its space is used up, and the cluster takes no more writes. Compact, defragment, then disarm the alarm.",
-  CORRUPT: "its data differ from the others'.",
+  NOSPACE: "it is out of space, so the cluster rejects writes. Compact, defragment, then disarm the alarm.",
+  CORRUPT: "its data differs from that of the other members.",
 };
 
 const nameOf = (members, id) => members.find(({ ID }) => ID === id)?.name ?? id;
 
 const linkTo = (key, text) => h("a", { class: "mono", href: `#/keys/${encodeURIComponent(shownKey(key))}` }, text);
 
-/** Those who hold a lock, or wait for it, in their order. */
-const claims = (keys, name) => (keys.length ? listOf(keys.map(({ key }) => linkTo(key, shownKey(key.slice(name.length + 1))))) : "nobody");
+/** Render the holder or the waiters of a lock, in queue order. */
+const claims = (keys, name) => (keys.length ? listOf(keys.map(({ key }) => linkTo(key, shownKey(key.slice(name.length + 1))))) : "none");
 
 function listOf(links) {
   const shown = links.slice(0, 5).map((link) => h("div", {}, link));

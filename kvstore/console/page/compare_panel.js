@@ -1,9 +1,9 @@
-// What changed between two moments below a prefix, and the way to bring the older one back.
+// Compares the keys under a prefix at two revisions, and restores the older revision.
 
-import { isAsSeen } from "./api.js";
+import { isUnchanged } from "./api.js";
 import { prefixEnd, readKey, shownKey, toBase64 } from "./bytes.js";
 import { differences } from "./differences.js";
-import { h, number, say } from "./dom.js";
+import { h, number, toast } from "./dom.js";
 import { prepareFor } from "./kubernetes.js";
 import { changeOf } from "./lines.js";
 
@@ -18,36 +18,36 @@ export class ComparePanel {
   #run = 0;
   #found = [];
 
-  /** `places` asks the page for other things: `closed()`, `oldest()`. */
-  constructor(place, api, places) {
+  /** `callbacks` has `closed()`, and `oldest()`, which returns the oldest readable revision. */
+  constructor(place, api, callbacks) {
     this.place = place;
     this.#api = api;
-    this.places = places;
+    this.callbacks = callbacks;
   }
 
   close() {
     this.#run += 1;
   }
 
-  /** Compare `older` with now, or with what the form then says. */
+  /** Compare revision `older` with the current one. The form lets the user change both. */
   show(prefix, older) {
     const field = (id, label, value, more = {}) => h("label", { for: id }, label, h("input", { id, value, class: "mono", ...more }));
     const revision = { type: "number", min: "1", inputmode: "numeric" };
     this.form = h(
       "form",
       { class: "compare", onsubmit: (event) => this.#submit(event) },
-      field("compare-prefix", "Keys that begin with", shownKey(prefix), { spellcheck: "false", autocapitalize: "off" }),
-      field("compare-older", "From revision", String(older || this.places.oldest()), revision),
+      field("compare-prefix", "Key prefix", shownKey(prefix), { spellcheck: "false", autocapitalize: "off" }),
+      field("compare-older", "From revision", String(older || this.callbacks.oldest()), revision),
       field("compare-newer", "To revision", "", { ...revision, placeholder: "now" }),
       h("button", { class: "main" }, "Compare"),
     );
-    this.note = h("p", { role: "status" });
+    this.status = h("p", { role: "status" });
     this.list = h("ol", { class: "entries" });
     this.plan = h("div", {});
     this.place.replaceChildren(
-      h("header", { class: "key-head" }, h("button", { class: "quiet", "aria-label": "Back", onclick: () => this.places.closed() }, "‹"), h("h1", {}, "What changed")),
+      h("header", { class: "key-head" }, h("button", { class: "quiet", "aria-label": "Back", onclick: () => this.callbacks.closed() }, "‹"), h("h1", {}, "What changed")),
       this.form,
-      this.note,
+      this.status,
       this.plan,
       this.list,
     );
@@ -64,14 +64,14 @@ export class ComparePanel {
     this.#found = [];
     this.plan.replaceChildren();
     this.list.replaceChildren();
-    this.note.textContent = "Comparing …";
+    this.status.textContent = "Comparing …";
     let compared = 0;
     try {
       const asOf = Number(newer) || (await this.#api.keys(from, end, { limit: 1 })).asOf;
       const read = (revision, start) => this.#api.keys(start, end, { limit: PAGE_KEYS, revision });
       const onPage = (count) => {
         compared += count;
-        if (run === this.#run) this.note.textContent = `Comparing … ${number(compared)} keys`;
+        if (run === this.#run) this.status.textContent = `Comparing … ${number(compared)} keys`;
       };
       let hasMore = false;
       for await (const one of differences({ older: Number(older), newer: asOf, from, read, onPage })) {
@@ -86,7 +86,7 @@ export class ComparePanel {
       this.#summarize({ older: Number(older), isNow: !newer, hasMore });
     } catch (error) {
       if (run !== this.#run) return;
-      this.note.textContent = error.isCompacted ? `Revision ${older} is compacted away. The oldest that is kept is ${this.places.oldest()}.` : error.isDenied ? "You may not read all of these keys." : error.message;
+      this.status.textContent = error.isCompacted ? `Revision ${older} has been compacted. The oldest available revision is ${this.callbacks.oldest()}.` : error.isDenied ? "You do not have permission to read all of these keys." : error.message;
     }
   }
 
@@ -94,10 +94,10 @@ export class ComparePanel {
     const counts = new Map();
     for (const one of this.#found) counts.set(kindOf(one), (counts.get(kindOf(one)) ?? 0) + 1);
     const words = [...counts].map(([kind, count]) => `${number(count)} ${kind}`).join(", ");
-    if (this.#found.length === 0) this.note.textContent = "Nothing changed.";
-    else this.note.textContent = hasMore ? `More than ${number(FOUND_MAX)} keys changed; these are the first. A longer prefix finds fewer.` : `Keys: ${words}.`;
+    if (this.#found.length === 0) this.status.textContent = "Nothing changed.";
+    else this.status.textContent = hasMore ? `More than ${number(FOUND_MAX)} keys changed; only the first are shown. Use a longer prefix.` : `Keys: ${words}.`;
     if (isNow && !hasMore && this.#found.length > 0) {
-      this.plan.replaceChildren(h("button", { onclick: () => this.#showPlan(older) }, `Bring revision ${number(older)} back …`));
+      this.plan.replaceChildren(h("button", { onclick: () => this.#showPlan(older) }, `Restore revision ${number(older)} …`));
     }
   }
 
@@ -122,22 +122,22 @@ export class ComparePanel {
     return h("li", {}, h("details", { ontoggle: open }, h("summary", {}, h("span", { class: `badge ${kind}` }, kind), h("span", { class: "mono wide" }, shownKey(one.key)))));
   }
 
-  /** Say what would be written, and write it only then. */
+  /** Describe the restore, and wait for confirmation. */
   #showPlan(older) {
     const back = this.#found.filter(({ before }) => before !== null).length;
-    const away = this.#found.length - back;
-    const parts = [back && `writes ${number(back)} ${back === 1 ? "value" : "values"} as they were`, away && `deletes ${number(away)} ${away === 1 ? "key" : "keys"} that came later`];
+    const created = this.#found.length - back;
+    const parts = [back && `restores ${number(back)} ${back === 1 ? "value" : "values"}`, created && `deletes ${number(created)} ${created === 1 ? "key" : "keys"} created since then`];
     this.plan.replaceChildren(
       h(
         "div",
         { class: "message" },
-        h("p", {}, `This ${parts.filter(Boolean).join(" and ")}: all keys in the list below, in one transaction. If somebody changes one of them first, nothing is written.`),
-        h("div", { class: "actions" }, h("button", { class: "main", onclick: (event) => this.#bringBack(older, event.target) }, "Write it"), h("button", { class: "quiet", onclick: () => this.plan.replaceChildren() }, "Leave it")),
+        h("p", {}, `This ${parts.filter(Boolean).join(" and ")}: all keys in the list below, in one transaction. If any of them is modified concurrently, nothing is written.`),
+        h("div", { class: "actions" }, h("button", { class: "main", onclick: (event) => this.#restore(older, event.target) }, "Apply"), h("button", { class: "quiet", onclick: () => this.plan.replaceChildren() }, "Cancel")),
       ),
     );
   }
 
-  async #bringBack(older, button) {
+  async #restore(older, button) {
     button.disabled = true;
     try {
       const operations = [];
@@ -145,26 +145,26 @@ export class ComparePanel {
         if (before === null) operations.push({ request_delete_range: { key: toBase64(key) } });
         else operations.push({ request_put: { key: toBase64(key), value: toBase64((await this.#api.get(key, older)).kv.value) } });
       }
-      const asSeen = this.#found.map(({ key, after }) => isAsSeen(key, after));
+      const asSeen = this.#found.map(({ key, after }) => isUnchanged(key, after));
       const { succeeded } = await this.#api.txn(asSeen, operations);
       if (succeeded) {
         this.plan.replaceChildren();
         this.list.replaceChildren();
-        this.note.textContent = `These keys are again as they were at revision ${number(older)}.`;
+        this.status.textContent = `Restored these keys to revision ${number(older)}.`;
         return;
       }
-      say("Nothing was written: somebody changed one of these keys first. Here is what differs now.", { isBad: true });
+      toast("Nothing was written: a key was modified concurrently. The comparison has been refreshed.", { isBad: true });
       this.#submit();
     } catch (error) {
       button.disabled = false;
-      say(explained(error, this.#found.length), { isBad: true });
+      toast(explained(error, this.#found.length), { isBad: true });
     }
   }
 }
 
 function explained(error, count) {
-  if (error.isAway) return `${error.message} It may have been written all the same: compare again.`;
-  if (/too many operations/.test(error.message)) return `Nothing was written: one transaction of this cluster has fewer than ${count} operations (--max-txn-ops). Choose a longer prefix.`;
+  if (error.isUnavailable) return `${error.message} The restore may still have been applied: compare again.`;
+  if (/too many operations/.test(error.message)) return `Nothing was written: this cluster limits a transaction to fewer than ${count} operations (--max-txn-ops). Choose a longer prefix.`;
   if (/too large/.test(error.message)) return "Nothing was written: these values are too large for one transaction. Choose a longer prefix.";
   return `Nothing was written: ${error.message}`;
 }

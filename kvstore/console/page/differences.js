@@ -1,12 +1,12 @@
-// What differs between two moments, and what undoes it. Pure: it is told how to read keys.
+// Compares the keys of two revisions, and the lines of two values. Pure: the caller does the reads.
 
-const CELLS_MAX = 1_000_000; // of the table that compares lines
+const CELLS_MAX = 1_000_000; // bounds the size of the LCS table
 
 /**
- * Yield each key of which `before` and `after` differ; one that did not exist is null.
+ * Yield `{ key, before, after }` for each key that differs; a side is null if the key is absent.
  *
- * `read(revision, from)` returns a page of keys from `from` on, without values: `{ keys, hasMore }`.
- * `onPage(count)` is told how many keys have been compared.
+ * `read(revision, from)` returns `{ keys, hasMore }`, a page of keys without values.
+ * `onPage(count)` reports progress.
  */
 export async function* differences({ older, newer, from, read, onPage = () => {} }) {
   const left = pages(older, from, read, onPage);
@@ -28,7 +28,7 @@ export async function* differences({ older, newer, from, read, onPage = () => {}
   }
 }
 
-/** Return a function that returns the next key, or null at the end. */
+/** Return an async function that yields the next key on each call, and null at the end. */
 function pages(revision, start, read, onPage) {
   let from = start;
   let keys = [];
@@ -45,7 +45,7 @@ function pages(revision, start, read, onPage) {
   };
 }
 
-/** Compare two texts line by line: `[" " | "-" | "+", line]`, in order. */
+/** Diff two texts by line. Returns a list of `[" " | "-" | "+", line]`. */
 export function compareLines(before, after) {
   const [left, right] = [before.split("\n"), after.split("\n")];
   let start = 0;
@@ -61,11 +61,12 @@ export function compareLines(before, after) {
 }
 
 function compareMiddle(left, right) {
-  const gone = (line) => ["-", line];
-  const come = (line) => ["+", line];
+  const removed = (line) => ["-", line];
+  const added = (line) => ["+", line];
   const width = right.length + 1;
-  if (left.length * right.length > CELLS_MAX) return [...left.map(gone), ...right.map(come)];
-  // length[i * width + j]: how many lines left[i:] and right[j:] have in common, in order.
+  if (left.length * right.length > CELLS_MAX) return [...left.map(removed), ...right.map(added)];
+  // lengths[i * width + j] is the length of the longest common subsequence of left[i:] and
+  // right[j:].
   const lengths = new Uint32Array((left.length + 1) * width);
   for (let i = left.length - 1; i >= 0; i--) {
     for (let j = right.length - 1; j >= 0; j--) {
@@ -79,8 +80,8 @@ function compareMiddle(left, right) {
     if (left[i] === right[j]) {
       found.push([" ", left[i++]]);
       j += 1;
-    } else if (lengths[(i + 1) * width + j] >= lengths[i * width + j + 1]) found.push(gone(left[i++]));
-    else found.push(come(right[j++]));
+    } else if (lengths[(i + 1) * width + j] >= lengths[i * width + j + 1]) found.push(removed(left[i++]));
+    else found.push(added(right[j++]));
   }
-  return [...found, ...left.slice(i).map(gone), ...right.slice(j).map(come)];
+  return [...found, ...left.slice(i).map(removed), ...right.slice(j).map(added)];
 }

@@ -1,4 +1,4 @@
-// Makes elements. Text only ever becomes text: nothing here reads markup.
+// DOM helpers. Strings always become text nodes, and are never parsed as HTML.
 
 /** h("button", { class: "quiet", onclick: save }, "Save") */
 export function h(tag, properties = {}, ...children) {
@@ -15,7 +15,7 @@ export function h(tag, properties = {}, ...children) {
 
 export const byId = (id) => document.getElementById(id);
 
-/** A table with headings; each cell is a text or an element. */
+/** Build a table with headings. Each cell is a string or an element. */
 export function table(headings, rows, name) {
   return h(
     "div",
@@ -45,9 +45,9 @@ export function size(bytes) {
 
 let clearing = 0;
 
-/** Say something for a few seconds, also to people who listen to the page. */
-export function say(text, { isBad = false } = {}) {
-  const place = byId("said");
+/** Show a toast for a few seconds. Screen readers announce it too. */
+export function toast(text, { isBad = false } = {}) {
+  const place = byId("toast");
   place.textContent = text;
   place.className = isBad ? "bad shown" : "shown";
   clearTimeout(clearing);

@@ -1,4 +1,4 @@
-// A feed of what is written, as it happens. It can be narrowed to a prefix, filtered, and held.
+// The Live view: a feed of changes, which can be limited to a prefix, filtered and paused.
 
 import { readKeyValue, rangeOf } from "./api.js";
 import { decode, prefixEnd, readKey, shownKey } from "./bytes.js";
@@ -6,7 +6,7 @@ import { h, number } from "./dom.js";
 
 const SHOWN_MAX = 300;
 const VALUE_MAX = 160;
-const PAUSE_MS = 2000; // when more is written than anybody can read
+const PAUSE_MS = 2000; // between samples when the write rate is too high to display
 const RETRY_MS = 2000;
 
 export class FeedView {
@@ -14,18 +14,18 @@ export class FeedView {
   #stopping = null;
   #events = [];
   #count = 0;
-  #isPart = false;
-  #isHeld = false;
+  #isSampled = false;
+  #isPaused = false;
   #drawing = 0;
 
   constructor(api) {
     this.#api = api;
-    this.prefix = h("input", { type: "search", class: "mono", placeholder: "Keys that begin with …", "aria-label": "Keys that begin with", spellcheck: "false", autocapitalize: "off", onchange: () => this.show() });
-    this.filter = h("input", { type: "search", placeholder: "Only with this text …", "aria-label": "Only with this text", spellcheck: "false", oninput: () => this.#draw() });
-    this.hold = h("button", { "aria-pressed": "false", onclick: () => this.#hold() }, "Hold");
-    this.note = h("p", { class: "quiet", role: "status" });
+    this.prefix = h("input", { type: "search", class: "mono", placeholder: "Key prefix …", "aria-label": "Key prefix", spellcheck: "false", autocapitalize: "off", onchange: () => this.show() });
+    this.filter = h("input", { type: "search", placeholder: "Filter by text …", "aria-label": "Filter by text", spellcheck: "false", oninput: () => this.#draw() });
+    this.hold = h("button", { "aria-pressed": "false", onclick: () => this.#hold() }, "Pause");
+    this.status = h("p", { class: "quiet", role: "status" });
     this.list = h("ol", { class: "feed" });
-    this.element = h("div", { class: "page" }, h("div", { class: "actions" }, this.prefix, this.filter, this.hold), this.note, this.list);
+    this.element = h("div", { class: "page" }, h("div", { class: "actions" }, this.prefix, this.filter, this.hold), this.status, this.list);
     document.addEventListener("visibilitychange", () => {
       if (this.#stopping === null) return;
       if (document.visibilityState === "visible") this.show();
@@ -42,23 +42,23 @@ export class FeedView {
     this.hide();
     const stopping = new AbortController();
     this.#stopping = stopping;
-    this.note.textContent = "Connecting …";
-    this.#isPart = false;
+    this.status.textContent = "Connecting …";
+    this.#isSampled = false;
     const from = readKey(this.prefix.value);
     try {
       while (!stopping.signal.aborted) {
         await this.#listen(from, stopping.signal);
-        this.#isPart = true;
+        this.#isSampled = true;
         await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
       }
     } catch (error) {
       if (stopping.signal.aborted) return;
-      this.note.textContent = error.isDenied ? "You may not read all of these keys. Say which ones you mean." : error.message;
+      this.status.textContent = error.isDenied ? "You do not have permission to read all of these keys. Enter a prefix." : error.message;
       if (!error.isDenied) setTimeout(() => this.#stopping === stopping && this.show(), RETRY_MS);
     }
   }
 
-  /** Take events until `signal` ends it, or until more have come in a second than can be read. */
+  /** Collect events until `signal` aborts, or more than SHOWN_MAX arrive in one second. */
   async #listen(from, signal) {
     const stopping = new AbortController();
     signal.addEventListener("abort", () => stopping.abort(), { signal: stopping.signal });
@@ -66,7 +66,7 @@ export class FeedView {
     let [second, count] = [0, 0];
     try {
       for await (const message of this.#api.stream("watch", [watch], stopping.signal)) {
-        if (message.created && !this.#isPart) this.note.textContent = "Waiting for the next change …";
+        if (message.created && !this.#isSampled) this.status.textContent = "Waiting for the next change …";
         const now = Date.now();
         if (now - second > 1000) [second, count] = [now, 0];
         for (const event of message.events ?? []) {
@@ -75,29 +75,29 @@ export class FeedView {
           this.#events.push({ ...readKeyValue(event.kv), isDeleted: event.type === "DELETE", now });
         }
         if (this.#events.length > 2 * SHOWN_MAX) this.#events.splice(0, this.#events.length - SHOWN_MAX);
-        if (message.events && !this.#isHeld) this.#drawing ||= setTimeout(() => this.#draw(), 100);
+        if (message.events && !this.#isPaused) this.#drawing ||= setTimeout(() => this.#draw(), 100);
         if (count > SHOWN_MAX) return;
       }
     } finally {
       stopping.abort();
     }
-    throw new Error("The server has ended the stream.");
+    throw new Error("The server closed the stream.");
   }
 
   #hold() {
-    this.#isHeld = !this.#isHeld;
-    this.hold.setAttribute("aria-pressed", String(this.#isHeld));
-    this.hold.textContent = this.#isHeld ? "Go on" : "Hold";
+    this.#isPaused = !this.#isPaused;
+    this.hold.setAttribute("aria-pressed", String(this.#isPaused));
+    this.hold.textContent = this.#isPaused ? "Resume" : "Pause";
     this.#draw();
   }
 
   #draw() {
     this.#drawing = 0;
-    if (this.#isHeld && this.list.children.length > 0 && document.activeElement !== this.filter) return;
+    if (this.#isPaused && this.list.children.length > 0 && document.activeElement !== this.filter) return;
     const wanted = this.filter.value;
     const found = this.#events.map((event) => ({ ...event, name: shownKey(event.key), text: event.isDeleted ? "" : (decode(event.value.slice(0, 4 * VALUE_MAX)) ?? `${number(event.value.length)} bytes`) }));
     const shown = found.filter(({ name, text }) => name.includes(wanted) || text.includes(wanted)).slice(-SHOWN_MAX);
-    this.note.textContent = this.#isPart ? "More is written than can be read: these are a part of the changes. A prefix finds fewer." : `${number(this.#count)} changes since you opened this page.`;
+    this.status.textContent = this.#isSampled ? "Too many changes to display: this is a sample. Enter a prefix to narrow the feed." : `${number(this.#count)} changes since you opened this page.`;
     this.list.replaceChildren(...shown.reverse().map(rowOf));
   }
 }

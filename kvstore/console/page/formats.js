@@ -1,7 +1,7 @@
-// Shows values as text, JSON, YAML or bytes. JSON is laid out from its own characters, so that long
-// numbers stay exact.
+// Formats values as text, JSON, YAML or hex. JSON is reformatted token by token instead of being
+// parsed, so that large integers keep their precision.
 
-import { decode, isPlain } from "./bytes.js";
+import { decode, isPrintable } from "./bytes.js";
 import { objectOf } from "./kubernetes.js";
 
 const TOKENS = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*|true|false|null|[{}[\],:]/g;
@@ -9,11 +9,11 @@ const JSON_MAX = 4 << 20;
 const PLAIN_WORD = /^[A-Za-z_/.][\w /.@=+-]*$/;
 const WORDS_OF_YAML = /^(?:true|false|null|yes|no|on|off|y|n|~|\.inf|\.nan)$/i;
 
-/** The formats in which a value can be shown, the best first. */
+/** Return the formats that apply to a value, starting with the default. */
 export function formatsOf(value) {
   if (objectOf(value) !== null) return ["yaml", "json", "hex"];
   const text = decode(value);
-  if (text === null || !isPlain(text)) return text === null ? ["hex"] : ["hex", "text"];
+  if (text === null || !isPrintable(text)) return text === null ? ["hex"] : ["hex", "text"];
   return isJson(text) ? ["json", "yaml", "text", "hex"] : ["text", "hex"];
 }
 
@@ -63,7 +63,7 @@ export function yamlOf(text) {
     const words = JSON.parse(token);
     return PLAIN_WORD.test(words) && !WORDS_OF_YAML.test(words) && !words.endsWith(" ") ? words : token;
   };
-  // `indent` is that of the lines; the first line goes on where the caller stands.
+  // `indent` applies to continuation lines; the first line continues the caller's.
   const node = (indent) => {
     const token = tokens[i++];
     if (token !== "{" && token !== "[") return scalar(token);
@@ -98,7 +98,7 @@ export function hexLines(value) {
   return lines.join("\n");
 }
 
-/** The bytes that a person wrote as hexadecimal digits; null if it is something else. */
+/** Parse hexadecimal digits into bytes; null if the text is invalid. */
 export function readHex(text) {
   const digits = text.replace(/\s+/g, "");
   if (digits.length % 2 || /[^0-9a-fA-F]/.test(digits)) return null;

@@ -1,8 +1,8 @@
-// The history of one key: each change that is kept, with what it changed. New ones appear by themselves.
+// The history of one key: every uncompacted change with its diff, updated live.
 
 import { readKeyValue } from "./api.js";
 import { shownKey, toBase64 } from "./bytes.js";
-import { h, number, say, size } from "./dom.js";
+import { h, number, toast, size } from "./dom.js";
 import { prepareFor } from "./kubernetes.js";
 import { changeOf } from "./lines.js";
 import { shownTime } from "./moments.js";
@@ -18,12 +18,12 @@ export class HistoryPanel {
   #entries = [];
   #drawing = 0;
 
-  /** `places` asks the page for other things: `value(key, revision)`, `written(key)`. */
-  constructor(place, api, moments, places) {
+  /** `callbacks` has `value(key, revision)`, which navigates to a key. */
+  constructor(place, api, moments, callbacks) {
     this.place = place;
     this.#api = api;
     this.#moments = moments;
-    this.places = places;
+    this.callbacks = callbacks;
   }
 
   close() {
@@ -37,10 +37,10 @@ export class HistoryPanel {
     this.#stopping = stopping;
     this.#entries = [];
     this.list = h("ol", { class: "entries" });
-    this.note = h("p", { class: "quiet" }, "Reading …");
+    this.status = h("p", { class: "quiet" }, "Loading …");
     this.place.replaceChildren(
-      h("header", { class: "key-head" }, h("button", { class: "quiet", "aria-label": "Back to the value", onclick: () => this.places.value(key, 0) }, "‹"), h("h1", { class: "mono" }, shownKey(key))),
-      this.note,
+      h("header", { class: "key-head" }, h("button", { class: "quiet", "aria-label": "Back to the value", onclick: () => this.callbacks.value(key, 0) }, "‹"), h("h1", { class: "mono" }, shownKey(key))),
+      this.status,
       this.list,
     );
     try {
@@ -59,10 +59,10 @@ export class HistoryPanel {
         }
         if (message.created) this.#draw();
       }
-      throw new Error("The server has ended the stream.");
+      throw new Error("The server closed the stream.");
     } catch (error) {
       if (stopping.signal.aborted) return;
-      this.note.textContent = error.isDenied ? "You may not read this key." : `${error.message} Trying again …`;
+      this.status.textContent = error.isDenied ? "You do not have permission to read this key." : `${error.message} Retrying …`;
       if (!error.isDenied) setTimeout(() => this.#stopping === stopping && this.show(key), RETRY_MS);
     }
   }
@@ -78,48 +78,48 @@ export class HistoryPanel {
     const entries = this.#entries.slice(-ENTRIES_MAX);
     const times = await this.#moments.of(entries.map(({ kv }) => kv.changed)).catch(() => new Map());
     const all = this.#entries.length;
-    this.note.textContent = all === 0 ? "Nothing is known of this key: its history was compacted, or it never was." : `${number(all)} ${all === 1 ? "change is" : "changes are"} kept${all > ENTRIES_MAX ? `; these are the last ${ENTRIES_MAX}` : ""}. Open one to see what it changed.`;
+    this.status.textContent = all === 0 ? "This key has no history: it was compacted, or the key never existed." : `${number(all)} ${all === 1 ? "change" : "changes"} in the history${all > ENTRIES_MAX ? `; these are the last ${ENTRIES_MAX}` : ""}. Expand one to see its diff.`;
     for (const entry of entries) entry.element ??= this.#drawn(entry, times.get(entry.kv.changed));
     this.list.replaceChildren(...entries.map(({ element }) => element).reverse());
   }
 
   #drawn(entry, time) {
     const { kv, isDeleted, before } = entry;
-    const kind = isDeleted ? "deleted" : entry.isFirst ? "as it was" : kv.version === 1 ? "created" : "changed";
+    const kind = isDeleted ? "deleted" : entry.isFirst ? "oldest" : kv.version === 1 ? "created" : "changed";
     const open = async (event) => {
       await prepareFor(before?.kv.value ?? kv.value);
       if (!event.target.open || event.target.children.length > 1) return;
       const old = !before || before.isDeleted ? null : before.kv.value;
       event.target.append(
         isDeleted ? changeOf(old ?? "", null) : changeOf(entry.isFirst ? null : old, kv.value),
-        h("div", { class: "actions" }, !isDeleted && h("button", { onclick: () => this.places.value(kv.key, kv.changed) }, "See everything as it was then"), !isDeleted && h("button", { onclick: (click) => this.#offer(entry, click.target) }, "Bring this value back …")),
+        h("div", { class: "actions" }, !isDeleted && h("button", { onclick: () => this.callbacks.value(kv.key, kv.changed) }, "Browse this revision"), !isDeleted && h("button", { onclick: (click) => this.#offer(entry, click.target) }, "Restore this value …")),
       );
     };
     return h(
       "li",
       {},
-      h("details", { ontoggle: open }, h("summary", {}, h("span", { class: `badge ${kind.split(" ")[0]}` }, kind), h("span", {}, `revision ${number(kv.changed)}`), h("span", { class: "quiet" }, shownTime(time)), h("span", { class: "space" }), h("span", { class: "quiet" }, isDeleted ? "" : size(kv.value.length)))),
+      h("details", { ontoggle: open }, h("summary", {}, h("span", { class: `badge ${kind}` }, kind), h("span", {}, `revision ${number(kv.changed)}`), h("span", { class: "quiet" }, shownTime(time)), h("span", { class: "space" }), h("span", { class: "quiet" }, isDeleted ? "" : size(kv.value.length)))),
     );
   }
 
-  /** Show what bringing a value back would change, before it is written. */
+  /** Show the diff that restoring a value would apply, and wait for confirmation. */
   #offer({ kv }, button) {
     const last = this.#entries.at(-1);
     const now = last.isDeleted ? null : last.kv;
     if (now?.value === kv.value) {
-      say("The key has this value now.");
+      toast("The key already has this value.");
       return;
     }
     const write = async () => {
       try {
         const outcome = await put(this.#api, kv.key, kv.value, now);
-        say(outcome.isDone ? "The value is back." : "Not written: somebody was quicker. Look at the newest change.", { isBad: !outcome.isDone });
+        toast(outcome.isDone ? "Value restored." : "Not written: the key was modified concurrently. See the latest change.", { isBad: !outcome.isDone });
         offer.remove();
       } catch (error) {
-        say(`Not written: ${error.message}`, { isBad: true });
+        toast(`Not written: ${error.message}`, { isBad: true });
       }
     };
-    const offer = h("div", { class: "message" }, h("p", {}, "This would change the key so:"), changeOf(now?.value ?? null, kv.value), h("div", { class: "actions" }, h("button", { class: "main", onclick: write }, "Write it"), h("button", { class: "quiet", onclick: () => offer.remove() }, "Leave it")));
+    const offer = h("div", { class: "message" }, h("p", {}, "Restoring applies this change:"), changeOf(now?.value ?? null, kv.value), h("div", { class: "actions" }, h("button", { class: "main", onclick: write }, "Apply"), h("button", { class: "quiet", onclick: () => offer.remove() }, "Cancel")));
     button.closest("details").append(offer);
   }
 }

@@ -1,4 +1,4 @@
-// The view of keys: the tree, and beside it one key, its history, or what changed.
+// The Keys view: the key tree, and a panel with a value, a history or a comparison.
 
 import { readKey, shownKey } from "./bytes.js";
 import { h, number } from "./dom.js";
@@ -11,22 +11,22 @@ import { ValuePanel } from "./value.js";
 export class KeysView {
   #searching = 0;
 
-  /** `go({ key, at, aspect })` shows something else, by way of the page's address. */
+  /** `go({ key, at, aspect })` navigates by changing the URL. */
   constructor(api, live, moments, go) {
     this.go = go;
     this.search = h("input", {
       type: "search",
       class: "mono",
       id: "search",
-      placeholder: "Keys that begin with …",
-      "aria-label": "Keys that begin with",
+      placeholder: "Key prefix …",
+      "aria-label": "Key prefix",
       spellcheck: "false",
       autocapitalize: "off",
       autocomplete: "off",
       oninput: () => this.#typed(),
       onkeydown: (event) => this.#pressed(event),
     });
-    this.separator = h("input", { class: "mono separator", value: "/", maxlength: "8", "aria-label": "What ends the name of a folder", title: "What ends the name of a folder; nothing: one flat list", oninput: () => this.#typed() });
+    this.separator = h("input", { class: "mono separator", value: "/", maxlength: "8", "aria-label": "Folder separator", title: "Folder separator; leave empty for a flat list", oninput: () => this.#typed() });
     const treePlace = h("div", { class: "tree", tabindex: "0", role: "tree", "aria-label": "Keys" });
     const keyPlace = h("section", { class: "key", "aria-label": "Key" });
     this.time = new TimeBar(
@@ -48,7 +48,7 @@ export class KeysView {
     const closed = () => this.#change({ key: null, aspect: "" });
     this.panel = new ValuePanel(keyPlace, api, live, {
       written: (key) => {
-        this.tree.refresh().catch(() => {}); // the live stream tells as well
+        this.tree.refresh().catch(() => {}); // on failure, the watch triggers another refresh
         this.#change({ key });
       },
       closed,
@@ -64,7 +64,7 @@ export class KeysView {
     this.tree.show({ prefix: "", separator: "/", revision: 0 });
   }
 
-  /** Ask for nothing while another view is shown. */
+  /** Stop all requests while another view is shown. */
   hide() {
     this.live.hold(true);
     this.history.close();
@@ -101,7 +101,7 @@ export class KeysView {
     this.panel.create(near.slice(0, cut));
   }
 
-  /** Do what a single key means; return whether it means something. */
+  /** Handle a keyboard shortcut; return whether the key is one. */
   press(name) {
     if (name === "/") this.search.focus();
     else if (name === "n") this.create();

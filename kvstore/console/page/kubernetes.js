@@ -1,5 +1,5 @@
-// Reads objects as a real kube-apiserver stores them: protobuf in an envelope that names the kind.
-// What the fields of a kind are is in kubernetes.json, which is asked for when it is needed first.
+// Decodes objects as kube-apiserver stores them: protobuf in an envelope that names the kind. The
+// field tables are in kubernetes.json, which is fetched on first use.
 
 import { decode, toBase64 } from "./bytes.js";
 
@@ -10,7 +10,7 @@ let tables = null;
 
 const isStored = (value) => value.startsWith(MAGIC);
 
-/** Get ready to show a value: some need more than the page has from the start. */
+/** Fetch the field tables if `value` needs them. */
 export async function prepareFor(value) {
   if (tables !== null || !isStored(value ?? "")) return;
   const response = await fetch("kubernetes.json").catch(() => null);
@@ -21,7 +21,7 @@ export function learn(content) {
   tables = content;
 }
 
-/** The object in a value, as JSON; null if there is none, or if its kind is not known. */
+/** Decode a stored object to JSON; null if the value is not one, or its kind is unknown. */
 export function objectOf(value) {
   if (tables === null || !isStored(value)) return null;
   try {
@@ -33,11 +33,11 @@ export function objectOf(value) {
     const fields = new Map([["apiVersion", JSON.stringify(version)], ["kind", JSON.stringify(kind)]]);
     return written(read(envelope.get(2) ?? "", type, fields));
   } catch {
-    return null; // it is cut short, or something else: its bytes are shown
+    return null; // truncated or malformed: fall back to hex
   }
 }
 
-/** Each field of a message: its number, and a BigInt or bytes. */
+/** Yield each field of a message as its number and a BigInt or bytes. */
 function* fieldsOf(bytes) {
   let at = 0;
   const varint = () => {
@@ -48,7 +48,7 @@ function* fieldsOf(bytes) {
       found |= BigInt(byte & 127) << shift;
       if (byte < 128) return found;
     }
-    throw new RangeError("no number ends here");
+    throw new RangeError("unterminated varint");
   };
   while (at < bytes.length) {
     const key = Number(varint());
@@ -59,30 +59,30 @@ function* fieldsOf(bytes) {
     }
     const size = { 1: 8, 2: -1, 5: 4 }[wire] ?? Infinity;
     const length = size < 0 ? Number(varint()) : size;
-    if (at + length > bytes.length) throw new RangeError("the message ends too early");
+    if (at + length > bytes.length) throw new RangeError("truncated message");
     yield [key >> 3, bytes.slice(at, at + length)];
     at += length;
   }
 }
 
-/** Add the fields of a message to `made`: a Map of names to JSON, or to lists of it. */
-function read(bytes, type, made = new Map()) {
+/** Decode a message into `decoded`, a Map from field names to JSON text or to collections of it. */
+function read(bytes, type, decoded = new Map()) {
   for (const [number, value] of fieldsOf(bytes)) {
     const [marked, form] = tables.types[type][number] ?? [null, ""];
-    if (marked === null) continue; // of a later release
+    if (marked === null) continue; // a field from a newer release
     const name = marked.replace("!", "");
-    if (marked === "") read(value, form, made);
-    else if (form.startsWith("[]")) made.set(name, [...(made.get(name) ?? []), ...itemsOf(value, form.slice(2))]);
+    if (marked === "") read(value, form, decoded);
+    else if (form.startsWith("[]")) decoded.set(name, [...(decoded.get(name) ?? []), ...itemsOf(value, form.slice(2))]);
     else if (form.startsWith("{}")) {
       const entry = new Map(fieldsOf(value));
-      const pairs = made.get(name) ?? new Map();
-      made.set(name, pairs.set(decode(entry.get(1) ?? ""), valueOf(entry.get(2), form.slice(2))));
+      const pairs = decoded.get(name) ?? new Map();
+      decoded.set(name, pairs.set(decode(entry.get(1) ?? ""), valueOf(entry.get(2), form.slice(2))));
     } else {
       const text = valueOf(value, form);
-      if (name !== marked || !EMPTY.has(text)) made.set(name, text);
+      if (name !== marked || !EMPTY.has(text)) decoded.set(name, text);
     }
   }
-  return made;
+  return decoded;
 }
 
 function itemsOf(value, form) {
@@ -129,7 +129,7 @@ function timeOf(parts) {
   return JSON.stringify(`${date.toISOString().slice(0, 19)}${fraction}Z`);
 }
 
-function written(made) {
+function written(decoded) {
   const shown = (held) => (Array.isArray(held) ? `[${held.join(",")}]` : held instanceof Map ? written(held) : held);
-  return `{${[...made].map(([name, held]) => `${JSON.stringify(name)}:${shown(held)}`).join(",")}}`;
+  return `{${[...decoded].map(([name, held]) => `${JSON.stringify(name)}:${shown(held)}`).join(",")}}`;
 }

@@ -1,4 +1,4 @@
-// Draws what differs between two values, with a few lines around each difference.
+// Renders the diff of two values, with a few lines of context.
 
 import { h } from "./dom.js";
 import { compareLines } from "./differences.js";
@@ -6,9 +6,9 @@ import { formatsOf, inFormat } from "./formats.js";
 
 const AROUND = 3;
 const TEXT_MAX = 400_000;
-const WORDS = { "-": "gone: ", "+": "new: ", " ": "" };
+const WORDS = { "-": "removed: ", "+": "added: ", " ": "" };
 
-/** An element that shows how a value changed; null stands for no value. */
+/** Return an element with the diff of two values; null means that the key is absent. */
 export function changeOf(before, after) {
   const formats = [before, after].filter((value) => value !== null).map((value) => formatsOf(value)[0]);
   const format = formats.every((one) => one === formats[0]) ? formats[0] : formats.includes("hex") ? "hex" : "text";
@@ -23,14 +23,14 @@ export function changeOf(before, after) {
 
 function frame(lines) {
   const isNear = lines.map((_, i) => lines.slice(Math.max(0, i - AROUND), i + AROUND + 1).some(([sign]) => sign !== " "));
-  const isShown = isNear.map((is, i) => is || (isNear[i - 1] !== false && isNear[i + 1] !== false)); // a mark is as long as one line
+  const isShown = isNear.map((is, i) => is || (isNear[i - 1] !== false && isNear[i + 1] !== false)); // do not replace a single line with an ellipsis
   const drawn = [];
   for (const [i, [sign, line]] of lines.entries()) {
     if (!isShown[i]) {
       if (i === 0 || isShown[i - 1]) drawn.push(h("span", { class: "line cut" }, "⋯\n"));
       continue;
     }
-    const kind = { "-": "gone", "+": "come", " ": "same" }[sign];
+    const kind = { "-": "removed", "+": "added", " ": "same" }[sign];
     drawn.push(h("span", { class: `line ${kind}` }, h("span", { class: "sign", "aria-label": WORDS[sign] }, `${sign} `), `${line}\n`));
   }
   return h("pre", { class: "value change" }, drawn);

@@ -1,15 +1,15 @@
-// Tells when keys have changed that are on the screen.
+// Refreshes the keys on screen when they change.
 //
-// One stream serves the whole page. It is closed as soon as it has told something, and opened again
-// after a pause that grows while changes go on: however much is written, a page costs its server a
-// few requests a second, and nothing while nobody looks at it.
+// One watch stream serves the whole UI. It is closed after its first event and reopened after a
+// backoff that grows while changes continue. So a tab costs the server at most a few requests per
+// second at any write rate, and nothing while it is hidden.
 
 import { rangeOf } from "./api.js";
 
 const PAUSE_MS = 700;
 const PAUSE_BUSY_MS = 8000;
 const PAUSE_MAX_MS = 30_000;
-const COST = 600; // ten pages may keep a server busy for a sixtieth of the time
+const COST = 600; // backoff per unit of server time: ten tabs use at most 1/60 of a server
 
 export class Live {
   #api;
@@ -17,7 +17,7 @@ export class Live {
   #stopping = null;
   #restarting = 0;
   #generation = 0;
-  #isHeld = false;
+  #isPaused = false;
 
   constructor(api) {
     this.#api = api;
@@ -25,9 +25,9 @@ export class Live {
   }
 
   /**
-   * Call `refresh` when keys in `spans` change after revision `since`.
+   * Call `refresh` when a key in `spans` changes after revision `since`.
    *
-   * It returns the revision that it then shows.
+   * `refresh` returns the revision that it has loaded.
    */
   follow(who, spans, since, refresh) {
     const before = this.#followers.get(who);
@@ -45,29 +45,29 @@ export class Live {
     if (this.#followers.delete(who)) this.#restart();
   }
 
-  /** Follow nothing while another view is shown. */
-  hold(isHeld) {
-    if (this.#isHeld === isHeld) return;
-    this.#isHeld = isHeld;
+  /** Suspend all watches while another view is shown. */
+  hold(isPaused) {
+    if (this.#isPaused === isPaused) return;
+    this.#isPaused = isPaused;
     this.#restart();
   }
 
   #restart() {
     clearTimeout(this.#restarting);
-    this.#restarting = setTimeout(() => this.#run(), 120); // people scroll
+    this.#restarting = setTimeout(() => this.#run(), 120); // debounce while the user scrolls
   }
 
   async #run() {
     const generation = ++this.#generation;
     this.#stopping?.abort();
-    const isUnseen = this.#isHeld || document.visibilityState !== "visible";
+    const isUnseen = this.#isPaused || document.visibilityState !== "visible";
     let pause = PAUSE_MS;
     let hasFailed = false;
     while (generation === this.#generation && !isUnseen && this.#followers.size > 0) {
       const began = performance.now();
       try {
         const followers = [...this.#followers.values()];
-        if (hasFailed) await refresh(followers, Infinity); // this also asks for a user, if one is needed
+        if (hasFailed) await refresh(followers, Infinity); // also prompts for a sign-in if necessary
         hasFailed = false;
         const work = await this.#watch(followers);
         const isBusy = performance.now() - began < 2 * pause;
@@ -83,17 +83,17 @@ export class Live {
   }
 
   /**
-   * Refresh what is older than the store, then wait until a key changes that is seen.
+   * Refresh the stale followers, then wait until a visible key changes.
    *
-   * Returns how long the server worked for it, in milliseconds. The watch begins now: to begin in
-   * the past would make the server read all that was written since.
+   * Returns an estimate of the server's processing time, in milliseconds. The watch starts at the
+   * current revision, because an older one would make the server scan all writes since.
    */
   async #watch(followers) {
     const stopping = new AbortController();
     this.#stopping = stopping;
     const owners = followers.flatMap((one) => one.ranges.map(() => one));
     const creates = followers.flatMap(({ ranges }) => ranges).map((range, i) => ({ create_request: { ...range, watch_id: i + 1 } }));
-    const asked = performance.now();
+    const sent = performance.now();
     let waiting = creates.length;
     let work = 0;
     try {
@@ -104,7 +104,7 @@ export class Live {
           if (waiting > 0) continue;
           const created = performance.now();
           await refresh(followers, Number(message.header.revision));
-          work = performance.now() - created - (created - asked); // less the way there and back
+          work = performance.now() - created - (created - sent); // minus the round-trip time
         } else if (waiting === 0) {
           const { since } = owners[Number(message.watch_id ?? 0) - 1] ?? followers[0];
           if (message.events?.some(({ kv }) => Number(kv.mod_revision) > since)) return work;

@@ -1,9 +1,9 @@
-// Finds locks and elections among the keys of leases. Pure.
+// Finds locks and elections among the keys attached to leases. Pure.
 //
-// Whoever wants a lock writes the key NAME/LEASE, with the lease's number in hexadecimal, and keeps
-// it alive. The oldest of these keys holds the lock; the others wait in turn.
+// Each contender writes the key NAME/LEASE, with its lease ID in hexadecimal. The oldest key holds
+// the lock, and the others wait in order of creation.
 
-/** The names of locks: `leases` are `{ id, keys }`, with the id as a decimal text. */
+/** Return the lock names. `leases` are `{ id, keys }`, with the ID as a decimal string. */
 export function lockNames(leases) {
   const names = new Set();
   for (const { id, keys } of leases) {
@@ -13,6 +13,6 @@ export function lockNames(leases) {
   return [...names].sort();
 }
 
-/** Who has the lock `name` and who waits for it, of the keys below NAME/. */
-export const inTurn = (name, keys) =>
+/** Return the queue of the lock `name`, holder first, given the keys under NAME/. */
+export const lockQueue = (name, keys) =>
   keys.filter(({ key }) => /^[0-9a-f]+$/.test(key.slice(name.length + 1))).sort((a, b) => a.created - b.created);

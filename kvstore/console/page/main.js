@@ -1,4 +1,4 @@
-// Starts the page: views, their addresses after `#`, and keys that work everywhere.
+// The entry point: sets up the views, hash routing and keyboard shortcuts.
 
 import { AccessView } from "./access_view.js";
 import { Api } from "./api.js";
@@ -9,20 +9,20 @@ import { FeedView } from "./feed_view.js";
 import { KeysView } from "./keys_view.js";
 import { Live } from "./live.js";
 import { Moments } from "./moments.js";
-import { askUser } from "./sign_in.js";
+import { promptSignIn } from "./sign_in.js";
 
-const api = new Api(askUser);
+const api = new Api(promptSignIn);
 const live = new Live(api);
 
 api.onReach = (isThere) => {
-  byId("reach").textContent = isThere ? "" : "The server does not answer. Trying again …";
+  byId("reach").textContent = isThere ? "" : "The server is not responding. Retrying …";
 };
 api.onUser = (name) => {
   byId("user").textContent = name;
   byId("sign-out").hidden = !name;
 };
 
-byId("sign-out").addEventListener("click", () => location.reload()); // the token is in this page's memory only
+byId("sign-out").addEventListener("click", () => location.reload()); // reloading discards the in-memory token
 
 const keys = new KeysView(api, live, new Moments(api), (what) => {
   const address = addressOf(what);
@@ -62,7 +62,7 @@ function route() {
     view.show();
     return;
   }
-  links.keys.href = location.hash || "#/keys"; // other views lead back to the same place
+  links.keys.href = location.hash || "#/keys"; // return to the same key from other views
   const more = new URLSearchParams(query);
   keys.show({ key: key ? readKey(decodeURIComponent(key)) : null, at: Number(more.get("at")) || 0, aspect: more.get("show") ?? "" });
 }

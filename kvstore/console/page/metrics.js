@@ -1,4 +1,4 @@
-// Reads `/metrics`, and makes rates and mean times of it. Pure, but for the drawing of a picture.
+// Parses `/metrics`, derives rates and mean latencies, and draws sparklines.
 
 import { number } from "./dom.js";
 
@@ -8,11 +8,11 @@ const [WIDTH, HEIGHT] = [160, 36];
 export const CHARTS = [
   { name: "Puts", unit: "/s", total: "etcd_mvcc_put_total" },
   { name: "Reads", unit: "/s", total: "etcd_mvcc_range_total" },
-  { name: "Events to watchers", unit: "/s", total: "etcd_debugging_mvcc_events_total" },
-  { name: "Sync of the log", unit: " ms", histogram: "etcd_disk_wal_fsync_duration_seconds" },
+  { name: "Watch events", unit: "/s", total: "etcd_debugging_mvcc_events_total" },
+  { name: "WAL fsync", unit: " ms", histogram: "etcd_disk_wal_fsync_duration_seconds" },
 ];
 
-/** The numbers in a text of metrics, by name; labels are added up. */
+/** Parse the Prometheus text format into values by name, summed over labels. */
 export function readMetrics(text) {
   const found = new Map();
   for (const line of text.split("\n")) {
@@ -22,7 +22,7 @@ export function readMetrics(text) {
   return found;
 }
 
-/** What a chart shows between two readings: a rate a second, or a mean in milliseconds. */
+/** Return a chart's value between two scrapes: a rate per second, or a mean in milliseconds. */
 export function between(chart, before, after, seconds) {
   const grown = (name) => Math.max(0, (after.get(name) ?? 0) - (before.get(name) ?? 0));
   if (chart.total) return grown(chart.total) / seconds;
@@ -32,8 +32,8 @@ export function between(chart, before, after, seconds) {
 
 export const shownValue = (value) => (value >= 10 ? number(Math.round(value)) : String(Number(value.toFixed(1))));
 
-/** A small picture of the last values. */
-export function picture(values, length) {
+/** Draw a sparkline of the latest values. */
+export function sparkline(values, length) {
   const svg = document.createElementNS(SVG, "svg");
   svg.setAttribute("viewBox", `0 0 ${WIDTH} ${HEIGHT}`);
   svg.setAttribute("aria-hidden", "true");

@@ -1,5 +1,5 @@
-// Which revision was current when. Members of this project know; for a real etcd, revisions have no
-// times, and the page does without.
+// Maps between revisions and times. etcd does not record revision times, so the UI omits them
+// there.
 
 const CODE_NOT_FOUND = 5;
 const CODE_UNIMPLEMENTED = 12;
@@ -13,12 +13,12 @@ export class Moments {
     this.#api = api;
   }
 
-  /** Whether this server can say when a revision was written. */
+  /** Whether the server records revision times. */
   get areKnown() {
     return this.#isKnown;
   }
 
-  async #ask(body) {
+  async #query(body) {
     if (!this.#isKnown) return null;
     try {
       return await this.#api.call("kvstore/times", body);
@@ -31,23 +31,23 @@ export class Moments {
 
   /** The oldest revision that can be read. */
   async oldest() {
-    const answer = await this.#ask({});
-    if (answer) return Math.max(1, Number(answer.compact_revision ?? 1));
+    const response = await this.#query({});
+    if (response) return Math.max(1, Number(response.compact_revision ?? 1));
     return this.#api.oldestRevision("");
   }
 
-  /** The revision that was current at a time in milliseconds; null if nobody knows. */
+  /** Return the revision that was current at a Unix time in milliseconds; null if unknown. */
   async at(time) {
-    const answer = await this.#ask({ moments: [String(Math.round(time))] });
-    return Number(answer?.moments?.[0]?.revision ?? 0) || null;
+    const response = await this.#query({ moments: [String(Math.round(time))] });
+    return Number(response?.moments?.[0]?.revision ?? 0) || null;
   }
 
-  /** When these revisions were written, as a Map; those of which nobody knows are left out. */
+  /** Return a Map from revisions to their times, omitting the unknown ones. */
   async of(revisions) {
-    const asked = [...new Set(revisions)].filter((one) => one && !this.#times.has(one)).slice(0, 1000);
-    if (asked.length > 0) {
-      const answer = await this.#ask({ revisions: asked.map(String) });
-      for (const { revision, unix_ms: time } of answer?.revisions ?? []) {
+    const missing = [...new Set(revisions)].filter((one) => one && !this.#times.has(one)).slice(0, 1000);
+    if (missing.length > 0) {
+      const response = await this.#query({ revisions: missing.map(String) });
+      for (const { revision, unix_ms: time } of response?.revisions ?? []) {
         if (time) this.#times.set(Number(revision), Number(time));
       }
     }
@@ -58,7 +58,7 @@ export class Moments {
 const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const calendar = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "medium" });
 
-/** A time as people say it: without the day if it is today. */
+/** Format a time, omitting the date if it is today. */
 export function shownTime(time) {
   if (!time) return "";
   const date = new Date(time);

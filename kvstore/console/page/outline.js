@@ -1,7 +1,8 @@
-// The tree of keys, as far as it is known. Pure: it asks nobody, and is told what was found.
+// The model of the partially loaded key tree. Pure: the caller sends requests and passes in
+// responses.
 //
-// A level has parts, in the order of their keys: single keys, folders, and gaps, of which only the
-// number of keys is known. A part covers the keys from `from` up to `end`, without `end` itself.
+// A level is a sorted list of parts: keys, folders, and gaps, which are ranges that are not loaded
+// and have only a key count. A part covers the range [from, end).
 
 import { isBefore, prefixEnd } from "./bytes.js";
 
@@ -11,9 +12,9 @@ export const GAP = "gap";
 
 export class Outline {
   /**
-   * `prefix`: show only keys that begin so. `separator` ends the name of a folder.
+   * `prefix` limits the tree to keys that start with it, and `separator` delimits folders.
    *
-   * `opened` names folders that are open from the start; the outline keeps it up to date.
+   * `opened` is the set of open folders, which the outline keeps up to date.
    */
   constructor(prefix, separator, opened = new Set()) {
     this.separator = separator;
@@ -22,7 +23,7 @@ export class Outline {
     this.top = newLevel(prefix, prefixEnd(prefix), cut < 0 ? "" : prefix.slice(0, cut + separator.length));
   }
 
-  /** Show several ranges, a folder each: what somebody with few rights may see. */
+  /** Build a tree with one folder per range, for a user who may read only those ranges. */
   static ofRanges(ranges, separator) {
     const outline = new Outline("", separator);
     outline.top.parts = ranges.map(({ from, end }) => {
@@ -39,7 +40,7 @@ export class Outline {
     return sizeOf(this.top);
   }
 
-  /** The rows `first` to `first + count`; a row in a gap knows its place there. */
+  /** Return `count` rows starting at `first`. A row in a gap has its offset in the gap. */
   rows(first, count) {
     const found = [];
     let skipped = 0;
@@ -63,7 +64,7 @@ export class Outline {
     return found;
   }
 
-  /** The number of the row that shows `key` or the folder `key`; -1 while it is not known. */
+  /** Return the row index of a key or folder; -1 if it is not loaded. */
   rowOf(key) {
     let row = 0;
     const walk = (level) => {
@@ -80,7 +81,7 @@ export class Outline {
     return walk(this.top) ? row : -1;
   }
 
-  /** The deepest part that covers `key`, with its level; null if nothing does. */
+  /** Return the deepest part that covers `key`, with its level; null if there is none. */
   around(key) {
     let level = this.top;
     let found = null;
@@ -102,10 +103,10 @@ export class Outline {
   close(folder) {
     this.opened.delete(folder.from);
     folder.isOpen = false;
-    folder.level = null; // asked anew when it is opened: it may have changed by then
+    folder.level = null; // reloaded when it is reopened, since it may have changed
   }
 
-  /** Where to begin to read a gap, to see `key`: folders are read from their start. */
+  /** Return the key at which to read a gap to reach `key`. Folders are read from their start. */
   startOf(key, level, gap) {
     const cut = this.separator ? key.indexOf(this.separator, level.base.length) : -1;
     const start = cut < 0 ? key : key.slice(0, cut + this.separator.length);
@@ -113,16 +114,16 @@ export class Outline {
   }
 
   /**
-   * Put the answer to a question about [from, end) in its place.
+   * Merge the response to a range request for [from, end) into `level`.
    *
-   * Returns the last folder if the answer ended inside it: `setCount` has to follow. With `place`,
-   * the answer begins at that row of the gap in which `from` lies. With `now`, what is new or has
-   * changed remembers that time.
+   * Returns the last folder if the response ended inside it; the caller must then call `setCount`.
+   * `place` is the row of the gap at which the response starts. `now` is stored as the change time
+   * of new and modified parts.
    */
-  absorb(level, from, end, answer, { place = null, now = 0 } = {}) {
-    const found = this.#grouped(level, answer.keys);
+  absorb(level, from, end, response, { place = null, now = 0 } = {}) {
+    const found = this.#grouped(level, response.keys);
     const last = found.at(-1);
-    const covered = answer.hasMore && last ? last.end : end;
+    const covered = response.hasMore && last ? last.end : end;
     const old = new Map();
     const before = [];
     const after = [];
@@ -132,23 +133,23 @@ export class Outline {
       else if (part.kind !== GAP) old.set(part.from, part);
       else {
         if (part.from < from) {
-          before.push(newGap(part.from, from, place ?? Math.max(1, part.count - answer.count)));
+          before.push(newGap(part.from, from, place ?? Math.max(1, part.count - response.count)));
         }
         if (end !== null && isBefore(end, part.end)) after.unshift(newGap(end, part.end, part.count));
       }
     }
-    if (last?.kind === FOLDER) last.isPartial = answer.hasMore;
+    if (last?.kind === FOLDER) last.isPartial = response.hasMore;
     for (const part of found) {
       keep(old.get(part.from), part, now);
       if (part.kind === FOLDER && !part.isOpen && this.opened.has(part.from)) this.open(part);
     }
-    const rest = answer.count - answer.keys.length;
+    const rest = response.count - response.keys.length;
     if (isBefore(covered, end) && covered !== end && rest > 0) after.unshift(newGap(covered, end, rest));
     level.parts = [...before, ...found, ...after];
-    return answer.hasMore && last?.kind === FOLDER ? last : null;
+    return response.hasMore && last?.kind === FOLDER ? last : null;
   }
 
-  /** Say how many keys a folder has. One without keys goes. */
+  /** Set a folder's key count, removing the folder if it is empty. */
   setCount(level, folder, count, now = 0) {
     const next = level.parts[level.parts.indexOf(folder) + 1];
     if (folder.isPartial && next?.kind === GAP) {
@@ -161,8 +162,8 @@ export class Outline {
     if (count === 0 && !folder.isRange) level.parts.splice(level.parts.indexOf(folder), 1);
   }
 
-  /** What to ask to know whether these rows are still right: ranges of keys, and folders to count. */
-  questions(rows) {
+  /** Return the queries that revalidate `rows`: key ranges to read, and folders to count. */
+  queries(rows) {
     if (this.top.parts.length === 0) return [this.#everything()];
     const seen = new Map();
     for (const { level, index } of rows) {
@@ -170,24 +171,24 @@ export class Outline {
       if (span === undefined) seen.set(level, [index, index]);
       else span[1] = index;
     }
-    const asked = [];
+    const queries = [];
     for (const [level, [first, last]] of seen) {
       let cursor = first === 0 ? level.from : level.parts[first].from;
-      const ask = (end) => {
-        if (cursor !== null && cursor !== end && isBefore(cursor, end)) asked.push({ level, from: cursor, end });
+      const addQuery = (end) => {
+        if (cursor !== null && cursor !== end && isBefore(cursor, end)) queries.push({ level, from: cursor, end });
       };
       for (const part of level.parts.slice(first, last + 1)) {
         if (part.kind === KEY) continue;
-        if (!level.parts[0]?.isRange) ask(part.from);
-        if (part.kind === FOLDER) asked.push({ level, from: part.from, end: part.end, folder: part });
+        if (!level.parts[0]?.isRange) addQuery(part.from);
+        if (part.kind === FOLDER) queries.push({ level, from: part.from, end: part.end, folder: part });
         cursor = part.end;
       }
-      if (!level.parts[0]?.isRange) ask(level.parts[last + 1]?.from ?? level.end);
+      if (!level.parts[0]?.isRange) addQuery(level.parts[last + 1]?.from ?? level.end);
     }
-    return asked;
+    return queries;
   }
 
-  /** The ranges of keys that these rows show, as few as there can be. */
+  /** Return the fewest key ranges that cover `rows`. */
   spans(rows) {
     if (this.top.parts.length === 0) return [this.#everything()];
     const spans = new Map();
@@ -209,7 +210,7 @@ export class Outline {
     return merged;
   }
 
-  /** Where the first key may appear while there is none. */
+  /** The range of the whole tree, which is watched while the tree is empty. */
   #everything() {
     return { level: this.top, from: this.top.from, end: this.top.end };
   }

@@ -1,15 +1,16 @@
-// Scrolls through any number of rows of one height. Browsers limit how high an element can be, so a
-// long list lies in a shorter one: small steps move it by pixels, and a drag of the bar by its share.
+// A virtual scroller for any number of equal-height rows. Browsers limit an element's height, so a
+// long list is mapped onto a shorter element: small scrolls move by pixels, and dragging the
+// scrollbar moves proportionally.
 
 const HEIGHT_MAX = 6_000_000;
 
 export class Scroller {
   #length = 0;
-  #top = 0; // of the view, in pixels of the whole list
+  #top = 0; // the viewport's offset in the full list, in pixels
   #lastScroll = 0;
   #settling = 0;
 
-  /** `draw()` is called when other rows are to be seen. `place` scrolls; `space` gives it height. */
+  /** `draw()` is called when the visible rows change. `place` scrolls; `space` sets its height. */
   constructor(place, space, draw) {
     this.place = place;
     this.space = space;
@@ -35,17 +36,17 @@ export class Scroller {
     this.#top = Math.min(this.#top, this.#topMax);
   }
 
-  /** Where a row is drawn, in pixels inside the element that scrolls. */
+  /** Return a row's position in the scrolling element, in pixels. */
   yOf(row) {
     return row * this.rowHeight - this.#top + this.place.scrollTop;
   }
 
-  /** Scroll as little as it takes to see a row. */
+  /** Scroll the minimum distance that makes a row visible. */
   reveal(row) {
     const height = this.rowHeight;
-    const room = this.place.clientHeight;
+    const viewport = this.place.clientHeight;
     if (row * height < this.#top) this.#goTo(row * height);
-    else if ((row + 1) * height > this.#top + room) this.#goTo((row + 1) * height - room);
+    else if ((row + 1) * height > this.#top + viewport) this.#goTo((row + 1) * height - viewport);
   }
 
   get #height() {
@@ -82,7 +83,7 @@ export class Scroller {
     }, 200);
   }
 
-  /** Put the bar where the view is. */
+  /** Move the scrollbar to match the viewport. */
   #settle() {
     this.place.scrollTop = this.#topMax ? (this.#top / this.#topMax) * this.#scrollMax : 0;
     this.#lastScroll = this.place.scrollTop;

@@ -1,14 +1,14 @@
-// Finds a key by its place among millions, without reading them. etcd's API has no "the 500,000th
-// key", but it counts ranges. So the range is cut wherever its next byte differs, the parts are
-// counted in one request, and the search goes on in the part that holds the place.
+// Finds the key at an index without reading the keys before it. etcd's API has no offset, but it
+// can count ranges. So each step splits the range on its next differing byte, counts the parts in
+// one transaction, and descends into the part that contains the index.
 
 import { isBefore } from "./bytes.js";
 
-const PARTS = 90; // a transaction has 128 operations at most
+const PARTS = 90; // below the limit of 128 operations per transaction
 const STEPS = 60;
 
 /**
- * Return where to read to be at place `wanted` of [from, end), or up to `slack` keys before it.
+ * Return a start key for index `wanted` of [from, end), at most `slack` keys early.
  *
  * `count(ranges)` returns the number of keys in each range.
  */
@@ -31,7 +31,7 @@ export async function seek({ from, end, wanted, slack, count }) {
   return { key: low, place };
 }
 
-/** Keys between two others that differ in the first byte in which keys between them can differ. */
+/** Return split points between two keys, on the first byte in which keys between them can differ. */
 export function cutsBetween(low, high) {
   let length = 0;
   while (high !== null && length < low.length && low[length] === high[length]) length += 1;

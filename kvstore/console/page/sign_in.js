@@ -1,9 +1,9 @@
-// Asks for a name and a password. Both leave this form only for the server.
+// The sign-in dialog. The credentials are sent to the server and are not stored.
 
 import { h } from "./dom.js";
 
 /** Show the form until `signIn(name, password)` succeeds. */
-export function askUser(reason, signIn) {
+export function promptSignIn(reason, signIn) {
   return new Promise((resolve) => {
     const message = h("p", { class: "message", role: "alert" }, explained(reason));
     const name = h("input", { id: "name", autocomplete: "username", autocapitalize: "off", spellcheck: "false", required: true });
@@ -13,7 +13,7 @@ export function askUser(reason, signIn) {
       try {
         await signIn(name.value, password.value);
       } catch (error) {
-        message.textContent = /authentication failed/.test(error.message) ? "The name or the password is wrong." : error.message;
+        message.textContent = /authentication failed/.test(error.message) ? "Incorrect user name or password." : error.message;
         password.select();
         return;
       }
@@ -32,4 +32,4 @@ export function askUser(reason, signIn) {
 }
 
 const explained = (reason) =>
-  /invalid auth token|store is old/.test(reason) ? "Your session has ended. Sign in again to go on where you were." : "This cluster asks who you are.";
+  /invalid auth token|store is old/.test(reason) ? "Your session has expired. Sign in again to continue." : "This cluster requires authentication.";

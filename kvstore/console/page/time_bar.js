@@ -1,9 +1,9 @@
-// Goes through time: a slider over the revisions that are kept.
+// The time travel bar: a slider over the uncompacted revisions.
 
-import { h, number, say } from "./dom.js";
+import { h, number, toast } from "./dom.js";
 import { shownTime } from "./moments.js";
 
-const ASK_AGAIN_MS = 20_000;
+const REFETCH_MS = 20_000;
 const MINUTE_MS = 60_000;
 const STEPS = [
   ["1 minute ago", MINUTE_MS],
@@ -20,9 +20,9 @@ export class TimeBar {
   #oldest = 1;
   #newest = 1;
   #revision = 0;
-  #askedAt = 0;
+  #fetchedAt = 0;
 
-  /** `go(revision)` shows another moment, 0 for now; `compare()` shows what changed since. */
+  /** `go(revision)` navigates to a revision, 0 for the latest; `compare()` opens the comparison. */
   constructor(moments, go, compare) {
     this.#moments = moments;
     this.go = go;
@@ -34,14 +34,14 @@ export class TimeBar {
     this.#draw();
   }
 
-  /** Show which revision the page shows, 0 for now. */
+  /** Set the displayed revision; 0 for the latest. */
   show(revision) {
     this.#revision = revision;
     this.#draw();
     this.#refresh();
   }
 
-  /** Say which revision is the newest. */
+  /** Record the store's latest revision. */
   set newest(revision) {
     if (revision <= this.#newest) return;
     this.#newest = revision;
@@ -52,16 +52,16 @@ export class TimeBar {
     return this.#oldest;
   }
 
-  /** Ask which revisions are kept. */
+  /** Fetch the oldest readable revision, and the time of the displayed one. */
   async #refresh() {
     try {
-      if (Date.now() - this.#askedAt > ASK_AGAIN_MS) {
-        this.#askedAt = Date.now();
+      if (Date.now() - this.#fetchedAt > REFETCH_MS) {
+        this.#fetchedAt = Date.now();
         this.#oldest = await this.#moments.oldest();
       }
       if (this.#revision) await this.#moments.of([this.#revision]);
     } catch {
-      return; // the tree says what is wrong
+      return; // the tree displays the error
     }
     this.#draw();
   }
@@ -94,10 +94,10 @@ export class TimeBar {
     this.steps.value = "";
     try {
       const revision = await this.#moments.at(Date.now() - ago);
-      if (revision === null || revision < this.#oldest) say("That is further back than this cluster's history goes.", { isBad: true });
+      if (revision === null || revision < this.#oldest) toast("The cluster's history does not go back that far.", { isBad: true });
       else this.go(revision >= this.#newest ? 0 : revision);
     } catch (error) {
-      say(error.message, { isBad: true });
+      toast(error.message, { isBad: true });
     }
   }
 }

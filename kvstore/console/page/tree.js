@@ -1,4 +1,4 @@
-// The tree of keys on the left. It asks for what is seen, and for nothing else.
+// The key tree on the left. It loads only the visible rows.
 
 import { isBefore, prefixEnd, shownKey } from "./bytes.js";
 import { h, number } from "./dom.js";
@@ -8,8 +8,8 @@ import { Scroller } from "./scroller.js";
 import { seek } from "./seek.js";
 
 const PAGE_KEYS = 200;
-const BACK_KEYS = 500; // when somebody scrolls up into a gap
-const QUESTIONS_MAX = 100; // in one transaction
+const BACK_KEYS = 500; // loaded when the user scrolls up into a gap
+const QUERIES_MAX = 100; // per transaction
 const GLOW_MS = 1600;
 
 export class Tree {
@@ -17,17 +17,17 @@ export class Tree {
   #api;
   #live;
   #rows = [];
-  #asOf = 0; // all rows that are shown are at least as new as this revision; 0: none is known yet
-  #row = 0; // the one that the keyboard is at
-  #rowKey = null; // what it shows, if that is known: other rows may come before it
+  #asOf = 0; // every visible row is at least this recent; 0 until the first load
+  #row = 0; // the focused row
+  #rowKey = null; // its key, if loaded, to keep the focus when rows are inserted above
   #isLoading = false;
   #generation = 0;
   #revision = 0;
   #ranges = null;
   #problem = "";
-  #goal = null; // a key that is to be shown, as soon as its folder is known
+  #goal = null; // a key to reveal once its folder is loaded
 
-  /** `choose(key)` is called when somebody picks a key. */
+  /** `choose(key)` is called when the user selects a key. */
   constructor(place, api, live, choose) {
     this.#api = api;
     this.#live = live;
@@ -42,14 +42,14 @@ export class Tree {
     new ResizeObserver(() => this.draw()).observe(place);
   }
 
-  /** Show the keys that begin with `prefix`, as they were at `revision` (0: as they are now). */
+  /** Show the keys that start with `prefix` at `revision` (0 for the latest). */
   show({ prefix, separator, revision }) {
     this.#generation += 1;
     this.#isLoading = false;
     this.#revision = revision;
     this.#asOf = 0;
     this.#problem = "";
-    // Who goes through time wants to see the same folders.
+    // Keep the same folders open when only the revision changes.
     const isSame = this.#outline !== null && prefix === this.prefix && separator === this.separator;
     const opened = isSame ? this.#outline.opened : new Set();
     if (!isSame) {
@@ -82,7 +82,7 @@ export class Tree {
     this.#rows = outline.rows(first, this.scroller.visible + 8);
     const drawn = this.#rows.map((row, i) => this.#drawn(row, first + i));
     if (this.#problem) drawn.splice(0, drawn.length, h("p", { class: "tree-note" }, this.#problem));
-    else if (outline.size === 0) drawn.push(h("p", { class: "tree-note" }, this.prefix ? "No key begins so." : "There are no keys."));
+    else if (outline.size === 0) drawn.push(h("p", { class: "tree-note" }, this.prefix ? "No keys have this prefix." : "There are no keys."));
     this.space.replaceChildren(...drawn);
     this.place.setAttribute("aria-activedescendant", `row-${this.#row}`);
     if (!this.#problem) this.#load();
@@ -95,7 +95,7 @@ export class Tree {
     element.style.paddingInlineStart = `${0.6 + depth * 1.1}rem`;
     if (row === this.#row) element.classList.add("at");
     if (part.kind === GAP) {
-      element.append(h("span", { class: "bone" }));
+      element.append(h("span", { class: "skeleton" }));
       element.dataset.offset = offset;
       return element;
     }
@@ -107,7 +107,7 @@ export class Tree {
     if (part.kind === FOLDER) {
       element.setAttribute("aria-expanded", String(part.isOpen));
       element.append(
-        h("span", { class: "twist", "aria-hidden": "true" }),
+        h("span", { class: "chevron", "aria-hidden": "true" }),
         h("span", { class: "name" }, part.isRange ? nameOfRange(part) : shownKey(part.from.slice(level.base.length))),
         h("span", { class: "count" }, part.isPartial || !part.count ? "" : number(part.count)),
       );
@@ -121,7 +121,7 @@ export class Tree {
     return element;
   }
 
-  // --- asking
+  // --- loading
 
   async #load() {
     if (this.#isLoading) return;
@@ -137,12 +137,12 @@ export class Tree {
     } catch (error) {
       if (generation !== this.#generation) return;
       if (error.isDenied && this.#ranges === null && !this.prefix) {
-        await this.#findRights();
+        await this.#loadPermissions();
         return;
       }
-      if (error.isCompacted) error.message = "This revision is compacted away. Choose a later one.";
-      this.#problem = error.isDenied ? "You may not read these keys." : error.message;
-      if (error.isAway) setTimeout(() => this.#again(generation), 2000);
+      if (error.isCompacted) error.message = "This revision has been compacted. Choose a later one.";
+      this.#problem = error.isDenied ? "You do not have permission to read these keys." : error.message;
+      if (error.isUnavailable) setTimeout(() => this.#again(generation), 2000);
     } finally {
       if (generation === this.#generation) this.#isLoading = false;
     }
@@ -171,25 +171,25 @@ export class Tree {
       if (isEnd) limit = 2 * BACK_KEYS;
       else place = offset;
     }
-    const answer = await this.#api.keys(from, part.end, { limit, revision });
+    const response = await this.#api.keys(from, part.end, { limit, revision });
     if (generation !== this.#generation || !level.parts.includes(part)) return;
-    this.#asOf ||= answer.asOf;
-    const open = this.#outline.absorb(level, from, part.end, answer, { place });
+    this.#asOf ||= response.asOf;
+    const open = this.#outline.absorb(level, from, part.end, response, { place });
     if (open) this.#outline.setCount(level, open, await this.#api.count(open.from, open.end, revision));
   }
 
   async #count(ranges, revision) {
-    const asked = ranges.map(({ from, end }) => ({
+    const requests = ranges.map(({ from, end }) => ({
       request_range: { ...rangeOf(from, end), count_only: true, revision },
     }));
-    const answer = await this.#api.txn([], asked);
-    return answer.responses.map((one) => Number(one.response_range.count ?? 0));
+    const response = await this.#api.txn([], requests);
+    return response.responses.map((one) => Number(one.response_range.count ?? 0));
   }
 
-  /** Somebody who may not read everything sees what they may. */
-  async #findRights() {
+  /** Fall back to the ranges that the user has permission to read. */
+  async #loadPermissions() {
     const ranges = await readableRanges(this.#api);
-    if (ranges.length === 0) this.#problem = "Your roles allow no reading.";
+    if (ranges.length === 0) this.#problem = "Your roles have no read permissions.";
     this.#isLoading = false;
     this.limitTo(ranges);
   }
@@ -204,20 +204,20 @@ export class Tree {
     this.#live.follow(this, this.#outline.spans(this.#rows), this.#asOf, () => this.refresh());
   }
 
-  /** Ask again for the rows that are seen; return the revision of the answer. */
+  /** Reload the visible rows, and return the response's revision. */
   async refresh() {
     const outline = this.#outline;
-    const questions = outline.questions(this.#rows).slice(0, QUESTIONS_MAX);
-    if (questions.length === 0 || this.#revision) return this.#asOf;
-    const asked = questions.map(({ from, end, folder }) => ({
+    const queries = outline.queries(this.#rows).slice(0, QUERIES_MAX);
+    if (queries.length === 0 || this.#revision) return this.#asOf;
+    const requests = queries.map(({ from, end, folder }) => ({
       request_range: { ...rangeOf(from, end), ...(folder ? { count_only: true } : { keys_only: true, limit: 2 * PAGE_KEYS }) },
     }));
-    const answer = await this.#api.txn([], asked);
+    const response = await this.#api.txn([], requests);
     if (outline !== this.#outline) return this.#asOf;
-    this.#asOf = Number(answer.header.revision);
+    this.#asOf = Number(response.header.revision);
     const now = Date.now();
-    for (const [i, { level, from, end, folder }] of questions.entries()) {
-      const found = readRange(answer.responses[i].response_range);
+    for (const [i, { level, from, end, folder }] of queries.entries()) {
+      const found = readRange(response.responses[i].response_range);
       if (folder) {
         if (level.parts.includes(folder)) outline.setCount(level, folder, found.count, now);
       } else {
@@ -230,7 +230,7 @@ export class Tree {
     return this.#asOf;
   }
 
-  // --- by hand
+  // --- mouse and keyboard
 
   #clicked(event) {
     const element = event.target.closest(".row");
@@ -293,24 +293,24 @@ export class Tree {
     if (parent >= 0) this.#move(parent - this.#row, Infinity);
   }
 
-  /** The prefix of the folder at which the keyboard is, or in which it is. */
+  /** The prefix of the focused folder, or of the folder that contains the focused key. */
   get folder() {
     const here = this.#outline.rows(this.#row, 1)[0];
     if (!here || here.part.kind === GAP) return this.prefix;
     return here.part.kind === FOLDER ? here.part.from : here.level.from;
   }
 
-  /** Mark a key, and show it with the folders above it. */
+  /** Select a key, opening its folders and scrolling to it. */
   reveal(key) {
     if (key !== this.chosen) this.#goal = key;
     this.chosen = key;
     this.draw();
   }
 
-  /** Open the next folder on the way to the goal, or go to its row. */
+  /** Open the next folder on the path to the goal, or focus the goal's row. */
   #approach() {
     const found = this.#outline.around(this.#goal);
-    if (found?.part.kind === GAP) return; // it is read next
+    if (found?.part.kind === GAP) return; // loaded next
     if (found?.part.kind === FOLDER && !found.part.isOpen) {
       this.#outline.open(found.part);
       this.scroller.length = this.#outline.size;
@@ -332,12 +332,12 @@ function nameOfRange({ from, end }) {
   return `${shownKey(from)} … ${end === null ? "" : shownKey(end)}`;
 }
 
-/** The ranges of keys that the roles of this page's user let them read. */
+/** Return the key ranges that the current user's roles may read. */
 async function readableRanges(api) {
   const { roles = [] } = await api.call("auth/user/get", { name: api.user });
-  const answers = await Promise.all(roles.map((role) => api.call("auth/role/get", { role })));
-  const found = answers
-    .flatMap((answer) => answer.perm ?? [])
+  const responses = await Promise.all(roles.map((role) => api.call("auth/role/get", { role })));
+  const found = responses
+    .flatMap((response) => response.perm ?? [])
     .filter((permission) => permission.permType !== "WRITE")
     .map(({ key, range_end: end }) => {
       const from = atob(key ?? "");

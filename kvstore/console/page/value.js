@@ -1,7 +1,7 @@
-// One key: its value in several formats, and the way to change it.
+// The value panel: shows one key's value in several formats, and edits it.
 
-import { decode, encode, isPlain, readKey, shownKey, toArray } from "./bytes.js";
-import { h, number, say, size } from "./dom.js";
+import { decode, encode, isPrintable, readKey, shownKey, toArray } from "./bytes.js";
+import { h, number, toast, size } from "./dom.js";
 import { asHex, formatsOf, inFormat, readHex } from "./formats.js";
 import { prepareFor } from "./kubernetes.js";
 import { put, remove } from "./write.js";
@@ -12,7 +12,7 @@ const NAMES = { json: "JSON", yaml: "YAML", text: "Text", hex: "Hex" };
 export class ValuePanel {
   #api;
   #live;
-  #seen = null; // the key as it is shown, or null while it does not exist
+  #seen = null; // the displayed key-value pair; null if the key does not exist
   #key = null;
   #revision = 0;
   #format = null;
@@ -20,12 +20,12 @@ export class ValuePanel {
   #editor = null;
   #generation = 0;
 
-  /** `places` asks the page for other things: `written(key)`, `closed()`, `history(key)`. */
-  constructor(place, api, live, places) {
+  /** `callbacks` has `written(key)`, `closed()` and `history(key)`. */
+  constructor(place, api, live, callbacks) {
     this.place = place;
     this.#api = api;
     this.#live = live;
-    this.places = places;
+    this.callbacks = callbacks;
     this.#drawNothing();
   }
 
@@ -33,7 +33,7 @@ export class ValuePanel {
     return this.#editor !== null;
   }
 
-  /** Show a key as it was at `revision` (0: as it is now, and as it changes). */
+  /** Show a key at `revision`, or follow its latest value if that is 0. */
   async show(key, revision) {
     if (key === this.#key && revision === this.#revision && this.isEditing) return;
     this.#editor = null;
@@ -45,7 +45,7 @@ export class ValuePanel {
     else await this.#load();
   }
 
-  /** Forget the key: something else is drawn in this place. */
+  /** Release the panel, so that another can use its container. */
   close() {
     this.#generation += 1;
     this.#editor = null;
@@ -61,9 +61,9 @@ export class ValuePanel {
       const { kv, asOf } = await this.#api.get(key, this.#revision);
       await prepareFor(kv?.value);
       if (generation !== this.#generation) return asOf;
-      const isNews = this.isEditing && kv?.changed !== this.#seen?.changed;
+      const hasChanged = this.isEditing && kv?.changed !== this.#seen?.changed;
       if (this.isEditing) {
-        if (isNews) this.#editor.warn();
+        if (hasChanged) this.#editor.warn();
       } else {
         this.#seen = kv;
         this.#draw();
@@ -72,8 +72,8 @@ export class ValuePanel {
       return asOf;
     } catch (error) {
       if (generation !== this.#generation) return 0;
-      if (!this.isEditing && this.#seen?.key !== key) this.#frame(h("p", { class: "note" }, error.isDenied ? "You may not read this key." : error.message));
-      if (error.isAway) setTimeout(() => generation === this.#generation && this.#load(), 2000);
+      if (!this.isEditing && this.#seen?.key !== key) this.#frame(h("p", { class: "note" }, error.isDenied ? "You do not have permission to read this key." : error.message));
+      if (error.isUnavailable) setTimeout(() => generation === this.#generation && this.#load(), 2000);
       return 0;
     }
   }
@@ -86,7 +86,7 @@ export class ValuePanel {
         "div",
         { class: "welcome" },
         h("p", {}, "Choose a key to see its value."),
-        h("p", { class: "quiet" }, "Keys: ", h("kbd", {}, "↑↓"), " move, ", h("kbd", {}, "→←"), " open and close, ", h("kbd", {}, "/"), " search, ", h("kbd", {}, "n"), " new key"),
+        h("p", { class: "quiet" }, "Shortcuts: ", h("kbd", {}, "↑↓"), " move, ", h("kbd", {}, "→←"), " open and close, ", h("kbd", {}, "/"), " search, ", h("kbd", {}, "n"), " new key"),
       ),
     );
   }
@@ -97,9 +97,9 @@ export class ValuePanel {
       h(
         "header",
         { class: "key-head" },
-        h("button", { class: "back quiet", onclick: () => this.places.closed(), "aria-label": "Back to the keys" }, "‹"),
+        h("button", { class: "back quiet", onclick: () => this.callbacks.closed(), "aria-label": "Back to the keys" }, "‹"),
         h("h1", { class: "mono", title: shown }, shown),
-        h("button", { class: "quiet", onclick: () => this.#copy(shown, "The key is copied.") }, "Copy"),
+        h("button", { class: "quiet", onclick: () => this.#copy(shown, "Key copied.") }, "Copy"),
       ),
       ...content.filter(Boolean),
     );
@@ -111,7 +111,7 @@ export class ValuePanel {
       const when = this.#revision ? ` at revision ${number(this.#revision)}` : "";
       this.#frame(
         h("p", { class: "note" }, `This key does not exist${when}.`),
-        h("p", { class: "actions" }, this.#historyButton(), !this.#revision && h("button", { onclick: () => this.edit() }, "Write it")),
+        h("p", { class: "actions" }, this.#historyButton(), !this.#revision && h("button", { onclick: () => this.edit() }, "Create")),
       );
       return;
     }
@@ -128,7 +128,7 @@ export class ValuePanel {
         h("span", { class: "space" }),
         this.#historyButton(),
         h("button", { class: "quiet", onclick: () => this.#save(kv) }, "Download"),
-        !this.#revision && h("button", { class: "quiet danger", onclick: (event) => this.#askToDelete(event.target) }, "Delete"),
+        !this.#revision && h("button", { class: "quiet danger", onclick: (event) => this.#confirmDelete(event.target) }, "Delete"),
         !this.#revision && h("button", { class: "main", onclick: () => this.edit() }, "Edit"),
       ),
       h("pre", { class: "value", tabindex: "0", "data-format": format }, kv.value === "" ? h("i", {}, "empty") : text.slice(0, this.#shown)),
@@ -138,8 +138,8 @@ export class ValuePanel {
 
   #facts(kv) {
     const facts = [
-      ["Changed at", number(kv.changed)],
-      ["Created at", number(kv.created)],
+      ["Mod revision", number(kv.changed)],
+      ["Create revision", number(kv.created)],
       ["Version", number(kv.version)],
       ["Size", size(kv.value.length)],
     ];
@@ -156,7 +156,7 @@ export class ValuePanel {
   }
 
   #historyButton() {
-    return this.places.history && h("button", { class: "quiet", onclick: () => this.places.history(this.#key) }, "History");
+    return this.callbacks.history && h("button", { class: "quiet", onclick: () => this.callbacks.history(this.#key) }, "History");
   }
 
   #showMore() {
@@ -167,9 +167,9 @@ export class ValuePanel {
   async #copy(text, done) {
     try {
       await navigator.clipboard.writeText(text);
-      say(done);
+      toast(done);
     } catch {
-      say("The browser does not let this page copy.", { isBad: true });
+      toast("The browser denied access to the clipboard.", { isBad: true });
     }
   }
 
@@ -182,26 +182,26 @@ export class ValuePanel {
 
   // --- writing
 
-  #askToDelete(button) {
-    const answer = h("span", { class: "sure" }, "Delete it? ", h("button", { class: "danger", onclick: () => this.#delete() }, "Yes, delete"), h("button", { class: "quiet", onclick: () => this.#draw() }, "No"));
-    button.replaceWith(answer);
-    answer.querySelector("button").focus();
+  #confirmDelete(button) {
+    const prompt = h("span", { class: "confirm" }, "Delete this key? ", h("button", { class: "danger", onclick: () => this.#delete() }, "Yes, delete"), h("button", { class: "quiet", onclick: () => this.#draw() }, "No"));
+    button.replaceWith(prompt);
+    prompt.querySelector("button").focus();
   }
 
   async #delete() {
     const seen = this.#seen;
     try {
       const outcome = await remove(this.#api, seen.key, seen);
-      if (outcome.isDone) say("Deleted.");
-      else say("Not deleted: somebody has changed this key meanwhile. Look at it again.", { isBad: true });
+      if (outcome.isDone) toast("Deleted.");
+      else toast("Not deleted: the key was modified concurrently. Review it first.", { isBad: true });
       this.#load();
-      this.places.written(seen.key);
+      this.callbacks.written(seen.key);
     } catch (error) {
-      say(`Not deleted: ${error.message}`, { isBad: true });
+      toast(`Not deleted: ${error.message}`, { isBad: true });
     }
   }
 
-  /** Write the value of the key that is shown. */
+  /** Open the editor for the displayed key. */
   edit() {
     if (this.#key === null || this.#revision || this.isEditing) return;
     this.#editor = new Editor(this.#api, this.#key, this.#seen, this.#endOfEditing());
@@ -209,7 +209,7 @@ export class ValuePanel {
     this.#editor.focus();
   }
 
-  /** Write a key that does not exist yet; its name begins with `prefix`. */
+  /** Open the editor for a new key, with `prefix` filled in. */
   create(prefix) {
     this.#generation += 1;
     this.#live.unfollow(this);
@@ -225,10 +225,10 @@ export class ValuePanel {
       this.#editor = null;
       if (key === null && this.#key === null) {
         this.#drawNothing();
-        this.places.closed();
+        this.callbacks.closed();
         return;
       }
-      if (key !== null) this.places.written(key);
+      if (key !== null) this.callbacks.written(key);
       this.#key = key ?? this.#key;
       this.#load();
     };
@@ -241,14 +241,14 @@ class Editor {
   #seen;
   #done;
 
-  /** `done(key)` is called when the key is written; `done(null)` when nothing was. */
+  /** `done(key)` is called after a write, and `done(null)` if the edit is canceled. */
   constructor(api, key, seen, done, prefix = "") {
     this.#api = api;
     this.#key = key;
     this.#seen = seen;
     this.#done = done;
     const text = seen ? decode(seen.value) : "";
-    this.isHex = text === null || !isPlain(text);
+    this.isHex = text === null || !isPrintable(text);
     this.name = key === null && h("input", { class: "mono", id: "new-key", value: shownKey(prefix), spellcheck: "false", autocapitalize: "off", autocomplete: "off" });
     this.area = h("textarea", { class: "value", "aria-label": "Value", spellcheck: "false", autocapitalize: "off" });
     this.area.value = this.isHex ? asHex(seen.value) : text;
@@ -258,10 +258,10 @@ class Editor {
       "form",
       { class: "editor", onsubmit: (event) => this.#submit(event), onkeydown: (event) => this.#pressed(event) },
       this.name && h("label", { for: "new-key" }, "Key", this.name),
-      this.isHex && h("p", { class: "quiet" }, "This value is no plain text. Write its bytes as hexadecimal digits."),
+      this.isHex && h("p", { class: "quiet" }, "This value is binary. Enter its bytes as hexadecimal digits."),
       this.area,
       this.message,
-      h("div", { class: "actions" }, h("span", { class: "quiet" }, h("kbd", {}, "Ctrl"), " ", h("kbd", {}, "Enter"), " saves, ", h("kbd", {}, "Esc"), " leaves it"), h("span", { class: "space" }), h("button", { type: "button", class: "quiet", onclick: () => done(null) }, "Cancel"), h("button", { class: "main" }, "Save")),
+      h("div", { class: "actions" }, h("span", { class: "quiet" }, h("kbd", {}, "Ctrl"), " ", h("kbd", {}, "Enter"), " saves, ", h("kbd", {}, "Esc"), " cancels"), h("span", { class: "space" }), h("button", { type: "button", class: "quiet", onclick: () => done(null) }, "Cancel"), h("button", { class: "main" }, "Save")),
     );
   }
 
@@ -272,15 +272,15 @@ class Editor {
     this.area.scrollTop = 0;
   }
 
-  /** Say that the key has changed since it was seen. Saving will ask. */
+  /** Warn that the key has changed since the editor was opened. */
   warn() {
-    this.message.replaceChildren("Somebody has changed this key while you write. Saving will show you how.");
+    this.message.replaceChildren("This key has changed since you started editing. Saving will show the conflict.");
   }
 
   #pressed(event) {
     if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) this.element.requestSubmit();
     else if (event.key === "Escape" && this.area.value === this.before) this.#done(null);
-    else if (event.key === "Escape") this.message.replaceChildren("You have written something. Cancel forgets it.");
+    else if (event.key === "Escape") this.message.replaceChildren("You have unsaved changes. Use Cancel to discard them.");
     else return;
     event.preventDefault();
   }
@@ -289,8 +289,8 @@ class Editor {
     event.preventDefault();
     const key = this.#key ?? readKey(this.name.value);
     const value = this.isHex ? readHex(this.area.value) : encode(this.area.value);
-    if (key === "") this.message.replaceChildren("A key has at least one character.");
-    else if (value === null) this.message.replaceChildren("Bytes are pairs of the digits 0 to 9 and a to f.");
+    if (key === "") this.message.replaceChildren("The key must not be empty.");
+    else if (value === null) this.message.replaceChildren("Enter each byte as two hexadecimal digits.");
     else await this.#write(key, value);
   }
 
@@ -298,32 +298,32 @@ class Editor {
     try {
       const outcome = await put(this.#api, key, value, this.#seen);
       if (outcome.isDone) {
-        say("Saved.");
+        toast("Saved.");
         this.#done(key);
-      } else this.#showRace(key, value, outcome.now);
+      } else this.#showConflict(key, value, outcome.now);
     } catch (error) {
-      const unsure = error.isAway ? " It may have been saved all the same: look before you save again." : "";
+      const unsure = error.isUnavailable ? " The write may still have been applied: check before you save again." : "";
       this.message.replaceChildren(`Not saved: ${error.message}${unsure}`);
     }
   }
 
-  /** Somebody was quicker: show what they wrote, and let the writer decide. */
-  #showRace(key, value, now) {
+  /** Show the conflicting value, and let the user choose which one to keep. */
+  #showConflict(key, value, now) {
     const overwrite = () => {
       this.#seen = now;
       this.#write(key, value);
     };
     const formats = now && formatsOf(now.value);
     this.message.replaceChildren(
-      h("strong", {}, this.#race(now)),
+      h("strong", {}, this.#conflictMessage(now)),
       now ? h("pre", { class: "value theirs" }, inFormat(now.value, formats.includes("text") ? "text" : "hex").slice(0, 20_000)) : "",
-      h("div", { class: "actions" }, h("button", { type: "button", onclick: () => this.#done(null) }, now ? "Keep theirs" : "Leave it deleted"), h("button", { type: "button", class: "danger", onclick: overwrite }, now ? "Write mine over it" : "Write mine")),
+      h("div", { class: "actions" }, h("button", { type: "button", onclick: () => this.#done(null) }, now ? "Keep theirs" : "Leave it deleted"), h("button", { type: "button", class: "danger", onclick: overwrite }, now ? "Overwrite" : "Create again")),
     );
   }
 
-  #race(now) {
-    if (now === null) return "Not saved: somebody has deleted this key meanwhile.";
-    if (this.#seen === null) return "Not saved: this key exists already. Its value:";
-    return "Not saved: somebody was quicker. Their value:";
+  #conflictMessage(now) {
+    if (now === null) return "Not saved: the key was deleted concurrently.";
+    if (this.#seen === null) return "Not saved: this key already exists. Its value:";
+    return "Not saved: the key was modified concurrently. Its current value:";
   }
 }

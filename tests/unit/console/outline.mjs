@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { FOLDER, GAP, KEY, Outline } from "../../../kvstore/console/page/outline.js";
-import { dice, Store } from "./store.js";
+import { seededRng, Store } from "./store.js";
 
-/** Do what the tree does with a gap: ask for its first keys, and count the last folder. */
+/** Fill a gap as the tree does: read its first keys, and count the last folder. */
 function fill(outline, store, { part, level }, limit) {
   const open = outline.absorb(level, part.from, part.end, store.range(part.from, part.end, limit));
   if (open) outline.setCount(level, open, store.inside(open.from, open.end).length);
@@ -16,7 +16,7 @@ function fillAll(outline, store, limit) {
     if (!gap) return;
     fill(outline, store, gap, limit);
   }
-  assert.fail("there is always one gap more");
+  assert.fail("the gaps never run out");
 }
 
 /** What the top of the tree has to show, found the simple way. */
@@ -32,9 +32,9 @@ function topOf(store) {
 
 const shown = (outline) => outline.rows(0, outline.size).map(({ part }) => [part.from, part.kind === KEY ? 0 : part.count]);
 
-test("slices of any length make the same tree", () => {
+test("any page size yields the same tree", () => {
   for (let seed = 1; seed <= 60; seed++) {
-    const draw = dice(seed);
+    const draw = seededRng(seed);
     const names = Array.from({ length: 1 + draw(60) }, () => Array.from({ length: 1 + draw(5) }, () => "ab/c"[draw(4)]).join(""));
     const store = new Store(names);
     const outline = new Outline("", "/");
@@ -43,15 +43,15 @@ test("slices of any length make the same tree", () => {
   }
 });
 
-test("what changes while it is seen is found by the questions about it", () => {
+test("the revalidation queries find changes to visible rows", () => {
   for (let seed = 1; seed <= 60; seed++) {
-    const draw = dice(seed);
+    const draw = seededRng(seed);
     const name = () => Array.from({ length: 1 + draw(4) }, () => "ab/c"[draw(4)]).join("");
     const store = new Store(Array.from({ length: 20 }, name));
     const outline = new Outline("", "/");
     fillAll(outline, store, 5);
     const later = new Store([...store.keys.filter(() => draw(3) > 0).map(({ key }) => key), ...Array.from({ length: 5 }, name)]);
-    for (const { level, from, end, folder } of outline.questions(outline.rows(0, outline.size))) {
+    for (const { level, from, end, folder } of outline.queries(outline.rows(0, outline.size))) {
       if (folder) outline.setCount(level, folder, later.inside(from, end).length);
       else outline.absorb(level, from, end, later.range(from, end, 1000));
     }
@@ -59,13 +59,13 @@ test("what changes while it is seen is found by the questions about it", () => {
   }
 });
 
-test("a folder of a million keys costs one slice and one count", () => {
+test("a folder of a million keys costs one page and one count", () => {
   const store = new Store([...Array.from({ length: 5000 }, (_, i) => `big/${i}`), "small"]);
   const outline = new Outline("", "/");
   fill(outline, store, outline.rows(0, 1)[0], 10);
   fill(outline, store, outline.rows(1, 1)[0], 10);
   assert.deepEqual(shown(outline), [["big/", 5000], ["small", 0]]);
-  assert.equal(store.asked, 2);
+  assert.equal(store.requests, 2);
 });
 
 test("folders that were open are open again in another outline", () => {
@@ -94,7 +94,7 @@ test("an empty store is watched as a whole", () => {
   fillAll(outline, new Store([]), 10);
   assert.equal(outline.size, 0);
   assert.equal(outline.spans([]).length, 1);
-  const [{ level, from, end }] = outline.questions([]);
+  const [{ level, from, end }] = outline.queries([]);
   outline.absorb(level, from, end, new Store(["a"]).range(from, end, 10));
   assert.deepEqual(shown(outline).map(([name]) => name), ["a"]);
 });

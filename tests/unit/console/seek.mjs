@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { prefixEnd } from "../../../kvstore/console/page/bytes.js";
 import { seek } from "../../../kvstore/console/page/seek.js";
-import { dice, Store } from "./store.js";
+import { seededRng, Store } from "./store.js";
 
 const SHAPES = {
   numbers: (i) => `k/${String(i).padStart(8, "0")}`,
@@ -14,8 +14,8 @@ const SHAPES = {
 };
 
 for (const [shape, name] of Object.entries(SHAPES)) {
-  test(`a place among ${shape} is found in a few requests`, async () => {
-    const draw = dice(7);
+  test(`an index among ${shape} is found in a few requests`, async () => {
+    const draw = seededRng(7);
     const store = new Store(Array.from({ length: 4000 }, (_, i) => name(i, draw)));
     for (let i = 0; i < 5; i++) {
       const wanted = draw(store.keys.length);

@@ -1,11 +1,11 @@
-// A store in memory that answers as a range does, and dice that replay.
+// An in-memory fake of range requests, and a seeded RNG.
 
 import { isBefore } from "../../../kvstore/console/page/bytes.js";
 
 export class Store {
   constructor(names) {
     this.keys = [...new Set(names)].sort().map((key, i) => ({ key, changed: i + 1 }));
-    this.asked = 0;
+    this.requests = 0;
   }
 
   inside(from, end) {
@@ -13,7 +13,7 @@ export class Store {
   }
 
   range(from, end, limit) {
-    this.asked += 1;
+    this.requests += 1;
     const found = this.inside(from, end);
     return { keys: found.slice(0, limit), count: found.length, hasMore: found.length > limit };
   }
@@ -21,8 +21,8 @@ export class Store {
   count = (ranges) => ranges.map(({ from, end }) => this.inside(from, end).length);
 }
 
-/** Numbers from 0 up to `below`, the same for the same seed. */
-export function dice(seed) {
+/** Return a deterministic generator of integers in [0, below). */
+export function seededRng(seed) {
   let state = seed;
   return (below) => {
     state = (Math.imul(state, 1103515245) + 12345) >>> 0;

@@ -4,11 +4,11 @@ import { test } from "node:test";
 import { decode, encode, prefixEnd, readKey, shownKey } from "../../../kvstore/console/page/bytes.js";
 import { compareLines, differences } from "../../../kvstore/console/page/differences.js";
 import { asHex, formatsOf, jsonLines, readHex, yamlOf } from "../../../kvstore/console/page/formats.js";
-import { inTurn, lockNames } from "../../../kvstore/console/page/locks.js";
-import { dice, Store } from "./store.js";
+import { lockQueue, lockNames } from "../../../kvstore/console/page/locks.js";
+import { seededRng, Store } from "./store.js";
 
 test("a key of any bytes is shown on one line, and read back", () => {
-  const draw = dice(3);
+  const draw = seededRng(3);
   const parts = ["a", "/", "\\", "\\x41", "\n", "\0", "\xff", encode("é"), encode("\u202e"), encode("漢"), encode("😀"), "\xf0\x9f"];
   for (let i = 0; i < 500; i++) {
     const key = Array.from({ length: 1 + draw(6) }, () => parts[draw(parts.length)]).join("");
@@ -31,7 +31,7 @@ test("JSON keeps every digit and every name", () => {
   assert.equal(yamlOf(text), 'id: 12345678901234567890\na: []\nb: {}\nc:\n- 1\n- d: "x: y"\n');
 });
 
-test("values that are no plain text are bytes, which can be written", () => {
+test("binary values are shown and edited as hex", () => {
   assert.deepEqual(formatsOf("\x00\xfe"), ["hex"]);
   assert.equal(formatsOf('{"a":1}')[0], "json");
   assert.equal(formatsOf("{not json")[0], "text");
@@ -39,9 +39,9 @@ test("values that are no plain text are bytes, which can be written", () => {
   assert.equal(readHex("0"), null);
 });
 
-test("differences are those that two lists have, whatever the slices", async () => {
+test("the differences between two lists do not depend on the page size", async () => {
   for (let seed = 1; seed <= 60; seed++) {
-    const draw = dice(seed);
+    const draw = seededRng(seed);
     const names = () => Array.from({ length: draw(30) }, () => `k${draw(30)}`);
     const stores = { 1: new Store(names()), 2: new Store(names()) };
     const read = (revision, from) => stores[revision].range(from, null, 1 + draw(5));
@@ -53,8 +53,8 @@ test("differences are those that two lists have, whatever the slices", async () 
   }
 });
 
-test("compared lines make both texts", () => {
-  const draw = dice(5);
+test("a line diff reproduces both texts", () => {
+  const draw = seededRng(5);
   for (let i = 0; i < 300; i++) {
     const [before, after] = [0, 1].map(() => Array.from({ length: 1 + draw(8) }, () => "abc"[draw(3)]).join("\n"));
     const lines = compareLines(before, after);
@@ -68,6 +68,6 @@ test("the oldest key of a lock holds it", () => {
   const leases = [{ id: "255", keys: ["jobs/nightly/ff", "other"] }, { id: "16", keys: ["jobs/nightly/10"] }];
   assert.deepEqual(lockNames(leases), ["jobs/nightly"]);
   const keys = [{ key: "n/10", created: 9 }, { key: "n/ff", created: 3 }, { key: "n/note", created: 1 }];
-  assert.deepEqual(inTurn("n", keys).map(({ key }) => key), ["n/ff", "n/10"]);
+  assert.deepEqual(lockQueue("n", keys).map(({ key }) => key), ["n/ff", "n/10"]);
   assert.equal(decode(encode("é")), "é");
 });
