@@ -2,7 +2,7 @@
 
 - `server`: `kvstored`, one member, with etcd's flags (parsed by `kvstore.server.config.flags`).
 - `control`: `kvstorectl`, the etcdctl replacement. Its commands are in `kvstore.ctl`.
-- `umbrella`: `kvstore`, which imports its subcommands on demand. `bench`, `chaos`, `check`,
+- `umbrella`: `kvstore`, which imports its subcommands on demand. `chaos`, `check`,
   `doctor` (with `doctor_findings`), `shell`, `tls`, `top` and `ui` are here; `kvstore local` is in
   `kvstore.local`.
 

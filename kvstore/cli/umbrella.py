@@ -12,7 +12,6 @@ from kvstore.base.version import form
 
 GROUP = "kvstore.commands"
 BUILT_IN = {
-    "bench": ("kvstore.cli.bench:bench", "Benchmark kvstore against etcd on this machine."),
     "chaos": ("kvstore.cli.chaos:chaos", "Inject faults into a cluster and check its consistency."),
     "check": ("kvstore.cli.check:check", "Check a recorded history for consistency violations."),
     "doctor": (

@@ -19,7 +19,7 @@ function fillAll(outline, store, limit) {
   assert.fail("the gaps never run out");
 }
 
-/** What the top of the tree has to show, found the simple way. */
+/** A reference model of the top level of the tree. */
 function topOf(store) {
   const rows = new Map();
   for (const { key } of store.keys) {
