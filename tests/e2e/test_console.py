@@ -136,10 +136,10 @@ def test_a_conflicting_edit_shows_the_other_writers_value(visit: Visit, store: C
     visit.page.get_by_label("Value").fill("mine")
     store.put("greeting", "theirs")
     visit.page.get_by_role("button", name="Save").click()
-    visit.sees("somebody was quicker")
+    visit.sees("the key was modified concurrently")
     visit.sees("theirs", at=".message")
     assert store.get("greeting").value == b"theirs"
-    visit.page.get_by_role("button", name="Write mine over it").click()
+    visit.page.get_by_role("button", name="Overwrite").click()
     visit.sees("mine", at=".key pre")
     assert store.get("greeting").value == b"mine"
 
@@ -163,7 +163,7 @@ def test_a_revision_compacted_while_shown_is_reported_as_gone(visit: Visit, stor
     visit.sees("old", at=".key pre")
     store.compact(now)
     visit.page.reload()
-    visit.sees("This revision is compacted away.")
+    visit.sees("This revision has been compacted.")
     visit.page.get_by_role("button", name="Back to now").click()
     visit.sees("new", at=".key pre")
 
@@ -241,11 +241,11 @@ def test_a_deleted_folder_is_shown_in_the_past_and_restored(visit: Visit, store:
     visit.sees("1", at=".key pre")
     visit.page.get_by_role("button", name="What changed?").click()
     visit.sees("Keys: 2 deleted, 1 new.")
-    visit.page.get_by_role("button", name="Bring revision").click()
-    visit.sees("writes 2 values as they were and deletes 1 key that came later")
+    visit.page.get_by_role("button", name="Restore revision").click()
+    visit.sees("restores 2 values and deletes 1 key created since then")
     assert store.get("old/a") is None, "it is shown first"
-    visit.page.get_by_role("button", name="Write it").click()
-    visit.sees("These keys are again as they were")
+    visit.page.get_by_role("button", name="Apply").click()
+    visit.sees("Restored these keys")
     assert [(kv.key, kv.value) for kv in store.range(prefix("old/")).kvs] == [
         (b"old/a", b"1"),
         (b"old/b", b"2"),
@@ -256,9 +256,9 @@ def test_a_restore_does_not_overwrite_an_unseen_change(visit: Visit, store: Clie
     then = store.put("old/a", "1").header.revision
     store.delete("old/a")
     visit.page.goto(f"{visit.url}#/keys/old%2F?at={then}&show=changes")
-    visit.page.get_by_role("button", name="Bring revision").click()
+    visit.page.get_by_role("button", name="Restore revision").click()
     store.put("old/a", "quicker")
-    visit.page.get_by_role("button", name="Write it").click()
+    visit.page.get_by_role("button", name="Apply").click()
     visit.sees("Nothing was written")
     assert store.get("old/a").value == b"quicker"
 
@@ -276,7 +276,7 @@ def test_the_history_of_a_key_continues_past_its_deletion(visit: Visit, store: C
         "created",
     ]
     entries.nth(1).locator("summary").click()
-    assert entries.nth(1).locator(".gone").inner_text().split() == ["-", "two"]
+    assert entries.nth(1).locator(".removed").inner_text().split() == ["-", "two"]
     store.put("told", "again")
     entries.nth(3).wait_for()
 
@@ -285,7 +285,7 @@ def test_more_changes_than_can_be_read_are_shown_in_part(visit: Visit, store: Cl
     visit.page.get_by_role("link", name="Live").click()
     visit.sees("Waiting for the next change")
     store.txn(success=[Put(f"flood/{i}", "") for i in range(400)])
-    visit.sees("More is written than can be read")
+    visit.sees("Too many changes to display")
     last = visit.page.locator(".feed li").first
     while "last" not in last.inner_text():  # it reconnects after a pause
         store.put("last", "")
@@ -296,7 +296,7 @@ def test_the_cluster_its_locks_and_live_changes_are_shown(visit: Visit, store: C
     with store.lease(60) as lease:
         store.put(f"nightly/{lease.lease_id:x}", "", lease=lease.lease_id)
         visit.page.get_by_role("link", name="Cluster").click()
-        visit.sees("leads", at="table")
+        visit.sees("leader", at="table")
         visit.sees("nightly", at="table")
         visit.sees("Puts", at="figure")
     visit.page.get_by_role("link", name="Access").click()
@@ -322,10 +322,10 @@ def test_a_server_is_shown_as_unreachable_until_it_is_back(
     visit.row("greeting")
     visit.sees("hello", at=".key pre")
     cluster.members[0].stop()
-    visit.sees("The server does not answer.")
+    visit.sees("The server is not responding.")
     cluster.members[0].start()
     cluster.members[0].wait_for_log("ready to serve client requests")
-    visit.page.get_by_text("The server does not answer.").wait_for(state="hidden")
+    visit.page.get_by_text("The server is not responding.").wait_for(state="hidden")
     store.put("greeting", "again")
     visit.sees("again", at=".key pre")
 
@@ -342,7 +342,7 @@ def test_a_user_sees_what_their_roles_allow_and_signs_in_again_when_a_token_is_g
         context = browser.new_context()
         visit = Visit(context, f"http://{cluster.endpoints[0]}/ui/")
         _sign_in(visit, "wrong")
-        visit.sees("The name or the password is wrong.")
+        visit.sees("Incorrect user name or password.")
         _sign_in(visit, "annpw")
         visit.row("colour")
         visit.sees("blue", at=".key pre")
@@ -352,11 +352,11 @@ def test_a_user_sees_what_their_roles_allow_and_signs_in_again_when_a_token_is_g
         visit.page.get_by_role("link", name="Keys").click()
         cluster.members[0].stop()  # which invalidates its tokens
         cluster.members[0].start()
-        visit.sees("Your session has ended.")
+        visit.sees("Your session has expired.")
         _sign_in(visit, "annpw")
         visit.sees("blue", at=".key pre")
         visit.page.get_by_role("button", name="Sign out").click()
-        visit.sees("This cluster asks who you are.")
+        visit.sees("This cluster requires authentication.")
         assert visit.errors == []
         context.close()
 

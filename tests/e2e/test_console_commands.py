@@ -26,7 +26,7 @@ def cluster() -> Iterator[ClusterProcess]:
 def test_top_shows_members_and_continues_when_one_leaves(cluster: ClusterProcess) -> None:
     endpoints = ",".join(cluster.endpoints)
     with Terminal([*KVSTORE, "top", "--endpoints", endpoints], size=(30, 160)) as person:
-        seen = person.wait_for("q ends")
+        seen = person.wait_for("press q to quit")
         assert "PUT/s" in seen
         assert all(member.endpoint in seen for member in cluster.members)
         assert seen.count("leader") == 1
@@ -71,13 +71,13 @@ def test_the_shell_walks_through_keys(cluster: ClusterProcess, tmp_path: Path) -
         enter("get", "Usage: get KEY", "app/>")
         enter("history app/size", "REVISION", "app/>")  # a command of kvstorectl
         enter("get app/ --prefix --keys-only", "app/colour", "", "app/db/port", "app/>")
-        enter("watch db/", "Ctrl-C ends it")
+        enter("watch db/", "press Ctrl-C to stop")
         ctl("--endpoints", endpoint, "put", "app/db/port", "5433")
         person.wait_for("+ app/db/port  5433")
         person.type("\x03")
         person.wait_for("app/>")
         enter("rm size", "app/>")
-        enter("get size", "there is no such key", "app/>")
+        enter("get size", "no such key", "app/>")
         person.type("exit\r")
         assert person.ended() == 0
     assert "set size 'a b'" in (tmp_path / "kvstore" / "shell").read_text()
@@ -87,7 +87,7 @@ def test_the_shell_walks_through_keys(cluster: ClusterProcess, tmp_path: Path) -
 def test_an_unreachable_address_exits_with_advice(command: str) -> None:
     with Terminal([*KVSTORE, command, "--endpoints", "127.0.0.1:1"]) as person:
         assert person.ended() == 1
-    assert "nobody listens there. Is the member running" in person.text
+    assert "nothing is listening there. Check that the member is running" in person.text
 
 
 def test_the_web_ui_is_served_for_any_cluster_until_ctrl_c(cluster: ClusterProcess) -> None:

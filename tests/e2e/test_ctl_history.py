@@ -91,7 +91,7 @@ def test_nothing_is_restored_after_a_concurrent_change(endpoint: str, client: Cl
         client.put("race/b", "quick")
         person.type("y\n")
         assert person.ended() == 1
-    assert "somebody changed these keys meanwhile" in person.text
+    assert "the keys were modified concurrently" in person.text
     kept = client.get("race/a")
     assert kept is not None
     assert kept.value == b"2"
@@ -115,7 +115,7 @@ def test_a_value_is_edited_unless_it_changed_concurrently(
     environment = {"VISUAL": script, "PYTHONPATH": str(ROOT), "TMPDIR": str(tmp_path)}
     with at_terminal(endpoint, "edit", "edit/me", **environment) as person:
         assert person.ended() == 1
-    assert "somebody changed edit/me meanwhile" in person.text
+    assert "edit/me was modified concurrently" in person.text
     (kept,) = tmp_path.glob("kvstore-*")
     assert kept.read_text() == "mine\n"
 
@@ -128,8 +128,8 @@ def test_a_time_names_the_revision_that_was_current(endpoint: str, client: Clien
     assert person.text.splitlines() == ["timed", "then"]
     with at_terminal(endpoint, "get", "timed", "--at", "10 years ago") as person:
         assert person.ended() == 1
-    assert "nothing is known of" in person.text
-    assert "has not come yet" in ctl("get", "timed", "--at", "2999-01-01", code=128)
+    assert "no revision is recorded for" in person.text
+    assert "is in the future" in ctl("get", "timed", "--at", "2999-01-01", code=128)
     assert "neither a revision nor a time" in ctl("get", "timed", "--at", "soon", code=128)
 
 
@@ -149,8 +149,8 @@ def test_an_export_can_be_imported(
     prefix = ("--prefix", "to/") if format_ == "env" else ("--prefix", "again/")
     with at_terminal(endpoint, "import", str(file), *prefix) as person:
         assert person.ended() == 0
-    assert "3 put, 0 as they were\n" in person.text
-    assert ctl(*words, "import", str(file), *prefix) == "0 put, 3 as they were\n"
+    assert "3 put, 0 unchanged\n" in person.text
+    assert ctl(*words, "import", str(file), *prefix) == "0 put, 3 unchanged\n"
     found = json.loads(ctl(*words, "export", prefix[1]))
     assert {key.rpartition("/")[2]: value for key, value in found.items()} == values
 
@@ -163,11 +163,11 @@ def test_a_context_is_added_used_and_seen(
     monkeypatch.delenv("ETCDCTL_ENDPOINTS", raising=False)
     with Terminal([*CTL, "context", "add", "here", "--endpoints", endpoint]) as person:
         assert person.ended() == 0
-    assert "`kvstorectl context use here` takes it from now on" in person.text
+    assert "select it with `kvstorectl context use here`" in person.text
     ctl("context", "use", "here")
     assert ctl("get", "by/context", "--print-value-only") == "found\n"
     with Terminal([*CTL, "context", "ls"]) as person:
         assert person.ended() == 0
     assert "NAME" in person.text
     assert f"{GREEN}*  here  {endpoint}" in person.raw
-    assert "there is here" in ctl("context", "use", "away", code=128)
+    assert "available: here" in ctl("context", "use", "away", code=128)

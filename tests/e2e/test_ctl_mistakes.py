@@ -182,7 +182,7 @@ def test_the_certificate_is_from_another_ca(
             ends="SIGTERM",
             after_s=PATIENCE_S,
         )
-    check(name, *seen, "--cacert names the file")
+    check(name, *seen, "pass --cacert with the CA")
 
 
 @pytest.mark.parametrize(

@@ -112,7 +112,9 @@ def test_a_removed_member_stays_down_until_it_is_added_again(cluster: Cluster) -
     without = cluster.local("up", "--detach")
     assert without.returncode == 0, without.stderr
     assert without.stdout.splitlines()[-1] == f"ready: {first},{third}"
-    assert f"m2: removed; kvstorectl member add m2 --peer-urls {peer_url} lets" in without.stdout
+    assert (
+        f"m2: removed; to rejoin: kvstorectl member add m2 --peer-urls {peer_url}" in without.stdout
+    )
 
     cluster.change(first, "add", "m2", "--peer-urls", peer_url)
     cluster.local("stop")

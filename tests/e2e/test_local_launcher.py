@@ -279,14 +279,14 @@ def test_logs_are_those_of_all_members_or_of_one(directory: Path) -> None:
     assert one == "fake member m2 unset\n"
     missing = kvstore("local", "logs", "m9", "--dir", str(directory))
     assert missing.returncode == 1
-    assert "there are m1, m2" in missing.stderr
+    assert "the members are m1, m2" in missing.stderr
 
 
 def test_rm_refuses_a_running_cluster_and_keeps_foreign_files(directory: Path) -> None:
     with running(directory, free_base_port()):
         refused = kvstore("local", "rm", "--yes", "--dir", str(directory))
         assert refused.returncode == 1
-        assert "m1, m2 still run" in refused.stderr
+        assert "still running: m1, m2" in refused.stderr
     (directory / "notes.txt").write_text("mine")
     assert kvstore("local", "rm", "--dir", str(directory)).returncode == 1, "nobody said yes"
     assert (directory / "m1.data").exists()

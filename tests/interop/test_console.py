@@ -1,4 +1,4 @@
-"""The page of `kvstore ui` in front of etcd 3.7."""
+"""The web UI, served by `kvstore ui` for etcd 3.7."""
 
 import os
 
@@ -16,7 +16,7 @@ pytestmark = [
 ]
 
 
-def test_the_page_shows_and_changes_what_etcd_holds(real_etcd: RealEtcd) -> None:
+def test_the_web_ui_reads_and_writes_keys_in_etcd(real_etcd: RealEtcd) -> None:
     with (
         ClusterProcess(real_etcd.server, 3) as cluster,
         browsers.browser(is_root=os.geteuid() == 0) as browser,

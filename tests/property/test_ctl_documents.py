@@ -48,9 +48,9 @@ def test_nested_mappings_are_keys_with_slashes(format_: str) -> None:
     ("text", "format_", "why"),
     [
         ("[1]", "json", "mapping"),
-        ('{"a": [1]}', "yaml", "a: a value has to be"),
-        ('{"a": null}', "json", "a: a value has to be"),
-        ('{"a": "base64:?"}', "json", "no Base64"),
+        ('{"a": [1]}', "yaml", "a: a value must be"),
+        ('{"a": null}', "json", "a: a value must be"),
+        ('{"a": "base64:?"}', "json", "invalid Base64"),
         ("A=1\nB 2", "env", "line 2"),
         ("{", "yaml", "expected"),
         ("{", "json", "Expecting"),

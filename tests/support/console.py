@@ -38,19 +38,19 @@ def visit_by_kvstore_ui(browser: Browser, endpoint: str) -> None:
         store.put("app/colour", "green")
         visit.sees("green", at=".key pre")
         visit.page.get_by_role("button", name="History").click()
-        visit.sees("2 changes are kept")
+        visit.sees("2 changes in the history")
         store.delete("app/colour")
-        visit.sees("3 changes are kept")
+        visit.sees("3 changes in the history")
         visit.page.goto(f"{url}#/keys/app%2F?at={then}&show=changes")
         visit.sees("Keys: 1 deleted.")
-        visit.page.get_by_role("button", name="Bring revision").click()
-        visit.page.get_by_role("button", name="Write it").click()
-        visit.sees("These keys are again as they were")
+        visit.page.get_by_role("button", name="Restore revision").click()
+        visit.page.get_by_role("button", name="Apply").click()
+        visit.sees("Restored these keys")
         found = store.get("app/colour")
         assert found is not None
         assert found.value == b"blue"
         visit.page.get_by_role("link", name="Cluster").click()
-        visit.sees("leads", at="table")
+        visit.sees("leader", at="table")
         assert visit.errors == []
         assert visit.hosts == {url.split("/")[2]}
         context.close()

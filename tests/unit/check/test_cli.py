@@ -75,7 +75,7 @@ def test_help_names_the_command(arguments: list[str]) -> None:
 def test_an_empty_file_is_no_history_that_holds(tmp_path: Path) -> None:
     result = run(tmp_path, History())
     assert result.exit_code == 4
-    assert "nothing was judged" in result.output
+    assert "nothing was checked" in result.output
 
 
 def test_a_field_with_a_typing_error_is_named_and_nobody_is_accused(tmp_path: Path) -> None:

@@ -32,7 +32,7 @@ current-context: work
 
 def local_cluster(directory: Path, port: int = 1) -> Path:
     """A local cluster's directory, with only the files that this command reads."""
-    access = Access(name="kvstore", server=f"https://127.0.0.1:{port}", ca=b"an authority")
+    access = Access(name="kvstore", server=f"https://127.0.0.1:{port}", ca=b"a CA")
     write(kubeconfig_of(directory), access.document())
     return directory
 
