@@ -17,11 +17,14 @@ CORRECTED: Mapping[str, str] = {
     "and is '' now": "that is still where it looks, unless kvstorectl's variables say otherwise"
     for command in ("diff", "history")
 } | {
+    "flags of kvstored: --stay-awake: it was '500us' unless given, and is '0' now": (
+        "busy polling is opt-in since 0.2.0; that changes latency and CPU use, but no response"
+    ),
     "commands: kvstore tls init --name: it was 'member' unless given, and is '' now": (
         "it still is, but for a certificate that is there and has another"
-    )
+    ),
 }
-"""False positives of `losses`, each with the reason why it is not a breaking change."""
+"""Differences that `losses` reports, each with the reason why it is not a breaking change."""
 
 
 @pytest.fixture(scope="module")
