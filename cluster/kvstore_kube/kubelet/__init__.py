@@ -5,7 +5,16 @@
     node     node registration, status and Lease
     pods     the pod worker: lifecycle, probes, hooks and status
     sandbox  what a pod needs before it starts: network, volumes, container configuration
-    runtime  the container runtime and its shim
+    runtime  the container runtime
+
+Four modules run in separate processes, without site-packages, so they import little:
+
+    shim        a script: the parent process of each container
+    enter       a script: runs a command in a container's namespaces
+    namespaces  sets up network, UTS, IPC and mount namespaces
+    privileges  drops capabilities and switches the user
+
+The two scripts must not move: a kubelet that keeps running through an upgrade starts them by path.
 
 Invariants:
 - A container's configuration is written to disk before it starts, and its shim outlives the

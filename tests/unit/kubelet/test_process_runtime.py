@@ -13,7 +13,8 @@ from typing import Any
 
 import pytest
 
-from kvstore_kube.kubelet.runtime import process_runtime, shim
+from kvstore_kube.kubelet import shim
+from kvstore_kube.kubelet.runtime import process_runtime
 from kvstore_kube.kubelet.runtime.interface import (
     Channel,
     ContainerConfig,

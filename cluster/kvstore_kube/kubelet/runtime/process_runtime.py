@@ -20,7 +20,8 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from kvstore_kube.kubelet.runtime import enter, shim
+from kvstore_kube.kubelet import enter, shim
+from kvstore_kube.kubelet.namespaces import unshare_mounts
 from kvstore_kube.kubelet.runtime.cgroups import ControlGroups
 from kvstore_kube.kubelet.runtime.interface import (
     UNKNOWN_END,
@@ -34,7 +35,6 @@ from kvstore_kube.kubelet.runtime.interface import (
     Session,
 )
 from kvstore_kube.kubelet.runtime.logs import end_of
-from kvstore_kube.kubelet.runtime.namespaces import unshare_mounts
 from kvstore_kube.kubelet.runtime.sessions import Attachment, Command, Ends
 
 _TERMINATION_LOG = "termination-log"

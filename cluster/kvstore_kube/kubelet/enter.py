@@ -15,7 +15,7 @@ import warnings  # noqa: F401  # execvpe imports it, possibly after a mount hide
 
 if not __package__:  # run as a script, with only the standard library on the path
     sys.path.append(__file__.rpartition("/kvstore_kube/")[0])
-from kvstore_kube.kubelet.runtime.privileges import drop_privileges
+from kvstore_kube.kubelet.privileges import drop_privileges
 
 _CLONE_NEWNS = 0x00020000
 _CLONE_NEWUTS = 0x04000000

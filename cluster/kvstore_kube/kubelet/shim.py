@@ -24,13 +24,13 @@ from typing import Any
 
 if not __package__:  # run as a script, with only the standard library on the path
     sys.path.append(__file__.rpartition("/kvstore_kube/")[0])
-from kvstore_kube.kubelet.runtime.namespaces import (
+from kvstore_kube.kubelet.namespaces import (
     MountNamespace,
     enter_network,
     set_hostname,
     set_sysctls,
 )
-from kvstore_kube.kubelet.runtime.privileges import drop_privileges
+from kvstore_kube.kubelet.privileges import drop_privileges
 
 _PR_SET_CHILD_SUBREAPER = 36
 _LINE_BYTES_MAX = 16384
