@@ -1,26 +1,21 @@
-"""One server of the cluster, as the services above see it.
+"""One member of the cluster: the loop that drives Raft, the WAL and the state machine.
 
-It owns the calls that wait for an answer; the journal owns the log, the state machine the keyspace.
-Nothing here waits, and nothing knows sockets or threads, so a simulation runs the same code.
+This package owns the requests that wait for a response. It never blocks and uses no sockets or
+threads, so the simulation runs the same code as the server.
 
-* **The turn:** `member` does the work that has arrived, turn by turn; `agenda` says what is due.
-  `syncing` makes the log durable, `applying` brings committed entries into the keyspace, and
-  `keyspace` is the one way to read it. `guarded` decides whether an exception ends a request or the
-  member. `stalls` makes a leader resign whose sync hangs.
-* **Writes:** `proposals` holds requests until they are answered. `proposing` appends them to the
-  log, for which `proposed_room` reserves the disk, or sends them to the leader by `forwarding`.
-  `pacing` leaves pauses between entries among many reads, and `announcements` tells followers the
-  commit index. A request is answered after it is applied.
-* **Reads, watches, leases:** `reads`, `publishing`, `lease_keeper`.
-* **Who takes part:** `roster` knows the members, `changes` the rules, and `reconfiguration` carries
-  changes out.
-* **The past:** `timekeeper` notes which revision is current when, in series of `noted_times`.
-* **Upkeep:** `housekeeping`, `auto_compaction`, `defragmentation`, `corruption`; `snapshots` for a
-  member whose log is too far behind; `meters` for the figures.
-* **Putting it together:** `config`, `bootstrap` and `lmdb_keyspaces` open a member from its disk,
-  `node` builds it, and `ports` names what it needs from outside.
+* **The loop.** `member` is the interface for the services and runs the iterations. `loop.ready`
+  decides what each iteration does; the rest of `loop` carries it out.
+* **Reading.** `keyspace` is the only way to read keys, leases, alarms and users.
+* **Leases.** `lease_keeper` renews and expires them on the leader.
+* **Membership.** `cluster` tracks the members, `changes` has the rules for changing them, and
+  `reconfiguration` proposes changes.
+* **Background work** is in `maintenance`.
+* **Errors.** `failures` decides whether an exception fails a request or stops the member.
+* **Assembly.** `bootstrap` and `lmdb_keyspaces` open the data directory, and `node` builds a member
+  from it. `config` has the settings, `interfaces` the dependencies on the host, and `metrics` the
+  counters.
 
-Reading order: `member`, `proposals`, `proposing`, `reads`, then the rest.
+Read `member`, `loop.ready`, `loop.proposals`, `loop.proposer` and `loop.reads` first.
 """
 
 from kvstore.member.config import MemberConfig

@@ -1,10 +1,10 @@
-"""Opens a member's data on disk, or makes them for a new member.
+"""Opens a member's data directory, or creates it for a new member.
 
-    <data-dir>/member/identity.json          who this directory belongs to, and its format
-    <data-dir>/member/wal/                   the write-ahead log (or elsewhere: --wal-dir)
-    <data-dir>/member/keyspace.<generation>/ the keyspace; the log names the generation in force
+    <data-dir>/member/identity.json          the member's IDs, and the directory's format
+    <data-dir>/member/wal/                   the write-ahead log (unless --wal-dir is set)
+    <data-dir>/member/keyspace.<generation>/ the keyspace; the WAL records the current generation
 
-The data on disk win over the operator's flags about the cluster.
+Existing data takes precedence over the cluster flags.
 """
 
 import json
@@ -36,24 +36,24 @@ _PRIVATE = 0o700
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """The member to which a data directory belongs."""
+    """Identifies the member that owns a data directory."""
 
     cluster_id: ClusterId
     member_id: MemberId
     birth: int
-    """Random, drawn when the directory was made; never 0."""
+    """A random nonzero number, chosen when the directory was created."""
     founders: str = ""
-    """The first members, as `--initial-cluster` writes them, if a discovery service named them.
+    """The initial members in `--initial-cluster` syntax, if they came from discovery.
 
-    They begin the log if an earlier start did not get that far.
+    They initialize the log if an earlier start failed before doing so.
     """
     keyspace_format: int = FORMAT_VERSION
-    """The format of its first keyspace. A crash may lose the keyspace's own stamp."""
+    """The format of the first keyspace, kept here because a crash may lose its own record of it."""
 
 
 @dataclass(slots=True, kw_only=True)
 class OpenedMember:
-    """A member's data on disk, open and consistent."""
+    """A member's opened and recovered storage."""
 
     keyspaces: Keyspaces
     wal: WriteAheadLog
@@ -63,10 +63,10 @@ class OpenedMember:
 
 
 def stored_identity(data_directory: Path) -> Identity | None:
-    """Return the identity in a data directory; None if it holds no data.
+    """Return the identity stored in a data directory; None if there is none.
 
     Raises:
-        WrongDataDirectory: it has another format, or cannot be read.
+        WrongDataDirectory: the file is damaged, or has an unsupported format.
     """
     path = data_directory / "member" / "identity.json"
     try:
@@ -81,7 +81,7 @@ def stored_identity(data_directory: Path) -> Identity | None:
             member_id=MemberId(int(content["member_id"], 16)),
             birth=int(content["birth"], 16),
             founders=str(content.get("founders", "")),
-            # Commit a2ce839 does not write it. It must be able to read the keyspace again.
+            # Version 0.1.0 does not write this field, and must still be able to read the keyspace.
             keyspace_format=int(content.get("keyspace_format", OLDEST_FORMAT_VERSION)),
         )
     except (ValueError, KeyError, TypeError) as damage:
@@ -94,7 +94,7 @@ def stored_identity(data_directory: Path) -> Identity | None:
 
 
 def store_identity(data_directory: Path, identity: Identity) -> None:
-    """Make a new member's directory, and store its identity durably."""
+    """Create a new member's directory, and store its identity durably."""
     directory = data_directory / "member"
     data_directory.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
     directory.mkdir(mode=_PRIVATE, exist_ok=True)
@@ -117,7 +117,7 @@ def store_identity(data_directory: Path, identity: Identity) -> None:
     disk.sync_directory(data_directory)
 
 
-def open_member(  # noqa: PLR0913 - all but the first have names
+def open_member(  # noqa: PLR0913
     identity: Identity,
     keyspaces: Keyspaces,
     wal_directory: Path,
@@ -128,13 +128,13 @@ def open_member(  # noqa: PLR0913 - all but the first have names
     entropy: Entropy,
     is_alone: bool = False,
 ) -> OpenedMember:
-    """Open a member's data, or make them; `founders` counts for a new log only.
+    """Open or create a member's storage. `founders` is the membership of a new log.
 
-    `is_alone`: the other members are lost, and this one goes on as the only one of its cluster
-    (etcd's --force-new-cluster). All that its log holds counts as committed.
+    `is_alone` is etcd's --force-new-cluster: all other members are removed, and the whole log
+    counts as committed.
 
     Raises:
-        MemberFailed: the data contradict themselves or are another member's; nothing was changed.
+        MemberFailed: the data is inconsistent or belongs to another member; nothing was changed.
     """
     wal_identity = WalIdentity(identity.cluster_id, identity.member_id)
 
@@ -159,8 +159,8 @@ def open_member(  # noqa: PLR0913 - all but the first have names
         wal.forget_failure()
     machine = _open_machine(backend, journal, identity.keyspace_format)
     machine.auth.tokens.lose(journal.last_index)
-    # All that is applied is durable by now, so old entries can go. Else they would stay in memory
-    # until the next write; a member that lags that far gets a snapshot.
+    # Everything applied is durable now, so drop old entries rather than keep them in memory until
+    # the next write. A member that lags that far gets a snapshot.
     journal.compact(journal.tail_start(machine.applied.index, limits))
     applied = Applied(
         index=machine.applied.index,
@@ -176,7 +176,7 @@ def open_member(  # noqa: PLR0913 - all but the first have names
 def _force_new_cluster(
     wal: WriteAheadLog, journal: Journal, member: MemberId, founders: Membership
 ) -> None:
-    """End the log with a membership of this member alone; the others may never come back."""
+    """Append a membership that has only this member, and bars the others permanently."""
     now = journal.membership
     if now.members == {member} and now.voters:
         return
@@ -196,7 +196,7 @@ def _force_new_cluster(
     wal.sync()
     journal.note_durable()
     logger.warning(
-        "going on alone: all other members are removed",
+        "forcing a new cluster: all other members are removed",
         extra={"removed": [f"{other:x}" for other in sorted(alone.removed)]},
     )
 
@@ -223,18 +223,18 @@ def _open_machine(backend: Backend, journal: Journal, new_format: int) -> StateM
 
 
 def _refuse_orphans(keyspaces: Keyspaces) -> None:
-    """Refuse a keyspace without a log: the log was lost, and a new one must not begin beside it."""
+    """Refuse to create a new log next to an existing keyspace, whose log must have been lost."""
     orphans = keyspaces.generations()
     if orphans:
         names = ", ".join(f"keyspace.{generation}" for generation in orphans)
         raise WrongDataDirectory(
             f"the data directory holds {names} but there is no write-ahead log: the log is lost, "
-            "or --wal-dir names another place than before"
+            "or --wal-dir has changed"
         )
 
 
 def _remove_other_generations(keyspaces: Keyspaces, generation: int) -> None:
     for other in keyspaces.generations():
         if other != generation:
-            logger.info("removing an unfinished or former keyspace", extra={"generation": other})
+            logger.info("removing an incomplete or obsolete keyspace", extra={"generation": other})
             keyspaces.remove(other)

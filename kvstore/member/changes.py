@@ -1,8 +1,8 @@
-"""Changes of the membership: the result of each, and etcd's reasons to refuse it. Pure.
+"""Pure rules for membership changes: the result of each, and etcd's reasons to refuse it.
 
-A member that is added as a voter begins as a *joining* learner: it is no part of any quorum until
-it has caught up, and then the leader makes it a voter (Raft thesis §4.2.1). To clients it is a
-voter from the start. So adding one that never starts costs a cluster nothing.
+A member that is added as a voter starts as a *joining* learner. It counts toward no quorum until it
+has caught up and the leader promotes it (Raft thesis §4.2.1), although clients see it as a voter
+from the start. So adding a member that never starts does not reduce availability.
 """
 
 from collections.abc import Mapping
@@ -26,7 +26,7 @@ HEALTH_INTERVAL_S = 5.0
 
 
 class ChangeKind(IntEnum):
-    """The kinds of changes; their numbers travel between members."""
+    """The kinds of membership changes. The values are part of the peer protocol."""
 
     ADD = 1
     REMOVE = 2
@@ -36,7 +36,7 @@ class ChangeKind(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
-    """One change, as a client asked for it; the id of a new member is chosen already."""
+    """A requested membership change. The ID of a new member is already chosen."""
 
     kind: ChangeKind
     member: MemberId
@@ -45,7 +45,7 @@ class Change:
 
 
 def shown_voters(membership: Membership) -> frozenset[MemberId]:
-    """Return the voters as clients see them: those that are joining, too."""
+    """Return the voters as clients see them, which includes joining members."""
     return membership.voters | membership.joining
 
 
@@ -55,10 +55,10 @@ def shown_learners(membership: Membership) -> frozenset[MemberId]:
 
 
 def changed(now: Membership, change: Change, *, learners_max: int) -> Membership:
-    """Return the membership after `change`, checked in etcd's order.
+    """Return the membership after `change`, which is validated in etcd's order.
 
     Raises:
-        RequestRefused: the change is not possible.
+        RequestRefused: the change is invalid.
     """
     member = change.member
     if member in now.removed:
@@ -85,7 +85,7 @@ def changed(now: Membership, change: Change, *, learners_max: int) -> Membership
 
 
 def with_voter(now: Membership, learner: MemberId) -> Membership:
-    """Return `now` with a learner as a voter."""
+    """Return the membership `now` with `learner` promoted to a voter."""
     return replace(
         now,
         voters=now.voters | {learner},
@@ -95,7 +95,7 @@ def with_voter(now: Membership, learner: MemberId) -> Membership:
 
 
 def applied_changes(before: Membership, after: Membership) -> list[tuple[str, MemberId]]:
-    """Return the changes of an entry, in etcd's words for its log."""
+    """Return the differences between two memberships, as etcd's log messages."""
     known = before.members
     changes = [("added member", member) for member in sorted(after.members - known)]
     changes += [("removed member", member) for member in sorted(known - after.members)]
@@ -131,13 +131,13 @@ def _check_urls(used: Mapping[MemberId, tuple[str, ...]], change: Change) -> Non
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Health:
-    """The state of the other members, as one member sees it when a change is asked for."""
+    """One member's view of the cluster's health, for checking a membership change."""
 
     membership: Membership
     started: frozenset[MemberId]
     """Members that have published their attributes."""
     active: frozenset[MemberId]
-    """This member, and those connected with it."""
+    """This member and its connected peers."""
     healthy: frozenset[MemberId]
     """Active members that have been connected for `HEALTH_INTERVAL_S`."""
 
@@ -154,7 +154,7 @@ def check_quorum(change: Change, health: Health) -> None:
     if change.kind is ChangeKind.ADD:
         if not change.is_learner and not _can_grow(len(voters & health.started), len(voters)):
             raise NotEnoughStartedMembers
-        # etcd counts so since 3.6.16, learners included; before, every voter had to be healthy.
+        # This is etcd's rule since 3.6.16, also for learners. Before, all voters had to be healthy.
         if not _can_grow(len(voters & health.healthy), len(voters)):
             raise Unhealthy
     elif change.kind is ChangeKind.REMOVE and change.member not in shown_learners(membership):
@@ -172,5 +172,5 @@ def check_quorum(change: Change, health: Health) -> None:
 
 
 def _can_grow(counted: int, voters: int) -> bool:
-    """Whether `counted` members are a quorum with one more voter; a single one may always grow."""
+    """Whether `counted` members are a quorum after adding a voter. One member may always grow."""
     return (counted == 1 and voters == 1) or counted >= (voters + 1) // 2 + 1

@@ -1,4 +1,4 @@
-"""A member's settings; `server` makes them from flags and files."""
+"""A member's settings. `kvstore.server` builds them from flags and files."""
 
 from dataclasses import dataclass, field
 from typing import Literal
@@ -11,7 +11,7 @@ _REQUEST_TIMEOUT_BASE_S = 5.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AutoCompactionConfig:
-    """When history is compacted; never with a retention of 0."""
+    """Settings of automatic compaction. A retention of 0 disables it."""
 
     mode: Literal["periodic", "revision"] = "periodic"
     retention: float = 0.0
@@ -20,16 +20,16 @@ class AutoCompactionConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CorruptionConfig:
-    """When members compare their data."""
+    """Settings of the corruption checks, which compare keyspace hashes between members."""
 
     at_start: bool = False
-    """Whether a member compares itself with the others before it serves clients."""
+    """Whether a member compares its hash with its peers' before it serves clients."""
     interval_s: float = 0.0
-    """Time between two comparisons of everything; 0 for none."""
+    """Interval of the periodic check; 0 disables it."""
     compares_compactions: bool = False
-    """Whether members also compare the data that a compaction has left."""
+    """Whether hashes are also compared at each compacted revision."""
     compaction_interval_s: float = 60.0
-    """How often to look for a new compaction."""
+    """How often to check for a new compaction."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +44,7 @@ class MemberConfig:
     election_timeout_s: float = 1.0
     watch_progress_interval_s: float = 600.0
     strict_reconfiguration: bool = True
-    """Whether changes of the members that could cost the quorum are refused."""
+    """Whether to refuse membership changes that could lose the quorum."""
     learners_max: int = 1
     auto_compaction: AutoCompactionConfig = field(default_factory=AutoCompactionConfig)
     corruption: CorruptionConfig = field(default_factory=CorruptionConfig)

@@ -1,12 +1,11 @@
-"""Decides whether an unforeseen exception ends one request, or the member.
+"""Decides whether an unexpected exception fails one request or stops the member.
 
-While a request is read, checked, answered or encoded, the exception fails that request. Its client
-gets `Internal`, the log gets the cause, and all others go on.
+An exception while a request is parsed, checked or served fails only that request: the client gets
+`Internal`, and the cause is logged.
 
-In the log, in the keyspace's write path, in apply, and in a member's own upkeep the exception stops
-the member: after half of a step, going on could break a promise. Steps that run later or on a
-thread need the guards below: a bare loop would only log their exception, and go on without that
-part.
+An exception in the WAL, in apply, in the keyspace's write path or in maintenance stops the member,
+because continuing after half a step could violate safety. Scheduled callbacks and worker results
+need the wrappers below for that: the event loop would only log their exceptions.
 """
 
 import logging
@@ -23,7 +22,7 @@ _Result = TypeVar("_Result")
 
 
 def request_failed(cause: Exception) -> RpcError:
-    """Return the error with which `cause` ends a request; log the cause if it is unforeseen."""
+    """Return the error to send to the client for `cause`, and log `cause` if it is unexpected."""
     if isinstance(cause, RpcError):
         return cause
     logger.error("a request failed", exc_info=cause)
@@ -31,24 +30,24 @@ def request_failed(cause: Exception) -> RpcError:
 
 
 def tell_request(done: Callable[[_Result | RpcError], None], result: _Result | RpcError) -> None:
-    """Give a request its result; if it raises, tell it about that failure by a second call."""
+    """Call `done` with `result`. If it raises, call it again with the resulting error."""
     try:
         done(result)
-    except Exception as cause:  # any error ends this request only
+    except Exception as cause:  # any error fails only this request
         fail_request(done, cause)
 
 
 def fail_request(done: Callable[[RpcError], None], cause: Exception) -> None:
-    """Tell a request that `cause` made it fail."""
+    """Call `done` with the error for `cause`."""
     failure = request_failed(cause)
     try:
         done(failure)
     except Exception:
-        logger.exception("a request that failed could not be answered")
+        logger.exception("could not send the error response of a failed request")
 
 
 class Stoppable(Protocol):
-    """The part of a member that guarded steps need."""
+    """The part of a member that the fail-stop wrappers use."""
 
     @property
     def failure(self) -> BaseException | None: ...
@@ -57,7 +56,7 @@ class Stoppable(Protocol):
 
 
 def run_guarded(owner: Stoppable, step: Callable[[], None]) -> None:
-    """Run a step, unless its owner has stopped; stop it if the step fails."""
+    """Run `step` unless `owner` has stopped; stop `owner` if it raises."""
     if owner.failure is not None:
         return
     try:
@@ -67,7 +66,7 @@ def run_guarded(owner: Stoppable, step: Callable[[], None]) -> None:
 
 
 class GuardedScheduler:
-    """A `Scheduler` whose failing steps stop the member; once it has stopped, no step runs."""
+    """A `Scheduler` that stops the member if a callback raises, and runs none after that."""
 
     def __init__(self, scheduler: Scheduler, owner: Stoppable) -> None:
         self._scheduler = scheduler
@@ -83,7 +82,7 @@ class GuardedScheduler:
 
 
 class GuardedWorker:
-    """A `Worker` whose failing `done` stops the member."""
+    """A `Worker` that stops the member if a `done` callback raises."""
 
     def __init__(self, worker: Worker, owner: Stoppable) -> None:
         self._worker = worker
@@ -92,7 +91,7 @@ class GuardedWorker:
     def submit(
         self, work: Callable[[], _Result], done: Callable[[_Result | BaseException], None]
     ) -> None:
-        """Run `work` off the loop, then `done` on it."""
+        """Run `work` on the worker thread, then `done` on the event loop."""
         self._worker.submit(work, partial(self._take, done))
 
     def _take(

@@ -1,8 +1,8 @@
-"""The owner of a member's keys, leases, alarms and users, for everybody who reads them.
+"""Read access to a member's keys, leases, alarms and users.
 
-A follower defers applying committed entries while nobody reads (docs/decisions/puts.md). Every
-accessor here catches up first. So the first access of a step applies whatever is to be applied, and
-all later ones see the same state: a permission check and the read behind it cannot disagree.
+A follower defers applying committed entries while no client reads (docs/decisions/puts.md), so
+every accessor here applies them first. All accesses within one event loop callback then see the
+same state: a permission check and the read that follows it cannot disagree.
 """
 
 from collections.abc import Callable, Mapping
@@ -19,12 +19,11 @@ from kvstore.mvcc import ReadView
 from kvstore.wire.pb import raft_pb2
 
 CLIENT_READERS_MAX: Final = 3000
-"""The engine has places for 4096 readers. Without a free one not even a key can be read, and the
-member would stop."""
+"""LMDB has 4096 reader slots. If they ran out, no key could be read and the member would stop."""
 
 
 class Tables(Protocol):
-    """The state that a member keeps in memory beside the keys."""
+    """The replicated state that a member keeps in memory."""
 
     @property
     def auth(self) -> AuthStore: ...
@@ -51,29 +50,31 @@ class _Reader(Protocol):
 
 
 class Keyspace:
-    """A member's keyspace, for all of its readers."""
+    """The single entry point for reading a member's replicated state."""
 
     def __init__(self, machine: StateMachine, apply: Callable[[], None]) -> None:
-        """`apply` applies committed entries; it is called before a read that needs them."""
+        """`apply` applies the deferred entries."""
         self.machine = machine
-        """The state machine, for parts of the member that change or replace it. It does not catch
-        up: nothing may be read from it for a client."""
+        """The state machine, for code that changes or replaces it.
+
+        It may lack deferred entries, so never serve a client from it.
+        """
         self.is_behind = False
         """Whether the member may have deferred committed entries."""
         self.readers = 0
-        """How many readers are open for longer than a request takes."""
+        """The number of open long-lived read transactions."""
         self._is_auth_enabled = machine.auth.is_enabled
         self._auth_revision = machine.auth.revision
-        """Both as of the last committed transaction, like the views."""
+        """Both are as of the last committed transaction, like the views."""
         self._committed_tables: Tables | None = None
         self._apply = apply
         self._view: ReadView | None = None
         self._trees: ReadTxn | None = None
 
-    # --- for this step only
+    # --- valid only within the current callback
 
     def view(self) -> ReadView:
-        """Return the keys. The view is shared, and valid within this step only."""
+        """Return a shared view of the keys, valid until the current callback returns."""
         if self.is_behind:
             self._apply()
         if self._view is None:
@@ -81,17 +82,16 @@ class Keyspace:
         return self._view
 
     def applied_view(self) -> ReadView:
-        """Return the keys as they are applied now, in a view like that of `view`.
+        """Return the shared view without applying deferred entries.
 
-        This is for the watch hub: it is told of every write when that is applied, so it must not
-        apply any while it reads.
+        This is for the watch hub: applying would publish changes to the hub while it reads.
         """
         if self._view is None:
             self._view = self.machine.store.look()
         return self._view
 
     def trees(self) -> ReadTxn:
-        """Return all trees, for readers of other things than keys; valid within this step only."""
+        """Return a shared read transaction over all trees, with the same lifetime as `view`."""
         if self.is_behind:
             self._apply()
         if self._trees is None:
@@ -100,9 +100,9 @@ class Keyspace:
 
     @property
     def tables(self) -> Tables:
-        """Users and roles, leases, alarms, and the attributes of members.
+        """Users and roles, leases, alarms, and member attributes.
 
-        While a long transaction is open, the last three may already show some of its committed
+        While a long write transaction is open, the last three may already reflect some of its
         entries. Users and roles never do: they must match the keys that they protect.
         """
         if self.is_behind:
@@ -121,7 +121,7 @@ class Keyspace:
 
     @property
     def is_auth_enabled(self) -> bool:
-        """Whether authentication is on; cheaper than asking `tables`."""
+        """Whether authentication is enabled; cheaper than using `tables`."""
         if self.is_behind:
             self._apply()
         return self._is_auth_enabled
@@ -142,18 +142,18 @@ class Keyspace:
 
     @property
     def applied_index(self) -> LogIndex:
-        """The last entry of the log that readers see."""
+        """The index of the last entry that readers see."""
         if self.is_behind:
             self._apply()
         return self.machine.applied.index
 
-    # --- for longer
+    # --- long-lived readers
 
     def open_view(self, *, is_for_client: bool = True) -> ReadView:
-        """Return the keys in a view of the caller's own, up to `close`.
+        """Open a private view of the keys. The caller must pass it to `close`.
 
         Raises:
-            TooManyRequests: clients have too many readers open already.
+            TooManyRequests: clients already hold too many readers.
         """
         self._admit(is_for_client=is_for_client)
         view = self.machine.store.view()
@@ -161,10 +161,10 @@ class Keyspace:
         return view
 
     def open_trees(self, *, is_for_client: bool = True) -> ReadTxn:
-        """Return all trees in a view of the caller's own, up to `close`.
+        """Open a private read transaction over all trees. The caller must pass it to `close`.
 
         Raises:
-            TooManyRequests: clients have too many readers open already.
+            TooManyRequests: clients already hold too many readers.
         """
         self._admit(is_for_client=is_for_client)
         trees = self.machine.backend.begin_read()
@@ -172,7 +172,7 @@ class Keyspace:
         return trees
 
     def close(self, reader: _Reader) -> None:
-        """End a view of `open_view` or `open_trees`, and all iterators over it."""
+        """Close a reader from `open_view` or `open_trees`, which invalidates its iterators."""
         reader.close()
         self.readers -= 1
 
@@ -182,22 +182,22 @@ class Keyspace:
         if self.is_behind:
             self._apply()
 
-    # --- how large it is, to within the few writes that are not applied yet
+    # --- sizes, which ignore deferred entries
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of the keyspace's file."""
+        """The size of the database file."""
         return self.machine.backend.size_bytes
 
     @property
     def live_bytes(self) -> int:
-        """Bytes of the pages that are in use."""
+        """The size of the pages in use."""
         return self.machine.backend.live_bytes
 
     # --- for the member
 
     def changed(self) -> None:
-        """End the shared views: entries were applied, and the next read must see them."""
+        """Close the shared views, so that the next read sees the entries just applied."""
         self._is_auth_enabled = self.machine.auth.is_enabled
         self._auth_revision = self.machine.auth.revision
         self._committed_tables = None
@@ -209,6 +209,6 @@ class Keyspace:
             self._trees = None
 
     def replace(self, machine: StateMachine) -> None:
-        """Go on in another keyspace, which is ahead or holds the same."""
+        """Switch to another state machine, which has applied at least the same entries."""
         self.machine = machine
         self.changed()

@@ -1,10 +1,10 @@
-"""Lease deadlines: only the leader keeps them, so the other members ask it.
+"""Renews and expires leases. Only the leader tracks deadlines, so followers forward to it.
 
     request  := "q" id (u64) renew (u8) lease (i64)
     response := "a" id (u64) error (u8) remaining (i64) granted (i64)
 
-A leader looks at a deadline only after a ReadIndex round that began later than the request: one
-that was deposed without noticing must neither renew nor revoke.
+The leader uses a deadline only after a ReadIndex round that started after the request, so that a
+deposed leader can neither renew nor revoke a lease.
 """
 
 import logging
@@ -42,7 +42,7 @@ _LOG_INTERVAL_S = 10.0
 _GONE = TimeToLive(0, 0)
 
 LeaseCallback = Callable[[TimeToLive | RpcError], None]
-"""Called once: `TimeToLive(0, 0)` for a lease that is not there."""
+"""Called once. A lease that does not exist has `TimeToLive(0, 0)`."""
 
 _ERRORS: tuple[type[RpcError], ...] = (
     ReadTimedOut,
@@ -54,7 +54,7 @@ _ERRORS: tuple[type[RpcError], ...] = (
 
 
 class _LeaseRequest:
-    """A question about a lease, sent to a leader or waiting for one."""
+    """A keep-alive or time-to-live request that awaits the leader's response."""
 
     __slots__ = ("deadline", "done", "lease", "renew", "sent_to")
 
@@ -69,7 +69,7 @@ class _LeaseRequest:
 
 
 class LeaseKeeper:
-    """Answers questions about deadlines on any member, and revokes expired leases on the leader."""
+    """Serves keep-alive and time-to-live requests, and revokes expired leases on the leader."""
 
     def __init__(self, member: Member) -> None:
         self._member = member
@@ -84,15 +84,15 @@ class LeaseKeeper:
         )
 
     def renew(self, lease: LeaseId, done: LeaseCallback) -> None:
-        """Start the TTL of `lease` again."""
+        """Restart the TTL of `lease`."""
         self._submit(lease, done, renew=True)
 
     def time_to_live(self, lease: LeaseId, done: LeaseCallback) -> None:
-        """Ask how much time `lease` has left."""
+        """Query the remaining TTL of `lease`."""
         self._submit(lease, done, renew=False)
 
     def tick(self) -> None:
-        """Repeat lost questions, fail old ones, and revoke expired leases."""
+        """Resend lost requests, fail those that timed out, and revoke expired leases."""
         now = self._member.clock.monotonic()
         for number, request in list(self._requests.items()):
             if request.deadline <= now:
@@ -100,9 +100,7 @@ class LeaseKeeper:
                 request.done(NoLeader() if request.sent_to is None else ReadTimedOut())
                 continue
             if request.sent_to is not None and not self._member.links.is_linked(request.sent_to):
-                request.sent_to = (
-                    None  # the question or its answer is lost; asking twice is harmless
-                )
+                request.sent_to = None  # possibly lost; the request is idempotent
             if request.sent_to is None:
                 self._dispatch(number, request)
         if now >= self._expiry_due:
@@ -135,14 +133,14 @@ class LeaseKeeper:
         message = _REQUEST.pack(_REQUEST_KIND, number, request.renew, request.lease)
         member.links.send(leader, Channel.LEASE, message)
 
-    def _leadership_changed(self, is_leader: bool) -> None:  # noqa: FBT001 - a listener's shape
+    def _leadership_changed(self, is_leader: bool) -> None:  # noqa: FBT001
         lessor, config = self._member.machine.lessor, self._member.config
         if is_leader:
             lessor.promote(self._member.clock.monotonic(), config.election_timeout_s)
         else:
             lessor.demote()
         for request in self._requests.values():
-            request.sent_to = None  # looking and renewing twice does no harm
+            request.sent_to = None  # resend: the requests are idempotent
 
     def _settle(self) -> None:
         self._member.machine.lessor.settle(self._member.clock.monotonic())
@@ -150,7 +148,7 @@ class LeaseKeeper:
     # --- on the leader
 
     def _confirm_and_respond(self, request: _LeaseRequest) -> None:
-        """Answer from this member's deadlines, once a round has confirmed that it leads."""
+        """Respond from the local deadlines, once a ReadIndex round has confirmed leadership."""
 
         def confirmed(error: RpcError | None) -> None:
             if error is not None:
@@ -191,7 +189,7 @@ class LeaseKeeper:
             count_max = self._member.config.limits.entry_operations_max
             for lease in self._member.keyspace.tables.lessor.expired(after, count_max):
                 payload = rpc_pb2.LeaseRevokeRequest(ID=lease).SerializeToString()
-                # Another leader may have renewed the lease by the time it would hear of this.
+                # Leader-only: a successor may have renewed the lease before this reaches it.
                 self._member.propose(
                     OperationKind.LEASE_EXPIRE,
                     payload,
@@ -208,12 +206,12 @@ class LeaseKeeper:
         if now >= self._log_not_before:
             self._log_not_before = now + _LOG_INTERVAL_S
             logger.error(
-                "an expired lease keeps its keys, for lack of disk space to delete them at once:"
+                "an expired lease keeps its keys, because there is no disk space to delete them:"
                 " free space, or delete its keys in smaller ranges and compact",
                 extra={"lease": f"{lease:016x}"},
             )
 
-    # --- between members
+    # --- peer messages
 
     def _receive(self, sender: MemberId, message: bytes) -> None:
         if message[:1] == _REQUEST_KIND and len(message) == _REQUEST.size:
@@ -249,7 +247,7 @@ class LeaseKeeper:
         if request is None or request.sent_to != sender:
             return
         if error and _ERRORS[error - 1] in (NotPrimaryLessor, ReadLeaderChanged):
-            request.sent_to = None  # the leader is another one by now; ask it in the next tick
+            request.sent_to = None  # the leader has changed; retry on the next tick
             return
         del self._requests[number]
         request.done(_ERRORS[error - 1]() if error else found)

@@ -17,7 +17,7 @@ _PREFIX = "keyspace."
 
 
 class LmdbKeyspaces:
-    """`Keyspaces` in one directory of the member's."""
+    """Implements `Keyspaces` with one subdirectory per generation."""
 
     def __init__(self, directory: Path, limits: Limits) -> None:
         self._directory = directory
@@ -31,7 +31,7 @@ class LmdbKeyspaces:
         )
 
     def open(self, generation: int) -> LmdbBackend:
-        """Open, or make, the directory of a generation."""
+        """Open a generation, creating it if needed."""
         path = self._path(generation)
         self._create(path)
         backend = LmdbBackend(
@@ -43,14 +43,14 @@ class LmdbKeyspaces:
             )
         if not backend.can_preallocate:
             logger.warning(
-                "the filesystem cannot allocate ahead: should it fill up, this member may stop",
+                "the filesystem cannot preallocate space: if it fills up, this member may stop",
                 extra={"directory": str(path)},
             )
         return backend
 
     def copy(self, source: Backend, generation: int) -> LmdbBackend:
-        """Copy an open keyspace into the directory of a generation, and open that."""
-        assert isinstance(source, LmdbBackend), "a keyspace of this place"
+        """Copy an open keyspace into a new generation, and open the copy."""
+        assert isinstance(source, LmdbBackend), "the source must be an LMDB keyspace"
         path = self._path(generation)
         self._create(path)
         try:
@@ -69,13 +69,13 @@ class LmdbKeyspaces:
             shutil.rmtree(path)
 
     def _create(self, path: Path) -> None:
-        """Make a generation's directory, if it is missing."""
+        """Create a generation's directory if it is missing."""
         if path.exists():
             return
         path.mkdir(parents=True)
         directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            write_in_place(directory)  # files made in it from now on inherit that
+            write_in_place(directory)  # new files in the directory inherit the flag
         finally:
             os.close(directory)
 

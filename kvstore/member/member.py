@@ -1,10 +1,10 @@
-"""One member of a cluster: its interface for the services above, and the turns in which it works.
+"""A cluster member: its interface for the services, and its main loop.
 
-Everything here runs on one loop and never waits. Work arrives by calls (requests, peer messages,
-finished syncs) and is done in turns: the requests that came since the last turn become one log
-entry, committed entries are applied in one transaction, and callers get their answers from that.
-The order within a turn matters: peer messages are read before the clock, and proposals
-enter the log before it is sent to peers and handed to the disk thread.
+Everything here runs on one event loop and never blocks. Requests, peer messages and completed syncs
+only update state and schedule an iteration. `Member.iterate` then carries out one `Ready`: the
+queued requests become one log entry, committed entries are applied in one transaction, and the
+responses come from that transaction. Order matters: peer messages are handled before timeouts are
+checked, and an entry is appended before Raft sends messages and the WAL syncs.
 """
 
 import logging
@@ -49,16 +49,16 @@ from kvstore.wal import WriteAheadLog
 logger = logging.getLogger(__name__)
 
 _QUORUM_WAIT_ELECTIONS: Final = 3
-"""How many election timeouts `read_anyway` waits for a majority."""
+"""How many election timeouts `read_best_effort` waits for a quorum."""
 
 Receive = Callable[[MemberId, bytes], bool | None]
-"""Takes a message; False: no turn is needed because of it."""
+"""Handles a peer message. Returns False if the message needs no iteration."""
 
 
 class Member(ConsensusHost):
-    """One member: owns its log, its keyspace, and the calls that wait for them."""
+    """Owns a member's log, its keyspace, and the requests that wait for them."""
 
-    def __init__(  # noqa: PLR0913 - the composition root names each part once
+    def __init__(  # noqa: PLR0913
         self,
         config: MemberConfig,
         machine: StateMachine,
@@ -92,7 +92,7 @@ class Member(ConsensusHost):
         self._gathered: list[Callable[[], None]] = []
         self._flush_responses = flush_responses
         self.keyspace = Keyspace(machine, self._apply_deferred)
-        """Keys, leases, alarms and users, for everybody who reads them."""
+        """All reads of keys, leases, alarms and users go through this."""
         self.roster = Roster(
             config,
             stored_membership(machine.backend),
@@ -210,40 +210,40 @@ class Member(ConsensusHost):
 
     @property
     def id(self) -> MemberId:
-        """This member's id."""
+        """This member's ID."""
         return self.config.member_id
 
     @property
     def is_learner(self) -> bool:
-        """Whether clients see this member as a learner, which serves little."""
+        """Whether clients see this member as a learner, which serves few methods."""
         return self.roster.is_learner
 
     @property
     def machine(self) -> StateMachine:
-        """The state machine, for parts of the member that change or replace it.
+        """The state machine, for code that changes or replaces it.
 
-        On a follower it may lack committed entries. To read for a client, use `keyspace`.
+        On a follower it may lack committed entries. Serve clients from `keyspace`.
         """
         return self.keyspace.machine
 
     @property
     def proposals(self) -> Proposals:
-        """The requests on their way through the log."""
+        """The pending write requests."""
         return self._proposals
 
     @property
     def reads(self) -> Reads:
-        """The linearizable reads under way."""
+        """The pending linearizable reads."""
         return self._reads
 
     @property
     def log_bytes(self) -> int:
-        """How many bytes were ever appended to the log."""
+        """The total number of bytes appended to the WAL."""
         return self._wal.position
 
     @property
     def is_applying(self) -> bool:
-        """Whether a write transaction is open, across iterations of the loop."""
+        """Whether a write transaction is open across loop iterations."""
         return self._applier.is_under_way
 
     @property
@@ -253,7 +253,7 @@ class Member(ConsensusHost):
 
     @property
     def is_waiting_for_space(self) -> bool:
-        """Whether that transaction cannot go on before the disk has more space."""
+        """Whether an open write transaction is blocked by a full disk."""
         return self._applier.is_under_way and self._applier.is_disk_full
 
     @property
@@ -263,14 +263,14 @@ class Member(ConsensusHost):
 
     @property
     def is_leader(self) -> bool:
-        """Whether this member leads, as far as it knows; a read needs more proof."""
+        """Whether this member considers itself the leader. Reads must still confirm that."""
         return self.consensus.is_leader
 
     def propose(self, kind: int, payload: bytes, done: Done, *, leader_only: bool = False) -> None:
-        """Put a request through the log; `done` is called once, in a later turn or at once.
+        """Propose a request. `done` gets the outcome once, possibly before this returns.
 
-        `leader_only`: the request rests on knowledge of this leader alone, and must not reach the
-        next one.
+        `leader_only`: the request depends on this leader's local state, and must not be forwarded
+        to its successor.
         """
         self.propose_each(
             kind, [payload], lambda _, outcomes: done(outcomes[0]), leader_only=leader_only
@@ -285,7 +285,7 @@ class Member(ConsensusHost):
         leader_only: bool = False,
         changes: int | None = None,
     ) -> None:
-        """Put requests that arrived together through the log; see `propose`.
+        """Propose requests that arrived together; see `propose`.
 
         `changes` bounds the number of keys changed. Pass it only if the requests name all of these
         keys and carry their values: admission then does not decode them.
@@ -296,7 +296,7 @@ class Member(ConsensusHost):
         machine = self.keyspace.machine
         try:
             if self.consensus.commit_index - machine.applied.index > self._unapplied_max:
-                raise TooManyRequests  # noqa: TRY301 - all refusals are answered below
+                raise TooManyRequests  # noqa: TRY301  # handled below with the other refusals
             if self._syncer.is_disk_full:
                 raise SpaceExceeded  # noqa: TRY301
             done = self._admission.admit(machine.backend, kind, payloads, changes, done)
@@ -306,25 +306,25 @@ class Member(ConsensusHost):
             done(0, [refusal] * len(payloads))
             return
         if not self._syncer.is_under_way or not self.consensus.is_leader:
-            self.schedule_turn()  # else the end of the sync takes care of it
+            self.schedule_turn()  # otherwise the completed sync starts one
 
     def read(self, read: Read) -> None:
-        """Call `read` once a linearizable read is possible, or with the error that prevents it."""
+        """Call `read` with None once a linearizable read is possible, or else with an error."""
         if self._failure is not None:
             read(Stopped())
             return
         self._reads.join(read, deadline=self._monotonic() + self._request_timeout_s)
 
     def read_anyway(self, read: Callable[[], None]) -> None:
-        """Call `read` once this member has applied all writes that were answered before now.
+        """Call `read` once this member has applied all writes acknowledged so far.
 
-        Without a majority, `read` is called after a while and finds the state of this member:
-        backups are needed most when a cluster is broken.
+        Without a quorum, `read` is called after a timeout and sees only the local state: backups
+        are needed most when the cluster is broken.
         """
 
-        def done(is_confirmed: bool) -> None:  # noqa: FBT001 - called by position
+        def done(is_confirmed: bool) -> None:  # noqa: FBT001
             if not is_confirmed:
-                logger.warning("without a majority: a backup or hash may lack the last writes")
+                logger.warning("no quorum: a backup or hash may lack the latest writes")
                 self.meters.unconfirmed_reads += 1
             read()
 
@@ -335,10 +335,9 @@ class Member(ConsensusHost):
             self.apply_answered(done, patience_s=_QUORUM_WAIT_ELECTIONS * election_s)
 
     def apply_answered(self, done: Callable[[bool], None], *, patience_s: float) -> None:
-        """Apply all writes that were answered before now, then call `done` with True.
+        """Call `done(True)` once this member has applied all writes acknowledged so far.
 
-        Only a majority knows which writes these are. Without one, `done` gets False when
-        `patience_s` is over.
+        That needs a quorum. Without one, `done(False)` is called after the timeout.
         """
         is_waiting = True
 
@@ -349,7 +348,7 @@ class Member(ConsensusHost):
             if error is None or self._failure is not None:
                 is_waiting = False
                 done(True)  # noqa: FBT003
-            else:  # the next leader may know
+            else:  # retry with the next leader
                 self.scheduler.soon(lambda: self.read(confirmed))
 
         def give_up() -> None:
@@ -362,9 +361,9 @@ class Member(ConsensusHost):
         self.scheduler.later(patience_s, give_up)
 
     def before_turn(self, flush: Callable[[], None]) -> None:
-        """Call `flush` once at the beginning of the next turn.
+        """Call `flush` once at the start of the next iteration.
 
-        There a service that has gathered requests of several clients can propose them as one.
+        A service uses this to propose the requests that it has collected as one batch.
         """
         if self._failure is not None:
             flush()
@@ -373,21 +372,21 @@ class Member(ConsensusHost):
         self.schedule_turn()
 
     def seconds_without_leader(self) -> float:
-        """Return for how long no leader has been known here; 0 while one is."""
+        """Return how long this member has been without a known leader; 0 if it has one."""
         if self._no_leader_since is None:
             return 0.0
         return self._monotonic() - self._no_leader_since
 
     def schedule_turn(self) -> None:
-        """Make sure that a turn runs in the next iteration of the loop."""
+        """Schedule a call of `iterate`, unless one is already scheduled."""
         if not self._is_scheduled:
             self._is_scheduled = True
             self.scheduler.soon(self._run_scheduled)
 
-    # --- the turn
+    # --- the loop
 
     def tick(self) -> None:
-        """Do the work that is due at this time; called a few times per heartbeat."""
+        """Run the timers. Called a few times per heartbeat interval."""
         self._admission.tick()
         if self._failure is None:
             self.stalls.check(self._monotonic(), self._syncer.started_at)
@@ -396,7 +395,7 @@ class Member(ConsensusHost):
         self.iterate()
         self._apply_deferred()
         if not self._applier.is_under_way or self._applier.is_disk_full:
-            # While a long delete is being applied, requests that wait for it do not expire.
+            # Requests do not time out while they wait for a long delete to be applied.
             now = self._monotonic()
             self._proposals.expire(now)
             self._reads.expire(now)
@@ -429,7 +428,7 @@ class Member(ConsensusHost):
             self.schedule_turn()
 
     def stop(self, failure: BaseException) -> None:
-        """End this member: nothing is answered, written or sent from now on."""
+        """Stop this member: fail the pending requests, and write and send nothing more."""
         if self._failure is not None:
             return
         self._failure = failure
@@ -441,19 +440,19 @@ class Member(ConsensusHost):
         self._stopped(failure)
 
     def replace_machine(self, machine: StateMachine, membership: Membership) -> None:
-        """Go on with the keyspace of an installed snapshot, which is ahead of the present one.
+        """Switch to the state machine of an installed snapshot, which is ahead of the current one.
 
-        `membership` is the one at its applied index. Nobody can tell whether forwarded batches are
-        part of the snapshot, so their outcome is unknown.
+        `membership` is as of its applied index. Forwarded batches may or may not be part of the
+        snapshot, so their outcome is unknown.
         """
-        self.publisher.flush()  # the hub goes on from the new history
+        self.publisher.flush()  # before the hub switches to the new history
         self.keyspace.replace(machine)
         self._proposals.lose(ProposalConnectionLost)
         self.schedule_turn()
         self.roster.set_applied(membership)
 
     def move_machine(self, copy: StateMachine) -> None:
-        """Go on with a copy of the keyspace that has applied the same entries."""
+        """Switch to a copy of the keyspace that has applied the same entries."""
         self.keyspace.machine.move_to(copy)
         self.keyspace.changed()
 
@@ -463,13 +462,13 @@ class Member(ConsensusHost):
 
     def _flush_gathered(self) -> None:
         gathered, self._gathered = self._gathered, []
-        was_due, self._is_scheduled = self._is_scheduled, True  # by the turn under way
+        was_due, self._is_scheduled = self._is_scheduled, True  # no new iteration needed
         for flush in gathered:
             flush()
         self._is_scheduled = was_due
 
     def _apply_deferred(self) -> None:
-        """Apply the entries that were put off: somebody is about to read, or it is time."""
+        """Apply the deferred entries, before a read or on a tick."""
         keyspace = self.keyspace
         if not keyspace.is_behind or self._failure is not None:
             return
@@ -491,13 +490,13 @@ class Member(ConsensusHost):
     def _on_disk_full(self) -> None:
         self._proposer.transfer_leadership()
 
-    # --- messages of peers
+    # --- peer messages
 
     def receive(self, sender: MemberId, channel: int, message: bytes) -> None:
-        """Take a message of another member.
+        """Handle a message from a peer.
 
         Raises:
-            ProtocolError: the message is malformed: close the link.
+            ProtocolError: the message is malformed, and the caller must close the link.
         """
         if self._failure is not None:
             return
@@ -515,14 +514,14 @@ class Member(ConsensusHost):
             self.schedule_turn()
 
     def peer_connected(self, member: MemberId) -> None:
-        """A link to `member` is up."""
+        """Handle a new link to `member`."""
         self.roster.linked_since[member] = self._monotonic()
         self.consensus.peer_connected(member)
         self._quorum_space.peer_connected(member)
         self.schedule_turn()
 
     def peer_disconnected(self, member: MemberId) -> None:
-        """The link to `member` is down: forwarded batches may or may not have arrived."""
+        """Handle a lost link to `member`: forwarded batches may or may not have arrived."""
         self.roster.linked_since.pop(member, None)
         self.meters.lost_links[member] += 1
         self.consensus.peer_disconnected(member)
@@ -531,14 +530,14 @@ class Member(ConsensusHost):
     def _receive_raft(self, sender: MemberId, message: bytes) -> bool:
         if self.consensus.receive(sender, message):
             return True
-        self._reads.advance()  # reads whose round has ended need no turn
+        self._reads.advance()  # serving confirmed reads needs no iteration
         return False
 
     # --- for Raft (ConsensusHost)
 
     def apply(self, entries: Sequence[Entry]) -> bool:
-        """Start to apply committed entries in one transaction; mostly it ends before the return."""
-        self._flush_responses()  # clients go on meanwhile
+        """Start applying committed entries in one transaction; see `Applier.begin`."""
+        self._flush_responses()  # so that clients continue during the apply
         return self._applier.begin(self.keyspace.machine, entries)
 
     def _applied(self, applied: AppliedTurn, membership: Membership | None) -> None:
@@ -553,12 +552,12 @@ class Member(ConsensusHost):
             listener()
 
     def send(self, member: MemberId, message: bytes) -> None:
-        """Carry a message of Raft."""
+        """Send a Raft message to `member`."""
         if not self.links.send(member, Channel.RAFT, message):
             self.meters.dropped_messages[member] += 1
 
     def leader_changed(self, leader: MemberId | None, term: Term) -> None:
-        """Give up the batches of an earlier term, and start or stop a leader's duties."""
+        """Fail the batches of earlier terms, and notify the services."""
         logger.info("leader changed", extra={"leader": leader and f"{leader:x}", "term": term})
         if leader is None:
             if self._no_leader_since is None:
@@ -567,7 +566,7 @@ class Member(ConsensusHost):
             self._no_leader_since = None
             self.leader_changes += 1
         self._proposer.leader_changed()
-        # A follower that only misses its leader may hear from it again, and apply its batches.
+        # Within one term a follower keeps its batches: the same leader may still commit them.
         self._proposals.lose(ProposalLeaderLost, sent_to=self.id if term == self._term else None)
         self._term = term
         if not self.consensus.is_leader:
@@ -577,10 +576,10 @@ class Member(ConsensusHost):
         self.schedule_turn()
 
     def membership_changed(self, membership: Membership) -> None:
-        """Keep links to the members in force."""
+        """Update the peer links to match the active membership."""
         self.roster.follow(membership)
 
     def snapshot_wanted(self, member: MemberId) -> None:
-        """Have a snapshot sent to `member`: the log no longer holds the entries that it needs."""
+        """Request a snapshot for `member`, whose next entry is no longer in the log."""
         for listener in self._snapshot_listeners:
             listener(member)

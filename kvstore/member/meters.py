@@ -1,4 +1,4 @@
-"""Counters and timings of a member's work; `/metrics` reads them."""
+"""A member's counters and histograms, exported at `/metrics`."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -27,20 +27,20 @@ def _disk() -> Histogram:
 
 @dataclass(slots=True)
 class Transfers:
-    """Snapshots sent or received, by the other member."""
+    """Statistics of the snapshots sent or received, by peer."""
 
     under_way: dict[MemberId, float] = field(default_factory=dict)
-    """When each began."""
+    """The start time of each running transfer."""
     seconds: dict[MemberId, Histogram] = field(default_factory=dict)
-    """How long those took that arrived."""
+    """The durations of successful transfers."""
     failures: Counter[MemberId] = field(default_factory=Counter)
 
     def begin(self, member: MemberId, now: float) -> None:
-        """Count one as under way."""
+        """Record the start of a transfer."""
         self.under_way[member] = now
 
     def end(self, member: MemberId, now: float, *, has_arrived: bool) -> None:
-        """Count the one under way as ended, if there is one."""
+        """Record the end of the running transfer, if there is one."""
         started = self.under_way.pop(member, None)
         if started is None:
             return
@@ -53,16 +53,16 @@ class Transfers:
 
 @dataclass(slots=True)
 class Meters:
-    """One member's figures; each of its parts adds to them."""
+    """The metrics of one member, updated by all its parts."""
 
     counts: Counts = field(default_factory=Counts)
     wal_sync: Histogram = field(default_factory=_disk)
     backend_commit: Histogram = field(default_factory=_disk)
     apply: Histogram = field(default_factory=lambda: Histogram(CALL_BOUNDS_S))
-    """One for each turn that applied something."""
+    """The duration of each apply transaction."""
     slow_applies: int = 0
     ranges: Histogram = field(default_factory=lambda: Histogram(CALL_BOUNDS_S))
-    """Reads of the keyspace, without the time that they waited."""
+    """The duration of range reads, excluding the wait for ReadIndex."""
     hash: Histogram = field(default_factory=lambda: Histogram(HASH_BOUNDS_S))
     hash_at_revision: Histogram = field(default_factory=lambda: Histogram(HASH_BOUNDS_S))
     defragmentation: Histogram = field(default_factory=lambda: Histogram(LONG_BOUNDS_S))
@@ -70,20 +70,20 @@ class Meters:
     lease_ttl: Histogram = field(default_factory=lambda: Histogram(TTL_BOUNDS_S))
     leases_renewed: int = 0
     unconfirmed_reads: int = 0
-    """Backups and hashes made without a majority: they may lack writes that others answered."""
+    """Backups and hashes taken without a quorum, which may lack acknowledged writes."""
     dropped_messages: Counter[MemberId] = field(default_factory=Counter)
-    """Messages of consensus for which there was no room; it sends them again."""
+    """Raft messages that the transport could not queue, by peer. Raft resends them."""
     promotions: int = 0
     refused_promotions: Counter[str] = field(default_factory=Counter)
-    """By the text of the refusal."""
+    """Counted by error message."""
     snapshots_sent: Transfers = field(default_factory=Transfers)
     snapshots_received: Transfers = field(default_factory=Transfers)
     removal_slices_ms: Histogram = field(default_factory=lambda: Histogram(PAUSE_BOUNDS_MS))
-    """Steps of removing compacted history."""
+    """The duration of each slice of removing compacted history."""
     removals_ms: Histogram = field(default_factory=lambda: Histogram(REMOVAL_BOUNDS_MS))
-    """From the first step to the last."""
+    """The duration of each whole removal."""
     removal_records: int = 0
-    """Records that removals have looked at."""
+    """The number of records that removals have scanned."""
     removed_unix_s: float = 0.0
-    """When the last removal ended; 0: none has."""
+    """When the last removal finished; 0 if none has."""
     lost_links: Counter[MemberId] = field(default_factory=Counter)

@@ -1,7 +1,4 @@
-"""A member and its parts, put together in the same way for a server and for a simulation.
-
-The server gives it sockets and threads, the simulation neither.
-"""
+"""Assembles a member and its services, identically for the server and for the simulation."""
 
 import logging
 from collections.abc import Callable, Iterable
@@ -34,7 +31,7 @@ logger = logging.getLogger(__name__)
 
 
 class KeyspaceHistory:
-    """The history for the watch hub, up to the last write that the hub was told of."""
+    """The watch hub's `History`: the applied state, without deferred entries."""
 
     def __init__(self, member: Member) -> None:
         self._keyspace = member.keyspace
@@ -52,14 +49,14 @@ class KeyspaceHistory:
     def changes(
         self, keys: KeyRange, since: int, until: int, revisions_max: int
     ) -> tuple[list[Changes], int]:
-        """Return the changes, and the revision to go on from."""
+        """Return a slice of changes, and the revision to continue from."""
         return self._keyspace.applied_view().changes(keys, since, until, revisions_max)
 
 
 class Node:
-    """A member and its parts, as a real or simulated process runs them."""
+    """A member with its watch hub, lease keeper and maintenance services."""
 
-    def __init__(  # noqa: PLR0913 - its parts, each named once
+    def __init__(  # noqa: PLR0913
         self,
         config: MemberConfig,
         opened: OpenedMember,
@@ -146,27 +143,27 @@ class Node:
 
     @property
     def is_receiving_snapshot(self) -> bool:
-        """Whether another member's whole state is on its way here."""
+        """Whether a snapshot is being received."""
         return self._snapshots.is_receiving
 
     def start(self) -> None:
-        """Ask for links to the other members. From now on `tick` is due a few times a heartbeat."""
+        """Connect to the peers. The caller must then call `tick` a few times per heartbeat."""
         self.member.links.refuse(self.member.roster.applied.removed)
         self.member.membership_changed(self.member.consensus.membership)
 
     def tick(self) -> None:
-        """Do the work that is due at this time: elections, expired leases, reminders, upkeep."""
+        """Run the timers: elections, lease expiry, watch progress and maintenance."""
         run_guarded(self.member, self._tick)
 
     def stop(self) -> None:
-        """Answer and begin nothing any more. Workers may still have jobs under way."""
+        """Stop serving. Workers may still have running jobs."""
         self._snapshots.close()
         self.member.stop(Stopped())
 
     def close(self) -> None:
-        """Close the files, once the workers rest.
+        """Close the files. The workers must be idle.
 
-        An orderly stop saves the keyspace: the next start has nothing to replay from the log.
+        A clean shutdown checkpoints the keyspace, so that the next start replays nothing.
         """
         self._wal.close()
         backend = self.member.machine.backend
@@ -201,10 +198,10 @@ class Node:
         self._run_hub_step(partial(self.hub.publish, changes))
 
     def _run_hub_step(self, step: Callable[[], None]) -> None:
-        """Run a step of the watch hub; if it fails, all watchers start anew."""
+        """Run a step of the watch hub. If it raises, fail all watch streams."""
         try:
             step()
-        except Exception as cause:  # the log and the keyspace have no part in it
+        except Exception as cause:  # does not affect the log or the keyspace
             self.hub.fail(request_failed(cause))
 
     def _watchers_fell_behind(self) -> None:
@@ -213,7 +210,7 @@ class Node:
             self.member.scheduler.soon(self._catch_up)
 
     def _catch_up(self) -> None:
-        """Feed the watchers that are behind one slice, and go on in the next iteration."""
+        """Send one slice of history to unsynced watchers, and schedule the next."""
         self._run_hub_step(self.hub.catch_up)
         self._is_catching_up = self.hub.has_backlog
         if self._is_catching_up:

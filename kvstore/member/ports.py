@@ -1,4 +1,4 @@
-"""The ports of a member to the machine that it runs on; simulations bring their own."""
+"""The interfaces through which a member uses its host. The simulation has fakes of them."""
 
 from collections.abc import Callable, Mapping
 from typing import Protocol, TypeVar
@@ -11,7 +11,7 @@ _Result = TypeVar("_Result")
 
 
 class Scheduler(Protocol):
-    """The one event loop on which everything of a member happens."""
+    """The event loop that runs all of a member's callbacks."""
 
     def soon(self, action: Callable[[], None]) -> None:
         """Run `action` once in the next iteration of the loop."""
@@ -23,20 +23,20 @@ class Scheduler(Protocol):
 
 
 class Worker(Protocol):
-    """A thread for jobs that wait for the disk; it runs them in order."""
+    """A thread that runs blocking disk jobs in order."""
 
     def submit(
         self, work: Callable[[], _Result], done: Callable[[_Result | BaseException], None]
     ) -> None:
-        """Run `work` off the loop, then `done` on the loop with its result or exception."""
+        """Run `work` on the thread, then `done` on the loop with its result or exception."""
         ...
 
 
 class PeerLinks(Protocol):
-    """Links to the other members. Messages may be lost, never altered.
+    """Links to the peers. Messages may be lost, but are never altered.
 
-    Those of one channel stay in order, except that messages with `has_priority` may overtake, or be
-    overtaken by, any other.
+    Messages on one channel stay in order, except that those with `has_priority` may be reordered
+    with any other.
     """
 
     def set_peers(self, peer_urls: Mapping[MemberId, tuple[str, ...]]) -> None:
@@ -44,62 +44,65 @@ class PeerLinks(Protocol):
         ...
 
     def refuse(self, members: frozenset[MemberId]) -> None:
-        """Refuse these members: they were removed, and learn of it when they connect."""
+        """Refuse connections from these removed members, which informs them of their removal."""
         ...
 
     def send(self, member: MemberId, channel: Channel, payload: bytes) -> bool:
-        """Queue a message; False if it was dropped: there is no link, or its queue is full."""
+        """Queue a message.
+
+        Return False if it was dropped: there is no link, or its queue is full.
+        """
         ...
 
     def flush(self) -> None:
         """Write the queued messages now.
 
-        Messages of Raft and forwarded batches need this call; others are written without it.
+        Raft messages and forwarded batches need this call; others are flushed automatically.
         """
         ...
 
     def has_room(self, member: MemberId, channel: Channel) -> bool:
-        """Whether bulk may be queued on this channel now."""
+        """Whether the channel's queue has capacity for bulk data."""
         ...
 
     def is_linked(self, member: MemberId) -> bool:
-        """Whether a link to `member` is up, both ways."""
+        """Whether the link to `member` is up in both directions."""
         ...
 
     def knows_disk_space(self, member: MemberId) -> bool:
-        """Whether `member` is linked, and of a version that knows the messages about disk space."""
+        """Whether `member` is connected, and its version supports the disk space messages."""
         ...
 
 
 class Keyspaces(Protocol):
-    """The generations of a member's keyspace; the log names the one in force."""
+    """The generations of a member's keyspace. The WAL records which one is current."""
 
     def generations(self) -> list[int]:
-        """Return the generations that exist, whole or not, in ascending order."""
+        """Return the existing generations, complete or not, in ascending order."""
         ...
 
     def open(self, generation: int) -> Backend:
-        """Open a keyspace as its last checkpoint saved it, an empty one where there is none.
+        """Open a keyspace at its last checkpoint, or create an empty one.
 
         Raises:
             CorruptKeyspace: it cannot be read.
-            StorageFull: there is no space for even an empty keyspace.
+            StorageFull: there is no space even for an empty keyspace.
         """
         ...
 
     def copy(self, source: Backend, generation: int) -> Backend:
-        """Copy the last commit of `source` into `generation`, compact and durable, and open it.
+        """Write a compacted, durable copy of `source` as `generation`, and open it.
 
-        Takes as long as the disk does: call it on a worker. `source` may be in use.
+        This blocks, so call it on a worker. `source` may be in use; its last commit is copied.
 
         Raises:
-            StorageFull: there is no space for it.
+            StorageFull: there is no space for the copy.
         """
         ...
 
     def remove(self, generation: int, *, in_steps: bool = False) -> None:
-        """Remove a keyspace that is not open, if it is there. Waits for the disk.
+        """Delete a closed keyspace, if it exists. This blocks.
 
-        `in_steps` is for a worker: it takes longer, but lets others write meanwhile.
+        `in_steps` is for workers: it takes longer, but does not stall other writes to the disk.
         """
         ...

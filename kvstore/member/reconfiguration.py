@@ -1,10 +1,10 @@
-"""Changes of the membership: any member takes them, the leader makes them one by one.
+"""Membership changes: any member accepts them, and the leader proposes them one at a time.
 
     request  := "q" number (u64) kind (u8) learner (u8) member (u64) urls (u8) (length (u16) url)*
     response := "a" number (u64) error (u8) index (u64)
 
-A member that refuses a change because it does not lead has not logged it: the next leader is asked.
-The member that was asked answers its client once it has applied the change itself.
+A change refused with `NotLeader` is in no log, and is retried with the next leader. The member that
+accepted a change responds to its client once it has applied the change itself.
 """
 
 import logging
@@ -57,10 +57,10 @@ _RESPONSE = Struct("<cQBQ")
 _REQUEST_KIND, _RESPONSE_KIND = b"q", b"a"
 _QUEUED_MAX = 64
 _READY = 0.9
-"""A learner may be promoted once it holds this part of the leader's log (etcd's rule)."""
+"""A learner may be promoted once it has this fraction of the leader's log (etcd's rule)."""
 
 Done = Callable[[RpcError | None], None]
-"""Called once: None when the change is in force and applied here."""
+"""Called once: with None when this member has applied the change, or else with an error."""
 
 _ERRORS: tuple[type[RpcError], ...] = (
     NotLeader,
@@ -77,24 +77,24 @@ _ERRORS: tuple[type[RpcError], ...] = (
     TooManyLearners,
     Unhealthy,
 )
-"""Numbered from 1; new ones are only added at the end."""
+"""The error codes of the peer protocol, numbered from 1. Only append to this list."""
 
 
 @dataclass(slots=True)
 class _ChangeRequest:
-    """A change that a client of this member asked for."""
+    """A change requested by a client of this member."""
 
     change: Change
     done: Done
     deadline: float
     sent_to: MemberId | None = None
     index: LogIndex | None = None
-    """Where it stands in the log, once the leader has said so."""
+    """The change's log index, once the leader has reported it."""
 
 
 @dataclass(slots=True)
 class _QueuedChange:
-    """A change on the leader; `respond` is called once, with its index or an error."""
+    """A change queued on the leader. `respond` is called once, with its index or an error."""
 
     change: Change
     respond: Callable[[LogIndex | RpcError], None]
@@ -110,14 +110,14 @@ class _ProposedChange:
 
 @dataclass(slots=True)
 class _CatchUpRound:
-    """A round of catching up: a member that takes less than an election timeout is up to date."""
+    """A catch-up round. A member that completes one within an election timeout is up to date."""
 
     target: LogIndex
     began_at: float
 
 
 class Reconfiguration:
-    """One member's part in the changes of its cluster."""
+    """Forwards membership changes to the leader, and proposes them on the leader."""
 
     def __init__(self, member: Member) -> None:
         self._member = member
@@ -134,11 +134,11 @@ class Reconfiguration:
         )
 
     def change(self, change: Change, done: Done) -> None:
-        """Carry out `change`, unless it would endanger the quorum.
+        """Submit `change`, unless it would endanger the quorum.
 
         Raises:
-            RequestRefused: the change would do so, or is not possible.
-            Unavailable: not now.
+            RequestRefused: the change is invalid, or would endanger the quorum.
+            Unavailable: the change cannot be made now.
         """
         member, config = self._member, self._member.config
         if member.failure is not None:
@@ -153,7 +153,7 @@ class Reconfiguration:
         self._dispatch(number)
 
     def tick(self) -> None:
-        """Send changes again that no log has, give up old ones, and propose the next."""
+        """Resend refused changes, fail those that timed out, and propose the next one."""
         now = self._member.clock.monotonic()
         for number, request in list(self._requests.items()):
             if request.deadline <= now:
@@ -167,7 +167,7 @@ class Reconfiguration:
         self._advance()
         self._promote_joined(now)
 
-    # --- the member that was asked
+    # --- the member that received the request
 
     def _health(self) -> Health:
         member = self._member
@@ -203,7 +203,7 @@ class Reconfiguration:
         if request is None:
             return
         if isinstance(result, NotLeader):
-            request.sent_to = None  # no log has it; the next tick asks again
+            request.sent_to = None  # in no log, so the next tick can retry it
         elif isinstance(result, RpcError):
             self._finish(number, result)
         else:
@@ -222,7 +222,7 @@ class Reconfiguration:
             self._member.schedule_turn()
 
     def _removed(self) -> None:
-        """Answer requests to remove this member: it has applied that."""
+        """Complete the requests to remove this member, which has just applied its removal."""
         for number, request in list(self._requests.items()):
             if (
                 request.change.kind is ChangeKind.REMOVE
@@ -235,7 +235,7 @@ class Reconfiguration:
 
     # --- the leader
 
-    def _leadership_changed(self, is_leader: bool) -> None:  # noqa: FBT001 - a listener's shape
+    def _leadership_changed(self, is_leader: bool) -> None:  # noqa: FBT001
         del is_leader
         self._rounds.clear()
         queue, self._queue = self._queue, deque()
@@ -257,7 +257,7 @@ class Reconfiguration:
             self._advance()
 
     def _advance(self) -> None:
-        """Propose the next change, once the one before is applied."""
+        """Propose the next change, once the previous one is applied."""
         consensus = self._member.consensus
         while (
             self._queue
@@ -269,14 +269,14 @@ class Reconfiguration:
             try:
                 index = consensus.propose_membership(self._target_membership(queued.change))
             except TooManyRequests:
-                return  # the change before, or this leadership's first entry, is not committed yet
+                return  # the previous change, or this term's first entry, is not committed yet
             except (NotLeader, BadLeaderTransferee):
-                # A leader hands over before it is removed: the next one will do it.
+                # A leader transfers leadership rather than remove itself; its successor does that.
                 self._queue.popleft().respond(NotLeader())
             except RequestRefused as refusal:
                 self._queue.popleft().respond(refusal)
             except ValueError as problem:
-                logger.warning("unsafe change of the members", extra={"why": str(problem)})
+                logger.warning("unsafe membership change", extra={"why": str(problem)})
                 self._queue.popleft().respond(NotEnoughStartedMembers())
             else:
                 self._queue.popleft()
@@ -296,7 +296,7 @@ class Reconfiguration:
         return wanted
 
     def _promote_joined(self, now: float) -> None:
-        """Make a joining member a voter once a round of catching up was short."""
+        """Promote a joining member once it completes a catch-up round quickly enough."""
         member, consensus = self._member, self._member.consensus
         membership = consensus.membership
         if not (membership.joining and member.is_leader) or self._proposed is not None:
@@ -318,11 +318,11 @@ class Reconfiguration:
         try:
             member.consensus.propose_membership(with_voter(membership, joining))
         except (TooManyRequests, NotLeader):
-            return  # another tick will do
+            return  # retried on a later tick
         logger.info("a new voter has caught up", extra={"member": f"{joining:x}"})
         member.schedule_turn()
 
-    # --- between members
+    # --- peer messages
 
     def _receive(self, sender: MemberId, message: bytes) -> None:
         if message[:1] == _REQUEST_KIND:
@@ -381,7 +381,7 @@ def _decode(message: bytes) -> tuple[int, Change]:
             is_learner=bool(is_learner),
         )
     except (error, ValueError) as problem:
-        raise ProtocolError(f"malformed change of the members: {problem}") from problem
+        raise ProtocolError(f"malformed membership change: {problem}") from problem
     if at != len(message):
-        raise ProtocolError("malformed change of the members: another length than it says")
+        raise ProtocolError("malformed membership change: wrong length")
     return number, change

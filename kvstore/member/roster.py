@@ -1,4 +1,4 @@
-"""The members of the cluster, as one of them knows them, and its links to them."""
+"""A member's view of the cluster membership, and the peer links that follow from it."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -17,7 +17,7 @@ logger = logging.getLogger(__name__)
 
 
 class Roster:
-    """The members that this one talks to, and those that it no longer may."""
+    """Tracks the current and the removed members, and keeps the peer links in step."""
 
     def __init__(
         self,
@@ -28,15 +28,15 @@ class Roster:
         scheduler: Scheduler,
         stop: Callable[[BaseException], None],
     ) -> None:
-        """`applied` is the membership in the keyspace; `stop` ends a member that is removed."""
+        """`applied` is the keyspace's membership. `stop` is called if this member is removed."""
         self.applied = applied
-        """The membership at the applied index. Unlike the one in force, it is surely committed."""
+        """The membership at the applied index. Unlike the active one, it is always committed."""
         self.peers: Mapping[MemberId, tuple[str, ...]] = {}
-        """The other members in force, with their peer URLs."""
+        """The other members of the active membership, with their peer URLs."""
         self.is_learner = False
-        """Whether clients see this member as a learner, which serves little."""
+        """Whether clients see this member as a learner, which serves few methods."""
         self.linked_since: dict[MemberId, float] = {}
-        """Which members this one is connected with, and since when."""
+        """The connected peers, and when each link came up."""
         self.removal_listeners: list[Callable[[], None]] = []
         """Called when this member has applied its own removal, shortly before it stops."""
         self._config = config
@@ -44,10 +44,10 @@ class Roster:
         self._scheduler = scheduler
         self._stop = stop
         self._leaving: Mapping[MemberId, tuple[str, ...]] = {}
-        """Removed members that still have to be told."""
+        """Removed members that stay connected until they have learned of their removal."""
 
     def follow(self, membership: Membership) -> None:
-        """Keep links to the members in force, and for a while to those that left."""
+        """Keep links to the active members, and briefly to those just removed."""
         me = self._config.member_id
         self.is_learner = me in shown_learners(membership)
         peers: Mapping[MemberId, tuple[str, ...]] = {
@@ -65,7 +65,7 @@ class Roster:
         self._links.set_peers({**self._leaving, **peers})
 
     def set_applied(self, membership: Membership) -> None:
-        """Refuse removed members from now on; stop this member if it is one of them."""
+        """Record an applied membership: refuse removed peers, and stop if this member is one."""
         for what, member in applied_changes(self.applied, membership):
             logger.info(what, extra={"member": f"{member:x}"})
         self.applied = membership
@@ -73,7 +73,7 @@ class Roster:
         if self._config.member_id in membership.removed:
             for listener in self.removal_listeners:
                 listener()
-            # Not at once: the client that asked for it is still to be answered.
+            # Delayed, so that the client that requested the removal gets its response.
             self._scheduler.later(self._config.heartbeat_s, self._stop_removed)
 
     def _disconnect_removed(self) -> None:
@@ -85,7 +85,7 @@ class Roster:
 
 
 def stored_membership(backend: Backend) -> Membership:
-    """Return the membership at the applied index; an empty one for a keyspace that knows none."""
+    """Return the membership at the applied index; an empty one if none is stored."""
     stored = backend.begin_read()
     try:
         encoded = meta.membership(stored)

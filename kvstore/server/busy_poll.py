@@ -1,7 +1,7 @@
-"""Keeps the loop from sleeping while linearizable reads follow each other closely.
+"""Busy polling between closely spaced linearizable reads (`--busy-poll`, off by default).
 
-A lone read wakes four processes in a row, this one twice. Where the processors are idle, waking
-takes longer than the work. docs/decisions/reads.md has the figures.
+A single read needs four process wakeups in sequence, two of them in this process. On idle CPUs the
+wakeups take longer than the work. See docs/decisions/reads.md.
 """
 
 import sys
@@ -14,24 +14,24 @@ from kvstore.base.clock import Clock
 from kvstore.member.ports import Scheduler
 
 ROUNDS_IN_A_ROW: Final = 8
-"""Fewer rounds may follow each other closely by chance."""
+"""Fewer rounds may be close together by chance."""
 _YIELD_S_MAX: Final = 0.0005
-"""If others keep the processor for longer, the machine is busy."""
+"""If yielding the CPU takes longer than this, the machine is busy."""
 _BACKOFF_FACTOR: Final = 20
-"""The rest is so many times as long as they kept it."""
+"""The backoff, as a multiple of the time that the yield took."""
 _BACKOFF_S_MAX: Final = 1.0
 _BACKOFF_CREDIT_S: Final = 0.2
-"""So much rest is left out after a quiet while: even idle machines stall now and then."""
+"""The backoff that is waived after a quiet period: even idle machines stall occasionally."""
 _PROCESSORS_MIN: Final = 2
 _CONTAINER_LIMIT: Final = Path("/sys/fs/cgroup/cpu.max")
-"""The processor time that a container may use (or `max`), and the period in which it may."""
+"""The cgroup's CPU quota (or `max`) and its period."""
 
 
 class BusyPoller:
-    """Lets the loop look for news again and again, in place of waiting for it.
+    """Keeps the event loop polling its sockets instead of blocking on them.
 
-    It uses only processor time that nobody else wants: between two looks it offers its processor
-    to others, and if they keep that for long, it rests.
+    It uses only idle CPU time: it yields the CPU between polls, and backs off if other processes
+    use it.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class BusyPoller:
         scheduler: Scheduler,
         yield_cpu: Callable[[], None] = system_calls.yield_processor,
     ) -> None:
-        """Stay awake for `duration_s` after each round, while rounds are at most that far apart."""
+        """Poll for `duration_s` after each round, while rounds are at most that far apart."""
         self._duration_s = duration_s
         self._monotonic = clock.monotonic
         self._soon = scheduler.soon
@@ -52,7 +52,7 @@ class BusyPoller:
         self._is_polling = False
 
     def round_confirmed(self) -> None:
-        """Note that a round of reads was confirmed."""
+        """Record a confirmed ReadIndex round, and start polling after enough of them in a row."""
         now = self._monotonic()
         self._in_a_row = self._in_a_row + 1 if now < self._poll_until else 1
         self._poll_until = now + self._duration_s
@@ -65,7 +65,7 @@ class BusyPoller:
             self._soon(self._poll)
 
     def _poll(self) -> None:
-        """Give the loop something to do: then it looks at its sockets, and does not wait."""
+        """Keep a callback scheduled, so that the event loop polls without blocking."""
         before = self._monotonic()
         self._is_polling = before < self._poll_until
         if not self._is_polling:
@@ -76,21 +76,21 @@ class BusyPoller:
         if yielded_s <= _YIELD_S_MAX:
             self._soon(self._poll)
             return
-        # A process that sleeps gets a busy processor as soon as it has news. This one had to wait.
+        # On a busy CPU, the kernel runs a process that wakes up sooner than one that polls.
         self._is_polling = False
         since = max(self._backoff_until, now - _BACKOFF_CREDIT_S)
         self._backoff_until = since + min(_BACKOFF_FACTOR * yielded_s, _BACKOFF_S_MAX)
 
 
 def has_processor_to_spare() -> bool:
-    """Whether this process may use two processors, all of the time.
+    """Whether this process may use two full CPUs.
 
-    With less, staying awake would take time from its other threads, or use up its container's.
+    With less, busy polling would starve its other threads or exhaust the container's quota.
     """
     if sys.platform != "linux" or system_calls.usable_processors() < _PROCESSORS_MIN:
         return False
     try:
         allowed, _, period = _CONTAINER_LIMIT.read_text().partition(" ")
-    except OSError:  # this is no container
+    except OSError:  # not in a container
         return True
     return not allowed.isdecimal() or int(allowed) >= _PROCESSORS_MIN * int(period)

@@ -1,6 +1,7 @@
 """Series of noted times beside a plain list of all notes."""
 
 from bisect import bisect_left
+from itertools import pairwise
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -81,9 +82,7 @@ def test_only_the_oldest_notes_make_room(steps: Steps) -> None:
     least = (MEASURES.parts_max - 1) * MEASURES.samples_max
     assert len(left_in(opened(store), samples)) >= min(len(samples), least)
     assert len(store) <= MEASURES.parts_max
-    assert all(
-        later.unix_ms - earlier.unix_ms >= 100 for earlier, later in zip(samples, samples[1:])
-    )  # noqa: B905, RUF007
+    assert all(later.unix_ms - earlier.unix_ms >= 100 for earlier, later in pairwise(samples))
 
 
 @given(UNSTEADY_STEPS, st.integers(1, 20))

@@ -1,10 +1,11 @@
-"""Admission control: a member refuses its clients' requests if its disk could not hold them.
+"""Admission control: refuses writes that the disk could not hold.
 
-A committed entry must be applied, so the time to refuse is before it is proposed. Each request is
-judged by itself, where it arrives: one that is too large does not fail those that share its entry.
-While the disk has ample space, that takes a subtraction. Where space is scarce the leader also
-judges the batches that others forward: only it sees what all members have admitted together.
-A leader also refuses data for which no quorum has space (`quorum_space`).
+A committed entry must be applied, so a write can only be refused before it is proposed. `Admission`
+checks each request on the member that receives it, so that an oversized request does not fail
+others in the same entry. With ample space the check is one subtraction. When space is scarce the
+leader also checks forwarded batches, because only it sees what all members have admitted, and it
+refuses data that no quorum has space for (`quorum_space`). Finally `EntryReservations` reserves the
+space for each entry that the leader appends.
 """
 
 import logging
@@ -34,26 +35,26 @@ logger = logging.getLogger(__name__)
 _PLAIN_PUT: Final = int(OperationKind.PLAIN_PUT)
 _BYTES_PER_BYTE: Final = 6
 _BYTES_PER_CHANGE: Final = 64 * KIB
-"""Far more than a write takes, and quick to work out."""
+"""A generous upper bound on the disk usage of a write, which is cheap to compute."""
 _DELETE_OF_ALL_FACTOR: Final = 3
-"""Deleting every key copies each page once at most, and adds a tombstone for each head."""
+"""Deleting all keys copies each page at most once, and adds one tombstone per key."""
 _LOOKUP_BYTES_MAX: Final = 16 * MIB
-"""How much of the keyspace is read at once to judge requests: some 100,000 keys."""
+"""The budget for reading the keyspace to size requests: about 100,000 keys."""
 _LOOKUP_BYTES_PER_TICK: Final = MIB
-"""How fast that allowance is restored: retries of a refused delete must not occupy the loop."""
+"""The refill rate of that budget, so that retries of a refused delete cannot occupy the loop."""
 AMPLE_BYTES: Final = GIB
 """With this much free space the detailed checks are skipped: it cannot run out within a tick."""
 _TRANSFER_INTERVAL_S: Final = 30.0
-"""If all disks are full, leadership would otherwise move on with each refused request."""
+"""Without this delay, leadership would move on every refused request when all disks are full."""
 _LOG_INTERVAL_S: Final = 10.0
 _SPARE_CHANGES: Final = 128
-"""Room beyond what an entry seems to need: deletes and transactions can make more changes."""
+"""A margin per entry: deletes and transactions can change more keys than they have operations."""
 _LAST_RESORT_BYTES: Final = 1024
-"""Entries of this size, such as a compaction, may use all of the space that is kept back."""
+"""Entries up to this size, such as a compaction, may use the whole disk reserve."""
 
 
 class Admission:
-    """Accounts for the disk space of this member's requests."""
+    """Admits requests, and tracks the disk space of those that are not yet applied."""
 
     def __init__(
         self, clock: Clock, request_bytes_max: int, *, transfer_leadership: Callable[[], None]
@@ -63,20 +64,20 @@ class Admission:
         self._request_bytes_max = request_bytes_max
         self._transfer_leadership = transfer_leadership
         self._spare_bytes = 0
-        """What the disk had to spare at the last look, less all that was admitted since."""
+        """The free space at the last check, minus everything admitted since."""
         self.quorum_bytes: int | None = None
-        """How much more data a quorum has space for; None if that is no limit. Set each tick."""
+        """How much more data a quorum can store, or None for no limit. Updated every tick."""
         self._is_ample: bool | None = None
         self._lookup_bytes = _LOOKUP_BYTES_MAX
         self._held_size = self._held_changes = self._held_deletes = self._held_adding = 0
-        """The sums of the requests that were judged one by one, and are not applied yet."""
+        """Totals of the requests that were sized individually and are not yet applied."""
         self._held_longest: dict[int, int] = {}
-        """How many of them have each `Demand.longest`, if that is not small."""
+        """Counts those requests by `Demand.longest`, unless that is small."""
         self._forwarded: dict[BatchId, list[Demand]] = {}
         self._transfer_not_before = self._log_not_before = 0.0
 
     def tick(self) -> None:
-        """Look at the disk again for the next request: others write to it, too."""
+        """Drop the cached free space, since other processes also write to the disk."""
         self._spare_bytes = 0
         self._is_ample = None
         self._lookup_bytes = min(self._lookup_bytes + _LOOKUP_BYTES_PER_TICK, _LOOKUP_BYTES_MAX)
@@ -89,10 +90,10 @@ class Admission:
         changes: int | None,
         done: DoneEach,
     ) -> DoneEach:
-        """Admit requests; return what is to be called with their outcomes, in place of `done`.
+        """Admit requests, and return the callback to use in place of `done`.
 
         Raises:
-            SpaceExceeded: the disk has no space for them, or those of a quorum have none.
+            SpaceExceeded: this member, or a quorum, has no disk space for them.
         """
         if self.quorum_bytes is not None and not self._quorum_admits([(kind, payloads)]):
             raise SpaceExceeded
@@ -103,7 +104,9 @@ class Admission:
             if self._take_spare(backend, size, changes):
                 if size <= SMALL_REQUEST_BYTES or max(map(len, payloads)) <= SMALL_REQUEST_BYTES:
                     return done
-                return self._holding(Demand(_PLAIN_PUT, payloads), done)  # for its length alone
+                return self._holding(
+                    Demand(_PLAIN_PUT, payloads), done
+                )  # tracks the value's length
         demand = Demand(kind, payloads)
         if not self._is_admitted(backend, demand):
             raise self._refusal(backend)
@@ -130,25 +133,25 @@ class Admission:
             if not self._is_admitted(backend, demand):
                 self.release(batch_id)
                 if not backend.has_space(0, 1, 0):
-                    self._transfer_leadership()  # the sender has admitted it, so it has more space
+                    self._transfer_leadership()  # the sender admitted it, so has more space
                 return False
             self._hold(demand, 1)
             held.append(demand)
         return True
 
     def release(self, batch_id: BatchId) -> None:
-        """Stop counting a batch, if it was forwarded: it is applied, or refused."""
+        """Stop counting a forwarded batch, which has been applied or refused."""
         if batch_id in self._forwarded:
             for demand in self._forwarded.pop(batch_id):
                 self._hold(demand, -1)
 
     def release_forwarded(self) -> None:
-        """Stop counting all forwarded batches: the leader has changed, and they may be lost."""
+        """Stop counting all forwarded batches, which may be lost after a leader change."""
         for batch_id in list(self._forwarded):
             self.release(batch_id)
 
     def is_overcommitted(self, backend: Backend) -> bool:
-        """Whether the admitted requests no longer fit: those of others have taken their space."""
+        """Whether the admitted requests no longer fit, because other writes took their space."""
         return self._held_size > 0 and not backend.has_space(
             self._held_size,
             self._held_changes,
@@ -173,7 +176,7 @@ class Admission:
 
     def _is_admitted(self, backend: Backend, demand: Demand) -> bool:
         if demand.compacts and demand.changes == 1:
-            return True  # the only way out once tombstones have taken all that deletes may take
+            return True  # the only remedy once tombstones have used up the reserve for deletes
         counts_deletes = demand.deletes_many and (
             _DELETE_OF_ALL_FACTOR * backend.live_bytes > backend.spare_bytes
         )
@@ -191,8 +194,8 @@ class Admission:
     def _take_spare(self, backend: Backend, size: int, changes: int) -> bool:
         cost = _BYTES_PER_BYTE * size + _BYTES_PER_CHANGE * changes
         if cost >= self._spare_bytes:
-            # This forgets the requests that were admitted here and are not applied yet. However
-            # many they are, a transaction copies each page once at most.
+            # Small requests that are admitted but not applied are not tracked. However many there
+            # are, a transaction copies each page at most once.
             taken = backend.live_bytes + _BYTES_PER_BYTE * self._held_size
             self._spare_bytes = backend.spare_bytes - taken
             if cost >= self._spare_bytes:
@@ -201,7 +204,7 @@ class Admission:
         return True
 
     def _look_up(self, backend: Backend, demand: Demand, *, counts_deletes: bool) -> None:
-        """Complete `demand` from the keyspace; assume the worst if that would take too long."""
+        """Size `demand` by reading the keyspace, or assume the worst case if over budget."""
         txn = backend.look()
         try:
             pending_bytes = max(self._held_longest, default=0)
@@ -220,7 +223,7 @@ class Admission:
         return True
 
     def _holding(self, demand: Demand, done: DoneEach) -> DoneEach:
-        """Count `demand` until the first of its outcomes is known."""
+        """Count `demand` as pending until the first of its outcomes is known."""
         is_held = True
         self._hold(demand, 1)
 
@@ -265,22 +268,22 @@ class Admission:
 
 
 class EntryReservations:
-    """The room that this leader's unapplied entries need."""
+    """Reserves disk space for the entries that a leader has appended but not yet applied."""
 
     def __init__(self, wal: WriteAheadLog) -> None:
         self._wal = wal
         self._proposed: deque[tuple[LogIndex, int, int]] = deque()
-        """Index, bytes and operations of each entry; `reserve` drops the applied ones."""
+        """The index, size and operation count of each entry. `reserve` drops the applied ones."""
         self._bytes = self._operations = 0
-        """The sums of both."""
+        """The totals of `_proposed`."""
 
     def reserve(self, machine: StateMachine, entry: bytes) -> int:
-        """Make sure that `entry` can be logged, and applied after those already proposed.
+        """Reserve space to log `entry` and to apply it after the entries before it.
 
-        Returns how many operations it holds.
+        Returns the number of operations in `entry`.
 
         Raises:
-            StorageFull: the disk has no room for it.
+            StorageFull: the disk has no space for it.
         """
         proposed, applied = self._proposed, machine.applied.index
         while proposed and proposed[0][0] <= applied:
@@ -295,8 +298,8 @@ class EntryReservations:
         try:
             backend.reserve(size, changes + _SPARE_CHANGES)
         except StorageFull:
-            # The members that took these requests have refused puts first: deletes and
-            # compactions must get through, and a checkpoint may be about to release space.
+            # Admission refuses puts first. Deletes and compactions must still get through, and a
+            # checkpoint may be about to release space.
             if not backend.has_space(size, changes, 0, frees_space=True):
                 if size > _LAST_RESORT_BYTES:
                     raise
@@ -304,13 +307,13 @@ class EntryReservations:
         return operations
 
     def add(self, index: LogIndex, size: int, operations: int) -> None:
-        """Note that an entry, for which there is room, was proposed."""
+        """Record an entry that was appended after `reserve`."""
         self._proposed.append((index, size, operations))
         self._bytes += size
         self._operations += operations
 
     def clear(self) -> None:
-        """Forget the entries: the leader has changed."""
+        """Forget all entries, after a leader change."""
         self._proposed.clear()
         self._bytes = self._operations = 0
 

@@ -1,4 +1,4 @@
-"""Applies committed entries to the keyspace: in one transaction, in slices if it takes long."""
+"""Applies committed entries in one write transaction, in time slices if that takes long."""
 
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -23,7 +23,7 @@ logger = logging.getLogger(__name__)
 _SHORT_OPERATIONS_MAX: Final = 1024
 _SHORT_CHANGES_MAX: Final = 4096
 _SHORT_BYTES_MAX: Final = 1 * MIB
-"""Bounds on entries that may be applied without a pause: some milliseconds' work."""
+"""Limits for applying entries without yielding to the event loop: a few milliseconds of work."""
 
 _FULL_DISK_RETRY_S: Final = 1.0
 
@@ -31,10 +31,10 @@ _FULL_DISK_RETRY_S: Final = 1.0
 class Applier:
     """Applies a member's committed entries.
 
-    Invariant: at most one write transaction is open, and it ends before the next begins.
+    Invariant: at most one write transaction is open at a time.
     """
 
-    def __init__(  # noqa: PLR0913 - the parts of its member
+    def __init__(  # noqa: PLR0913
         self,
         slice_s: float,
         *,
@@ -45,14 +45,15 @@ class Applier:
         applied: Callable[[AppliedTurn, Membership | None], None],
         ended: Callable[[], None],
     ) -> None:
-        """Report each transaction to `applied`, and to `ended` that one of several slices is done.
+        """Set the time limit of a slice, and the callbacks.
 
-        `slice_s`: for how many seconds the loop may be held.
+        `applied` gets the result of every transaction. `ended` is also called if the transaction
+        took more than one slice.
         """
         self.is_under_way = False
-        """Whether a write transaction is open, across iterations of the loop."""
+        """Whether a write transaction is open across loop iterations."""
         self.is_disk_full = False
-        """Whether the last look found no room to apply; each tick looks again."""
+        """Whether the last attempt to apply failed for lack of disk space."""
         self._slice_s = slice_s
         self._has_fast_paths = fast_paths.ARE_ON
         self._clock = clock
@@ -64,9 +65,9 @@ class Applier:
         self._ended = ended
 
     def begin(self, machine: StateMachine, entries: Sequence[Entry]) -> bool:
-        """Begin to apply `entries`; most are applied on return.
+        """Start applying `entries`, which usually finishes before this returns.
 
-        False: not now.
+        Returns False if a transaction is still open or the disk is full.
         """
         if self.is_under_way:
             return False
@@ -75,7 +76,7 @@ class Applier:
         is_fast = is_small and self._has_fast_paths
         read = _read_short(entries) if is_fast else None
         try:
-            # No reader comes between the changes of one step, so it can share a transaction.
+            # No reader runs during a single step, so it can share an LMDB transaction.
             txn = None if read is None else self._begin_short(machine, size, read)
             is_one_step = txn is not None
             if txn is None:
@@ -97,7 +98,7 @@ class Applier:
     def _begin_short(
         self, machine: StateMachine, size: int, read: Mapping[LogIndex, ShortEntry]
     ) -> Turn | None:
-        """Begin a turn that cannot pause; None if its worst case takes too much time or space."""
+        """Begin a single-step transaction; None if it could take too much time or space."""
         changes = sum([entry.changes for entry in read.values()])
         if changes > _SHORT_CHANGES_MAX:
             return None
@@ -107,12 +108,12 @@ class Applier:
             return None
 
     def _run_slice(self, steps: Iterator[bool], backend: Backend) -> None:
-        """Apply for one slice; the rest follows in the next iteration of the loop."""
+        """Apply for one time slice, and schedule the rest for the next loop iteration."""
         deadline = self._clock.monotonic() + self._slice_s
         for is_last in steps:
             if not is_last and self._clock.monotonic() < deadline:
                 continue
-            # Also between slices: LMDB writes pages early once a transaction has very many.
+            # Reserve between slices too: LMDB spills dirty pages of a large transaction early.
             if not self._reserve_written(steps, backend):
                 return
             if not is_last:
@@ -126,7 +127,7 @@ class Applier:
             self._ended()
 
     def _reserve_written(self, steps: Iterator[bool], backend: Backend) -> bool:
-        """Whether the disk can hold the turn so far; if not, the turn goes on once it can."""
+        """Reserve space for the changes so far; on a full disk, schedule a retry."""
         try:
             backend.reserve_written()
         except StorageFull as problem:
@@ -151,7 +152,7 @@ class Applier:
     def _steps(
         self, txn: Turn, entries: Sequence[Entry], read: Mapping[LogIndex, ShortEntry]
     ) -> Iterator[bool]:
-        """Yield False between the steps, and True once when only the commit is left."""
+        """Yield False between steps, and True once just before the commit."""
         membership = None
         clock, meters = self._clock.monotonic, self._meters
         started = clock()
@@ -179,7 +180,7 @@ class Applier:
 
 
 def _read_short(entries: Sequence[Entry]) -> dict[LogIndex, ShortEntry] | None:
-    """Read the entries, by index; None if one of them may take long."""
+    """Decode the entries, keyed by index; None if any of them may take long to apply."""
     found = {}
     for entry in entries:
         if entry.kind is EntryKind.COMMAND:
@@ -191,7 +192,7 @@ def _read_short(entries: Sequence[Entry]) -> dict[LogIndex, ShortEntry] | None:
 
 
 def _measure(entries: Sequence[Entry]) -> tuple[int, int]:
-    """Return the numbers of bytes and operations in `entries`."""
+    """Return the total size and the number of operations of `entries`."""
     size = operations = 0
     for entry in entries:
         size += len(entry.data)

@@ -1,6 +1,6 @@
-"""Tells followers the commit index: at once if one of them waits for it, else a bit later.
+"""Sends the commit index to followers: immediately if one waits for it, otherwise after a delay.
 
-The next append carries it anyway, so under load it needs no message of its own.
+Every append carries the commit index, so under load no extra message is needed.
 """
 
 from typing import Final
@@ -14,7 +14,7 @@ _DELAY_S: Final = 0.002
 
 
 class CommitAnnouncer:
-    """Sends a leader's commit index to its followers."""
+    """Decides when a leader sends its commit index in a message of its own."""
 
     def __init__(
         self, consensus: Raft, roster: Roster, *, links: PeerLinks, scheduler: Scheduler
@@ -24,9 +24,9 @@ class CommitAnnouncer:
         self._links = links
         self._scheduler = scheduler
         self.awaited_index = LogIndex(0)
-        """The last entry that holds another member's batch: that member waits for its commit."""
+        """The last entry with a forwarded batch, whose origin is waiting for the commit."""
         self._pending_commit = LogIndex(0)
-        """The commit index that followers are told when the timer ends, at the latest."""
+        """The commit index that followers must have been sent when the timer fires."""
         self._is_timer_running = False
 
     def poll(self) -> None:

@@ -1,11 +1,11 @@
-"""Batches between members: a follower's writes travel to the leader as they were packed.
+"""The messages with which followers forward batches of writes to the leader.
 
-message := "b" batch                 (follower -> leader, once)
-         | "r" sequence (u64)        (leader -> follower: certainly not appended)
-         | "n" sequence (u64)        (the same, because no quorum has disk space for its data)
-         | "s" applied (u64) writable bytes (u64)       (to the voters: see `quorum_space`)
+    message := "b" batch                 (follower -> leader, sent at most once)
+             | "r" sequence (u64)        (leader -> follower: the batch was not appended)
+             | "n" sequence (u64)        (the same, because no quorum has disk space for it)
+             | "s" applied (u64) writable bytes (u64)       (to the voters: see `quorum_space`)
 
-The last two are only for members that know them (`PeerLinks.knows_disk_space`).
+Versions before 0.2.0 are not sent the last two (`PeerLinks.knows_disk_space`).
 """
 
 from collections import deque
@@ -25,43 +25,43 @@ _REPORT: Final = Struct("<QQ")
 
 
 class NoSpace(NamedTuple):
-    """The batch with `sequence` is in no log: it adds more data than a quorum has space for."""
+    """The leader refused the batch `sequence`, because no quorum has disk space for it."""
 
     sequence: int
 
 
 class SpaceReport(NamedTuple):
-    """How many bytes of requests the sender has disk space for, after the entry `applied`."""
+    """How many bytes of requests the sender can store after the entry `applied`."""
 
     applied: LogIndex
     writable_bytes: int
 
 
 def batch_message(batch: bytes) -> bytes:
-    """Return the message that asks a leader to append `batch`."""
+    """Encode a batch for the leader to append."""
     return _BATCH + batch
 
 
 def refusal_message(sequence: int) -> bytes:
-    """Return the message that tells the origin of a batch that it is in no log."""
+    """Encode the leader's refusal of the batch `sequence`."""
     return _REFUSAL + _SEQUENCE.pack(sequence)
 
 
 def no_space_message(sequence: int) -> bytes:
-    """Return the message of a `NoSpace`."""
+    """Encode a `NoSpace`."""
     return _NO_SPACE + _SEQUENCE.pack(sequence)
 
 
 def space_message(report: SpaceReport) -> bytes:
-    """Return the message of `report`."""
+    """Encode a `SpaceReport`."""
     return _SPACE + _REPORT.pack(report.applied, report.writable_bytes)
 
 
 def decode(sender: MemberId, message: bytes) -> bytes | int | NoSpace | SpaceReport:
-    """Return the batch that `sender` forwards, the sequence that it refuses, or news of space.
+    """Decode a forwarded batch, the sequence of a refused batch, or a disk space message.
 
     Raises:
-        ProtocolError: `message` is malformed, or holds another member's batch.
+        ProtocolError: `message` is malformed, or holds a batch that is not the sender's own.
     """
     kind, body = message[:1], message[1:]
     if kind == _BATCH:
@@ -83,7 +83,7 @@ def decode(sender: MemberId, message: bytes) -> bytes | int | NoSpace | SpaceRep
 
 
 class Relay:
-    """Batches of other members that wait for this leader's next entry."""
+    """The leader's queue of forwarded batches for its next entry."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
@@ -91,7 +91,7 @@ class Relay:
         self.waiting_bytes = 0
 
     def add(self, batch: bytes) -> bool:
-        """Take a batch; False if too much waits already."""
+        """Queue a batch; return False if the queue is full."""
         if self.waiting_bytes > self._bytes_max:
             return False
         self._waiting.append(batch)
@@ -99,7 +99,7 @@ class Relay:
         return True
 
     def take(self, capacity: int) -> list[bytes]:
-        """Return the batches that go into an entry with `capacity` bytes left; at least one."""
+        """Dequeue the batches that fit into `capacity` bytes, but at least one."""
         taken: list[bytes] = []
         while self._waiting and (not taken or len(self._waiting[0]) <= capacity):
             batch = self._waiting.popleft()
@@ -109,6 +109,6 @@ class Relay:
         return taken
 
     def take_all(self) -> list[bytes]:
-        """Return everything that waits."""
+        """Dequeue all batches."""
         taken, self._waiting, self.waiting_bytes = list(self._waiting), deque(), 0
         return taken

@@ -1,9 +1,9 @@
-"""Requests on their way through the log: collected, packed, sent once, answered from apply.
+"""Tracks this member's write requests from their arrival to their response.
 
-A request waits here twice: in `_waiting`, for a turn, and then in a batch, until this member
-applies that batch. A batch is sent once and never again; when its fate can no longer be told, its
-callers learn that the outcome is unknown. A batch that the leader refused was not in any log, so
-its requests go back to the front of the queue.
+A request is first queued, then packed into a batch, and gets its response when this member applies
+that batch. A batch is sent at most once: if it may have been lost, its requests fail with
+`OutcomeUnknown`. A batch that the leader refused is in no log, so its requests return to the front
+of the queue.
 """
 
 from collections import deque
@@ -30,31 +30,31 @@ from kvstore.base.limits import Limits
 from kvstore.member.guarded import fail_request
 
 _new: Final = tuple.__new__
-"""Makes a named tuple in a third of the time that calling its class takes."""
+"""Builds a named tuple faster than calling its class."""
 
 Done = Callable[[Outcome], None]
 DoneEach = Callable[[int, Sequence[Outcome]], None]
-"""Called with the number of the first request that is answered, and the outcomes from it on.
+"""Called with the position of the first completed request, and the outcomes from there on.
 
-If it raises an unforeseen exception, it is called once more, with the error for its callers.
+If it raises an unexpected exception, it is called again with the resulting error.
 """
 
 
 class _Requests:
-    """Requests of one kind that arrived together; they may be answered in parts."""
+    """Requests of one kind that arrived together. They may be split across batches."""
 
     __slots__ = ("bytes", "deadline", "done", "first", "kind", "leader_only", "payloads")
 
-    def __init__(  # noqa: PLR0913, PLR0917 - the caller's arguments, and where its payloads begin
+    def __init__(  # noqa: PLR0913, PLR0917
         self,
         kind: int,
         payloads: list[bytes],
         done: DoneEach,
         first: int,
         deadline: float,
-        leader_only: bool,  # noqa: FBT001 - positional like the others
+        leader_only: bool,  # noqa: FBT001
     ) -> None:
-        """`first` is the number of the first payload, as `done` counts."""
+        """`first` is the position of `payloads[0]` among the requests that share `done`."""
         self.kind = kind
         self.payloads = payloads
         self.done = done
@@ -64,21 +64,21 @@ class _Requests:
         self.bytes = sum(map(len, payloads))
 
     def respond(self, outcomes: Sequence[Outcome]) -> None:
-        """Answer each with its outcome."""
+        """Pass the outcomes to the callback."""
         try:
             self.done(self.first, outcomes)
-        except Exception as cause:  # the log and the keyspace have no part in it
+        except Exception as cause:  # does not affect the log or the keyspace
             fail_request(self._fail, cause)
 
     def fail(self, error: RpcError) -> None:
-        """Answer each with `error`."""
+        """Fail all requests with `error`."""
         self.respond([error] * len(self.payloads))
 
     def _fail(self, error: RpcError) -> None:
         self.done(self.first, [error] * len(self.payloads))
 
     def split(self, count: int) -> "tuple[_Requests, _Requests]":
-        """Return the first `count` of them, and the others."""
+        """Split into the first `count` requests and the rest."""
         first, payloads = self.first, self.payloads
         return self._part(payloads[:count], first), self._part(payloads[count:], first + count)
 
@@ -87,9 +87,9 @@ class _Requests:
 
 
 def first_number(incarnation: int) -> int:
-    """Return where a member begins to number what it asks of others.
+    """Return the first sequence number for the requests that a member sends to its peers.
 
-    Each life of its process begins elsewhere: answers to the former one may still come.
+    It differs between incarnations, because responses to the previous process may still arrive.
     """
     return incarnation >> 8
 
@@ -100,7 +100,7 @@ class _Batch(NamedTuple):
 
 
 class Proposals:
-    """This member's own requests, from arrival to answer."""
+    """The queued requests and in-flight batches of this member."""
 
     def __init__(self, member: MemberId, incarnation: int, limits: Limits) -> None:
         self._member = member
@@ -109,14 +109,14 @@ class Proposals:
         self._waiting: deque[_Requests] = deque()
         self.waiting_bytes = 0
         self.sequence = first_number(incarnation)
-        """The number of the batch that was taken last."""
+        """The sequence number of the most recent batch."""
         self._sent: dict[int, _Batch] = {}
         self.failed = 0
-        """Requests that ended without a known outcome, or that no leader took in time."""
+        """The number of requests that timed out or ended with an unknown outcome."""
 
     @property
     def unanswered(self) -> int:
-        """Number of requests that are not answered yet."""
+        """The number of requests that have no response yet."""
         waiting = sum(len(one.payloads) for one in self._waiting)
         return waiting + sum(
             len(one.payloads) for batch in self._sent.values() for one in batch.requests
@@ -124,12 +124,12 @@ class Proposals:
 
     @property
     def has_waiting(self) -> bool:
-        """Whether requests wait for a batch."""
+        """Whether any requests are queued."""
         return bool(self._waiting)
 
     @property
     def pending(self) -> int:
-        """Number of batches that were sent and are not answered yet."""
+        """The number of batches in flight."""
         return len(self._sent)
 
     def add(
@@ -141,10 +141,10 @@ class Proposals:
         deadline: float,
         leader_only: bool = False,
     ) -> None:
-        """Take requests; `done` is called once for each, at `deadline` at the latest.
+        """Queue requests. `done` gets one outcome for each, by `deadline` at the latest.
 
         Raises:
-            TooManyRequests: more bytes wait than the limit allows.
+            TooManyRequests: the queue is over its size limit.
         """
         if self.waiting_bytes > self._limits.forwarded_bytes_max:
             raise TooManyRequests
@@ -153,7 +153,7 @@ class Proposals:
         self.waiting_bytes += requests.bytes
 
     def take_batch(self, sent_to: MemberId, *, capacity: int) -> bytes | None:
-        """Pack waiting requests into a batch for `sent_to`, at least one, as far as they fit."""
+        """Pack queued requests into a batch for `sent_to`: as many as fit, but at least one."""
         waiting = self._waiting
         if not waiting:
             return None
@@ -182,16 +182,16 @@ class Proposals:
         return encode_batch(batch_id, _grouped(taken))
 
     def is_own(self, batch_id: BatchId) -> bool:
-        """Whether this member collected the batch, and has not restarted since."""
+        """Whether this incarnation of this member created the batch."""
         return batch_id.origin == self._member and batch_id.incarnation == self._incarnation
 
     def applied(self, batch_id: BatchId, outcomes: Sequence[Sequence[Outcome]]) -> None:
-        """Answer the callers of a batch, if it is ours and they still wait."""
+        """Respond to the requests of an applied batch, if it is this member's and still pending."""
         if self.is_own(batch_id) and batch_id.sequence in self._sent:
             self.respond(batch_id.sequence, joined(outcomes))
 
     def respond(self, sequence: int, outcomes: Sequence[Outcome]) -> None:
-        """Answer the callers of this member's own batch, if they still wait."""
+        """Respond to the requests of this member's batch `sequence`, if it is still pending."""
         batch = self._sent.pop(sequence, None)
         if batch is None:
             return
@@ -202,24 +202,24 @@ class Proposals:
         for requests in batch.requests:
             start, end = end, end + len(requests.payloads)
             requests.respond(outcomes[start:end])
-        assert end == len(outcomes), "a batch was answered with another number of outcomes"
+        assert end == len(outcomes), "a batch has the wrong number of outcomes"
 
     def refused(self, sequence: int) -> None:
-        """Send the requests of a refused batch in a new one: no log has the refused one."""
+        """Requeue the requests of a batch that the leader refused, and so is in no log."""
         batch = self._sent.pop(sequence, None)
         if batch is not None:
             self._waiting.extendleft(reversed(batch.requests))
             self.waiting_bytes += sum([requests.bytes for requests in batch.requests])
 
     def reject(self, sequence: int, error: RpcError) -> None:
-        """Refuse the requests of a batch with `error`: it was not appended."""
+        """Fail the requests of a batch that was not appended with `error`."""
         batch = self._sent.pop(sequence, None)
         if batch is not None:
             for requests in batch.requests:
                 requests.fail(error)
 
     def reject_waiting(self, selects: Callable[[int, list[bytes]], bool], error: RpcError) -> None:
-        """Refuse the waiting requests that `selects` picks by their kind and payloads."""
+        """Fail the queued requests for which `selects(kind, payloads)` is true."""
         waiting, self._waiting = self._waiting, deque()
         rejected = []
         for requests in waiting:
@@ -232,7 +232,7 @@ class Proposals:
             requests.fail(error)
 
     def withdraw(self) -> None:
-        """Refuse waiting requests that only a leader may make: this member no longer leads."""
+        """Fail the queued leader-only requests, after this member has lost leadership."""
         if not any(requests.leader_only for requests in self._waiting):
             return
         waiting, self._waiting = self._waiting, deque()
@@ -244,7 +244,7 @@ class Proposals:
                 self._waiting.append(requests)
 
     def lose(self, error: type[OutcomeUnknown], *, sent_to: MemberId | None = None) -> None:
-        """Give up the batches sent to `sent_to` (default: all): their outcome is unknown now."""
+        """Fail the batches sent to `sent_to` (default: all) with an unknown outcome."""
         lost = [
             sequence
             for sequence, batch in self._sent.items()
@@ -255,7 +255,7 @@ class Proposals:
                 self._fail(requests, error())
 
     def expire(self, now: float) -> None:
-        """Fail requests at their deadline; those already sent may still take effect."""
+        """Fail requests that are past their deadline. Those already sent may still take effect."""
         while self._waiting and self._waiting[0].deadline <= now:
             requests = self._waiting.popleft()
             self.waiting_bytes -= requests.bytes
@@ -272,7 +272,7 @@ class Proposals:
         requests.fail(error)
 
     def fail_all(self, error: RpcError) -> None:
-        """Answer everything with `error`, because this member stops."""
+        """Fail all requests with `error`, when the member stops."""
         waiting, self._waiting = self._waiting, deque()
         sent, self._sent = self._sent, {}
         self.waiting_bytes = 0
@@ -298,7 +298,7 @@ def _fitting(requests: _Requests, most: int, capacity: int) -> int:
 
 
 def _grouped(requests: Sequence[_Requests]) -> list[tuple[int, list[bytes]]]:
-    """Return the kind and payloads of each run of `requests` of one kind."""
+    """Merge consecutive requests of the same kind into (kind, payloads) groups."""
     groups: list[tuple[int, list[bytes]]] = []
     last = -1
     for one in requests:

@@ -1,4 +1,4 @@
-"""Brings requests into the log: as the leader, or by sending them to the leader."""
+"""Proposes queued requests: a leader appends them to its log, a follower forwards them."""
 
 import logging
 from collections.abc import Sequence
@@ -23,9 +23,9 @@ logger = logging.getLogger(__name__)
 
 
 class Proposer:
-    """Appends waiting requests and forwarded batches as the leader, or forwards the requests."""
+    """Builds log entries on the leader, and forwards batches on a follower."""
 
-    def __init__(  # noqa: PLR0913 - the parts of its member
+    def __init__(  # noqa: PLR0913
         self,
         config: MemberConfig,
         consensus: Raft,
@@ -69,10 +69,10 @@ class Proposer:
             self._links.send(leader, Channel.FORWARD, forwarding.batch_message(batch))
 
     def receive(self, sender: MemberId, message: bytes) -> None:
-        """Take a batch that another member forwards, its refusal of one, or its space report.
+        """Handle a forwarded batch, a refusal, or a disk space report.
 
         Raises:
-            ProtocolError: it is none of these.
+            ProtocolError: the message is malformed.
         """
         received = forwarding.decode(sender, message)
         if isinstance(received, int):
@@ -84,7 +84,7 @@ class Proposer:
         elif isinstance(received, SpaceReport):
             self._quorum_space.receive(sender, received)
         elif isinstance(received, NoSpace):
-            # Deletes that shared the batch are sent again, and no put may join them until the tick.
+            # Resend the deletes that shared the batch, and refuse puts until the next tick.
             self._admission.quorum_bytes = 0
             self._proposals.refused(received.sequence)
             self._proposals.reject_waiting(adds_data, SpaceExceeded())
@@ -103,7 +103,7 @@ class Proposer:
         self._limit_to_quorum()
 
     def leader_changed(self) -> None:
-        """Forget the state that concerned the former leader."""
+        """Reset the state that belongs to the previous leadership."""
         self.refused_by = None
         self._reservations.clear()
         self._admission.release_forwarded()
@@ -134,11 +134,11 @@ class Proposer:
             self._refuse(relayed)
             if own is not None:
                 self._proposals.reject(self._proposals.sequence, SpaceExceeded())
-            logger.exception("disk full: writes are refused, and somebody else should lead")
+            logger.exception("disk full: refusing writes and transferring leadership")
             self.transfer_leadership()
 
     def transfer_leadership(self) -> None:
-        """Hand leadership to another voter, if one is linked: this member's disk is full."""
+        """Transfer leadership away from this member's full disk, if another voter is connected."""
         others = self._consensus.membership.voters - {self._id}
         if self._consensus.is_leader and any(map(self._links.is_linked, others)):
             self._consensus.transfer_leadership()
@@ -148,7 +148,7 @@ class Proposer:
             _, _, sequence = batch_id_of(batch)
             self._links.send(origin, Channel.FORWARD, forwarding.no_space_message(sequence))
         else:
-            self._refuse([batch])  # it retries until its requests time out
+            self._refuse([batch])  # an older version retries until its requests time out
 
     def _refuse(self, batches: Sequence[bytes]) -> None:
         for batch in batches:

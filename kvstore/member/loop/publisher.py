@@ -1,4 +1,4 @@
-"""Decides how often watchers are told of changes."""
+"""Limits the share of the loop's time that watch fan-out takes."""
 
 from collections.abc import Callable, Iterable
 from typing import Final
@@ -9,16 +9,15 @@ from kvstore.mvcc import Changes
 
 _SLOW_FAN_OUT_S: Final = 0.0005
 _PAUSE_FACTOR: Final = 5
-"""The pause after telling watchers is this many times as long as the telling."""
+"""The pause after a slow fan-out, as a multiple of its duration."""
 _PAUSE_MAX_S: Final = 0.02
 
 
 class Publisher:
-    """Tells the watch hub of changes.
+    """Passes applied changes to the watch hub.
 
-    If telling all watchers takes long, a pause follows, and then they hear of several entries at
-    once. So watchers take only a part of the loop's time. Changes that are applied during the pause
-    are buffered here; it lasts 20 ms at most.
+    A slow fan-out is followed by a pause of at most 20 ms. Changes applied during the pause are
+    buffered, and then published together.
     """
 
     def __init__(
@@ -40,18 +39,18 @@ class Publisher:
 
     @property
     def is_due(self) -> bool:
-        """Whether to apply and tell at once: somebody watches, and no pause is under way."""
+        """Whether changes should be published immediately: there are watchers, and no pause."""
         return self._has_watchers() and not self._is_pausing
 
     def publish(self, changes: Iterable[Changes]) -> None:
-        """Tell watchers of `changes`: now, or at the end of the pause."""
+        """Publish `changes` now, or at the end of the pause."""
         if self._is_pausing:
             self._buffered.extend(changes)
         else:
             self._fan_out(changes)
 
     def flush(self) -> None:
-        """Bring the hub up to the newest revision, even during a pause."""
+        """Bring the hub up to the latest committed revision, even during a pause."""
         self._apply()
         if self._buffered:
             buffered, self._buffered = self._buffered, []
@@ -66,6 +65,6 @@ class Publisher:
             self._scheduler.later(min(_PAUSE_FACTOR * took_s, _PAUSE_MAX_S), self._end_pause)
 
     def _end_pause(self) -> None:
-        self._apply()  # into the buffer, so that the order of revisions holds
+        self._apply()  # into the buffer, which keeps revisions in order
         self._is_pausing = False
         self.flush()

@@ -1,8 +1,10 @@
-"""Tells a leader how much data a quorum of the voters has disk space for.
+"""Lets a leader refuse data that no quorum of voters has disk space for.
 
-Entries that no quorum can store would fill the followers' logs, and then not even a delete could be
-committed. So a voter with little space reports it to the other voters, any of which may lead next.
-A voter without a recent report counts as having space: it has plenty, or is of an older version.
+Such entries would fill the followers' logs until not even a delete could commit. So a member that
+is short of space reports it to all voters, since any of them may become the leader. A voter without
+a recent report is assumed to have space: it has plenty, or runs an older version.
+
+Reports only limit admission. A lost or stale report cannot affect Raft's safety.
 """
 
 import sys
@@ -22,10 +24,10 @@ from kvstore.transport.session import Channel
 
 _UNLIMITED: Final = sys.maxsize
 _WRITE_SIZES: Final = [4 * KIB << step for step in range(17)]
-"""The amounts that are reported, up to 256 MiB: more than arrives between two ticks."""
+"""The sizes that can be reported, up to 256 MiB, which is more than arrives in one tick."""
 _REPEAT_S: Final = 1.0
 _EXPIRY_S: Final = 5.0
-"""Reports may be lost, also the one that ends a shortage."""
+"""Reports expire because the one that ends a shortage may be lost."""
 
 
 class QuorumSpace:
@@ -77,7 +79,7 @@ class QuorumSpace:
     def writable_bytes(self) -> int | None:
         """Return how much a quorum can store beyond this leader's log; None if there is no limit.
 
-        The leader's own disk is left to `Admission`.
+        `Admission` checks the leader's own disk.
         """
         if not self._reports:
             return None
@@ -86,7 +88,7 @@ class QuorumSpace:
         consensus = self._consensus
         if not consensus.is_leader:
             return None
-        # The space of a voter that is down commits nothing.
+        # A disconnected voter cannot help to commit, whatever space it has.
         linked = filter(self._links.is_linked, consensus.other_voters)
         own = [_UNLIMITED] if consensus.me in consensus.membership.voters else []
         amounts = sorted([*own, *map(self._remaining_bytes, linked)], reverse=True)

@@ -1,7 +1,7 @@
-"""Linearizable reads: all that wait share one ReadIndex round.
+"""Batches linearizable reads into ReadIndex rounds.
 
-A read that arrives while a round is under way waits for the next one: the confirmation under way
-may be older than a write that was acknowledged before the read began (Raft thesis §6.4).
+A read that arrives during a round waits for the next one: the current round may have started before
+a write that was acknowledged before the read arrived (Raft thesis §6.4).
 """
 
 from collections.abc import Callable
@@ -15,14 +15,14 @@ from kvstore.member.ports import PeerLinks, Scheduler
 from kvstore.raft.consensus import ReadIndexCallback
 
 Read = Callable[[RpcError | None], None]
-"""Called with None when the keyspace may be read, or with the error that prevents it.
+"""Called with None when the keyspace may be read, or else with an error.
 
-If it raises an unforeseen exception, it is called once more, with the error for its caller.
+If it raises an unexpected exception, it is called again with the resulting error.
 """
 
 
 _RESPONSES_PER_FLUSH: Final = 64
-"""After so many answers their clients go on, while this member answers the others."""
+"""Flushing early lets these clients continue while the remaining reads are served."""
 
 
 class _PendingRead:
@@ -42,9 +42,9 @@ class _ConfirmedRound:
 
 
 class Reads:
-    """The reads of one member, until they may look at the keyspace."""
+    """The linearizable reads that wait for their round, or for its index to be applied."""
 
-    def __init__(  # noqa: PLR0913 - each is one of its collaborators
+    def __init__(  # noqa: PLR0913
         self,
         read_index: Callable[[ReadIndexCallback], None],
         applied_index: Callable[[], LogIndex],
@@ -65,12 +65,12 @@ class Reads:
         self._is_due = False
         self._joining: list[_PendingRead] = []
         self.newest: Read | None = None
-        """The read that joined last, as long as others may still share it."""
+        """The most recently queued read, as long as other requests may still be merged into it."""
         self.round: list[_PendingRead] | None = None
-        """The reads of the round that is under way."""
+        """The reads of the round in flight."""
         self._confirmed: list[_ConfirmedRound] = []
         self.failed = 0
-        """Reads that no round confirmed in time."""
+        """The number of reads that timed out before their round was confirmed."""
 
     @property
     def has_queued(self) -> bool:
@@ -79,11 +79,11 @@ class Reads:
 
     @property
     def is_serving(self) -> bool:
-        """Whether reads wait for an index to be applied."""
+        """Whether confirmed reads wait for their index to be applied."""
         return bool(self._confirmed)
 
     def join(self, read: Read, *, deadline: float) -> None:
-        """Let `read` take part in the next round, with all that come in this loop iteration."""
+        """Queue `read` for the next round."""
         self._joining.append(_PendingRead(read, deadline))
         self.newest = read
         if self.round is None and not self._is_due:
@@ -91,21 +91,21 @@ class Reads:
             self._scheduler.soon(self._advance_due)
 
     def begin(self) -> None:
-        """Begin a round if reads wait and none is under way."""
+        """Start a round if reads are queued and no round is in flight."""
         if self._joining and self.round is None:
             joined, self._joining, self.newest = self._joining, [], None
             self.round = joined
             self._read_index(partial(self._finish_round, joined))
 
     def advance(self) -> None:
-        """Begin a round and serve reads without a turn, which would cost several times as much."""
+        """Start a round and serve reads, without the cost of a full iteration."""
         if self._joining:
             self.begin()
-            self._links.flush()  # the others work while this member answers
+            self._links.flush()  # peers confirm the round while this member responds
         if self._confirmed:
             self.serve()
             if self._confirmed:
-                self._schedule_iteration()  # which applies what they wait for
+                self._schedule_iteration()  # to apply the entries that they wait for
 
     def serve(self) -> None:
         """Call the reads whose round is confirmed and whose index is applied."""
@@ -116,19 +116,19 @@ class Reads:
             for before, waiting in enumerate(self._confirmed.pop(0).reads):
                 try:
                     waiting.read(None)
-                except Exception as cause:  # any error ends this read only
+                except Exception as cause:  # any error fails only this read
                     fail_request(waiting.read, cause)
                 if (before + 1) % _RESPONSES_PER_FLUSH == 0:
                     self._flush_responses()
 
     def expire(self, now: float) -> None:
-        """Fail reads at their deadline."""
-        self.newest = None  # reads that come from now on have a later deadline
+        """Fail reads that are past their deadline."""
+        self.newest = None  # later reads must not inherit its deadline
         before = len(self._joining)
         self._joining = _expire(self._joining, now, ReadTimedOut)
         self.failed += before - len(self._joining)
         if self.round is not None and all(read.deadline <= now for read in self.round):
-            # Its answer may never come; a later one is ignored, and a new round may begin.
+            # The round may never complete. Ignore a late result, so that a new round can start.
             expired, self.round = self.round, None
             _expire(expired, now, ReadTimedOut)
             self.failed += len(expired)
@@ -139,7 +139,7 @@ class Reads:
         ]
 
     def fail_all(self, error: RpcError) -> None:
-        """Answer everything with `error`, because this member stops."""
+        """Fail all reads with `error`, when the member stops."""
         waiting = [*self._joining, *(self.round or [])]
         for confirmed in self._confirmed:
             waiting += confirmed.reads
@@ -168,7 +168,7 @@ class Reads:
 def _fail(read: Read, error: RpcError) -> None:
     try:
         read(error)
-    except Exception as cause:  # as above
+    except Exception as cause:  # any error fails only this read
         fail_request(read, cause)
 
 

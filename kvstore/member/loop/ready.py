@@ -31,7 +31,7 @@ class Ready:
 
     __slots__ = ("apply", "defer_apply", "has_work", "propose", "read_index", "sync")
 
-    def __init__(  # noqa: PLR0913 - one argument for each field
+    def __init__(  # noqa: PLR0913
         self,
         *,
         propose: bool,
@@ -58,7 +58,7 @@ class Ready:
 class ReadyPoller:
     """Computes `Ready` from the parts of a member, without changing them."""
 
-    def __init__(  # noqa: PLR0913 - one argument for each part
+    def __init__(  # noqa: PLR0913
         self,
         limits: Limits,
         *,

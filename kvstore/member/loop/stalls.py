@@ -1,9 +1,9 @@
-"""Detects a log sync that hangs, and makes a leader resign if the others can do without it.
+"""Makes a leader resign when its WAL fsync hangs and the other members can commit without it.
 
-Heartbeats do not depend on the disk, so followers cannot tell that their leader commits nothing.
-The leader compares its disk with theirs: it resigns when its sync has taken an election timeout,
-and several times as long as a majority of the others needed for an entry. If all disks are slow, or
-the others are no majority, an election would not help, and it stays.
+Heartbeats do not depend on the disk, so followers cannot detect a leader that commits nothing. The
+leader resigns when its fsync has taken an election timeout, and several times as long as its peers
+needed to commit an entry. If all disks are slow, or the peers alone are not a quorum, an election
+would not help, and the leader stays.
 """
 
 import logging
@@ -16,21 +16,21 @@ from kvstore.raft.raft import Raft
 logger = logging.getLogger(__name__)
 
 _SLOWER_THAN_OTHERS: Final = 4
-"""An election takes three syncs in a row: with less of a lead it would not shorten the outage."""
+"""An election takes three sequential fsyncs, so a smaller ratio would not shorten the outage."""
 
 
 @dataclass(slots=True)
 class _Probe:
-    """An entry that this leader's disk does not have, by which it times the others' disks."""
+    """An entry that is not durable on the leader, used to measure the peers' commit latency."""
 
     index: LogIndex
     sent_at: float
     latency_s: float | None = None
-    """How long the others took to commit it; None until they have."""
+    """How long the peers took to commit the entry; None until they have."""
 
 
 class StallDetector:
-    """Watches the sync that is under way, once a tick."""
+    """Checks the running fsync once per tick."""
 
     def __init__(self, consensus: Raft) -> None:
         self._consensus = consensus
@@ -41,13 +41,13 @@ class StallDetector:
 
     @property
     def problem(self) -> str:
-        """Why this member cannot serve because of its disk; empty if it can."""
+        """The reason why a stalled disk keeps this member from serving, or an empty string."""
         if self._consensus.journal.is_stalled and self._consensus.leader is None:
             return f"a sync of the log has not returned for {self._age_s:.1f} s: check the disk"
         return ""
 
     def check(self, now: float, sync_started_at: float | None) -> None:
-        """Look at the sync that began at `sync_started_at`; None if none is under way."""
+        """Check the fsync that started at `sync_started_at`, which is None if none is running."""
         consensus, journal = self._consensus, self._consensus.journal
         if sync_started_at != self._sync_started_at:
             if journal.is_stalled:
@@ -71,7 +71,7 @@ class StallDetector:
         if probe is None:
             durable = consensus.journal.durable_index
             if consensus.last_index <= durable:
-                # The sync holds no entry, and blocks new ones: the others have nothing to commit.
+                # The fsync covers no entry and blocks new ones, so there is nothing to measure yet.
                 if self._age_s >= self._election_s / 2:
                     self._send_probe(now)
                 return
@@ -87,7 +87,7 @@ class StallDetector:
             )
             consensus.resign()
         elif now >= probe.sent_at + probe.latency_s + self._election_s:
-            self._send_probe(now)  # they may have been slow only once, or one was away
+            self._send_probe(now)  # the peers may have been slow only once, or disconnected
 
     def _send_probe(self, now: float) -> None:
         if not self._consensus.is_transferring:

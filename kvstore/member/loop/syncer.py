@@ -1,4 +1,4 @@
-"""Has the log's thread make appended records durable, and waits for room if the disk is full."""
+"""Runs the WAL's fsyncs on its thread, and retries them while the disk is full."""
 
 import logging
 from collections.abc import Callable
@@ -17,12 +17,12 @@ _FULL_DISK_RETRY_S: Final = 1.0
 
 
 class Syncer:
-    """Syncs a member's log.
+    """Makes appended WAL records durable.
 
-    Invariant: at most one sync is under way; records appended meanwhile share the next one.
+    Invariant: at most one sync runs at a time. Records appended meanwhile share the next one.
     """
 
-    def __init__(  # noqa: PLR0913 - the parts of its member
+    def __init__(  # noqa: PLR0913
         self,
         wal: WriteAheadLog,
         worker: Worker,
@@ -34,14 +34,14 @@ class Syncer:
         disk_full: Callable[[], None],
         failed: Callable[[BaseException], None],
     ) -> None:
-        """Report the end of each sync to one of `synced`, `disk_full` and `failed`."""
+        """Each sync ends with a call of `synced`, `disk_full` or `failed`."""
         self.is_under_way = False
         self.is_disk_full = False
-        """Whether the sync under way waits for room on the disk."""
+        """Whether the current sync is waiting for disk space."""
         self.is_stopped = False
-        """Whether the member has stopped: no end of a sync is reported then."""
+        """Whether the member has stopped, after which completed syncs are ignored."""
         self.started_at: float | None = None
-        """When the log's thread got its present job; None if it has none."""
+        """When the WAL thread was given its current job; None if it is idle."""
         self._wal = wal
         self._worker = worker
         self._clock = clock
@@ -52,7 +52,7 @@ class Syncer:
         self._failed = failed
 
     def begin(self) -> None:
-        """Begin to sync the new records, if there are any and the thread is free."""
+        """Start syncing the new records, if there are any and the WAL thread is idle."""
         if self.is_under_way:
             return
         job = self._wal.begin_sync()
@@ -80,7 +80,7 @@ class Syncer:
         self._synced()
 
     def _retry_when_space_is_free(self, job: SyncJob, problem: StorageFull) -> None:
-        """Promise nothing until the log can be written again; try that at intervals."""
+        """Retry `job` periodically. Its records are not acknowledged until it succeeds."""
         if not self.is_disk_full:
             logger.error("disk full: the log waits for space", extra={"why": str(problem)})
         self.is_disk_full = True
@@ -89,7 +89,7 @@ class Syncer:
 
 
 def _timed(job: SyncJob, clock: Clock) -> float:
-    """Do a job of the log, in its thread; return how long that took, in seconds."""
+    """Run `job` on the WAL thread, and return its duration in seconds."""
     started = clock.monotonic()
     job.run()
     return clock.monotonic() - started

@@ -1,1 +1,7 @@
-"""A member's background work."""
+"""A member's background services. `Node` builds them and drives their timers.
+
+* `housekeeping`: checkpoints, log trimming, and the removal of compacted history.
+* `snapshots`: sends the whole keyspace to a member that lags behind the log.
+* `auto_compaction`, `defragmentation`, `corruption`: etcd's features of these names.
+* `timekeeper`: maps times to revisions, using the series stored by `revision_times`.
+"""

@@ -1,9 +1,8 @@
 """Automatic compaction by the leader: etcd's --auto-compaction-mode and -retention.
 
-*periodic* keeps changes for the time of the retention. Ten times in that time, or in each hour if
-that is shorter, it notes the revision; it compacts the one that has become as old as the retention.
-*revision* keeps the number of revisions that the retention says, and compacts every five minutes.
-Source: etcd's v3compactor.
+In *periodic* mode the revision is sampled ten times per retention period (or per hour, if that is
+shorter), and the newest sample older than the retention is compacted. In *revision* mode all but
+the last `retention` revisions are compacted every five minutes. Source: etcd's v3compactor.
 """
 
 import logging
@@ -24,7 +23,7 @@ _REVISIONS_INTERVAL_S = 300.0
 
 
 class AutoCompaction:
-    """Notes revisions on every member, and compacts while its member leads."""
+    """Samples revisions on every member, and proposes compactions on the leader."""
 
     def __init__(self, member: Member, config: AutoCompactionConfig) -> None:
         self._member = member
@@ -39,7 +38,7 @@ class AutoCompaction:
             self._due += self._interval_s
 
     def tick(self) -> None:
-        """Compact if it is time."""
+        """Propose a compaction if one is due."""
         now = self._member.clock.monotonic()
         if self._config.retention <= 0 or now < self._due:
             return
@@ -54,7 +53,7 @@ class AutoCompaction:
             self._compact(target)
 
     def _revision_before(self, instant: float) -> int:
-        """Return the newest revision noted at `instant` or before; 0 if there is none."""
+        """Return the newest revision sampled at or before `instant`; 0 if there is none."""
         found = 0
         while self._samples and self._samples[0][0] <= instant:
             found = self._samples.popleft()[1]

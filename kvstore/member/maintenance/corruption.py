@@ -1,16 +1,15 @@
-"""Members compare the hashes of their keyspaces: equal histories, or one of them is corrupt.
+"""Detects corruption by comparing keyspace hashes between members.
 
     request  := "q" number (u64) revision (i64)
     response := "h" number (u64) found (u8) hash (u32) hashed, compacted, current (i64 each)
 
-`found` is 0 if the member cannot hash that revision: it has not got there, or has compacted it.
-A hash is comparable with one of equal revision and equal compact revision, and with no other.
+`found` is 0 if the member has not reached that revision or has compacted it. Two hashes are
+comparable only if both their revisions and their compact revisions are equal.
 
-At each `--corrupt-check-time` the leader compares the newest state, and at each
-`--compact-hash-check-time` that of the last compaction. It raises the CORRUPT alarm for members
-whose hash is not the majority's, or for member 0 if no hash has a majority. With
-`InitialCorruptCheck` a member compares itself once before it serves clients. Hashing runs in
-slices.
+The leader compares the current revision every `--corrupt-check-time`, and the last compacted one
+every `--compact-hash-check-time`. It raises the CORRUPT alarm for members whose hash differs from
+the majority's, or for member 0 if no hash has a majority. With `InitialCorruptCheck` a member
+checks itself once before it serves clients. Hashing runs in time slices.
 """
 
 import logging
@@ -43,12 +42,12 @@ NO_MEMBER = MemberId(0)
 
 @dataclass(frozen=True, slots=True)
 class HashResponse:
-    """One member's answer about its keyspace."""
+    """A member's response to a hash request."""
 
     hash: HashResult | None
-    """None: it could not hash the revision that was asked for."""
+    """None if the member could not hash the requested revision."""
     current: int
-    """The member's revision when it answered."""
+    """The member's revision when it responded."""
     compacted: int
 
 
@@ -58,7 +57,7 @@ Compared = Callable[[Mapping[MemberId, HashResponse]], None]
 def contradicted(
     own: MemberId, voters: int, responses: Mapping[MemberId, HashResponse]
 ) -> set[MemberId]:
-    """Return the members whose hash is not the majority's; `NO_MEMBER` if no hash has one.
+    """Return the members whose hash differs from the majority's; `NO_MEMBER` without a majority.
 
     Only hashes that are comparable with this member's own count.
     """
@@ -79,7 +78,7 @@ def contradicted(
 
 
 class _Round:
-    """One comparison under way."""
+    """A comparison in progress."""
 
     def __init__(self, members: set[MemberId], compared: Compared) -> None:
         self.waiting = members
@@ -90,7 +89,7 @@ class _Round:
 
 
 class CorruptionCheck:
-    """Hashes the keyspace for other members, and compares theirs."""
+    """Serves the peers' hash requests, and runs the comparisons."""
 
     def __init__(self, member: Member, config: CorruptionConfig) -> None:
         self._member = member
@@ -98,7 +97,7 @@ class CorruptionCheck:
         self._next_number = first_number(member.incarnation)
         self._rounds: dict[int, _Round] = {}
         self._hashing_for: dict[MemberId, int] = {}
-        """The newest request of each member; an older one is given up."""
+        """The latest request of each peer. Hashing for an older one is canceled."""
         now = member.clock.monotonic()
         self._due = now + config.interval_s
         self._compaction_due = now + config.compaction_interval_s
@@ -106,7 +105,7 @@ class CorruptionCheck:
         member.register(receivers={Channel.HASH: self._receive})
 
     def tick(self) -> None:
-        """Start comparisons that are due, and end those that have waited too long."""
+        """Start the comparisons that are due, and finish those that have timed out."""
         now = self._member.clock.monotonic()
         for number, one in list(self._rounds.items()):
             if now >= one.deadline:
@@ -124,9 +123,9 @@ class CorruptionCheck:
                 self._compare(compacted, self._verify)
 
     def check_itself(self, done: Callable[[bool], None]) -> None:
-        """Compare this member with the others; call `done` with whether no hash differs.
+        """Compare this member's hash with its peers', and call `done` with whether all match.
 
-        A member that does not answer in time, or cannot, is left out.
+        Peers that time out, or cannot hash the revision, are ignored.
         """
         own = self._member.id
 
@@ -154,8 +153,8 @@ class CorruptionCheck:
         one = self._rounds[number] = _Round({member.id, *linked}, compared)
 
         def hashed(response: HashResponse) -> None:
-            # The others are asked only now: they have applied as much by now. Hashing may take them
-            # as long as it took here.
+            # Query the peers only now, so that they have had time to apply this revision. Their
+            # hashing may take as long as it took here.
             now = member.clock.monotonic()
             one.deadline = now + 2 * (now - started) + member.config.request_timeout_s
             for other in linked:
@@ -179,7 +178,7 @@ class CorruptionCheck:
         one.compared(one.responses)
 
     def _verify(self, responses: Mapping[MemberId, HashResponse]) -> None:
-        """Raise the alarm for members that differ, once a majority has confirmed this leader."""
+        """Raise the alarm for members that differ, once a quorum has confirmed this leader."""
 
         def confirmed(error: RpcError | None) -> None:
             member = self._member
@@ -191,7 +190,7 @@ class CorruptionCheck:
             found |= {
                 other
                 for other, response in responses.items()
-                # This leader was confirmed after the answers, so nobody can be ahead of it.
+                # Leadership was confirmed after the responses, so no member can be ahead.
                 if response.current > keyspace.revision
                 or response.compacted > keyspace.compact_revision
             }
@@ -225,7 +224,7 @@ class CorruptionCheck:
         *,
         is_wanted: Callable[[], bool],
     ) -> None:
-        """Hash this member's keyspace at `revision`, in slices, as long as somebody wants it."""
+        """Hash the keyspace at `revision` in time slices, as long as `is_wanted` returns True."""
         keyspace = self._member.keyspace
         view = keyspace.open_view(is_for_client=False)
         try:
@@ -260,7 +259,7 @@ class CorruptionCheck:
     def _response(found: HashResult | None, view: ReadView) -> HashResponse:
         return HashResponse(found, view.revision, view.compact_revision)
 
-    # --- between members
+    # --- peer messages
 
     def _receive(self, sender: MemberId, message: bytes) -> None:
         if message[:1] == _REQUEST_KIND and len(message) == _REQUEST.size:

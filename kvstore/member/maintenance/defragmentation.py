@@ -1,10 +1,9 @@
-"""Defragmentation: the keyspace moves into a compact copy of itself, while requests go on.
+"""Online defragmentation: replaces the keyspace with a compacted copy while serving requests.
 
-A worker writes the copy from one pinned commit, as the next generation beside the present one. The
-copy then applies, in slices, the entries that have come since. It is made durable and applies the
-rest; then one record of the log names it. A crash before that record finds the old keyspace, a
-crash after it the new one, each whole. The log is not trimmed meanwhile: the copy needs its
-entries.
+A worker copies one pinned commit into the next generation. The copy then applies the newer entries
+in time slices, is checkpointed, and applies the remainder. One WAL record makes it the current
+generation: recovery finds the old keyspace before that record and the new one after it, each
+complete. The log is not trimmed meanwhile, because the copy needs its entries.
 """
 
 import logging
@@ -29,7 +28,7 @@ from kvstore.raft.membership import decode_membership
 logger = logging.getLogger(__name__)
 
 _PAUSE_S = 0.005
-"""Pause between two slices: requests come first."""
+"""The pause between two slices, which gives requests priority."""
 _SLICE_S = 0.003
 _ENTRIES_BYTES = 1 * MIB
 
@@ -37,15 +36,15 @@ Done = Callable[[RpcError | None], None]
 
 
 class Superseded(Unavailable):
-    """Another member's snapshot replaces the keyspace that was being copied."""
+    """An incoming snapshot replaces the keyspace that was being defragmented."""
 
     message = "etcdserver: defragmentation was given up: a snapshot is being received"
 
 
 class Defragmentation:
-    """Runs one defragmentation at a time; callers that come meanwhile wait for the same one."""
+    """Runs one defragmentation at a time. Concurrent callers wait for the same one."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - the parts of a member that it touches
+    def __init__(  # noqa: PLR0913, PLR0917
         self,
         member: Member,
         keyspaces: Keyspaces,
@@ -71,15 +70,15 @@ class Defragmentation:
 
     @property
     def is_running(self) -> bool:
-        """Whether a copy is being made."""
+        """Whether a defragmentation is in progress."""
         return bool(self._generation)
 
     def start_if_worthwhile(self, free_bytes_min: int) -> None:
-        """Begin if at least `free_bytes_min` of the keyspace's file are free."""
+        """Start if at least `free_bytes_min` of the database file is unused."""
         backend = self._member.machine.backend
         free_bytes = backend.size_bytes - backend.live_bytes
         if free_bytes >= free_bytes_min:
-            self.start(lambda error: None)  # its end is logged
+            self.start(lambda error: None)  # `_end` logs the result
         else:
             logger.info(
                 "Skipping defragmentation",
@@ -87,7 +86,7 @@ class Defragmentation:
             )
 
     def start(self, done: Done) -> None:
-        """Begin, or join the one under way; `done` is called once, when the copy is in force."""
+        """Start a defragmentation or join the running one. `done` is called when it ends."""
         if self._member.failure is not None:
             done(Stopped())
             return
@@ -124,17 +123,17 @@ class Defragmentation:
             self._copy = StateMachine(result)
             self._catch_up()
 
-    # --- the entries that came since
+    # --- catching up with the log
 
     def _catch_up(self) -> None:
-        """Apply one slice of the entries that the copy lacks, or take the next step."""
+        """Apply one slice of entries to the copy; once it has caught up, take the next step."""
         member, copy = self._member, self._copy
         assert copy is not None
         if member.failure is not None or self._is_canceled:
             self._end(Superseded() if self._is_canceled else Stopped(), copy.backend)
             return
         if member.is_waiting_for_space:
-            # The switch would wait for that transaction, and it for the space that the copy takes.
+            # Avoid a deadlock: the switch waits for that transaction, which needs the copy's space.
             self._end(SpaceExceeded("the disk has no space for writes beside a copy"), copy.backend)
             return
         try:
@@ -156,7 +155,7 @@ class Defragmentation:
             self._member.stop(failure)
 
     def _apply_slice(self, copy: StateMachine) -> bool:
-        """Apply entries to the copy for one slice; return whether it has all of them."""
+        """Apply entries to the copy for one time slice; return whether it has caught up."""
         deadline = self._member.clock.monotonic() + _SLICE_S
         while copy.applied.index < self._member.machine.applied.index:
             if self._applying is None:
@@ -208,7 +207,7 @@ class Defragmentation:
             self._durable_index = index
             self._catch_up_guarded()
 
-        # Not on the disk worker: a checkpoint of the present keyspace may keep it busy for seconds.
+        # Not on the disk worker, which a checkpoint of the current keyspace may occupy for seconds.
         self._copier.submit(checkpoint.make_durable, finished)
 
     def _switch(self, copy: StateMachine) -> None:
@@ -231,7 +230,7 @@ class Defragmentation:
         self._end(None, None)
 
     def cancel(self) -> None:
-        """Drop the copy: another member's snapshot will be the next generation."""
+        """Cancel the running defragmentation, because a snapshot will replace the keyspace."""
         if self.is_running:
             self._is_canceled = True  # the next step removes the copy
 

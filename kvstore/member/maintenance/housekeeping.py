@@ -1,7 +1,6 @@
-"""A member's work beside its requests: checkpoints, trimming the log, removing old versions.
+"""Routine storage maintenance: checkpoints, log trimming, and removal of compacted history.
 
-All of it runs in steps: the loop starts a step, the disk worker or the next iteration finishes it,
-and no step holds the loop for longer than a slice.
+Blocking work runs on the disk worker, and no step holds the event loop longer than a time slice.
 """
 
 import logging
@@ -20,19 +19,19 @@ logger = logging.getLogger(__name__)
 
 _RETRY_S = 0.05
 _REMOVED_PER_STEP = 100
-"""Records removed between two looks at the clock."""
+"""The number of records removed between two checks of the clock."""
 _FULL_DISK_RETRY_S = 1.0
 _IDLE_S = 1.0
-"""After this time without a write a burst counts as ended."""
+"""The member counts as idle after this long without a write."""
 _WORTH_SAVING_BYTES = 256 * KIB
-"""A start applies less than this much of the log in some hundredths of a second."""
+"""Replaying less than this at startup takes only tens of milliseconds."""
 _WORTH_RELEASING_BYTES = MIB
-"""Of pages that were replaced without an entry, by the removal of compacted versions."""
+"""Replaced pages that justify a checkpoint without new entries, as after a compaction."""
 _RELEASE_INTERVAL_S = 1.0
 
 
 class Housekeeping:
-    """One member's background work; `tick` is called a few times per second."""
+    """Schedules one member's storage maintenance. `tick` is called a few times per second."""
 
     def __init__(
         self,
@@ -55,9 +54,9 @@ class Housekeeping:
         self._is_checkpointing = False
         self._last_seen_index = self._checkpointed_index
         self._idle_at = float("inf")
-        """When the writes up to `_last_seen_index` are to be saved, unless others follow."""
+        """When the member becomes idle, unless an entry after `_last_seen_index` is applied."""
         self._is_disk_full = False
-        """Whether there was no room for a checkpoint, or for a segment of the log."""
+        """Whether a checkpoint or a new WAL segment last failed for lack of space."""
         self._wal_job_not_before = 0.0
         self._release_not_before = self._checkpointed_at + _RELEASE_INTERVAL_S
         self._is_trim_due = False
@@ -66,18 +65,18 @@ class Housekeeping:
         self._removing_since: float | None = None
         self._waiting_for_removal: list[Callable[[], None]] = []
         self.holds_log = False
-        """Whether the log must be kept for a copy of the keyspace that is not in force yet."""
+        """Whether trimming is suspended, because a defragmentation needs the log."""
         self._sent_index = sent_index
         member.register(on_applied=self._schedule_removal)
         self._schedule_removal()
 
     @property
     def log_bytes(self) -> int:
-        """Bytes in the log's files that are still kept."""
+        """The size of the retained WAL segments."""
         return self._wal.retained_bytes
 
     def when_removed(self, action: Callable[[], None]) -> None:
-        """Call `action` once all versions that are compacted now are removed."""
+        """Call `action` once all history compacted so far has been physically removed."""
         self._waiting_for_removal.append(action)
         self._schedule_removal()
 
@@ -100,7 +99,7 @@ class Housekeeping:
             self._disk.submit(job.run, lambda result: self._finish_wal_job(job, result))
 
     def keyspace_replaced(self, index: LogIndex) -> None:
-        """The keyspace is another one, durable up to `index`."""
+        """Continue with a new keyspace, which is durable up to `index`."""
         self._checkpointed_index = index
         self._removal = None
         self._schedule_removal()
@@ -127,9 +126,9 @@ class Housekeeping:
         )
 
     def _is_worth_saving(self, applied: LogIndex) -> bool:
-        """Whether a start would take longer without another checkpoint.
+        """Whether a checkpoint would noticeably shorten the next startup.
 
-        Entries that the last start has applied again count, too.
+        Entries that were replayed at the last startup count too.
         """
         unsaved = self._journal.bytes_between(self._checkpointed_index, applied)
         return unsaved >= _WORTH_SAVING_BYTES
@@ -137,20 +136,20 @@ class Housekeeping:
     def _begin_checkpoint(self) -> None:
         machine = self._member.machine
         self._is_checkpointing = True
-        self._idle_at = float("inf")  # once a pause, even if there is no room for it
+        self._idle_at = float("inf")  # once per idle period, even if it fails
         self._checkpointed_at = self._member.clock.monotonic()
         self._checkpointed_position = self._wal.position
         index = machine.applied.index
         backend = machine.backend
         checkpoint = backend.begin_checkpoint()
         if not self._member.is_applying:
-            self._member.keyspace.changed()  # its shared views pin what the last commit has freed
+            self._member.keyspace.changed()  # the shared views pin pages of older commits
 
         def finish(result: object) -> None:
             self._is_checkpointing = False
             if isinstance(result, StorageFull):
                 checkpoint.abandon()
-                self._report_full_disk("no room for a checkpoint", result)
+                self._report_full_disk("no disk space for a checkpoint", result)
                 return
             if isinstance(result, BaseException):
                 self._member.stop(result)
@@ -164,11 +163,11 @@ class Housekeeping:
         self._disk.submit(checkpoint.make_durable, finish)
 
     def _trim(self) -> None:
-        """Forget entries that the durable keyspace holds, but for those that others may need.
+        """Drop the log entries that the checkpoint covers, except those that peers may need.
 
-        Members that answer may need the entries that they lack, or will lack once they have the
-        snapshot on its way to them; for the others a tail is kept. The bounds on the log's bytes,
-        on disk and in memory, go before all that (docs/decisions/log.md says why).
+        A responsive peer needs the entries that it lacks, or will lack after a snapshot in flight.
+        For other peers a fixed tail is kept. The limits on the log's size, on disk and in memory,
+        override both (docs/decisions/log.md).
         """
         if self.holds_log:
             return
@@ -188,7 +187,7 @@ class Housekeeping:
         self._is_trim_due = False
         point = journal.tail_start(upto, limits)
         if slowest is not None and slowest < point:
-            self._is_trim_due = True  # once it has caught up, or answers no more
+            self._is_trim_due = True  # retry until it catches up or stops responding
             bound = journal.trim_point(upto, entries_max=upto, bytes_max=limits.journal_bytes_max)
             point = max(slowest, bound)
         point = max(point, min(LogIndex(self._wal.index_to_retain(files_max)), upto))
@@ -198,14 +197,14 @@ class Housekeeping:
     def _finish_wal_job(self, job: UpkeepJob, result: object) -> None:
         if isinstance(result, StorageFull):
             self._wal_job_not_before = self._member.clock.monotonic() + _FULL_DISK_RETRY_S
-            self._report_full_disk("no room for the next log segment", result)
+            self._report_full_disk("no disk space for the next log segment", result)
         elif isinstance(result, BaseException):
             self._member.stop(result)
             return
         self._wal.finish_upkeep(job)
 
     def _report_full_disk(self, what: str, problem: StorageFull) -> None:
-        """Log the first failure only; the work is tried again until there is room."""
+        """Log only the first failure: the work is retried until there is space."""
         if not self._is_disk_full:
             logger.warning(what, extra={"why": str(problem)})
         self._is_disk_full = True
@@ -256,15 +255,15 @@ class Housekeeping:
             self._member.scheduler.soon(self._remove_slice)
 
     def _remove_for_a_slice(self, removal: Removal) -> bool:
-        """Remove at most a batch of records, for no longer than a slice; return if all are gone.
+        """Remove up to one batch of records within a time slice; return whether all are gone.
 
         Raises:
-            StorageFull: there is no space for the next step; those before it are done.
+            StorageFull: there is no space for the next step; earlier steps are committed.
         """
         clock, backend = self._member.clock, self._member.machine.backend
         deadline = clock.monotonic() + self._limits.slice_s
         for _ in range(0, self._limits.compaction_batch, _REMOVED_PER_STEP):
-            # Promised: this is the remedy for a full disk.
+            # May use the disk reserve, because removal is what frees space on a full disk.
             backend.reserve(0, 0, removals=_REMOVED_PER_STEP, is_promised=True)
             txn = backend.begin_write(is_short=True)
             is_done = removal.step(txn, _REMOVED_PER_STEP)

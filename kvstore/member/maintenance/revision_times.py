@@ -1,15 +1,15 @@
-"""Moments at which revisions were current: series of notes, within bounds that last for years.
+"""Bounded time series that record which revision was current when.
 
-The leader makes the notes, and publishes them as `kvstorepb.NotedTimes` in the place of members'
-attributes. So they are replicated, and part of every snapshot and backup; members that know nothing
-of them keep them all the same.
+The leader takes the samples and stores them as `kvstorepb.NotedTimes`, as the attributes of
+reserved member IDs. So they are replicated and included in snapshots and backups, and older
+versions preserve them.
 
-There are three series: with a note a second, a minute and an hour at most. Each is cut into parts
-of some notes. A new note writes the newest part again, and a new part takes the place of the oldest
-one. That bounds all of it to 2 MiB, and a note to some hundred bytes of the log.
+There are three series, with at most one sample per second, minute and hour. Each is a ring of
+parts: a new sample rewrites the newest part, and a new part replaces the oldest. This bounds the
+total to 2 MiB, and a sample to a few hundred bytes of log.
 
-Within a part, moments and revisions grow. A clock that is set back begins a new part; where parts
-contradict each other, the newer one is right.
+Within a part, times and revisions increase. A clock that steps back starts a new part, and where
+parts overlap, the newer one wins.
 """
 
 from bisect import bisect_left, bisect_right
@@ -21,48 +21,47 @@ from typing import Final, NamedTuple
 from kvstore.wire.pb import raft_pb2
 
 Load = Callable[[int], bytes | None]
-"""Returns what is stored under an id, or None."""
+"""Returns the value stored under an ID, or None."""
 
 
 class Sample(NamedTuple):
-    """A revision that was current at a moment, in milliseconds since 1970."""
+    """The revision that was current at a Unix time in milliseconds."""
 
     unix_ms: int
     revision: int
 
 
 class SeriesLayout(NamedTuple):
-    """The measures of a series."""
+    """The resolution and capacity of a series."""
 
     spacing_ms: int
-    """The least time between two notes."""
+    """The minimum time between two samples."""
     first_id: int
-    """Its parts are stored under this id and those that follow."""
+    """The parts are stored under consecutive IDs, starting with this one."""
     parts_max: int
     samples_max: int
-    """Notes in a part."""
+    """The number of samples in a full part."""
 
 
 FIRST_ID: Final = 0x74696D65 << 32
-"""The ids of members are hashes of 64 bits: that one is among these is as likely as that two of
-them are the same."""
+"""Member IDs are 64-bit hashes, so a collision with the reserved IDs is negligibly unlikely."""
 SECONDS: Final = SeriesLayout(900, FIRST_ID, 1440, 60)
-"""Last for a day, if something is written in every second. The leader's timer may be early."""
+"""Covers a day of continuous writes. The spacing allows for a timer that fires early."""
 MINUTES: Final = SeriesLayout(60_000, FIRST_ID + 1440, 186, 240)
-"""Last for a month."""
+"""Covers a month."""
 HOURS: Final = SeriesLayout(3_600_000, FIRST_ID + 1626, 366, 240)
-"""Last for ten years."""
+"""Covers ten years."""
 _LAST_ID: Final = HOURS.first_id + HOURS.parts_max - 1
 _KEY: Final = Struct("<Q")
 
 
 def stored_key(id_: int) -> bytes:
-    """Return the key of a part among the attributes of members."""
+    """Return the key of a part in the tree of member attributes."""
     return _KEY.pack(id_)
 
 
 def holds_times(key: bytes) -> bool:
-    """Whether a part stands at this key, and not a member's attributes."""
+    """Whether `key` holds a part of a series rather than a member's attributes."""
     id_: int = _KEY.unpack(key)[0]
     return FIRST_ID <= id_ <= _LAST_ID
 
@@ -81,26 +80,26 @@ class _Part(NamedTuple):
 
 
 class Series:
-    """One series as it is stored. Remembers where parts begin: those never change."""
+    """One stored series. Caches the first sample of each part, which never changes."""
 
     def __init__(self, layout: SeriesLayout, load: Load) -> None:
         self._layout = layout
         self._load = load
         self._next_number = 0
         self._moments: list[int] = []
-        """The first moment of each part, from the oldest on."""
+        """The first time of each part, oldest part first."""
         self._revisions: list[int] = []
-        """The first revision of each."""
+        """The first revision of each part."""
         self._lowest: list[int] = []
-        """The earliest moment in each part and all newer ones; it grows from part to part."""
+        """The earliest time in each part and all newer ones. It is sorted, for binary search."""
         self._decoded: _Part | None = None
-        """The part that was read last: most questions that come together are about one."""
+        """The part decoded last: the lookups of one request usually hit the same part."""
 
     def catch_up(self) -> None:
-        """Learn of notes that were stored since the last call."""
+        """Load the parts that were stored since the last call."""
         self._decoded = None
         if self._moments and self._part(self._next_number - 1) is None:
-            self._moments, self._revisions = [], []  # all have been replaced meanwhile
+            self._moments, self._revisions = [], []  # all cached parts have been replaced
         if not self._moments:
             self._next_number = self._oldest_number()
         known = self._next_number
@@ -116,14 +115,14 @@ class Series:
 
     @property
     def newest(self) -> Sample | None:
-        """The last note."""
+        """The most recent sample."""
         if not self._moments:
             return None
         part = self._known_part(len(self._moments) - 1)
         return Sample(part.moments[-1], part.revisions[-1])
 
     def with_sample(self, sample: Sample) -> tuple[int, bytes] | None:
-        """Return the id and the content of the part that takes `sample`; None: it is too early."""
+        """Return the ID and content of the part with `sample` added; None if it is too soon."""
         newest = self.newest
         number = self._next_number
         if newest is None or sample.unix_ms < newest.unix_ms:
@@ -139,7 +138,7 @@ class Series:
         return self._id(part.number), part.encode()
 
     def at(self, moment: int) -> Sample | None:
-        """Return the last note of `moment` or before; None if there is none any more."""
+        """Return the last sample at or before `moment`; None if none is retained."""
         index = bisect_right(self._lowest, moment) - 1
         if index < 0:
             return None
@@ -148,9 +147,9 @@ class Series:
         return Sample(part.moments[position], part.revisions[position])
 
     def since(self, revision: int) -> Sample | None:
-        """Return the first note of `revision` or a later one.
+        """Return the first sample with a revision of at least `revision`.
 
-        None: there is none yet, or an earlier one may be gone.
+        Returns None if there is none yet, or if an earlier one may have been overwritten.
         """
         index = bisect_left(self._revisions, revision) - 1
         if index < 0:
@@ -165,7 +164,7 @@ class Series:
 
     @property
     def oldest(self) -> Sample | None:
-        """The first note that is left."""
+        """The oldest retained sample."""
         return Sample(self._moments[0], self._revisions[0]) if self._moments else None
 
     def _oldest_number(self) -> int:
@@ -184,7 +183,7 @@ class Series:
         return self._decoded
 
     def _part(self, number: int) -> _Part | None:
-        """Return a part; None if it is not there yet, or not any more."""
+        """Load a part; None if it is not yet written, or has been overwritten."""
         stored = self._load(self._id(number))
         if not stored:
             return None

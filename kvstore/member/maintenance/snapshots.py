@@ -1,14 +1,15 @@
-"""Snapshots: a member whose log is too far behind is sent the whole keyspace.
+"""Sends the whole keyspace to a member whose next entry is no longer in the leader's log.
 
-    message := "c" stream (u64) number (u32) chunk       (leader -> member; numbers count from 0)
-             | "a" stream (u64) number (u32)             (member -> leader: taken)
+    message := "c" stream (u64) number (u32) chunk       (leader -> member; numbered from 0)
+             | "a" stream (u64) number (u32)             (member -> leader: acknowledgment)
              | "f" stream (u64)                          (member -> leader: this stream has failed)
              | "n" stream (u64)                          (the same, for lack of disk space)
 
-A few chunks are under way at a time, each taken in a step of its own on both sides, so heartbeats
-and requests go on. The receiver builds the next generation beside its present keyspace, makes it
-durable, and then the log's reset record is the switch: a crash on either side of it finds one
-whole keyspace. Watchers go on at their next revision, from the new history.
+Only a few chunks are in flight, and each is handled in its own callback on both sides, so
+heartbeats and requests continue. The receiver builds the next generation next to its current
+keyspace and makes it durable. The WAL's reset record then switches to it atomically: recovery finds
+one complete keyspace on either side of that record. Watchers resume at their next revision, from
+the new history.
 """
 
 import logging
@@ -39,22 +40,22 @@ _BACKOFF_MIN_S, _BACKOFF_MAX_S = 0.5, 30.0
 _FRAME_OVERHEAD_BYTES = 64
 _SILENCE_MAX_S = 30.0
 _SETTLING_S = 3.0
-"""A member that took all of it and still asks after this long has lost it, and is sent another."""
+"""A member that still lags this long after acknowledging a whole snapshot is sent another."""
 _RETRY_S = 0.05
 _FORMER_KEYSPACE_S = 60.0
-"""How long a former keyspace stays open after a switch, at least: reads may still use it."""
+"""The minimum time that a replaced keyspace stays open for reads that still use it."""
 
 
 @dataclass(slots=True)
 class _Outgoing:
     stream: int
     index: LogIndex
-    """The last entry that the sent keyspace has applied."""
+    """The applied index of the snapshot."""
     txn: ReadTxn | None
     """Open until all chunks are sent."""
     chunks: Iterator[bytes]
     linked_since: float | None
-    """When the link that carries it came up; chunks under way on an earlier link may be lost."""
+    """Identifies the link in use: chunks sent on an earlier link may have been lost."""
     sent: int = 0
     acked: int = 0
     is_all_sent: bool = False
@@ -63,7 +64,7 @@ class _Outgoing:
 
 @dataclass(frozen=True, slots=True)
 class _Backoff:
-    """The pause before the next snapshot for a member that had no space for the last one."""
+    """The delay before the next snapshot for a member that had no space for the last one."""
 
     failed: _Outgoing
     pause_s: float
@@ -83,9 +84,9 @@ class _Incoming:
 
 
 class Snapshots:
-    """Both sides of one member's snapshot transfers."""
+    """Sends and receives one member's snapshots."""
 
-    def __init__(  # noqa: PLR0913 - one argument for each part
+    def __init__(  # noqa: PLR0913
         self,
         member: Member,
         keyspaces: Keyspaces,
@@ -115,11 +116,11 @@ class Snapshots:
 
     @property
     def generation(self) -> int:
-        """The generation of the keyspace in force."""
+        """The generation of the current keyspace."""
         return self._generation
 
     def next_generation(self) -> int:
-        """Return an unused generation, for a keyspace to be built."""
+        """Allocate a generation number for a new keyspace."""
         self._last_generation += 1
         return self._last_generation
 
@@ -129,12 +130,12 @@ class Snapshots:
         return self._incoming is not None
 
     def moved_to(self, generation: int, former: Backend) -> None:
-        """Note that a copy is the keyspace in force now, and remove the former one."""
+        """Record that a defragmented copy is now current, and retire the previous keyspace."""
         self._retire(former, self._generation)
         self._generation = generation
 
     def tick(self) -> None:
-        """Send the next chunks, and give up silent transfers."""
+        """Send the next chunks, and abort transfers that have timed out."""
         now = self._member.clock.monotonic()
         for to, outgoing in list(self._outgoing.items()):
             is_silent = now - outgoing.last_message_at > _SILENCE_MAX_S
@@ -154,19 +155,19 @@ class Snapshots:
             and not incoming.is_finishing
             and now - incoming.last_message_at > _SILENCE_MAX_S
         ):
-            self._drop_incoming("the sender fell silent")
+            self._drop_incoming("the sender timed out")
 
     def close(self) -> None:
-        """Let go of all transfers."""
+        """Abort all transfers."""
         for to in list(self._outgoing):
             self._end_outgoing(to)
         if self._incoming is not None and not self._incoming.is_finishing:
-            self._drop_incoming("this member stops")
+            self._drop_incoming("this member is stopping")
 
     # --- the leader's side
 
     def _wanted(self, to: MemberId) -> None:
-        # Not at once: consensus asks in the middle of its turn, in which nothing can be applied.
+        # Deferred: Raft calls this in the middle of a step, when entries cannot be applied.
         self._member.scheduler.soon(partial(self._begin_sending, to))
 
     def _begin_sending(self, to: MemberId) -> None:
@@ -194,7 +195,7 @@ class Snapshots:
         self._send_chunks(to, outgoing)
 
     def lowest_sent_index(self) -> LogIndex | None:
-        """Return the lowest index of a snapshot whose receiver has not gone on from it yet."""
+        """Return the lowest index of the snapshots that their receivers have not yet reached."""
         match_index = self._member.consensus.match_index
         return min(
             (sent.index for to, sent in self._outgoing.items() if match_index(to) < sent.index),
@@ -202,7 +203,7 @@ class Snapshots:
         )
 
     def _is_in_flight(self, to: MemberId) -> bool:
-        """Whether a snapshot for `to` travels, or has just arrived and is being made durable."""
+        """Whether a snapshot for `to` is being sent, or has just arrived and is being installed."""
         outgoing = self._outgoing.get(to)
         if outgoing is None:
             return False
@@ -234,7 +235,7 @@ class Snapshots:
             return
         outgoing.acked = max(outgoing.acked, number + 1)
         outgoing.last_message_at = self._member.clock.monotonic()
-        # One step for each acknowledgement, so that reading chunks does not hold the loop.
+        # One callback per acknowledgment, so that reading chunks does not block the loop.
         self._member.scheduler.soon(partial(self._send_more, sender, outgoing))
 
     def _send_more(self, to: MemberId, outgoing: _Outgoing) -> None:
@@ -260,7 +261,7 @@ class Snapshots:
         self._member.meters.snapshots_sent.end(to, now, has_arrived=False)
 
     def _close(self, outgoing: _Outgoing) -> None:
-        """Let go of the keyspace, if that has not happened yet."""
+        """Close the transfer's read transaction, if it is still open."""
         txn, outgoing.txn = outgoing.txn, None
         if txn is not None:
             self._member.keyspace.close(txn)
@@ -289,9 +290,9 @@ class Snapshots:
         incoming = self._incoming
         if number == 0:
             if incoming is not None and incoming.is_finishing:
-                return  # that one is nearly in force; the leader asks again if it needs to
+                return  # the previous one is nearly installed; the leader retries if needed
             if incoming is not None:
-                self._drop_incoming("another one begins")
+                self._drop_incoming("a newer snapshot has started")
             try:
                 incoming = self._incoming = self._begin(sender, stream)
             except StorageFull as problem:
@@ -352,7 +353,7 @@ class Snapshots:
         self._disk.submit(checkpoint.make_durable, finished)
 
     def _switch(self, incoming: _Incoming) -> None:
-        """Make the new generation the one in force: the log's reset record decides."""
+        """Make the new generation current. The WAL's reset record is the commit point."""
         head = incoming.builder.head
         assert head is not None
         member = self._member
@@ -386,7 +387,7 @@ class Snapshots:
         self._retire(former, former_generation)
 
     def _retire(self, former: Backend, generation: int) -> None:
-        """Remove a former keyspace once its readers have had their time."""
+        """Delete a replaced keyspace, after a grace period and once no readers are open."""
 
         def forget() -> None:
             if self._member.keyspace.readers:
@@ -432,5 +433,5 @@ class Snapshots:
 
 
 def _ignore(result: object) -> None:
-    """Ignore a failed removal: the next start removes the rest."""
+    """Ignore a failed deletion: the next startup deletes what is left."""
     del result

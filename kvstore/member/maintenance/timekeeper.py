@@ -1,8 +1,8 @@
-"""Knows which revision was current when, to the second.
+"""Maps wall-clock times to revisions, with a resolution of one second.
 
-While something is written, the leader notes the present revision and its clock's time in the log,
-once a second (`noted_times`). So all members give the same answers, whenever they joined, and a
-backup holds the times, too.
+While there are writes, the leader records the current revision and time in the log once per second
+(`revision_times`). So all members return the same results, whenever they joined, and backups
+include the times.
 """
 
 from collections.abc import Sequence
@@ -25,25 +25,25 @@ _INTERVAL_S: Final = 1.0
 
 
 class Timekeeper:
-    """Notes times while its member leads, and looks them up on every member."""
+    """Records samples on the leader, and looks them up on every member."""
 
     def __init__(self, member: Member) -> None:
         self._member = member
         self._series = [Series(layout, self._load) for layout in (SECONDS, MINUTES, HOURS)]
-        """From the finest to the one that goes back furthest."""
+        """Ordered from the finest resolution to the longest retention."""
         self._recorded_revision = 0
         self._next_sample_at = 0.0
         self._is_recording = False
 
     def tick(self) -> None:
-        """Note the present revision, if this is a leader's turn to do so."""
+        """Record the current revision, if this member is the leader and a sample is due."""
         member = self._member
         now = member.clock.monotonic()
         if (
             now < self._next_sample_at
             or self._is_recording
             or not member.is_leader
-            # Of the leader before, something may still have to be applied.
+            # Entries of the previous leader may still have to be applied.
             or member.machine.applied.term != member.consensus.term
             or member.machine.store.revision == self._recorded_revision
         ):
@@ -52,20 +52,20 @@ class Timekeeper:
         self._record(Sample(int(1000 * member.clock.unix()), member.keyspace.revision))
 
     def at(self, moments: Sequence[int]) -> list[Sample | None]:
-        """Return the last note of each moment or before; None before the first note."""
+        """Return the last sample at or before each time; None for times before the first."""
         self._catch_up()
         return [self._at(moment) for moment in moments]
 
     def created_at(self, revisions: Sequence[int]) -> list[Sample | None]:
-        """Return the first note at which each revision was there; None if that is not known."""
+        """Return the first sample that includes each revision; None where that is unknown."""
         self._catch_up()
         first = self._series[-1].oldest
         found = map(self._since, revisions)
-        # Whatever was there at the very first note may be much older.
+        # Revisions that existed at the very first sample may be much older than it.
         return [None if sample == first else sample for sample in found]
 
     def oldest(self, revision: int) -> Sample | None:
-        """Return the first note of `revision` or a later one."""
+        """Return the first sample with a revision of at least `revision`."""
         self._catch_up()
         first = self._series[-1].oldest
         return first if first is not None and first.revision >= revision else self._since(revision)
@@ -92,7 +92,7 @@ class Timekeeper:
         self._is_recording = True
 
         def done(_: int, outcomes: Sequence[Outcome]) -> None:
-            del outcomes  # the next note is due in a second, whatever became of this one
+            del outcomes  # no retry: the next sample is due in a second
             self._is_recording = False
 
         self._member.propose_each(

@@ -5,7 +5,16 @@ from hypothesis import strategies as st
 from kvstore.apply.command import BatchId, OperationKind, encode_batch
 from kvstore.base.errors import ProtocolError
 from kvstore.base.ids import MemberId
-from kvstore.member.loop.forwarding import Relay, batch_message, decode, refusal_message
+from kvstore.member.loop.forwarding import (
+    NoSpace,
+    Relay,
+    SpaceReport,
+    batch_message,
+    decode,
+    no_space_message,
+    refusal_message,
+    space_message,
+)
 
 SENDER = MemberId(3)
 BATCH = encode_batch(BatchId(SENDER, 1, 2), [(OperationKind.PUT, [b"x"])])
@@ -27,8 +36,15 @@ def test_any_other_bytes_close_the_link(received: bytes) -> None:
         found = decode(SENDER, received)
     except ProtocolError:
         return
-    again = refusal_message(found) if isinstance(found, int) else batch_message(found)
-    assert again == received
+    match found:
+        case int():
+            assert refusal_message(found) == received
+        case NoSpace():
+            assert no_space_message(found.sequence) == received
+        case SpaceReport():
+            assert space_message(found) == received
+        case _:
+            assert batch_message(found) == received
 
 
 def test_a_relay_hands_out_what_fits_but_at_least_one_batch() -> None:
