@@ -186,7 +186,7 @@ def test_where_nothing_can_be_allocated_that_is_said_and_what_is_free_decides(
     with caplog.at_level(logging.WARNING):
         backend = LmdbKeyspaces(tmp_path, Limits(reserve_bytes=0)).open(1)
     assert [record.message for record in caplog.records] == [
-        "the filesystem cannot allocate ahead: should it fill up, this member may stop"
+        "the filesystem cannot preallocate space: if it fills up, this member may stop"
     ]
     backend.reserve(MIB, 1)
     monkeypatch.setattr("kvstore.backend.file_space.free_bytes", lambda descriptor: 0)
