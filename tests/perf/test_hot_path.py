@@ -1,8 +1,8 @@
-"""What an operation costs, mostly at a batch of 64, in things that can be counted: never in time.
+"""Bounds the cost of an operation, mostly in a batch of 64, by counting instead of timing.
 
 System calls, tasks, futures and socket writes have exact limits. Function calls and allocated
-memory have some slack above the recorded figure, so that a refactoring does not fail here. Lower a
-figure when a change reduces it.
+memory have some slack above the recorded value, so that a refactoring does not fail here. Lower a
+value when a change reduces it.
 """
 
 import asyncio
@@ -30,27 +30,27 @@ MEMORY_SLACK = 1.3
 """Larger, because the sizes of objects differ between versions of Python."""
 SYSTEM_MODULES = ("posix", "_socket", "select", "time", "fcntl")
 NO_SYSTEM_CALLS = ("monotonic", "fspath")
-"""Answered by the process itself."""
+"""These functions do not enter the kernel."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cost:
-    """Of one operation: the cheapest of some rounds, divided by the batch."""
+    """The cost of one operation: the cheapest of several rounds, divided by the batch size."""
 
     calls: float
     """Python functions entered and C functions called."""
     allocated_bytes: float
-    """Peak of the memory that Python allocates during a round."""
+    """The peak memory that Python allocates during a round."""
     system_calls: float
     tasks: float
     futures: float
     writes: float
-    """To the client's socket."""
+    """Writes to the client's socket."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """A request of the hot path, and what one of 64 may cost."""
+    """A hot-path request, and its cost limits per operation."""
 
     path: str
     message: bytes
@@ -58,7 +58,7 @@ class Shape:
     allocated_bytes: float
     system_calls_max: float
     batch: int = BATCH
-    """How many come together."""
+    """The number of requests that arrive together."""
 
 
 PUT = Shape(
@@ -66,7 +66,7 @@ PUT = Shape(
     rpc_pb2.PutRequest(key=b"guard/key", value=b"x" * 128).SerializeToString(),
     calls=44.7,
     allocated_bytes=1380,
-    system_calls_max=1 / BATCH,  # one synced write of the log for all of them
+    system_calls_max=1 / BATCH,  # one fsync for the whole batch
 )
 ALONE = Shape(
     PUT.path,
@@ -76,7 +76,7 @@ ALONE = Shape(
     system_calls_max=1,
     batch=1,
 )
-"""What a put costs that shares its log entry with no other."""
+"""A put with a log entry of its own."""
 RANGE = Shape(
     "/etcdserverpb.KV/Range",
     rpc_pb2.RangeRequest(key=b"guard/key").SerializeToString(),
@@ -92,11 +92,11 @@ RANGE_ALONE = Shape(
     system_calls_max=0.0,
     batch=1,
 )
-"""What a linearizable read costs that shares its round with no other."""
+"""A linearizable read with a ReadIndex round of its own."""
 
 
 def txn(keys: int, *, or_else_puts: bool) -> bytes:
-    """If keys are there, put them; otherwise put them too, or read them."""
+    """Return a transaction that puts the keys if they exist, and otherwise puts or reads them."""
     request = rpc_pb2.TxnRequest()
     for number in range(keys):
         put = rpc_pb2.PutRequest(key=b"guard/key%d" % number, value=b"x" * 128)
@@ -135,7 +135,7 @@ TXN_THREE = Shape(
 
 
 class Counter:
-    """Counts what one round does, by the interpreter's profiling hook and the loop's factories."""
+    """Counts the work of one round, using the profiling hook and the event loop's factories."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, monkeypatch: pytest.MonkeyPatch) -> None:
         self.calls = self.system_calls = self.tasks = self.futures = 0
@@ -155,7 +155,7 @@ class Counter:
     async def of(self, round_: Awaitable[object]) -> "tuple[int, int, int, int]":
         """Return (calls, system calls, tasks, futures) of one round."""
         self.calls = self.system_calls = self.tasks = self.futures = 0
-        gc.disable()  # at each collection Hypothesis, once imported, looks at the clock
+        gc.disable()  # once imported, Hypothesis reads the clock at every collection
         sys.setprofile(self._count)
         try:
             await round_
@@ -189,7 +189,7 @@ async def allocated_bytes_of(round_: Awaitable[object]) -> int:
 
 
 async def applied_round(member: HotPath, requests: bytes) -> None:
-    """Make a round, and apply what the member put off: it belongs to the cost."""
+    """Run a round, including the apply of any deferred entries."""
     await member.round(requests)
     assert member.member.keyspace.applied_index
 
@@ -203,8 +203,8 @@ def measure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Measure:
         member = HotPath(Path(tempfile.mkdtemp(dir=tmp_path)))
         await member.start()
         counter = Counter(asyncio.get_running_loop(), monkeypatch)
-        # Two puts without a pause: from now on each append tells of the commit before it, and no
-        # round needs a timer for that.
+        # After two back-to-back puts, each append carries the previous commit index, so no round
+        # needs a timer to announce it.
         puts = [member.requests(PUT.path, [PUT.message]) for _ in range(2)]
         for put in puts:
             await member.round(put)
@@ -218,7 +218,7 @@ def measure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Measure:
             requests = member.requests(shape.path, [shape.message] * shape.batch)
             peaks.append(await allocated_bytes_of(applied_round(member, requests)))
         await member.close()
-        # The cheapest round is one without a timer of the listener or a new log segment in it.
+        # The cheapest round has no listener timer and no new WAL segment.
         calls, system_calls, tasks, futures = (
             min(column) / shape.batch for column in zip(*rounds, strict=True)
         )
@@ -242,9 +242,7 @@ def measure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Measure:
     [PUT, ALONE, RANGE, RANGE_ALONE, TXN, TXN_PUTS, TXN_THREE],
     ids=["put", "put-alone", "range", "range-alone", "txn", "txn-puts", "txn-three"],
 )
-def test_an_operation_of_a_batch_costs_no_more_than_when_the_limit_was_set(
-    shape: Shape, measure: Measure
-) -> None:
+def test_an_operation_stays_within_its_cost_limits(shape: Shape, measure: Measure) -> None:
     check(measure(shape), shape)
 
 
@@ -258,7 +256,7 @@ def check(cost: Cost, shape: Shape) -> None:
 
 
 def one_more_call() -> None:
-    """Costs nothing but being called."""
+    """An empty function, to add one call."""
 
 
 def many_more_calls() -> None:
@@ -275,7 +273,7 @@ def one_more_future() -> None:
 
 
 def plant(work: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make each request do `work`."""
+    """Add `work` to every request."""
 
     def planted_stream(stream_id: int, window: int, *, is_remote_closed: bool = False) -> Stream:
         work()
@@ -293,7 +291,7 @@ def plant(work: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
         (one_more_future, "^futures"),
     ],
 )
-def test_more_work_for_each_put_is_noticed(
+def test_extra_work_per_put_is_detected(
     work: Callable[[], None], limit: str, measure: Measure, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plant(work, monkeypatch)
@@ -302,7 +300,7 @@ def test_more_work_for_each_put_is_noticed(
         check(measure(PUT), PUT)
 
 
-def test_a_kilobyte_more_for_each_put_is_noticed(
+def test_an_extra_kilobyte_per_put_is_detected(
     measure: Measure, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kept: list[bytes] = []

@@ -1,4 +1,4 @@
-"""Run seeds of engines: `python -m tests.simulation --seeds 0:1000 --jobs 2`."""
+"""Run the Raft-only simulation: `python -m tests.simulation --seeds 0:1000 --jobs 2`."""
 
 import sys
 from functools import partial

@@ -1,4 +1,4 @@
-"""What must hold, judged after every step. The names are those of docs/guarantees.md."""
+"""Invariants that are checked after every step, named as in docs/guarantees.md."""
 
 from collections import Counter
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from tests.support.world import START, World
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """The highest entry that any node knew committed, and who has to have it."""
+    """The highest entry known to be committed, and the voters at that time."""
 
     index: LogIndex
     term: Term
@@ -22,7 +22,7 @@ class Committed:
 
 
 class Checkers:
-    """The oracle of one run: it sees all nodes at once."""
+    """The oracle of one run, which observes all nodes."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -40,27 +40,27 @@ class Checkers:
         raise Violation(guarantee, f"{detail} (at {self._world.now - START:.4f} s)")
 
     def note(self, what: str) -> None:
-        """Count something that ought to happen in some seeds."""
+        """Count an event that should occur in some seeds."""
         self.counts[what] += 1
 
     def entry_appended(self, node: MemberId, entry: Entry, previous_term: Term) -> None:
-        """(index, term) names one entry, and one entry before it (Raft figure 3, log matching)."""
+        """Check log matching: (index, term) identifies an entry and its predecessor (figure 3)."""
         seen = (crc32(entry.data, entry.kind), previous_term)
         known = self._entries.setdefault((entry.index, entry.term), seen)
         if known != seen:
             self.fail("log_matching", f"{node} appends another entry ({entry.index}, {entry.term})")
 
     def vote_sent(self, node: MemberId, term: Term, candidate: MemberId) -> None:
-        """A node votes once a term, also across restarts (Raft §5.2)."""
+        """Check that a node votes at most once per term, even across restarts (Raft §5.2)."""
         known = self._votes.setdefault((node, term), candidate)
         if known != candidate:
             self.fail("one_vote_a_term", f"{node} votes for {known} and {candidate} in {term}")
 
     def leads(self, node: MemberId, term: Term, term_of_committed: Term | None) -> None:
-        """A term has one leader; it has all that was committed in earlier terms.
+        """Check that a term has one leader, which holds all entries committed in earlier terms.
 
-        `term_of_committed` is what its log has at the committed index (its base counts as having
-        it).
+        `term_of_committed` is the term in its log at the committed index. An index below the log's
+        base counts as held.
         """
         known = self._leaders.get(term)
         if known == node:
@@ -85,7 +85,7 @@ class Checkers:
         node_term: Term,
         voters: frozenset[MemberId],
     ) -> bool:
-        """All nodes commit the same entries; returns whether `index` is a new highest one."""
+        """Check that all nodes commit the same entries; return whether `index` is a new maximum."""
         known = self._committed_terms.setdefault(index, term)
         if known != term:
             self.fail("commit_safety", f"{node} commits ({index}, {term}), was term {known}")
@@ -95,7 +95,7 @@ class Checkers:
         return True
 
     def durable_on(self, holders: frozenset[MemberId], why: str) -> None:
-        """What is committed survives on a majority, whatever crashes next."""
+        """Check that the committed entry is durable on a majority."""
         committed = self.committed
         if committed.voters and len(holders) * 2 <= len(committed.voters):
             self.fail(
@@ -105,7 +105,7 @@ class Checkers:
             )
 
     def applies(self, node: MemberId, entry: Entry, before: int) -> int:
-        """Each command once, in the same order everywhere; returns the new state's hash."""
+        """Check that commands apply once, in the same order everywhere; return the new hash."""
         if self._applied.get(entry.index - 1) != before:
             self.fail("state_equality", f"{node} applies {entry.index} to a wrong state")
         after = crc32(entry.data, before ^ entry.index ^ entry.term)
@@ -119,7 +119,7 @@ class Checkers:
         return after
 
     def acknowledges(self, node: MemberId, command: bytes) -> None:
-        """Only what is applied is acknowledged."""
+        """Check that an acknowledged command has been applied."""
         index = self._index_of.get(command)
         if index is None:
             self.fail("no_false_acknowledgement", f"{node}: {command!r}")
@@ -127,7 +127,7 @@ class Checkers:
         self.acknowledged_index = max(self.acknowledged_index, index)
 
     def reads(self, node: MemberId, applied: LogIndex, acknowledged_before: int) -> None:
-        """A read sees all that was acknowledged before it began."""
+        """Check that a read sees every write acknowledged before it started."""
         self.note("read answered")
         if applied < acknowledged_before:
             self.fail("no_stale_read", f"{node} at {applied}, {acknowledged_before} was known")

@@ -1,4 +1,4 @@
-"""A whole cluster in one thread: clients, faults and the end, all from one seed."""
+"""A single-threaded Raft cluster with clients and faults, all determined by one seed."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -18,19 +18,19 @@ _CONVERGENCE_S = 300.0
 _MEMBERS_MAX = 6
 _READS_AT_ONCE = 3
 _MERCY = 0.75
-"""Chance that a fault does not happen in a run that lacks nothing but operations."""
+"""The probability of skipping a fault in a run that only needs more operations to count."""
 _CUT_SHORT_S = 0.2
 _BACKLOG_MAX = 200
-"""Entries that may wait for a quorum; a real member refuses more as well."""
+"""The limit on uncommitted entries. A real member also applies back-pressure."""
 
 
 def run_seed(seed: int, *, is_traced: bool = False) -> Outcome:
-    """Run one seed to its end, or to the first broken guarantee."""
+    """Run one seed to completion, or to the first violation."""
     return run(seed, Cluster(seed, is_traced=is_traced), is_traced=is_traced)
 
 
 class Cluster:
-    """One run."""
+    """One simulation run."""
 
     faults_for_s = 58.0
 
@@ -66,12 +66,12 @@ class Cluster:
 
     @property
     def counts(self) -> Counter[str]:
-        """How often what happened."""
+        """The event counters."""
         return self.checkers.counts
 
     @property
     def operations(self) -> int:
-        """How many operations of clients were answered."""
+        """The number of completed client operations."""
         return self.counts["write acknowledged"] + self.counts["read answered"]
 
     # --- machines
@@ -114,7 +114,7 @@ class Cluster:
         for gone in member.state.membership.removed:
             removed = self.members[gone]
             if not removed.is_removed and self.world.rng.random() < 0.1:
-                # A peer refuses it, and it stops for good.
+                # A peer refuses the removed node, which then stops permanently.
                 removed.is_removed = True
                 self.world.after(0.0, removed.crash)
 
@@ -127,7 +127,7 @@ class Cluster:
         )
         self.checkers.durable_on(holders, why)
 
-    # --- what goes on all the time
+    # --- background activity
 
     def _begin(self) -> None:
         profile = self.profile
@@ -168,7 +168,8 @@ class Cluster:
         return b"command %d" % self._commands + b"." * self.profile.command_bytes
 
     def _read(self) -> None:
-        # Half of them at whoever believes to lead: an old leader must not answer.
+        # Half of the reads go to nodes that consider themselves leader: a deposed one must not
+        # serve them.
         asked = self._leaders if self.world.rng.random() < 0.5 else self._awake
         if asked:
             member = self.world.rng.choice(asked)
@@ -280,7 +281,7 @@ class Cluster:
         self.world.after(rng.choice((0.2, 1.0, 6.0)) * (0.5 + rng.random()), self.network.heal)
 
     def _leave_with_old_leader(self, present: list[MemberId]) -> None:
-        """Cut a leader off with one follower, whose answers are stuck on their way."""
+        """Partition off the leader and one follower, and delay that follower's messages."""
         rng = self.world.rng
         if not self._leaders:
             return
@@ -293,10 +294,10 @@ class Cluster:
                     self.network.cut(one, two)
         self.world.after(rng.uniform(1.0, 5.0), self.network.heal)
 
-    # --- the end
+    # --- convergence
 
     def converge(self) -> None:
-        """Heal everything: one leader, one more command on every member, nothing lost."""
+        """Heal all faults; check that one leader commits on every member, and nothing is lost."""
         self._is_quiet = True
         self.world.log("all is healed")
         self.network.heal()

@@ -1,4 +1,4 @@
-"""Where a simulated machine's log lives: records in memory, or the real log on a simulated disk."""
+"""Log storage for simulated nodes: records in memory, or the real WAL on a simulated disk."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -25,27 +25,27 @@ class PowerCut(BaseException):
 
 
 class NodeDisk(Protocol):
-    """What of a machine's log survives a crash."""
+    """The part of a node's log that survives a crash."""
 
     def open(self) -> tuple[WriteAheadLog, Recovered]:
         """Recover the log."""
         ...
 
     def crash(self, journal: Journal, unfinished: SyncJob | None) -> None:
-        """Lose power, perhaps in the middle of a sync."""
+        """Lose power, possibly in the middle of a sync."""
         ...
 
     def holds(self, journal: Journal, index: LogIndex, term: Term) -> bool:
-        """Whether an entry survives a crash now, for certain; the journal may be a dead one."""
+        """Whether an entry is certain to survive a crash now. The node may already be down."""
         ...
 
     def check_recovery(self, journal: Journal, checkers: Checkers) -> None:
-        """Judge whether what was durable at the crash is there."""
+        """Check that every entry that was durable at the crash has been recovered."""
         ...
 
 
 class MemoryDisk:
-    """A log in memory: some first part of the records not yet synced survives a crash."""
+    """An in-memory log. A random prefix of the unsynced records survives a crash."""
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng
@@ -54,7 +54,7 @@ class MemoryDisk:
 
     def open(self) -> tuple[WriteAheadLog, Recovered]:
         self._log = MemoryLog(self._image)
-        return self._log, self._log.recovered()  # type: ignore[return-value]  # its twin
+        return self._log, self._log.recovered()  # type: ignore[return-value]  # a fake
 
     def crash(self, journal: Journal, unfinished: SyncJob | None) -> None:
         self._log.crash(self._rng)
@@ -64,11 +64,11 @@ class MemoryDisk:
         return index <= image.base.index or image.term_at(index) == term
 
     def check_recovery(self, journal: Journal, checkers: Checkers) -> None:
-        """The image itself is judged all the time, by `holds`."""
+        """Do nothing: `holds` checks the image continuously."""
 
 
 class SectorDisk:
-    """The real log on a disk that loses any part of what was not synced."""
+    """The real WAL on a disk that may lose any unsynced sector."""
 
     def __init__(self, node_id: MemberId, rng: Random) -> None:
         self._entropy = SeededEntropy(rng)

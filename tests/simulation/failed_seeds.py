@@ -1,19 +1,19 @@
-"""Seeds that once failed: every run begins with them.
+"""Seeds that once failed. Every run starts with them.
 
-A seed names a history only together with the dice that it is drawn with, so a change of a profile
-or of a workload makes another one of it. What mattered has a directed test of its own.
+A seed reproduces a history only as long as the random draws stay the same, so any change to a
+profile or workload alters it. Each bug that mattered also has a directed test.
 """
 
 ENGINES = (5, 37)
 
 MEMBERS = (
-    4,  # a pause that grew longer turned the order of what waited: an end of a link after its begin
-    12,  # a spare segment of the log was taken for one in use
-    178,  # a higher term came while the log waited for room, and the member stopped
-    2909,  # a refusal for a former life had a batch of the next one applied twice
-    3603,  # a client's message reached a member after its power was cut, and it applied once more
-    4188,  # a large record took the file of the next segment, and the member stopped
-    9170,  # the disk was filled while a long delete was applied, and the member stopped
-    9240,  # a member that had slept passed on a removal while the last clients asked
-    9616,  # an answer to a member's former life ended another lease for its client
+    4,  # an extended pause reordered link-up and link-down events
+    12,  # a spare WAL segment was mistaken for one in use
+    178,  # a higher term arrived while the WAL waited for space, and the member stopped
+    2909,  # a refusal sent to an earlier incarnation caused a batch to be applied twice
+    3603,  # a client's message reached a member after a power cut, which applied an entry again
+    4188,  # a large record took the next segment's file, and the member stopped
+    9170,  # the disk filled up during a long delete, and the member stopped
+    9240,  # a resumed member forwarded a removal during the final client requests
+    9616,  # a response to an earlier incarnation reported the wrong lease as expired
 )

@@ -1,7 +1,7 @@
-"""One simulated machine: a disk that survives, and a member that does not.
+"""One node of the Raft-only simulation. Its disk survives a crash; its process does not.
 
-`HashChainMember` is the smallest one: a real engine, journal and log, and a state machine that is
-nothing but a hash of its history. Its public methods are all that workloads and faults use.
+`HashChainMember` has the real Raft, journal and log, but its state machine is only a hash of its
+history. Workloads and faults use only its public methods.
 """
 
 from collections import deque
@@ -29,12 +29,12 @@ _SNAPSHOT = b"S"
 _RAFT = b"R"
 _SNAPSHOT_EVERY_S = 1.0
 _BUSY = 0.02
-"""Chance that the member cannot take committed entries just now."""
+"""The probability that the node declines to apply committed entries."""
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """The state machine: where it stands, and the hash of how it came there."""
+    """The state machine: its applied position, and a hash of its history."""
 
     index: LogIndex
     term: Term
@@ -49,7 +49,7 @@ class _Read:
 
 
 class _ObservedJournal(Journal):
-    """A journal that tells the oracle of each entry."""
+    """A journal that reports each appended entry to the oracle."""
 
     observer: Callable[[Entry, Term], None]
 
@@ -59,9 +59,12 @@ class _ObservedJournal(Journal):
 
 
 class HashChainMember:
-    """See the module. Its generations stand for keyspace directories: durable, all or nothing."""
+    """A minimal member.
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that a machine is connected to
+    Its generations model keyspace directories, which are written atomically.
+    """
+
+    def __init__(  # noqa: PLR0913, PLR0917
         self,
         node_id: MemberId,
         world: World,
@@ -88,7 +91,7 @@ class HashChainMember:
         self.on_crash: Callable[[HashChainMember, str], None] = lambda member, why: None
         self.on_commit: Callable[[HashChainMember], None] = lambda member: None
 
-    # --- life
+    # --- lifecycle
 
     def start(self) -> None:
         world, profile = self._world, self._profile
@@ -148,14 +151,14 @@ class HashChainMember:
         self._disk_stalled_until = self._world.now + seconds
 
     def heal(self) -> None:
-        """End what was done to this machine."""
+        """End all faults on this node."""
         self._paused_until = self._disk_stalled_until = 0.0
 
     @property
     def is_paused(self) -> bool:
         return self._paused_until > self._world.now
 
-    # --- what is so
+    # --- state
 
     @property
     def is_leader(self) -> bool:
@@ -163,7 +166,7 @@ class HashChainMember:
 
     @property
     def backlog(self) -> int:
-        """How many entries are not committed."""
+        """The number of uncommitted entries."""
         return self.engine.last_index - self.engine.commit_index
 
     @property
@@ -175,7 +178,7 @@ class HashChainMember:
         return self.engine.membership
 
     def describe(self) -> str:
-        """Say where this machine stands, for a failure's text."""
+        """Describe this node's state, for failure messages."""
         if not self.is_alive:
             return f"{self.node_id}: {'removed' if self.is_removed else 'down'}"
         engine, journal = self.engine, self.journal
@@ -186,7 +189,7 @@ class HashChainMember:
         )
 
     def holds(self, index: LogIndex, term: Term) -> bool:
-        """Whether this machine certainly has a committed entry, even if it crashes now."""
+        """Whether this node would certainly still have a committed entry after a crash now."""
         if self._generations[self._generation].index >= index:
             return True
         return self._disk.holds(self.journal, index, term)
@@ -211,7 +214,7 @@ class HashChainMember:
         return True
 
     def hand_over(self) -> bool:
-        """Start a transfer of leadership."""
+        """Start a leadership transfer."""
         try:
             self.engine.transfer_leadership()
         except (NotLeader, BadLeaderTransferee):
@@ -236,7 +239,7 @@ class HashChainMember:
     # --- the machine's keyspace
 
     def checkpoint(self) -> None:
-        """Make the keyspace durable as it is."""
+        """Make the current state durable."""
         self._generations[self._generation] = self.state
 
     def compact(self, retained: int) -> None:
@@ -323,7 +326,7 @@ class HashChainMember:
         self._take(sender, message, is_stale=is_stale)
 
     def _go_on(self, incarnation: int) -> None:
-        """Take what a pause held up, in the order in which it came."""
+        """Deliver the messages queued during a pause, in order."""
         if incarnation != self._incarnation:
             return
         if self.is_paused:
@@ -335,7 +338,7 @@ class HashChainMember:
 
     def _take(self, sender: MemberId, message: bytes, *, is_stale: bool) -> None:
         if is_stale and not self._profile.unordered:
-            return  # PeerTransport ends a link as a whole
+            return  # PeerTransport discards a closed link's messages
         kind, content = message[:1], message[1:]
         if self._world.trace is not None and kind == _RAFT:
             self._world.log(sender, "->", self.node_id, wire.decode(content))
@@ -368,7 +371,7 @@ class HashChainMember:
             del self._generations[generation]
             return
         self._checkers.note("snapshot installed")
-        self._generation = generation  # the log names it: a restart takes it
+        self._generation = generation  # recorded in the log, so a restart uses it
         self._crash_point()
         self.state = state
         for older in [known for known in self._generations if known < generation]:
@@ -388,7 +391,7 @@ class HashChainMember:
         if not self.is_alive and not self.is_removed:
             self.start()
 
-    # --- turns
+    # --- loop iterations
 
     def _tick(self, incarnation: int) -> None:
         if not self.is_alive or incarnation != self._incarnation:
@@ -445,7 +448,7 @@ class HashChainMember:
         if is_turn_due:
             self._turn_soon()
 
-    # --- judged after each step
+    # --- checks after each step
 
     def _after_step(self) -> None:
         engine = self.engine

@@ -1,4 +1,4 @@
-"""What is common to the runs of all simulations: when a seed counts, and what became of it."""
+"""Shared by all simulations: running a seed, its outcome, and whether it counts."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -11,12 +11,12 @@ FAULTS_MIN = 5
 VIRTUAL_MIN_S = 60.0
 _PACE = 1.05
 _FAULTS_FOR_MAX_S = 480.0
-"""A run that has not seen enough by then does not count."""
+"""A run without enough operations and faults by this time does not count."""
 _STEP_S = 2.0
 
 
 class Violation(AssertionError):
-    """A guarantee is broken."""
+    """A guarantee was violated."""
 
     def __init__(self, guarantee: str, detail: str) -> None:
         super().__init__(f"{guarantee}: {detail}")
@@ -25,11 +25,11 @@ class Violation(AssertionError):
 
 @dataclass(slots=True)
 class Outcome:
-    """What became of a seed."""
+    """The result of running a seed."""
 
     seed: int
     guarantee: str = ""
-    """The one that is broken; empty: none."""
+    """The violated guarantee; empty if there is none."""
     detail: str = ""
     counts: Counter[str] = field(default_factory=Counter)
     trace: list[str] = field(default_factory=list)
@@ -38,7 +38,7 @@ class Outcome:
 
     @property
     def is_counted(self) -> bool:
-        """Whether this was enough for a seed to count."""
+        """Whether the run had enough operations, faults and virtual time to count."""
         return (
             self.operations >= OPERATIONS_MIN
             and faults_in(self.counts) >= FAULTS_MIN
@@ -57,7 +57,7 @@ class Cluster(Protocol):
     """One run of a simulation."""
 
     faults_for_s: float
-    """Virtual seconds that faults rage at least; what it takes to converge is added."""
+    """The minimum duration of fault injection in virtual seconds, excluding convergence."""
 
     @property
     def world(self) -> World: ...
@@ -67,27 +67,27 @@ class Cluster(Protocol):
 
     @property
     def operations(self) -> int:
-        """How many operations of clients were answered."""
+        """The number of completed client operations."""
         ...
 
     def converge(self) -> None:
-        """Heal everything: the cluster must get over it, and whatever was recorded is judged."""
+        """Heal all faults, check that the cluster recovers, and verify the records."""
         ...
 
 
 def is_ahead(cluster: Cluster) -> bool:
-    """Whether clients may take it easy: they have done what makes a seed count by now."""
+    """Whether the clients are ahead of the rate that the seed needs to count."""
     elapsed_s = cluster.world.now - START
     return cluster.operations > _PACE * OPERATIONS_MIN * elapsed_s / cluster.faults_for_s
 
 
 def faults_in(counts: Counter[str]) -> int:
-    """Return how many faults were counted."""
+    """Return the total number of injected faults."""
     return sum(count for what, count in counts.items() if what.startswith("fault: "))
 
 
 def run(seed: int, cluster: Cluster, *, is_traced: bool) -> Outcome:
-    """Let faults rage until the seed counts, then heal and judge."""
+    """Inject faults until the seed counts, then heal and verify."""
     world = cluster.world
     outcome = Outcome(seed, counts=cluster.counts)
     try:
@@ -97,7 +97,7 @@ def run(seed: int, cluster: Cluster, *, is_traced: bool) -> Outcome:
         cluster.converge()
     except Violation as violation:
         outcome.guarantee, outcome.detail = violation.guarantee, str(violation)
-    except Exception as problem:  # whatever stops a member is a finding
+    except Exception as problem:  # any exception that stops a member is a failure
         outcome.guarantee = f"no_exception ({type(problem).__name__})"
         outcome.detail = f"{problem!r} (at {world.now - START:.4f} s)"
         if is_traced:

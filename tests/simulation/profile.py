@@ -1,4 +1,4 @@
-"""What one seed's world is like: sizes, speeds and faults, drawn at extremes."""
+"""A seed's parameters: sizes, speeds and fault rates, biased toward extremes."""
 
 from dataclasses import dataclass
 from random import Random
@@ -6,14 +6,14 @@ from random import Random
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Profile:
-    """The dice of one seed. Rates are per virtual second, of the whole cluster."""
+    """The parameters of one seed. Rates are per virtual second, for the whole cluster."""
 
     voters: int
     heartbeat_s: float
     election_s: float
     tick_s: float
     turn_s: float
-    """How long a member lets messages gather before it takes a turn."""
+    """How long a member collects messages before its next iteration."""
     delay_s: tuple[float, float]
     leftovers: float
     unordered: bool
@@ -21,7 +21,7 @@ class Profile:
     disk_s: tuple[float, float]
     real_log: bool
     checkpoint: float
-    """Chance that what was just applied is made durable in the keyspace."""
+    """The probability of a checkpoint after applying an entry."""
     proposals: float
     burst: int
     reads: float
@@ -35,11 +35,11 @@ class Profile:
     transfers: float
     memberships: float
     crash_points: float
-    """Chance of a power cut at each step of a snapshot's installation."""
+    """The probability of a power cut at each step of installing a snapshot."""
     vote_crashes: float
-    """Chance of a power cut right after a vote was sent."""
+    """The probability of a power cut right after sending a vote."""
     change_crashes: float
-    """Chance that a leader loses a change of the members with its power, when others have it."""
+    """The probability that a leader loses power with a membership change only its peers have."""
 
     @classmethod
     def draw(cls, rng: Random) -> "Profile":

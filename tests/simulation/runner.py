@@ -1,4 +1,4 @@
-"""The command line of every simulation: many seeds on some processes, or the trace of one."""
+"""The command line of every simulation: run many seeds in parallel, or trace one."""
 
 import argparse
 import gc
@@ -12,28 +12,28 @@ from itertools import chain, count, islice
 from tests.simulation.outcome import Outcome
 
 _SEEDS_FOR_PROBES = 500
-"""From so many on, each probe must have been seen."""
+"""A run of at least this many seeds must hit every probe."""
 _PROGRESS_EVERY_S = 60.0
 _UNCOUNTED_SHARE_MAX = 0.001
 
 
 @dataclass(frozen=True, slots=True)
 class Simulation:
-    """One kind of cluster to be simulated."""
+    """Describes one kind of simulation."""
 
     module: str
-    """What `python -m` runs."""
+    """The module to run with `python -m`."""
     run_seed: Callable[[int], Outcome]
     trace_seed: Callable[[int], Outcome]
     probes: tuple[str, ...]
-    """Faults, and rare things that matter: over many seeds each must have happened."""
+    """Faults and rare events, each of which must occur in a long run."""
     failed_before: tuple[int, ...] = ()
-    """Seeds that once failed; each run begins with them."""
+    """Seeds that once failed. Every run starts with them."""
 
 
 @dataclass(slots=True)
 class Totals:
-    """Of all seeds run so far."""
+    """The totals of all seeds run so far."""
 
     seeds: int = 0
     counted: int = 0
@@ -53,14 +53,14 @@ class Totals:
 
 
 def main(simulation: Simulation, arguments: list[str] | None = None) -> int:
-    """Run as the command line says; returns the exit status."""
+    """Run the command line, and return the exit status."""
     parser = argparse.ArgumentParser(prog=f"python -m {simulation.module}")
     parser.add_argument(
-        "--seeds", default="0:100", help="first:end; without an end it takes --minutes"
+        "--seeds", default="0:100", help="first:end; omit the end to run for --minutes"
     )
-    parser.add_argument("--minutes", type=float, help="begin no seed after so long")
-    parser.add_argument("--jobs", type=int, default=1, help="processes")
-    parser.add_argument("--stop", type=int, default=5, help="failing seeds after which to stop")
+    parser.add_argument("--minutes", type=float, help="start no new seed after this many minutes")
+    parser.add_argument("--jobs", type=int, default=1, help="number of worker processes")
+    parser.add_argument("--stop", type=int, default=5, help="stop after this many failures")
     parser.add_argument("--trace", type=int, metavar="SEED", help="print the trace of one seed")
     chosen = parser.parse_args(arguments)
     if chosen.trace is not None:
@@ -89,7 +89,7 @@ def main(simulation: Simulation, arguments: list[str] | None = None) -> int:
 
 
 def _add_all(totals: Totals, outcomes: Iterable[Outcome], *, stop: int) -> None:
-    """Add outcomes as they come, up to the failure number `stop`."""
+    """Add outcomes as they arrive, until `stop` seeds have failed."""
     report_at = time.monotonic() + _PROGRESS_EVERY_S
     for outcome in outcomes:
         totals.add(outcome)
@@ -103,10 +103,10 @@ def _add_all(totals: Totals, outcomes: Iterable[Outcome], *, stop: int) -> None:
 
 
 def replacements(totals: Totals, asked: range) -> Iterator[range]:
-    """Yield the seeds after `asked` that stand in for those that saw too little to count.
+    """Yield seeds after the requested ones, to replace those that did not count.
 
-    A few seeds draw faults of every kind at their worst, and clients get next to nothing done. If
-    it is more than a few, there are none: then the members are at fault.
+    A few seeds draw the worst case of every fault, so that clients make almost no progress. If more
+    than a few do, the members are at fault and nothing is replaced.
     """
     following = asked.stop
     while not totals.failures and totals.counted < len(asked) and _few_are_uncounted(totals):
@@ -126,13 +126,13 @@ def _trace(outcome: Outcome) -> int:
 
 
 def _prepare() -> None:
-    # A run leaves its whole world behind as one cycle: it is collected once, at its end.
+    # A run's objects form one reference cycle, so collect only once, at its end.
     gc.disable()
     gc.freeze()
 
 
 class _Measured:
-    """A seed's run in a worker process."""
+    """Runs a seed in a worker process, then collects garbage."""
 
     def __init__(self, run_seed: Callable[[int], Outcome]) -> None:
         self._run_seed = run_seed
@@ -146,7 +146,7 @@ class _Measured:
 def _run_all(
     pool: "multiprocessing.pool.Pool", simulation: Simulation, seeds: Iterable[int], jobs: int
 ) -> Iterator[Outcome]:
-    """Run `seeds`, a few at a time, so that it can end early."""
+    """Run `seeds` in small batches, so that the caller can stop early."""
     measured = _Measured(simulation.run_seed)
     remaining = iter(seeds)
     while batch := list(islice(remaining, 64 * jobs)):
@@ -181,7 +181,7 @@ def summary(simulation: Simulation, totals: Totals, *, seconds: float) -> str:
 
 
 def problems(simulation: Simulation, totals: Totals) -> list[str]:
-    """Return what a long run ought to have seen and has not."""
+    """Return the coverage gaps of a run: missed probes, and too many uncounted seeds."""
     if totals.failures:
         return []
     missing = []

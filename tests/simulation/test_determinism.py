@@ -1,4 +1,4 @@
-"""A seed decides everything: the same trace in every process, on every version of Python."""
+"""A seed produces the same trace in every process, on every Python version."""
 
 import os
 import shutil
@@ -26,7 +26,7 @@ for seed in (4, 11):
 
 
 def traces(simulation: str, python: Path, hash_seed: str) -> str:
-    """Return what stands for the traces of some seeds, in a process of their own."""
+    """Return digests of the traces of some seeds, run in a new process."""
     return subprocess.run(
         [str(python), "-c", _PROGRAM, simulation],
         cwd=ROOT,
@@ -38,7 +38,7 @@ def traces(simulation: str, python: Path, hash_seed: str) -> str:
 
 
 def another_python() -> Path | None:
-    """Return an interpreter of another version than this one, if the machine has one."""
+    """Return a Python interpreter of another version, if one is installed."""
     here = f"{sys.version_info.major}.{sys.version_info.minor}"
     for version in reversed(_VERSIONS):
         installed = sorted(user_home().glob(f".pyenv/versions/{version}.*/bin/python"))
@@ -58,14 +58,14 @@ def _is_version(python: str, version: str) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("simulation", [_ENGINES, _MEMBERS])
-def test_a_seed_gives_the_same_trace_whatever_the_hash_seed(simulation: str) -> None:
+def test_a_trace_does_not_depend_on_the_hash_seed(simulation: str) -> None:
     here = Path(sys.executable)
     assert traces(simulation, here, "0") == traces(simulation, here, "4711")
 
 
 @pytest.mark.slow
-def test_members_can_be_simulated_as_make_sim_does_it() -> None:
-    """A new process gets the compiled modules of `make test`; this one has the sources."""
+def test_the_member_simulation_runs_on_compiled_modules() -> None:
+    """A new process loads the modules that `make test` compiled; this one uses the sources."""
     program = "from tests.simulation.members.cluster import run_seed; run_seed(0)"
     done = subprocess.run(
         [sys.executable, "-c", program], cwd=ROOT, check=False, capture_output=True, text=True
@@ -74,7 +74,7 @@ def test_members_can_be_simulated_as_make_sim_does_it() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif("KVSTORE_FULL" not in os.environ, reason="makes an environment; KVSTORE_FULL=1")
+@pytest.mark.skipif("KVSTORE_FULL" not in os.environ, reason="creates a virtualenv; KVSTORE_FULL=1")
 def test_a_seed_gives_the_same_trace_on_another_version_of_python(tmp_path: Path) -> None:
     other = another_python()
     if other is None:

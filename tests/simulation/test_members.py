@@ -1,4 +1,4 @@
-"""A few seeds of whole members; `python -m tests.simulation.members` runs many."""
+"""A few seeds of the member simulation. `python -m tests.simulation.members` runs many."""
 
 import pytest
 

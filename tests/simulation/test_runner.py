@@ -1,4 +1,4 @@
-"""When a run of many seeds is enough."""
+"""The runner's rules for seeds that do not count."""
 
 from collections import Counter
 
@@ -21,7 +21,7 @@ def totals(seeds: int, *, idle: int) -> Totals:
     return made
 
 
-def test_others_stand_in_for_a_seed_that_saw_too_little() -> None:
+def test_seeds_that_do_not_count_are_replaced() -> None:
     run = totals(2000, idle=2)
     asked = []
     for others in replacements(run, range(2000)):
@@ -33,7 +33,7 @@ def test_others_stand_in_for_a_seed_that_saw_too_little() -> None:
     assert problems(SIMULATION, run) == ["3 seeds saw too little to count"]
 
 
-def test_a_run_in_which_more_than_a_few_saw_too_little_has_failed() -> None:
+def test_a_run_with_too_many_uncounted_seeds_fails() -> None:
     assert list(replacements(totals(2000, idle=3), range(2000))) == []
     assert problems(SIMULATION, totals(2000, idle=3)) == ["3 seeds saw too little to count"]
     assert problems(SIMULATION, totals(100, idle=1)) == ["1 seeds saw too little to count"]

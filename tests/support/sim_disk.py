@@ -1,9 +1,9 @@
-"""A `Disk` in memory that keeps only what it promised when the power is cut.
+"""An in-memory `Disk` that guarantees only synced data across a power cut.
 
-Files are sectors of 512 bytes. A write lands in the page cache; until the file is synced a power
-cut may keep, of each sector, any version written since the last sync or the one before. Names made,
-changed or removed are kept or lost one operation at a time until their directory is synced. A sync
-that fails leaves the page cache as it is and calls it clean, as Linux does.
+Files consist of 512-byte sectors. A write goes to the page cache. Until the file is synced, a power
+cut may leave each sector at its synced content or at any version written since. Until a directory
+is synced, each create, rename and unlink in it is independently kept or lost. A failed sync marks
+the page cache clean without writing it, as Linux does.
 """
 
 import errno
@@ -37,7 +37,7 @@ class _Inode:
             self.pending.setdefault(number, []).append(self.sector(number))
 
     def settle(self) -> None:
-        """Bring to the disk what is dirty; what an earlier failure left clean stays lost."""
+        """Write back the dirty sectors. Those that a failed sync marked clean stay lost."""
         del self.durable[len(self.live) :]
         self.durable.extend(bytes(len(self.live) - len(self.durable)))
         for number in self.pending:
@@ -46,7 +46,7 @@ class _Inode:
         self.pending.clear()
 
     def cut(self, entropy: Entropy) -> None:
-        """Lose any part of what was not synced, the file's length included."""
+        """Lose a random part of the unsynced changes, including the file's length."""
         image = bytearray(self.durable)
         if len(self.live) != len(self.durable) and entropy.fraction() < 0.5:
             image.extend(bytes(max(0, len(self.live) - len(image))))
@@ -62,7 +62,7 @@ class _Inode:
 
 
 class SimFile:
-    """An open file; of no use any more once its process or the power is gone."""
+    """An open file. It becomes invalid when the process exits or the power is cut."""
 
     def __init__(self, disk: "SimDisk", path: Path, inode: _Inode) -> None:
         self._disk = disk
@@ -114,23 +114,23 @@ class SimDisk:
     def __init__(self) -> None:
         self.epoch = 0
         self.operations = 0
-        """Operations that changed something or waited, so far."""
+        """The number of modifying or syncing operations so far."""
         self.fault: Callable[[str, Path], None] | None = None
         """Called before each such operation with its name; may raise."""
         self.free_bytes: int | None = None
-        """What can still be allocated; None: no end to it."""
+        """The free space; None for unlimited."""
         self.sync_s = 0.0005
-        """How long a sync takes, for whoever plays the thread that waits for it."""
+        """The duration of a sync, for the simulated thread that waits for it."""
         self.is_held = False
-        """Whether syncs do not return for now, likewise."""
+        """Whether that thread should treat syncs as blocked."""
         self._names: dict[Path, _Inode] = {}
         self._durable_names: dict[Path, _Inode] = {}
         self._changes: list[dict[Path, _Inode | None]] = []
 
-    # --- the port
+    # --- the Disk interface
 
     def make_directory(self, directory: Path) -> None:
-        """Directories are nothing but prefixes here."""
+        """Do nothing: directories are only path prefixes here."""
 
     def names(self, directory: Path) -> list[str]:
         return sorted(path.name for path in self._names if path.parent == directory)
@@ -172,11 +172,11 @@ class SimDisk:
     # --- faults
 
     def kill(self) -> None:
-        """End the process: its files are closed, the page cache stays."""
+        """Kill the process: its files are closed, but the page cache survives."""
         self.epoch += 1
 
     def crash(self, entropy: Entropy) -> None:
-        """Cut the power: keep what was synced, and any part of the rest."""
+        """Cut the power: keep the synced data, and a random part of the rest."""
         self.epoch += 1
         for change in self._changes:
             if entropy.fraction() < 0.5:
@@ -195,14 +195,14 @@ class SimDisk:
         inode.pending.clear()
 
     def truncate(self, path: Path, size: int) -> None:
-        """Cut a file short, as no crash would."""
+        """Truncate a file, which no crash would do."""
         inode = self._find(path)
         del inode.live[size:]
         inode.settle()
 
     def copy(self) -> "SimDisk":
         """Return another disk with the same content, cached and durable."""
-        twin = SimDisk()
+        duplicate = SimDisk()
         inodes: dict[int, _Inode] = {}
 
         def cloned(inode: _Inode) -> _Inode:
@@ -214,15 +214,17 @@ class SimDisk:
                 clone.pending = {number: list(each) for number, each in inode.pending.items()}
             return inodes[id(inode)]
 
-        twin._names = {path: cloned(inode) for path, inode in self._names.items()}
-        twin._durable_names = {path: cloned(inode) for path, inode in self._durable_names.items()}
-        twin._changes = [
+        duplicate._names = {path: cloned(inode) for path, inode in self._names.items()}
+        duplicate._durable_names = {
+            path: cloned(inode) for path, inode in self._durable_names.items()
+        }
+        duplicate._changes = [
             {path: None if inode is None else cloned(inode) for path, inode in change.items()}
             for change in self._changes
         ]
-        return twin
+        return duplicate
 
-    # --- inside
+    # --- internals
 
     def step(self, operation: str, path: Path) -> None:
         self.operations += 1
@@ -230,7 +232,7 @@ class SimDisk:
             self.fault(operation, path)
 
     def take(self, inode: _Inode, size: int) -> None:
-        """Give `inode` blocks for `size` bytes."""
+        """Allocate blocks for `size` bytes of `inode`."""
         wanted = size - inode.allocated
         if wanted <= 0:
             return

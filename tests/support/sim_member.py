@@ -1,7 +1,7 @@
-"""What a simulated machine gives its member: keyspaces, workers, a scheduler, links.
+"""Fakes of a member's host interfaces: keyspaces, workers, the scheduler and peer links.
 
-`Gate` decides whether a machine may act at all: what arrives while it is paused waits, and what
-belongs to an earlier life of its process is forgotten.
+All callbacks pass through a `Gate`, which queues them while the machine is paused and drops those
+of an earlier incarnation.
 """
 
 from collections import deque
@@ -19,9 +19,9 @@ from tests.support.world import World
 
 _Result = TypeVar("_Result")
 _HANDOVER_S = 0.00005
-"""What a thread takes to give a result back to the loop."""
+"""The time for a worker thread to pass its result to the event loop."""
 _HELD_POLL_S = 0.25
-"""How often a worker that is held up looks whether it was let go early."""
+"""How often a blocked worker checks whether it was released early."""
 
 
 class PowerCut(BaseException):
@@ -29,19 +29,19 @@ class PowerCut(BaseException):
 
 
 class Gate(Protocol):
-    """A machine's permission to act."""
+    """Runs a machine's callbacks, subject to its pauses and restarts."""
 
     def post(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
-        """Run `action` in this life of the machine, in `delay_s`, or when its pause ends."""
+        """Run `action` after `delay_s` or the current pause, unless the process exits first."""
         ...
 
     def set_timer(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
-        """Do the same, but after a pause run `action` behind all that was posted."""
+        """Like `post`, but after a pause run `action` after all posted actions."""
         ...
 
 
 class _SimCheckpoint(MemoryCheckpoint):
-    """A checkpoint whose sync may fail, or find no room."""
+    """A checkpoint whose sync can fail, or run out of space."""
 
     def __init__(self, backend: "SimBackend", inner: MemoryCheckpoint) -> None:
         self._of = backend
@@ -51,7 +51,7 @@ class _SimCheckpoint(MemoryCheckpoint):
         if self._of.syncs_fail:
             raise MemberFailed("the keyspace could not be synced")
         if self._of.is_full:
-            raise StorageFull("the simulated disk has no room for a checkpoint")
+            raise StorageFull("the simulated disk has no space for a checkpoint")
         self._inner.make_durable()
 
     def finish(self) -> None:
@@ -104,7 +104,7 @@ class SimKeyspaces:
                 raise StorageFull("the simulated disk is full")
             backend = self._backends[generation] = SimBackend()
             backend.syncs_fail = self._syncs_fail
-        backend.crash()  # whatever ended the run before: only the checkpoint counts
+        backend.crash()  # only the checkpoint survives, however the process exited
         return backend
 
     def copy(self, source: Backend, generation: int) -> SimBackend:
@@ -122,10 +122,10 @@ class SimKeyspaces:
     # --- faults
 
     def kill(self) -> None:
-        """End the process: what it leaves is not looked at."""
+        """Do nothing: `open` discards what a killed process left."""
 
     def crash(self) -> None:
-        """Cut the power: each goes back to its last checkpoint."""
+        """Cut the power: every keyspace reverts to its last checkpoint."""
         for backend in self._backends.values():
             backend.crash()
 
@@ -141,7 +141,7 @@ class SimKeyspaces:
 
 
 class SimScheduler:
-    """`Scheduler` on virtual time, by the machine's own clock."""
+    """A `Scheduler` on virtual time, which runs at the rate of the machine's clock."""
 
     def __init__(self, gate: Gate, rate: float, iteration_s: float) -> None:
         self._gate = gate
@@ -159,7 +159,7 @@ _Job = tuple[Callable[[], object], Callable[[object], None]]
 
 
 class SimWorker:
-    """`Worker` that takes virtual time; it can be held up."""
+    """A `Worker` whose jobs take virtual time, and which can be blocked."""
 
     def __init__(self, world: World, gate: Gate, duration_s: Callable[[], float]) -> None:
         self._world = world
@@ -176,7 +176,7 @@ class SimWorker:
             self._gate.post(self._duration_s(), self._run)
 
     def cut_off(self) -> None:
-        """Begin the job under way, and never come to its end: the power is gone."""
+        """Cut the power during the current job, which never completes."""
         if self._jobs:
             with suppress(PowerCut, Exception):
                 self._jobs[0][0]()
@@ -191,7 +191,7 @@ class SimWorker:
         result: object
         try:
             result = work()
-        except Exception as problem:  # the loop is told, as by a thread
+        except Exception as problem:  # passed to the loop, as a real worker does
             result = problem
         self._jobs.popleft()
         if self._jobs:
@@ -207,18 +207,18 @@ class SimLinks:
         self._world = world
         self._network = network
         self.loss = loss
-        """Chance that a message is dropped as if its queue were full."""
+        """The probability that a message is dropped as if its queue were full."""
         self.linked: set[MemberId] = set()
         self.refused: frozenset[MemberId] = frozenset()
         self.older: set[MemberId] = set()
-        """The members that count as being of an earlier release."""
+        """The members that are treated as running an older version."""
         self.dropped = 0
 
     def set_peers(self, peer_urls: Mapping[MemberId, tuple[str, ...]]) -> None:
-        """Take note of nothing: everybody is connected with everybody."""
+        """Do nothing: the simulated network connects all members."""
 
     def refuse(self, members: frozenset[MemberId]) -> None:
-        """Remember who was removed."""
+        """Record the removed members."""
         self.refused = members
 
     def send(self, member: MemberId, channel: Channel, payload: bytes) -> bool:
@@ -229,7 +229,7 @@ class SimLinks:
         return self._network.send(self._me, member, message, has_priority=is_urgent)
 
     def flush(self) -> None:
-        """Nothing: what is sent is under way at once."""
+        """Do nothing: messages are sent immediately."""
 
     def has_room(self, member: MemberId, channel: Channel) -> bool:
         return True

@@ -1,4 +1,4 @@
-"""A few simulated members for directed tests: calm weather, and every fault by hand."""
+"""A simulated cluster for directed tests, with no faults except those that a test injects."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -26,11 +26,11 @@ ELECTION_S = 0.5
 _PATIENCE_S = 30.0
 _CALM_SEED = 1
 _HEALTHY_S = 6.0
-"""After so long without a fault, changes of the members are allowed."""
+"""Membership changes are allowed after this long without a fault."""
 
 
 def calm_profile(members: int, limits: Limits) -> Profile:
-    """Return a world without accidents."""
+    """Return a profile without random faults."""
     return replace(
         Profile.draw(Random(_CALM_SEED)),
         voters=members,
@@ -51,7 +51,7 @@ def calm_profile(members: int, limits: Limits) -> Profile:
 
 
 class MemberLab:
-    """Members on virtual time; `call` waits for an answer, nothing else passes time by itself."""
+    """Members on virtual time, which advances only in `elapse` and in methods that wait."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class MemberLab:
         seed: int = _CALM_SEED,
         keyspaces: Callable[[MemberId], SimKeyspaces] | None = None,
     ) -> None:
-        """`keyspaces` makes those of each machine; in memory without it."""
+        """`keyspaces` creates each machine's keyspaces; by default they are in memory."""
         self._profile = profile = calm_profile(
             members, limits or Limits(wal_segment_bytes=16 * 1024)
         )
@@ -89,13 +89,13 @@ class MemberLab:
         self._connect()
 
     def publish(self) -> None:
-        """Let every member tell its name, and wait until the cluster allows changes."""
+        """Publish all members' attributes, and wait until membership changes are allowed."""
         for machine in self.machines:
             machine.publish_name()
         self.elapse(_HEALTHY_S)
 
     def join(self, member_id: MemberId) -> Machine:
-        """Start a member that was added, as one does that asked another for its cluster."""
+        """Start an added member with the leader's applied membership."""
         membership = self.leader().node.member.roster.applied
         machine = Machine(
             member_id, self.world, self.network, self.oracle, self._profile, membership
@@ -111,7 +111,7 @@ class MemberLab:
         self.network.heal()
 
     def elapse(self, seconds: float) -> None:
-        """Let virtual time pass."""
+        """Advance virtual time."""
         self.world.run(self.world.now + seconds)
 
     def leader(self) -> Machine:
@@ -124,12 +124,12 @@ class MemberLab:
         raise AssertionError("no leader")
 
     def follower(self) -> Machine:
-        """Return a member that does not lead."""
+        """Return a running member other than the leader."""
         leader = self.leader()
         return next(each for each in self.machines if each.is_alive and each is not leader)
 
     def isolate(self, machine: Machine) -> None:
-        """Cut a machine off from all others."""
+        """Partition a machine from all others."""
         for other in self.machines:
             if other is not machine:
                 self.network.cut(machine.id, other.id, loses_all=True)
@@ -143,7 +143,7 @@ class MemberLab:
         *,
         token: str = "",
     ) -> _Response | Status:
-        """Make one unary rpc, and wait for its end."""
+        """Send a unary RPC, and wait for its response."""
         answers: list[Answer] = []
         self.ask(machine, path, request, answers, token=token)
         for _ in range(int(_PATIENCE_S / 0.01)):
@@ -162,7 +162,7 @@ class MemberLab:
         *,
         token: str = "",
     ) -> None:
-        """Make one unary rpc, and go on; its answer is added to `answers`."""
+        """Send a unary RPC without waiting. Its response is appended to `responses`."""
         UnaryRequest(
             self._wire,
             machine,
@@ -174,26 +174,26 @@ class MemberLab:
         )
 
     def put(self, machine: Machine, key: bytes, value: bytes, lease: int = 0) -> None:
-        """Put a key; it must work."""
+        """Put a key, and assert success."""
         request = rpc_pb2.PutRequest(key=key, value=value, lease=lease)
         answer = self.call(machine, "KV/Put", request, rpc_pb2.PutResponse)
         assert isinstance(answer, rpc_pb2.PutResponse), answer
 
     def value(self, machine: Machine, key: bytes) -> bytes | None:
-        """Read a key; it must work."""
+        """Read a key, and assert success."""
         request = rpc_pb2.RangeRequest(key=key)
         answer = self.call(machine, "KV/Range", request, rpc_pb2.RangeResponse)
         assert isinstance(answer, rpc_pb2.RangeResponse), answer
         return answer.kvs[0].value if answer.kvs else None
 
     def grant(self, machine: Machine, lease: int, ttl_s: int) -> None:
-        """Grant a lease; it must work."""
+        """Grant a lease, and assert success."""
         request = rpc_pb2.LeaseGrantRequest(ID=lease, TTL=ttl_s)
         answer = self.call(machine, "Lease/LeaseGrant", request, rpc_pb2.LeaseGrantResponse)
         assert isinstance(answer, rpc_pb2.LeaseGrantResponse), answer
 
     def watch(self, machine: Machine, request: rpc_pb2.WatchCreateRequest) -> "Watched":
-        """Watch, from the moment at which the watch is known to be there."""
+        """Create a watch, and wait until it is confirmed."""
         watched = Watched()
         stream = StreamRequest(
             self._wire, machine, "/etcdserverpb.Watch/Watch", watched, message_s=0.0001
@@ -204,7 +204,7 @@ class MemberLab:
         return watched
 
     def renew(self, machine: Machine, lease: int) -> int:
-        """Renew a lease; return the TTL that is answered."""
+        """Renew a lease, and return the TTL of the response."""
         reader = _OneMessage()
         stream = StreamRequest(
             self._wire, machine, "/etcdserverpb.Lease/LeaseKeepAlive", reader, message_s=0.0001
@@ -238,7 +238,7 @@ class _OneMessage:
 
 
 class Watched:
-    """Reads a watch stream, and keeps everything."""
+    """Collects all responses of a watch stream."""
 
     def __init__(self) -> None:
         self.responses: list[rpc_pb2.WatchResponse] = []

@@ -1,13 +1,14 @@
-"""A network of nodes in a `World`.
+"""A simulated network between the nodes of a `World`.
 
-A link between two nodes is up or not, and has an epoch that grows with each connect. Each direction
-is a FIFO, as TCP's is. When a link breaks, part of what was under way may still arrive later, even
-during the next epoch, as what lies in an old socket's buffer does: it is marked stale.
+A link between two nodes is up or down, and has an epoch that increases with each connect. Each
+direction is a FIFO, as in TCP. When a link breaks, some of its messages in flight may still arrive,
+even in the next epoch, like data in an old socket's buffer. They are marked stale.
 
-Messages with priority have a FIFO of their own in each direction, as they have a connection. If the
-sender's bandwidth is limited, a message takes time by its length, and holds up those in its FIFO.
+Priority messages have a separate FIFO in each direction, as they have a separate connection. If the
+sender's bandwidth is limited, a message takes time in proportion to its length, and delays those
+behind it.
 
-`unordered` repeats and reorders messages besides, which nothing but a datagram network does.
+With `unordered`, messages are also duplicated and reordered, as on a datagram network.
 """
 
 from collections import deque
@@ -38,7 +39,7 @@ class _Direction:
     last_due: float = 0.0
     stalled_until: float = 0.0
     busy_until: float = 0.0
-    """When the last byte so far has left a sender whose bandwidth is limited."""
+    """When a bandwidth-limited sender finishes sending the queued bytes."""
     is_pumping: bool = False
 
 
@@ -57,7 +58,7 @@ def _lanes(sender: MemberId, receiver: MemberId) -> tuple[_Lane, _Lane]:
 
 
 class SimNetwork:
-    """All links."""
+    """The links between all nodes."""
 
     def __init__(
         self,
@@ -79,7 +80,7 @@ class SimNetwork:
         self._bytes_per_s: dict[MemberId, float | None] = {}
         self._epoch = 0
         self.can_connect: Callable[[MemberId, MemberId], bool] = lambda one, two: True
-        """Whether two nodes that are alive and not cut find each other."""
+        """Whether two running nodes that are not partitioned can dial each other."""
         self.messages_sent = 0
         self.stale_messages = 0
 
@@ -96,7 +97,7 @@ class SimNetwork:
         return pair_of(one, two) in self._up
 
     def connect_all(self) -> None:
-        """Connect what is alive and not cut."""
+        """Connect all running nodes that are not partitioned."""
         if len(self._up) == self._pairs:
             return
         nodes = [node for node in sorted(self._endpoints) if self._endpoints[node].is_alive]
@@ -105,7 +106,7 @@ class SimNetwork:
                 self._connect(one, two)
 
     def break_link(self, one: MemberId, two: MemberId, *, loses_all: bool = False) -> None:
-        """End a link; it may be connected again at once."""
+        """Close a link. It may reconnect immediately."""
         pair = pair_of(one, two)
         if self._up.pop(pair, None) is None:
             return
@@ -124,29 +125,29 @@ class SimNetwork:
                 self._endpoints[node].link_down(peer)
 
     def cut(self, one: MemberId, two: MemberId, *, loses_all: bool = False) -> None:
-        """End a link, and keep it down until healed."""
+        """Close a link, and keep it down until `heal`."""
         self._cut.add(pair_of(one, two))
         self.break_link(one, two, loses_all=loses_all)
 
     def heal(self) -> None:
-        """Allow all links again, and let nothing be stalled or slow."""
+        """Remove all partitions, stalls and bandwidth limits."""
         self._cut.clear()
         self._bytes_per_s.clear()
         for direction in self._directions.values():
             direction.stalled_until = 0.0
 
     def stall(self, sender: MemberId, receiver: MemberId, until: float) -> None:
-        """Hold up one direction: the other still flows, and nothing is lost."""
+        """Delay one direction without losing messages. The other direction is unaffected."""
         for lane in _lanes(sender, receiver):
             direction = self._direction(lane)
             direction.stalled_until = max(direction.stalled_until, until)
 
     def limit_bandwidth(self, sender: MemberId, bytes_per_s: float | None) -> None:
-        """Limit each of a node's connections for what it sends from now on; None lifts that."""
+        """Limit the bandwidth of each of a node's outgoing connections; None removes the limit."""
         self._bytes_per_s[sender] = bytes_per_s
 
     def drop_node(self, node: MemberId) -> None:
-        """A node has died: its links end, and nothing on its way to it survives."""
+        """Close a dead node's links, and drop all messages in flight to it."""
         for peer in sorted(self._endpoints):
             if peer != node:
                 for lane in _lanes(peer, node):
@@ -186,12 +187,12 @@ class SimNetwork:
     def send_aside(
         self, sender: MemberId, receiver: MemberId, message: bytes, delay_s: float
     ) -> None:
-        """Send something long, which does not hold up the rest."""
+        """Send a bulk message out of band, so that it does not delay others."""
         epoch = self._up.get(pair_of(sender, receiver))
         if epoch is not None:
             self._world.after(delay_s, self._hand, (sender, receiver, False), epoch, message)
 
-    # --- inside
+    # --- internals
 
     def _connect(self, one: MemberId, two: MemberId) -> None:
         pair = pair_of(one, two)

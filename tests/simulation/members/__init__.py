@@ -1,9 +1,9 @@
-"""Whole members in one thread: engine, log, apply, keyspace, watches, leases and services.
+"""Deterministic simulation of complete members: Raft, WAL, apply, watches, leases and services.
 
-`machine` is one computer with a member on it; `cluster` connects some and lets faults rage;
-`clients`, `lease_clients` and `watchers` use them as programs do, and keep records; `oracle` sees
-what every member applies; `judgement` holds the records against that history. `profile` draws what
-a seed's world is like. All is decided by the seed.
+`machine` is one host with a member. `cluster` connects machines and injects faults. `clients`,
+`lease_clients` and `watchers` run workloads and keep `records`. `oracle` observes what every member
+applies, and `verification` checks the records against that history. `profile` draws a seed's
+parameters. The other modules each add one workload or fault.
 
 `python -m tests.simulation.members --seeds 0:200 --jobs 2`
 """

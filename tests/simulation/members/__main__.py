@@ -1,4 +1,4 @@
-"""Run seeds of whole members: `python -m tests.simulation.members --seeds 0:200 --jobs 2`."""
+"""Run the member simulation: `python -m tests.simulation.members --seeds 0:200 --jobs 2`."""
 
 import sys
 from functools import partial

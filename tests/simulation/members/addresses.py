@@ -1,6 +1,6 @@
-"""Where members listen, and an operator who tells the cluster so, with mistakes.
+"""Peer addresses, and an operator who updates them, sometimes wrongly.
 
-Two members are connected while one of them can dial the other: its own connection then serves both.
+Two members are connected as long as either can dial the other: one connection serves both.
 """
 
 from kvstore.base.ids import MemberId
@@ -12,15 +12,15 @@ _PATIENCE_S = 0.5
 
 
 def address_of(founder: MemberId) -> str:
-    """Return where a founder listens."""
+    """Return the peer URL of an initial member."""
     return f"http://m{founder}:2380"
 
 
 class Addresses:
-    """The true addresses, beside those that the cluster knows.
+    """The members' real addresses, as opposed to those that the cluster has stored.
 
-    One founder's address is always right: over it the others stay in touch, however wrong theirs
-    are. If members come and go, that one may be removed; then only one other is ever wrong.
+    One initial member's address is always correct, which keeps the others reachable. If the
+    membership changes, that member may be removed, so then only one address is ever wrong.
     """
 
     def __init__(self, recorder: Recorder) -> None:
@@ -33,14 +33,14 @@ class Addresses:
         self._moving = founders[-1:] if recorder.cluster.profile.has_operator else founders[1:]
         self._typos = 0
         self.are_right = True
-        """Whether the cluster knew the true addresses when it was last asked to the end."""
+        """Whether the last completed check found all stored addresses correct."""
 
     def can_connect(self, one: MemberId, two: MemberId) -> bool:
-        """Whether one of two members, both alive, can dial the other."""
+        """Whether either of two running members can dial the other."""
         return self._can_dial(one, two) or self._can_dial(two, one)
 
     def change(self) -> None:
-        """Tell the cluster a wrong address of a member, or its true one."""
+        """Update a member's peer URL to a wrong address, or to its real one."""
         if not self._moving:
             return
         member = self._world.rng.choice(self._moving)
@@ -51,7 +51,7 @@ class Addresses:
         self._update(member, url)
 
     def correct(self) -> None:
-        """Tell the cluster what it has wrong, until it knows all; `are_right` then."""
+        """Fix wrong addresses until none is left, then set `are_right`."""
         self.are_right = False
 
         def listed(answer: Answer) -> None:

@@ -1,7 +1,7 @@
-"""NOSPACE is raised and disarmed among the writes, in a share of the seeds.
+"""Raises and disarms NOSPACE between writes, in some seeds.
 
-The disarm travels between a put and a delete of a range, and all three are committed at once: so
-the alarm changes in the middle of a transaction that is applied in slices.
+The disarm is sent between a put and a range delete, and all three commit together. So the alarm
+changes in the middle of a transaction that is applied in slices.
 """
 
 from collections.abc import Callable
@@ -27,7 +27,7 @@ _ATTEMPT_S = 10.0
 
 
 class Alarms:
-    """The operator who raises and disarms the alarm, one request after the other."""
+    """An operator who raises and disarms the alarm, one request at a time."""
 
     def __init__(self, seed: int, recorder: Recorder) -> None:
         self._random = Random(f"alarms {seed}")
@@ -36,10 +36,10 @@ class Alarms:
         self._world = recorder.world
         self._rounds = 0
         self._raised: list[tuple[float, float]] = []
-        """Spans of time in which the alarm was certainly raised."""
+        """The intervals during which the alarm was certainly active."""
         self._is_certain = True
         """False once a disarm has an unknown outcome: it may take effect at any time."""
-        # A cluster that is restored from a backup with the alarm would refuse its puts.
+        # A cluster restored from a backup with an active alarm would refuse its puts.
         self._is_enabled = (
             self._random.random() < _SHARE_OF_SEEDS and not self._cluster.profile.has_backups
         )
@@ -47,16 +47,16 @@ class Alarms:
             self._raise_later()
 
     def disarm_finally(self) -> None:
-        """Leave the healed cluster without an alarm."""
+        """Disarm the alarm once the cluster has healed."""
         if not self._is_enabled:
             return
         world, machines = self._world, self._cluster.machines.values()
-        while any(machine.is_paused for machine in machines):  # one may still have to raise it
+        while any(machine.is_paused for machine in machines):  # it may still raise the alarm
             world.run(world.now + 1.0)
         world.run(world.now + _ATTEMPT_S)
         answers: list[Answer] = []
         for _ in range(_LAST_ATTEMPTS):
-            # Not any member: a learner refuses it.
+            # Prefer the leader: a learner refuses the request.
             leader = next((one.id for one in machines if one.is_alive and one.leads), None)
             self._send(_DISARM, answers.append, leader)
             world.run(world.now + _ATTEMPT_S)
@@ -65,7 +65,7 @@ class Alarms:
         self._cluster.oracle.fail("convergence", f"the alarm cannot be disarmed: {answers}")
 
     def judge(self) -> None:
-        """Raise if a put succeeded while the alarm was certainly raised."""
+        """Fail if a put succeeded while the alarm was certainly active."""
         oracle = self._cluster.oracle
         for put in self._recorder.records.operations:
             if isinstance(put.request, rpc_pb2.PutRequest) and any(
@@ -91,7 +91,7 @@ class Alarms:
             self._send(_RAISE, done)
 
     def _burst(self, raised_at: float) -> None:
-        """Send put, disarm and delete to a leader, while its followers are paused."""
+        """Send a put, a disarm and a delete to the leader while its followers are paused."""
         world, profile = self._world, self._cluster.profile
         if self._is_certain:
             self._raised.append((raised_at, world.now))

@@ -1,7 +1,7 @@
-"""Clients that append to lists in transactions, optimistically; judged by the cycle checker.
+"""A list-append workload of optimistic transactions, verified by the cycle checker.
 
-A list is the value of a key, its elements with commas between. A transaction reads some lists, then
-appends to one or two of them if none of those it read has changed since.
+A list is a key's value, with comma-separated elements. A transaction reads some lists, then appends
+to one or two of them if none has changed in between.
 """
 
 from kvstore.check import History, Outcome
@@ -25,13 +25,13 @@ _OUTCOMES = {
 
 
 class AppendRecords:
-    """The transactions of all clients, as the checker reads them."""
+    """The transactions of all clients, in the checker's format."""
 
     def __init__(self) -> None:
         self._operations: list[Noted] = []
 
     def note(self, operation: Operation, outcome: Outcome, invoked: float, ops: Json) -> None:
-        """Remember a transaction: what it read, and what it appended if it did."""
+        """Record a transaction's reads and appends."""
         self._operations.append(
             Noted(
                 index=len(self._operations),
@@ -46,14 +46,14 @@ class AppendRecords:
         )
 
     def judge(self, oracle: Oracle) -> None:
-        """Raise the first anomaly."""
+        """Fail on the first anomaly."""
         for finding in check_transactions(History(operations=tuple(self._operations))):
             if finding.verdict is not Verdict.HOLDS:
                 oracle.fail("transactions", finding.summary)
 
 
 class AppendClient:
-    """One transaction after the other."""
+    """Runs transactions sequentially."""
 
     def __init__(self, number: int, recorder: Recorder, records: AppendRecords) -> None:
         self._name = f"a{number}"

@@ -1,9 +1,9 @@
-"""Users and roles that change while a user of little power works: is each decision the right one?
+"""Checks authorization decisions while the permissions of an unprivileged user change.
 
-One administrator switches authentication on, then grants and takes away one permission, one change
-after the other. The worker puts what that permission is for, by a token. A put must be done if the
-permission was certainly there all the time, and refused if it certainly was not. All other clients
-are root, by their certificate.
+An administrator enables authentication, then alternately grants and revokes one permission. A
+worker with a token writes the keys that it covers. A put must succeed if the permission was
+certainly held throughout, and fail if it certainly was not. All other clients are root, by
+certificate.
 """
 
 from collections.abc import Callable
@@ -29,7 +29,7 @@ class _Step(NamedTuple):
     rpc: str
     request: Message
     is_done_if: str = ""
-    """What the refusal says if an earlier try that was not answered has done it."""
+    """The error text that shows that an earlier attempt succeeded without a response."""
 
 
 _GRANT = rpc_pb2.AuthRoleGrantPermissionRequest(
@@ -61,26 +61,26 @@ class _Change:
 
 
 class Permission:
-    """When the worker certainly had its permission, and when it certainly had not."""
+    """Tracks when the worker certainly held its permission, and when it certainly did not."""
 
     def __init__(self) -> None:
         self._changes: list[_Change] = []
         self._puts: list[Operation] = []
         self.is_on = False
-        """Whether the administrator knows that authentication is on."""
+        """Whether the administrator has confirmed that authentication is enabled."""
 
     def begin_change(self, *, is_grant: bool, now: float) -> _Change:
-        """Note that a change is asked for."""
+        """Record the start of a grant or revoke."""
         change = _Change(is_grant, now)
         self._changes.append(change)
         return change
 
     def add(self, put: Operation) -> None:
-        """Note what became of a put of the worker."""
+        """Record the outcome of one of the worker's puts."""
         self._puts.append(put)
 
     def judge(self, oracle: Oracle) -> None:
-        """Raise if a put was done without the permission, or refused with it."""
+        """Fail if a put succeeded without the permission, or was denied despite it."""
         for put in self._puts:
             if put.fate is Fate.OK and self._was_always(put, is_granted=False):
                 oracle.fail("permission", f"{put}, but it was not permitted")
@@ -92,13 +92,13 @@ class Permission:
                 oracle.note("permission held")
 
     def _was_always(self, put: Operation, *, is_granted: bool) -> bool:
-        """Whether the permission was certainly so from before a put until after it."""
+        """Whether the permission was certainly in the given state throughout a put."""
         state = False
         for change in self._changes:
             if change.invoked > put.returned:
                 break
             if change.fate is Fate.UNKNOWN and change.is_grant is not is_granted:
-                return False  # it may be carried out at any time
+                return False  # it may take effect at any time
             if change.returned > put.invoked:
                 if change.is_grant is not is_granted and change.fate is not Fate.REFUSED:
                     return False
@@ -108,7 +108,7 @@ class Permission:
 
 
 class Administrator:
-    """Sets everything up, and changes it for the rest of the run."""
+    """Sets up users and roles, then toggles the permission for the rest of the run."""
 
     def __init__(self, recorder: Recorder, permission: Permission) -> None:
         self._recorder = recorder
@@ -148,7 +148,7 @@ class Administrator:
             if isinstance(answer, Status):
                 change.fate = Fate.UNKNOWN if answer.is_ambiguous else Fate.REFUSED
                 if answer.text == PermissionNotGranted.message:
-                    self._has_granted = False  # an earlier try was carried out after all
+                    self._has_granted = False  # an earlier attempt succeeded after all
             else:
                 change.fate = Fate.OK
                 self._has_granted = is_grant
@@ -162,7 +162,7 @@ class Administrator:
 
 
 class Worker:
-    """Puts one key after the other, as a user with a token."""
+    """Puts keys sequentially, as a user with a token."""
 
     def __init__(self, recorder: Recorder, permission: Permission) -> None:
         self._recorder = recorder

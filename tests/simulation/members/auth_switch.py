@@ -1,7 +1,7 @@
-"""Authentication is switched on and off among the writes, in a share of the seeds.
+"""Enables and disables authentication between writes, in some seeds.
 
 A secret is put after each `auth enable`, and deleted before the `auth disable`. So no state of the
-keyspace shows it to a caller without a name, however far behind the member is that is asked.
+keyspace reveals it to an anonymous client, however far the serving member lags.
 """
 
 from collections.abc import Callable
@@ -48,7 +48,7 @@ class AuthSwitch:
         self._is_certain = True
         """False once a disable has an unknown outcome: it may take effect at any time."""
         profile = self._cluster.profile
-        # Other seeds have an administrator already, or an operator who has no password.
+        # Other seeds already have an administrator, or an operator without a password.
         if not profile.has_authentication and not profile.weights["address"]:
             self._set_up(0)
 
@@ -70,7 +70,7 @@ class AuthSwitch:
         def done(put: Operation) -> None:
             profile = self._cluster.profile
             # By then followers know that the put is committed. An earlier read would make them
-            # apply the enable by itself.
+            # apply the enable separately.
             known_s = 0.003 + profile.delay_s[1] + profile.disk_s[1] + profile.iteration_s
             if put.fate is Fate.OK and self._is_certain:
                 for machine in self._cluster.machines.values():
@@ -108,7 +108,7 @@ class AuthSwitch:
             self._recorder.ask("switch", rpc_pb2.DeleteRangeRequest(key=_KEY), done)
 
     def _insist(self, rpc: str, request: Message, then: Callable[[], None]) -> None:
-        """Repeat a request until it has taken effect, then go on."""
+        """Retry a request until it has taken effect, then call `then`."""
 
         def done(answer: Answer) -> None:
             if isinstance(answer, bytes) or "already exists" in answer.text:
@@ -123,6 +123,6 @@ class AuthSwitch:
             self._recorder.send("switch", path, request, done, member=self._leader())
 
     def _leader(self) -> MemberId | None:
-        """Return whom to ask: a follower that forwards a request defers no entry."""
+        """Return the leader: a follower that forwards a request would not defer entries."""
         machines = self._cluster.machines.values()
         return next((each.id for each in machines if each.is_alive and each.leads), None)

@@ -1,4 +1,4 @@
-"""Backups, streamed from any member while faults rage, and a new cluster restored from the last."""
+"""Streams backups from any member during faults, and restores a cluster from the last one."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -27,13 +27,13 @@ _STEP_S = 0.5
 
 
 class Backups:
-    """What an operator has kept: the newest backup that came to its end."""
+    """Holds the most recent complete backup."""
 
     def __init__(self) -> None:
         self.newest: bytes | None = None
 
     def judge(self, oracle: Oracle, profile: Profile) -> None:
-        """Restore it: the new cluster holds what the old one did at one revision, and serves."""
+        """Check that a restored cluster has the original's state at one revision, and serves."""
         if self.newest is None:
             return
         with TemporaryDirectory(prefix="kvstore-sim-") as place:
@@ -44,7 +44,7 @@ class Backups:
 
 
 class BackupClient:
-    """An operator who takes one backup after the other, each from any member."""
+    """An operator who takes backups sequentially, each from a random member."""
 
     def __init__(self, name: str, recorder: Recorder, backups: Backups) -> None:
         self._name = name
@@ -56,7 +56,7 @@ class BackupClient:
         self._recorder = recorder
         self._blobs: list[bytes] = []
         self._again_soon()
-        LookClient(f"{name}'s twin", recorder)
+        LookClient(f"{name}'s inspector", recorder)
 
     def _again_soon(self) -> None:
         self._world.after(self._rng.uniform(1.0, 15.0), self._begin)
@@ -91,7 +91,7 @@ class BackupClient:
 
 
 class _Restored:
-    """A cluster of three in a calm world of its own, each member restored from the same file."""
+    """A fault-free cluster of three members, all restored from the same file."""
 
     def __init__(self, backup: Path, former: Oracle, profile: Profile) -> None:
         self._former = former
@@ -136,7 +136,7 @@ class _Restored:
         self._former.note("cluster restored")
 
     def _serve(self, revision: int) -> None:
-        """Put a key: the history goes on behind the backup's."""
+        """Check that a put continues the history after the backup's revision."""
         world, answers = self._world, list[Answer]()
         put = rpc_pb2.PutRequest(key=b"restored").SerializeToString()
         until = world.now + _PATIENCE_S
@@ -151,6 +151,6 @@ class _Restored:
             if isinstance(answer, bytes):
                 written = rpc_pb2.PutResponse.FromString(answer).header.revision
                 if written <= revision:
-                    self._former.fail("backup_is_one_revision", f"goes on at {written}")
+                    self._former.fail("backup_is_one_revision", f"continues at {written}")
                 return
-        self._former.fail("convergence", f"a restored cluster answers {answers[-1]}")
+        self._former.fail("convergence", f"a restored cluster returns {answers[-1]}")

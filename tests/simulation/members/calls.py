@@ -1,4 +1,4 @@
-"""A client's end of an rpc: requests and answers take time, and the server may die in between."""
+"""The client side of simulated RPCs: messages take time, and the server may die meanwhile."""
 
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -15,21 +15,21 @@ REFUSED_CONNECTION = "connection refused"
 LOST_CONNECTION = "connection lost"
 CLIENT_DEADLINE = "client deadline"
 ROOT = "root"
-"""The name in every client's certificate; a token counts before it."""
+"""The common name in every client's certificate. A token takes precedence."""
 _DETECTION_S = 0.01
 _AMBIGUOUS = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
 
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """How a call ended, if not well."""
+    """The status of a call that ended without a response message."""
 
     code: Code
     text: str
 
     @property
     def is_ambiguous(self) -> bool:
-        """Whether the request may have been, or may yet be, carried out."""
+        """Whether the request may have taken effect, or still may."""
         return self.code in _AMBIGUOUS and self.text != REFUSED_CONNECTION
 
 
@@ -48,9 +48,9 @@ Answer = bytes | Status
 
 
 class UnaryRequest:
-    """One unary rpc; `done` is called once."""
+    """One unary RPC. `done` is called once."""
 
-    def __init__(  # noqa: PLR0913 - the two ends, and what goes between
+    def __init__(  # noqa: PLR0913
         self,
         wire: Wire,
         machine: Machine,
@@ -81,7 +81,7 @@ class UnaryRequest:
     def fail(self, code: int, text: str) -> None:
         self._answer(Status(Code(code), text))
 
-    # --- inside
+    # --- internals
 
     def _arrive(self, path: str, message: bytes) -> None:
         machine = self._machine
@@ -111,21 +111,21 @@ class UnaryRequest:
 
 
 class StreamReader(Protocol):
-    """The client's program behind a stream."""
+    """The application that consumes a stream."""
 
     def received(self, message: bytes, sent_state: int) -> None:
-        """A message, and what `state` was when it was sent."""
+        """Handle a message. `sent_state` is the value of `state` when it was sent."""
         ...
 
     def ended(self, status: Status) -> None:
-        """Nothing more comes."""
+        """Handle the end of the stream."""
         ...
 
 
 class StreamRequest:
-    """One streaming rpc. Messages arrive in order, one after the other at the reader's pace."""
+    """One streaming RPC. Messages arrive in order, at the reader's pace."""
 
-    def __init__(  # noqa: PLR0913 - the two ends, and what goes between
+    def __init__(  # noqa: PLR0913
         self,
         wire: Wire,
         machine: Machine,
@@ -159,7 +159,7 @@ class StreamRequest:
             self._wire.later(self._deliver)
 
     def cancel(self) -> None:
-        """Close without a word."""
+        """Close the stream without a status."""
         if self.is_open:
             self._close()
             if self._is_accepted:
@@ -177,7 +177,7 @@ class StreamRequest:
         self._end = Status(Code(code), text)
         self._read_on()
 
-    # --- inside
+    # --- internals
 
     def pause_reading(self) -> None:
         """Do nothing: a simulated client sends less than one flow-control window."""

@@ -1,4 +1,4 @@
-"""Sequential clients of the keyspace: each issues one operation after the other, at any member."""
+"""Sequential KV clients: each sends one operation at a time, to a random member."""
 
 from collections.abc import Callable, Sequence
 from math import ceil
@@ -21,9 +21,9 @@ _TIMEOUT_S = 9.0
 _AT_EASE = 4.0
 _PREFIX = b"k/"
 _LAST_READABLE = 0.4
-"""Chance that a look at the past goes as far back as can be."""
+"""The probability that a historical read targets the oldest readable revision."""
 _LONG = b"x" * 600
-"""Makes a key too long for one place in a tree."""
+"""A suffix that makes a key exceed LMDB's key size limit."""
 
 _METHODS: dict[type, tuple[str, Callable[[bytes], Response]]] = {
     rpc_pb2.PutRequest: ("KV/Put", rpc_pb2.PutResponse.FromString),
@@ -37,7 +37,7 @@ _METHODS: dict[type, tuple[str, Callable[[bytes], Response]]] = {
 
 
 class Recorder:
-    """Carries the requests of all clients, and notes what becomes of them."""
+    """Sends the requests of all clients, and records their outcomes."""
 
     def __init__(self, wire: Wire, records: Records, cluster: "Cluster") -> None:
         self.wire = wire
@@ -45,7 +45,7 @@ class Recorder:
         self.records = records
         self.cluster = cluster
 
-    def send(  # noqa: PLR0913 - an rpc's fields
+    def send(  # noqa: PLR0913
         self,
         client: str,
         path: str,
@@ -55,9 +55,9 @@ class Recorder:
         member: MemberId | None = None,
         token: str = "",
     ) -> Machine:
-        """Make one rpc at any member if none is named; `answered` is called once. Return where."""
+        """Send an RPC to `member` (default: a random one), and return its machine."""
         machine = self.cluster.machines[member or self.cluster.any_member()]
-        self.world.log(client, "asks", machine.id, type(request).__name__)
+        self.world.log(client, "calls", machine.id, type(request).__name__)
         message = request.SerializeToString()
         UnaryRequest(self.wire, machine, path, message, answered, timeout_s=_TIMEOUT_S, token=token)
         return machine
@@ -71,7 +71,7 @@ class Recorder:
         member: MemberId | None = None,
         token: str = "",
     ) -> None:
-        """Send one request, and record what becomes of it; `done` is called once."""
+        """Send a request and record its outcome. `done` is called once."""
         world, note = self.world, self.cluster.oracle.note
         path, parse = _METHODS[type(request)]
 
@@ -95,7 +95,7 @@ class Recorder:
 
 
 class Client:
-    """Draws its next operation from what it knows."""
+    """A client that picks random operations, based on what it has read so far."""
 
     def __init__(self, name: str, recorder: Recorder) -> None:
         self._name = name
@@ -207,7 +207,7 @@ class Client:
         return request
 
     def _transfer(self) -> Request:
-        """Write two keys and delete a third in one transaction, and look at it from inside."""
+        """Put two keys, delete a third, and read them all, in one transaction."""
         keys = [_PREFIX + b"%d" % number for number in range(self._profile.keys + 2)]
         first, second, third = self._rng.sample(keys, 3)
         request = rpc_pb2.TxnRequest()

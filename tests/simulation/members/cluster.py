@@ -1,4 +1,4 @@
-"""A cluster of whole members: machines, clients, faults and the end, all from one seed."""
+"""A cluster of complete members with clients and faults, all determined by one seed."""
 
 import logging
 from collections import Counter
@@ -38,7 +38,7 @@ from tests.support.world import World
 _CONVERGENCE_S = 120.0
 _CALMING_S = 5.0
 _LAST_OPERATIONS_S = 30.0
-"""The last operations wait for what may still be under way: a pause, a snapshot."""
+"""The final operations may have to wait for a pause or a snapshot to end."""
 _EQUAL_TREES = (
     Tree.KEYS,
     Tree.LONG_KEYS,
@@ -50,23 +50,23 @@ _EQUAL_TREES = (
 )
 _LAST_ATTEMPTS = 3
 _LAST_PAUSE_S = 1.0
-"""Before each further attempt: a member that has just slept refuses what is too much at once."""
+"""The delay between attempts: a member that has just resumed may be overloaded."""
 _FINAL_KEYS = (b"k/0", b"k/1", b"k/2")
 
 
 def run_seed(seed: int, *, is_traced: bool = False) -> Outcome:
-    """Run one seed to its end, or to the first broken guarantee."""
+    """Run one seed to completion, or to the first violation."""
     logger = logging.getLogger("kvstore")
     level = logger.level
     logger.setLevel(logging.CRITICAL + 1)
     try:
         return run(seed, Cluster(seed, is_traced=is_traced), is_traced=is_traced)
     finally:
-        logger.setLevel(level)  # other tests of this process read what is logged
+        logger.setLevel(level)  # other tests in this process inspect the log
 
 
 class Cluster:
-    """One run."""
+    """One simulation run."""
 
     faults_for_s = 55.0
 
@@ -133,20 +133,20 @@ class Cluster:
 
     @property
     def counts(self) -> Counter[str]:
-        """How often what happened."""
+        """The event counters."""
         return self.oracle.counts
 
     @property
     def operations(self) -> int:
-        """How many operations of clients were answered, and well."""
+        """The number of successful client operations."""
         return self.counts["operation ok"]
 
     def converge(self) -> None:
-        """Heal everything, and hold all records against what happened."""
+        """Heal all faults, and verify the clients' records against the history."""
         try:
             self._heal_and_settle()
         except Violation:
-            self._judge()  # what clients have seen says more exactly what is broken, if it does
+            self._judge()  # a violation that clients observed is the more precise diagnosis
             raise
         self._judge()
 
@@ -164,11 +164,11 @@ class Cluster:
         self._backups.judge(self.oracle, self.profile)
 
     def any_member(self) -> MemberId:
-        """Return the member that a client talks to next."""
+        """Pick the member for a client's next request."""
         return self.world.rng.choice(self._present)
 
     def join(self, member_id: MemberId, membership: Membership) -> None:
-        """Start a member that was added, with what another one told it of its cluster."""
+        """Start an added member with the membership that it fetched from a peer."""
         machine = Machine(
             member_id, self.world, self._network, self.oracle, self.profile, membership
         )
@@ -177,7 +177,7 @@ class Cluster:
         machine.start()
         self.oracle.note("member joined")
 
-    # --- what goes on all the time
+    # --- background activity
 
     def _begin(self) -> None:
         profile, world = self.profile, self.world
@@ -208,7 +208,7 @@ class Cluster:
         self.world.after(0.25, self._connect)
 
     def _tell_removed(self) -> None:
-        """Let whoever reaches a member that knows it was removed hear of it, and stop."""
+        """Stop each removed member that is connected to a peer that knows of its removal."""
         for machine in self._alive:
             for other in self._alive:
                 if other.refuses(machine.id) and self._network.is_up(machine.id, other.id):
@@ -304,20 +304,20 @@ class Cluster:
         self._network.break_link(*self.world.rng.sample(self._present, 2))
 
     def _leave_with_old_leader(self) -> None:
-        """Cut a leader off from a majority; its clients stay with it."""
+        """Partition the leader from the majority. Its clients can still reach it."""
         for leader in self._leaders[:1]:
             self._cut([leader.id], 1.0)
 
     def _stall_and_depose(self) -> None:
-        """Let a leader go on believing while its disk waits, then cut it off (etcd #15247)."""
+        """Stall the leader's disk while it keeps leading, then partition it (etcd #15247)."""
         for leader in self._leaders[:1]:
             held_s, believes_s = self._span_s(4.0), self._span_s(1.0, 2.0)
-            for machine in self._alive:  # beside quick disks it would resign
+            for machine in self._alive:  # with fast peers it would resign
                 machine.hold_disk(held_s if machine is leader else believes_s)
             self.world.after(believes_s, self._isolate, leader)
 
     def _put_to_sleep(self) -> None:
-        """Stop a leader's whole computer: its clients wait, and what its peers send is lost."""
+        """Suspend the leader's host: its clients wait, and messages from its peers are lost."""
         for leader in self._leaders[:1]:
             span_s = self._span_s(3.0, 8.0)
             leader.pause(span_s)
@@ -352,17 +352,17 @@ class Cluster:
         victim.post(0.0, victim.defragment)
 
     def _turn_a_bit(self) -> None:
-        """Kill a member; its log is found damaged at the next start, and repaired by its owner."""
+        """Kill a member and corrupt its WAL. The next start detects that, and it is repaired."""
         victim = self._victim()
         victim.kill()
         if victim.turn_a_bit():
             self.oracle.note("bit turned")
         self.world.after(self._span_s(0.01, 0.5), victim.restart)
 
-    # --- the end
+    # --- convergence
 
     def _heal_and_settle(self) -> None:
-        """Heal everything: all members agree, serve, and have lost nothing."""
+        """Heal all faults, and check that all members agree, serve, and have lost nothing."""
         self.is_quiet = True
         self.world.log("all is healed")
         self._network.heal()
@@ -415,7 +415,7 @@ class Cluster:
         )
 
     def _serve_a_last_time(self) -> None:
-        """Write and read through each member, into each watched range."""
+        """Write and read through every member, in every watched range."""
         (leader,) = self._leaders
         voters = leader.node.member.roster.applied.voters
         pending = {(member, key) for member in voters for key in _FINAL_KEYS}
@@ -426,7 +426,7 @@ class Cluster:
                     get = rpc_pb2.RangeRequest(key=key)
                     self._recorder.ask("final", get, read, member=member)
                 elif attempt < _LAST_ATTEMPTS:
-                    # A member that is sent a snapshot forgets what it had asked for.
+                    # Installing a snapshot fails a member's pending requests.
                     self.world.after(_LAST_PAUSE_S, ask, member, key, attempt + 1)
 
             def read(operation: Operation) -> None:
@@ -450,7 +450,7 @@ class Cluster:
             if self.world.now > end:
                 self.oracle.fail("convergence", f"a healed cluster did not serve {sorted(pending)}")
             self.world.run(self.world.now + 0.5)
-            # A member that has just woken up may still pass on that one shall be removed.
+            # A member that has just resumed may still forward a request to remove a member.
             pending -= {each for each in pending if self.machines[each[0]].is_removed}
 
     def _no_lease_is_left(self) -> bool:

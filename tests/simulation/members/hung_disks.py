@@ -1,6 +1,6 @@
-"""Disks that hang, in a share of the seeds: as a fault, and as a check that writes go on.
+"""Hung disks in some seeds: as a fault, and as a check that writes continue.
 
-All is drawn from a random stream of its own, so the other seeds keep their histories.
+This uses a separate RNG, so that it does not change the histories of other seeds.
 """
 
 from random import Random
@@ -15,7 +15,7 @@ _SHARE_OF_SEEDS = 1 / 3
 _MEAN_PAUSE_S = 25.0
 _VOTERS_MIN = 3
 _RESIGNS_ELECTIONS = 3
-"""Two on a real network. Here a round trip and a tick may take half an election timeout."""
+"""Two suffice on a real network. Here a round trip and a tick may take half a timeout."""
 _RECOVERS_ELECTIONS = 10
 """Leaves time for a split vote or two."""
 
@@ -34,7 +34,7 @@ class HungDisks:
             self._schedule_fault()
 
     def check_writes_go_on(self, leader: Machine) -> None:
-        """In a healthy cluster the leader's disk hangs: it resigns, and the others take writes."""
+        """Hang the leader's disk in a healthy cluster; check that it resigns and writes resume."""
         voters = sorted(leader.node.member.consensus.membership.voters)
         if not self._is_enabled or len(voters) < _VOTERS_MIN:
             return

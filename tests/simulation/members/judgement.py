@@ -1,8 +1,8 @@
-"""The records of the clients, held against the history that the members applied.
+"""Verifies the clients' records against the history that the members applied.
 
-Linearizability needs no search here: the store says at which revision each operation took effect,
-so it is enough to carry all of them out again in that order (on a dictionary), and to look that the
-order never contradicts real time.
+Linearizability needs no search here. Each response names the revision at which its operation took
+effect, so it is enough to replay the operations in that order on a dictionary, and to check that
+the order agrees with real time.
 """
 
 from bisect import bisect_left
@@ -23,7 +23,7 @@ State = dict[bytes, bytes]
 
 
 class _Replay:
-    """Carries out requests at one revision on a copy of what was before."""
+    """Replays requests at one revision, on a copy of the previous state."""
 
     def __init__(self, state: State, revision: int) -> None:
         self._state = dict(state)
@@ -90,7 +90,7 @@ class _Replay:
         )
 
     def run(self, operation: Operation) -> object:
-        """Return the response that `operation` ought to have had, without headers."""
+        """Return the expected response of `operation`, without headers."""
         match operation.request:
             case rpc_pb2.PutRequest() as put:
                 return self.put(put)
@@ -105,7 +105,7 @@ class _Replay:
 
 
 def judge(records: Records, oracle: Oracle, *, drift: float) -> None:
-    """Raise the first guarantee that is broken."""
+    """Fail on the first violated guarantee."""
     _linearizable(records, oracle)
     _real_time(records, oracle)
     _explained(records, oracle)
@@ -146,7 +146,7 @@ def _linearizable(records: Records, oracle: Oracle) -> None:
 def _judge_revision(
     operations: list[Operation], states: tuple[State, State], revision: int, oracle: Oracle
 ) -> None:
-    """Judge what took effect at `revision`, between the two states or after the second one."""
+    """Verify the operations at `revision`: its writer, and those that read the result."""
     before, after = states
     events = oracle.history[revision].events if revision > 1 else []
     changed = [(event.is_delete, event.key, event.key_value) for event in events]
@@ -164,7 +164,7 @@ def _judge_revision(
         expected = replay.run(operation)
         if replay.events or _bare(operation.response) != expected:
             oracle.fail(
-                "linearizable", f"{operation} answered {operation.response}, expected {expected}"
+                "linearizable", f"{operation} returned {operation.response}, expected {expected}"
             )
 
 
@@ -181,14 +181,14 @@ def _bare(response: object) -> object:
 
 
 def _is_write(operation: Operation, oracle: Oracle) -> bool:
-    """Whether a successful operation made the revision that its header names."""
+    """Whether a successful operation created the revision in its header."""
     return isinstance(operation.request, _WRITES) and any(
         _values_of(operation.request) & _values(oracle, operation.revision)
     )
 
 
 def _real_time(records: Records, oracle: Oracle) -> None:
-    """What began after something else had ended does not come before it."""
+    """Check that no operation is ordered before one that had finished before it started."""
     known = [
         (operation.returned, operation.revision)
         for operation in records.operations
@@ -217,7 +217,7 @@ def _real_time(records: Records, oracle: Oracle) -> None:
 
 
 def _values_of(request: object) -> set[bytes]:
-    """Return the values that a request may write; each is written by one request only."""
+    """Return the values that a request may write. Each value is unique to one request."""
     match request:
         case rpc_pb2.PutRequest() as put:
             return {put.value}
@@ -243,7 +243,7 @@ def _values(oracle: Oracle, revision: int) -> set[bytes]:
 
 
 def _explained(records: Records, oracle: Oracle) -> None:
-    """Nothing is in the history that nobody asked for, that was refused, or that is there twice."""
+    """Check that every write in the history was requested, not refused, and applied once."""
     source = {
         value: operation
         for operation in records.operations
@@ -255,13 +255,13 @@ def _explained(records: Records, oracle: Oracle) -> None:
         for value in sorted(_values(oracle, revision)):
             operation = source.get(value)
             if operation is None:
-                oracle.fail("no_invention", f"nobody wrote {value!r} of revision {revision}")
+                oracle.fail("no_invention", f"no client wrote {value!r} of revision {revision}")
             if operation.fate is Fate.REFUSED:
                 oracle.fail("refused_means_not_done", f"{operation} is revision {revision}")
             if operation.fate is Fate.OK and operation.revision != revision:
                 oracle.fail("applied_once", f"{operation} is revision {revision} as well")
             if entry.applied_at < operation.invoked:
-                oracle.fail("no_invention", f"{operation} before it was asked")
+                oracle.fail("no_invention", f"{operation} before it was sent")
             if seen.setdefault(value, revision) != revision:
                 oracle.fail("applied_once", f"{operation} at {seen[value]} and {revision}")
             if operation.fate is Fate.UNKNOWN:
@@ -269,7 +269,7 @@ def _explained(records: Records, oracle: Oracle) -> None:
 
 
 def _compactions(records: Records, oracle: Oracle) -> None:
-    """A past that is refused was compacted; one that was compacted is refused."""
+    """Check that a historical read fails with `Compacted` exactly if it was compacted."""
     compactions = [
         operation
         for operation in records.operations
@@ -297,7 +297,7 @@ def _revision_of(compaction: Operation) -> int:
 
 
 def _leases(records: Records, oracle: Oracle, drift: float) -> None:
-    """No key goes by the end of its lease before its client was promised; none is renewed after."""
+    """Check that no lease expires early, and that none is renewed after it has expired."""
     for revision in sorted(oracle.history):
         entry = oracle.history[revision]
         leases = {

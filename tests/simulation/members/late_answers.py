@@ -1,11 +1,11 @@
-"""A fault in several steps: a leader answers what a follower has asked in its former life.
+"""A multi-step fault: a leader responds to requests from a follower's previous incarnation.
 
-Single faults come together like this in one of several thousand runs only:
+Independent faults line up like this only once in several thousand runs:
 
-1. A follower starts again, and the leader is paused. What the follower asks now waits there.
-2. The follower starts once more, and the others elect a new leader.
-3. Their disks stall, so that what the follower asks in this life stays open.
-4. The old leader goes on, and answers.
+1. A follower restarts, and the leader is paused. The follower's requests queue up there.
+2. The follower restarts again, and the others elect a new leader.
+3. Their disks stall, so that the requests of the new incarnation stay pending.
+4. The old leader resumes, and responds.
 """
 
 from collections.abc import Callable
@@ -15,13 +15,13 @@ from tests.simulation.members.machine import Machine
 
 _LOOK_S = 0.05
 _STEP_S_MAX = 8.0
-"""Other faults go on meanwhile: a step that cannot be taken for so long is the last one."""
+"""Other faults continue meanwhile, so give up if a step stays impossible for this long."""
 _ASKING_S = 1.0
-"""Clients get this long to reach the follower, in each of its lives."""
+"""The time that clients get to reach each incarnation of the follower."""
 
 
 class LateAnswers:
-    """One course of the fault."""
+    """One instance of the fault."""
 
     def __init__(self, recorder: Recorder, leader: Machine, follower: Machine) -> None:
         self._cluster = recorder.cluster
@@ -30,7 +30,7 @@ class LateAnswers:
         self._follower = follower
 
     def begin(self) -> None:
-        """Take the first step; each one leads to the next."""
+        """Run the first step. Each step schedules the next."""
         self._restart_follower()
         self._once(self._follows_old_leader, self._pause_leader)
 

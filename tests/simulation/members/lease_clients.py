@@ -1,4 +1,4 @@
-"""Clients that hold a key by a lease: grant, put, renew for a while, then let it end or revoke."""
+"""Lease clients: grant, put, renew for a while, then revoke the lease or let it expire."""
 
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status, StreamRequest
@@ -9,7 +9,7 @@ _RENEWAL_TIMEOUT_S = 2.0
 
 
 class LeaseClient:
-    """Holds one lease after the other."""
+    """Holds one lease at a time."""
 
     def __init__(self, name: str, recorder: Recorder) -> None:
         self._name = name
@@ -75,7 +75,7 @@ class LeaseClient:
         self._next_lease_soon()
 
     def renew_with(self, renewal: "_Renewal") -> StreamRequest:
-        """Open a stream for one renewal at any member."""
+        """Open a keep-alive stream to a random member."""
         machine = self._cluster.machines[self._cluster.any_member()]
         return StreamRequest(
             self._recorder.wire,
@@ -86,9 +86,9 @@ class LeaseClient:
         )
 
     def renewed(self, record: LeaseRecord, asked: float, ttl_s: int) -> None:
-        """Judge and remember an answer."""
+        """Check and record a keep-alive response."""
         now, oracle = self.world.now, self._cluster.oracle
-        self.world.log(self._name, "renewed", record.lease, "asked", asked, "ttl", ttl_s)
+        self.world.log(self._name, "renewed", record.lease, "sent", asked, "ttl", ttl_s)
         if ttl_s > 0:
             oracle.note("lease renewed")
             record.renewals.append((asked, now))
@@ -101,12 +101,12 @@ class LeaseClient:
         self._next_lease_soon()
 
     def not_renewed(self, record: LeaseRecord) -> None:
-        """Try again, or do not."""
+        """Continue after a failed renewal."""
         self._hold_on(record)
 
 
 class _Renewal:
-    """One question on a stream of its own."""
+    """One keep-alive request on its own stream."""
 
     def __init__(self, client: LeaseClient, record: LeaseRecord) -> None:
         self._client = client

@@ -1,4 +1,4 @@
-"""Clients of the Lock service: one lock, held by leases; judged by the product's own checker."""
+"""Lock service clients that contend for one lock, verified by `kvstore.check`."""
 
 from kvstore.base.errors import Code
 from kvstore.check import History, Outcome
@@ -16,12 +16,12 @@ _NAME = LOCK_PREFIX + b"mutex"
 
 
 class LockRecords:
-    """What all clients of locks remember, as the checker reads it."""
+    """The operations of all lock clients, in the checker's format."""
 
     def __init__(self) -> None:
         self._operations: list[Noted] = []
 
-    def note(  # noqa: PLR0913 - an operation's fields
+    def note(  # noqa: PLR0913
         self,
         client: str,
         kind: str,
@@ -32,10 +32,10 @@ class LockRecords:
         answer: Answer,
         result: Fields,
     ) -> None:
-        """Remember one operation; `result` counts if the answer was a good one."""
+        """Record one operation. `result` is used only if it succeeded."""
         outcome = Outcome.OK
         if isinstance(answer, Status):
-            # The service passes on what stopped it halfway, as etcd's does, with code Unknown.
+            # Like etcd's, the service reports a failure partway through with code Unknown.
             is_refused = answer.text == REFUSED_CONNECTION
             outcome = Outcome.REFUSED if is_refused else Outcome.UNKNOWN
         self._operations.append(
@@ -52,14 +52,14 @@ class LockRecords:
         )
 
     def judge(self, oracle: Oracle) -> None:
-        """Raise if two clients held the lock at once, or a token went back."""
+        """Fail if two clients held the lock concurrently, or a fencing token decreased."""
         finding = check_locks(History(operations=tuple(self._operations)))
         if finding.verdict is not Verdict.HOLDS:
             oracle.fail("lock_safety", finding.summary)
 
 
 class LockClient:
-    """Takes the lock, holds it for a while, and lets it go, or its lease end."""
+    """Takes the lock, holds it for a while, then releases it or lets its lease expire."""
 
     def __init__(self, name: str, recorder: Recorder, records: LockRecords) -> None:
         self._name = name
@@ -84,7 +84,7 @@ class LockClient:
         def granted(answer: Answer) -> None:
             ttl = 0.0
             if not isinstance(answer, Status):
-                # By a member's clock, which may be a fast one.
+                # The member's clock may run fast.
                 drift = self._cluster.profile.drift
                 ttl = rpc_pb2.LeaseGrantResponse.FromString(answer).TTL / (1 + drift)
             self._note("grant", {"id": self._lease}, invoked, answer, {"ttl": ttl})
@@ -102,9 +102,9 @@ class LockClient:
 
         def locked(answer: Answer) -> None:
             if isinstance(answer, Status):
-                is_over = answer.code is Code.UNKNOWN  # the lease ended while it waited
+                is_over = answer.code is Code.UNKNOWN  # the lease expired during the wait
                 self._note("lock", arguments, invoked, answer, {})
-                self._cluster.oracle.note("lock not taken" if is_over else "lock unanswered")
+                self._cluster.oracle.note("lock not taken" if is_over else "lock outcome unknown")
                 self._again_soon()
                 return
             response = v3lock_pb2.LockResponse.FromString(answer)
@@ -118,7 +118,7 @@ class LockClient:
 
     def _let_go(self, key: str) -> None:
         if self._cluster.is_quiet or self._rng.random() < 0.3:
-            self._again_soon()  # as one that died: the lease has to end by itself
+            self._again_soon()  # like a crashed client: the lease must expire
             return
         invoked = self._world.now
 

@@ -1,6 +1,6 @@
-"""Looks at what one member has stored: backups, hashes, streamed lists.
+"""Inspections of one member's storage: backups, hashes and streamed lists.
 
-Each must show every write that was answered before it was asked for, whichever member was asked.
+Each must include every write acknowledged before it was requested, on any member.
 """
 
 from collections.abc import Callable
@@ -20,7 +20,7 @@ _KEYS = rpc_pb2.RangeRequest(key=b"k/", range_end=b"k0")
 
 
 class Looking:
-    """One look, from the moment at which it is asked for."""
+    """An inspection in progress."""
 
     def __init__(self, recorder: Recorder, machine: Machine, what: str) -> None:
         self._recorder = recorder
@@ -30,7 +30,7 @@ class Looking:
         self._node, self._lonely = self._majority()
 
     def has_shown(self, revision: int) -> None:
-        """Note the revision that was shown, unless the member had no majority to ask."""
+        """Record the revision that was returned, unless the member lacked a quorum."""
         if self._majority() == (self._node, self._lonely):
             look = Look(self._what, self._machine.id, self._invoked, revision)
             self._recorder.records.looks.append(look)
@@ -51,7 +51,7 @@ def backup_revision(backup: bytes) -> int:
 
 
 class LookClient:
-    """An operator who compares hashes and reads lists, at any member."""
+    """An operator who requests hashes and streamed lists from random members."""
 
     def __init__(self, name: str, recorder: Recorder) -> None:
         self._name = name

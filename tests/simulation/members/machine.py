@@ -1,4 +1,4 @@
-"""One simulated computer: a disk and keyspaces that survive, and a member that does not."""
+"""One simulated host. Its disk and keyspaces survive a crash; its member process does not."""
 
 import errno
 from collections import deque
@@ -40,17 +40,18 @@ _WAL = Path("/member/wal")
 _PLAIN_MEMBER = 1
 _RESTART_S = 0.3
 _FULL_DISK_BYTES = 6000
-"""What is left on a full disk: a record or two may still fit."""
+"""The space left on a full disk: a record or two may still fit."""
 
 
 _Action = tuple[Callable[..., None], tuple[object, ...]]
-"""What a machine does, and with which arguments."""
+"""A callback and its arguments."""
 
 
 class _ObservedHost:
-    """A member, as its engine sees it, with the oracle looking on.
+    """Wraps a member's `ConsensusHost` interface to report calls to the oracle.
 
-    It does not inherit from `ConsensusHost`: `make sim` runs on compiled code, which forbids that.
+    It does not inherit from `ConsensusHost`, because mypyc forbids that and `make sim` runs
+    compiled code.
     """
 
     def __init__(self, host: ConsensusHost, me: MemberId, oracle: Oracle) -> None:
@@ -81,9 +82,9 @@ class _ObservedHost:
 
 
 class Machine:
-    """See the module. `connections` are what clients hold open to its member."""
+    """A host that runs one member, and can be paused, killed or powered off."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that a machine is connected to
+    def __init__(  # noqa: PLR0913, PLR0917
         self,
         member_id: MemberId,
         world: World,
@@ -100,7 +101,7 @@ class Machine:
         """Virtual time that each call of the watch hub takes."""
         self.methods: dict[str, Method] = {}
         self.connections: dict[object, Callable[[], None]] = {}
-        """Whoever is to be told when the process ends."""
+        """The clients' open connections, each with a callback for when the process exits."""
         self._world = world
         self._network = network
         self._oracle = oracle
@@ -118,9 +119,9 @@ class Machine:
         self._is_healed = False
         self._start_cut_after: int | None = None
         self._rot: tuple[Path, int, int] | None = None
-        """File, offset and bits that have turned on the disk, until somebody notices."""
+        """The file, offset and bit mask of a corruption that has not been detected yet."""
 
-    # --- life
+    # --- lifecycle
 
     def start(self) -> None:
         """Start the member's process; the power may be cut while it starts."""
@@ -161,7 +162,7 @@ class Machine:
         self._world.log(self.id, "starts at", self.node.member.machine.applied.index)
 
     def restore(self, backup: Path) -> None:
-        """Fill the empty disk from a backup, as that of a founder of a new cluster."""
+        """Restore a backup onto the empty disk, as an initial member of a new cluster."""
         plan = Plan(data_dir=_WAL.parent, wal_dir=None, founders=self._founders, member_id=self.id)
         backend = self.keyspaces.open(GENERATION)
         head, _ = fill_keyspace(backup, plan, backend, lambda _: None)
@@ -175,13 +176,13 @@ class Machine:
         begin_log(wal, plan, head)
 
     def kill(self) -> None:
-        """End the process at once; what the operating system was told stays."""
+        """Kill the process. Writes that reached the page cache survive."""
         self._end()
         self._disk.kill()
         self.keyspaces.kill()
 
     def cut_power(self) -> None:
-        """End everything; what was not synced may be lost, or torn."""
+        """Cut the power. Unsynced writes may be lost or torn."""
         self._end()
         self._start_cut_after = self._world.rng.randint(1, 4)
         self._log_worker.cut_off()
@@ -192,12 +193,12 @@ class Machine:
         self.keyspaces.crash()
 
     def restart(self) -> None:
-        """Start again, unless it runs, or was removed from its cluster."""
+        """Start the member, unless it is running or has been removed."""
         if not (self.is_alive or self.is_removed):
             self.start()
 
     def publish_name(self) -> None:
-        """Let the member tell its cluster its name, as one does when it has started."""
+        """Publish the member's attributes, as a server does at startup."""
         name = raft_pb2.MemberAttributes(name=f"m{self.id}", birth=self.id)
 
         def done(outcome: Outcome) -> None:
@@ -208,29 +209,29 @@ class Machine:
         self.node.member.propose(OperationKind.MEMBER_ATTRIBUTES, payload, done)
 
     def hear_of_removal(self) -> None:
-        """Be refused by another member, for good."""
+        """Stop the member, because a peer has refused it as removed."""
         if not self.is_removed:
             self._stopped(MemberRemoved("refused by a peer"))
 
     def refuses(self, peer: MemberId) -> bool:
-        """Whether its member tells `peer` that it was removed."""
+        """Whether this member refuses `peer` as removed."""
         return self.is_alive and peer in self._links.refused
 
     def post(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
-        """Run `action` in this life, in `delay_s`, or when the pause ends."""
+        """Run `action` after `delay_s` or the current pause, unless the process exits first."""
         self._world.after(delay_s, self._act, self._life, self._held_up, action, arguments)
 
     def set_timer(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
-        """Do the same, but after a pause run `action` behind all that was posted.
+        """Like `post`, but after a pause run `action` after all posted actions.
 
-        An event loop that wakes up reads its sockets before it looks at the clock.
+        A resumed event loop reads its sockets before it runs timers.
         """
         self._world.after(delay_s, self._act, self._life, self._late_timers, action, arguments)
 
     # --- faults
 
     def pause(self, duration_s: float) -> None:
-        """Stop the process without its knowledge; its clock goes on."""
+        """Suspend the process. Its clock keeps running."""
         self._paused_until = max(self._paused_until, self._world.now + duration_s)
 
     @property
@@ -239,34 +240,34 @@ class Machine:
 
     @property
     def leads(self) -> bool:
-        """Whether its member leads, as far as it knows."""
+        """Whether the member considers itself the leader."""
         return self.node.member.is_leader
 
     def hold_disk(self, duration_s: float) -> None:
-        """Let no sync return for some time."""
+        """Block all syncs for `duration_s`."""
         until = max(self._world.now + duration_s, self._hangs_until)
         self._log_worker.held_until = until
         self._disk_worker.held_until = until
 
     def hang_disk(self, duration_s: float) -> None:
-        """As `hold_disk`; but if the loop itself syncs meanwhile, it stops until the end."""
+        """Like `hold_disk`, but a sync on the event loop also blocks the whole process."""
         self._hangs_until = self._world.now + duration_s
         self.hold_disk(duration_s)
 
     def fail_syncs(self) -> None:
-        """Let the next sync fail: the member has to stop."""
+        """Make the next sync fail, which must stop the member."""
         self._may_fail = True
         self.keyspaces.fail_syncs(syncs_fail=True)
         self._disk.fault = _failing_sync
 
     def fill_disk(self) -> None:
-        """Leave hardly any space, until `free_disk` or the next start."""
+        """Leave almost no free space, until `free_disk` or the next start."""
         self._may_fail = True
         self._disk.free_bytes = self._world.rng.randint(0, _FULL_DISK_BYTES)
         self.keyspaces.fill(is_full=True)
 
     def fill_log_disk(self) -> None:
-        """Leave no space to the log, which may have a disk of its own."""
+        """Fill only the WAL's disk."""
         self._disk.free_bytes = 0
 
     def free_disk(self) -> None:
@@ -274,7 +275,7 @@ class Machine:
         self.keyspaces.fill(is_full=False)
 
     def defragment(self) -> None:
-        """Copy the keyspace, and go on with the copy."""
+        """Start a defragmentation, unless one is running."""
 
         def done(error: RpcError | None) -> None:
             self._oracle.note("defragmented" if error is None else f"refused: {error.message}")
@@ -283,7 +284,7 @@ class Machine:
             self.node.defragmentation.start(done)
 
     def turn_a_bit(self) -> bool:
-        """Turn one bit of what its log, now closed, has promised; return whether there is any."""
+        """Flip a bit in the durable part of the closed WAL; return False if that is empty."""
         assert not self.is_alive
         names = self._disk.names(_WAL)
         log = recover(_WAL, names, self._disk, WalIdentity(CLUSTER, self.id))
@@ -298,7 +299,7 @@ class Machine:
         return True
 
     def heal(self) -> None:
-        """End all faults for good, but pauses: what has waited must come in its order."""
+        """End all faults except pauses, whose queued actions must still run in order."""
         self._is_healed = True
         self._repair()
         self.restart()
@@ -318,10 +319,10 @@ class Machine:
         self.post(0.0, self._link_down, peer)
 
     def deliver(self, sender: MemberId, message: bytes, *, is_stale: bool) -> None:
-        if not is_stale:  # the transport ends a link as a whole
+        if not is_stale:  # the transport discards a closed link's messages
             self._act(self._life, self._held_up, self._receive, (sender, message))
 
-    # --- inside
+    # --- internals
 
     def _open(self, entropy: SeededEntropy) -> None:
         world, profile, member_id = self._world, self._profile, self.id
@@ -335,7 +336,7 @@ class Machine:
             entropy=entropy,
         )
         self._machine = opened.machine
-        # One member applies everything in the plain way: in the end it must hold what others hold.
+        # One member runs without fast paths, and must end up with the same state as the others.
         self._machine.has_fast_paths = fast_paths.ARE_ON and member_id != _PLAIN_MEMBER
         self.journal = opened.journal
         clock = DriftingClock(world, rate=self._rate)
@@ -412,8 +413,10 @@ class Machine:
         action: Callable[..., None],
         arguments: tuple[object, ...],
     ) -> None:
-        """Run `action`; in a pause, put it behind what is `held_up` already."""
-        if life != self._life or not self.is_alive:  # a client may write to one that has just ended
+        """Run `action`, or queue it in `held_up` during a pause."""
+        if (
+            life != self._life or not self.is_alive
+        ):  # a client may write to a process that just exited
             return
         if self._held_up or self._late_timers or self.is_paused:
             if not (self._held_up or self._late_timers):
@@ -423,7 +426,7 @@ class Machine:
         action(*arguments)
 
     def _go_on(self, life: int) -> None:
-        """Do what a pause held up, in the order in which it came; a pause may have grown longer."""
+        """Run the actions queued during a pause in order, unless the pause was extended."""
         if life != self._life:
             return
         if self.is_paused:
@@ -453,16 +456,16 @@ class Machine:
             self.post(0.0, self.kill)
             return
         if not self._may_fail or not isinstance(failure, MemberFailed):
-            # Out of the world's own loop: inside the step it would stop the member once more.
+            # Raise from the world's loop: inside this step it would stop the member again.
             self._world.after(0.0, _raise, failure)
             return
         self._oracle.note("member stopped by its disk")
         self._world.log(self.id, "stops:", failure)
-        # The process ends in an orderly way, after the step under way.
+        # The process exits cleanly after the current step.
         self.post(0.0, self._exit)
 
     def _repair(self) -> None:
-        """Bring the disk back to what it was."""
+        """Undo the injected corruption."""
         if self._rot is not None:
             self._disk.rot(*self._rot)
             self._rot = None
@@ -491,7 +494,9 @@ class Machine:
             lost()
 
     def _fault(self, operation: str, path: Path) -> None:
-        if operation == "sync" and self._world.now < self._hangs_until:  # no worker runs now
+        if (
+            operation == "sync" and self._world.now < self._hangs_until
+        ):  # so this sync is on the event loop
             self._oracle.note("loop blocked by a hung disk")
             self.pause(self._hangs_until - self._world.now)
         if self._start_cut_after is not None:

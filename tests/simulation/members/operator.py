@@ -1,4 +1,4 @@
-"""An operator who changes the members all the time: adds, starts, promotes and removes them."""
+"""An operator who continuously adds, starts, promotes and removes members."""
 
 from collections.abc import Mapping
 
@@ -12,7 +12,7 @@ from tests.simulation.members.machine import Machine
 
 _PATIENCE_S = (0.5, 3.0)
 _MORE_MAX = 2
-"""So many members may be there beyond those that the cluster began with."""
+"""The most members beyond the cluster's initial size."""
 _NAMES = {
     rpc_pb2.MemberAddRequest: "MemberAdd",
     rpc_pb2.MemberPromoteRequest: "MemberPromote",
@@ -21,7 +21,7 @@ _NAMES = {
 
 
 class Operator:
-    """Looks who is there, and decides by dice what is to change; never trusts a lost answer."""
+    """Lists the members before each random change, so a lost response does not matter."""
 
     def __init__(self, name: str, recorder: Recorder) -> None:
         self._name = name
@@ -58,7 +58,7 @@ class Operator:
     def _start_those_added(
         self, present: Mapping[MemberId, rpc_pb2.Member], asked: Machine
     ) -> None:
-        """Start whom nobody has started yet, with what the member that was asked knows."""
+        """Start the added members that are not running yet, with the queried member's view."""
         if not asked.is_alive:
             return
         membership = asked.node.member.roster.applied

@@ -1,4 +1,4 @@
-"""What really happened, as the members apply it: the judge of all records."""
+"""The ground truth: what the members actually applied."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -24,7 +24,7 @@ class Revision:
 
 
 class Oracle:
-    """Sees every member's entries, revisions and leaderships; all members must agree on them."""
+    """Observes every member's entries, revisions and leaderships, and checks that they agree."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -38,7 +38,7 @@ class Oracle:
         raise Violation(guarantee, f"{detail} (at {self._world.now - START:.4f} s)")
 
     def note(self, what: str, count: int = 1) -> None:
-        """Count something that ought to happen in some seeds."""
+        """Count an event that should occur in some seeds."""
         self.counts[what] += count
 
     @property
@@ -46,7 +46,7 @@ class Oracle:
         return 1 + len(self.history)
 
     def entries_committed(self, member: MemberId, entries: Sequence[Entry]) -> None:
-        """All members apply the same entries, and no batch twice."""
+        """Check that all members apply the same entries, and no batch twice."""
         for entry in entries:
             seen = (entry.term, crc32(entry.data, entry.kind))
             known = self._entries.get(entry.index)
@@ -63,7 +63,7 @@ class Oracle:
                     self.fail("applied_once", f"batch {batch.id} at {index} and {entry.index}")
 
     def revisions_applied(self, member: MemberId, turn: Sequence[Changes]) -> None:
-        """A revision holds the same events on all members, also when it is applied again."""
+        """Check that a revision has the same events on all members, also when replayed."""
         for revision, events in with_previous(turn):
             known = self.history.get(revision)
             if known is None:
@@ -75,7 +75,7 @@ class Oracle:
                 self.fail("state_equality", f"{member} has other events at revision {revision}")
 
     def leads(self, member: MemberId, term: Term) -> None:
-        """A term has one leader."""
+        """Check that a term has only one leader."""
         known = self._leaders.setdefault(term, member)
         if known != member:
             self.fail("one_leader_a_term", f"{known} and {member} lead term {term}")

@@ -1,4 +1,4 @@
-"""What one seed's world is like: sizes, speeds and faults, drawn at extremes."""
+"""A seed's parameters: sizes, speeds and fault rates, biased toward extremes."""
 
 from dataclasses import dataclass
 from random import Random
@@ -9,35 +9,35 @@ from kvstore.raft.timing import RaftTiming
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Profile:
-    """The dice of one seed. Rates are per virtual second."""
+    """The parameters of one seed. Rates are per virtual second."""
 
     voters: int
     timing: RaftTiming
     iteration_s: float
-    """How long an iteration of a member's loop takes: what comes meanwhile shares the next."""
+    """The duration of a loop iteration. Input that arrives meanwhile shares the next one."""
     ticks: int
-    """How often a member looks at its clock in a heartbeat's time."""
+    """The number of ticks per heartbeat interval."""
     delay_s: tuple[float, float]
     client_delay_s: tuple[float, float]
     leftovers: float
     message_loss: float
-    """Chance that a message is not even queued, as when a link's queue is full."""
+    """The probability that a message is dropped, as when a link's queue is full."""
     drift: float
     disk_s: tuple[float, float]
     limits: Limits
     clients: int
     think_s: float
-    """Mean pause of a client between two operations."""
+    """A client's mean pause between two operations."""
     waves_s: float
-    """Clients begin at multiples of this, and so together; 0: each at its own time."""
+    """Clients start operations at multiples of this, and so concurrently; 0: independently."""
     watchers: int
     lease_clients: int
     lock_clients: int
     append_clients: int
     has_authentication: bool
-    """Whether it is switched on, early in the run."""
+    """Whether authentication is enabled early in the run."""
     has_operator: bool
-    """Whether the members change."""
+    """Whether the membership changes."""
     has_backups: bool
     """Whether backups are taken, and a new cluster is restored from one in the end."""
     keys: int
@@ -45,9 +45,9 @@ class Profile:
     faults: float
     weights: dict[str, int]
     start_cuts: float
-    """Chance that the power is cut while a member starts."""
+    """The probability of a power cut while a member starts."""
     switch_cuts: float
-    """Chance that it is cut soon after a snapshot was installed."""
+    """The probability of a power cut soon after a snapshot is installed."""
 
     @classmethod
     def draw(cls, rng: Random) -> "Profile":
@@ -99,7 +99,7 @@ class Profile:
                 "transfer": rng.choice((0, 1, 2)),
                 "defragment": rng.choice((0, 1)),
                 "bit_rot": rng.choice((0, 0, 1)),
-                # The operator has no password: addresses change only where none is asked for.
+                # The operator has no password, so addresses change only without authentication.
                 "address": 0 if has_authentication else rng.choice((0, 1, 2)),
             },
             start_cuts=rng.choice((0.0, 0.3)),

@@ -1,4 +1,4 @@
-"""What clients remember of each operation: the history that is judged."""
+"""The clients' records of their operations, which `verification` checks."""
 
 from dataclasses import dataclass, field
 from enum import Enum
@@ -26,17 +26,17 @@ Response = (
 
 
 class Fate(Enum):
-    """What a client knows in the end."""
+    """The outcome of an operation, as far as its client knows."""
 
     OK = "ok"
     REFUSED = "refused"
-    """Certainly nothing was changed, now or later."""
+    """The operation definitely has no effect, now or later."""
     UNKNOWN = "unknown"
 
 
 @dataclass(slots=True)
 class Operation:
-    """One rpc of one client."""
+    """One RPC of one client."""
 
     client: str
     member: int
@@ -67,40 +67,40 @@ class Operation:
 
 @dataclass(slots=True)
 class LeaseRecord:
-    """What a client knows of a lease that it was granted."""
+    """A client's record of a lease that it was granted."""
 
     lease: int
     ttl_s: int
     granted: float
-    """When the grant was asked for."""
+    """When the grant request was sent."""
     renewals: list[tuple[float, float]] = field(default_factory=list)
-    """(asked, answered) of each that succeeded."""
+    """The request and response times of each successful renewal."""
     may_be_revoked: bool = False
-    """Whether a revoke was ever asked for."""
+    """Whether a revoke was ever requested."""
 
     def promised_until(self, instant: float, *, drift: float) -> float:
-        """Return the earliest end that the answers up to `instant` allow."""
+        """Return the earliest expiry that the responses up to `instant` allow."""
         begun = [asked for asked, answered in self.renewals if answered <= instant]
         return max([self.granted, *begun]) + self.ttl_s / (1 + drift)
 
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """A look at what one member has stored, which is no operation on keys."""
+    """A completed backup, hash or streamed list of one member."""
 
     what: str
     member: int
     invoked: float
     revision: int
-    """The revision that it showed."""
+    """The revision that it returned."""
 
 
 @dataclass(slots=True)
 class Records:
-    """All that the clients of a run remember."""
+    """The records of all clients of a run."""
 
     operations: list[Operation] = field(default_factory=list)
     seen: list[tuple[float, int]] = field(default_factory=list)
-    """(instant, revision) that some client was told by a watch."""
+    """(time, revision) for each watch response that a client received."""
     looks: list[Look] = field(default_factory=list)
     leases: dict[int, LeaseRecord] = field(default_factory=dict)

@@ -1,6 +1,6 @@
-"""Links with a bandwidth, in a share of the seeds: as a fault, and as a check of a healthy cluster.
+"""Bandwidth-limited links in some seeds: as a fault, and as a check of a healthy cluster.
 
-All is drawn from a random stream of its own, so the other seeds keep their histories.
+This uses a separate RNG, so that it does not change the histories of other seeds.
 """
 
 from random import Random
@@ -17,7 +17,7 @@ _SHARE_OF_SEEDS = 1 / 3
 _MEAN_PAUSE_S = 15.0
 _VALUE_BYTES = 32 * KIB
 _TRANSFER_ELECTIONS = 1.5
-"""How many election timeouts a large value takes from one member to another."""
+"""The time to send a large value between two members, in election timeouts."""
 
 
 class SlowLinks:
@@ -34,10 +34,10 @@ class SlowLinks:
             self._schedule_fault()
 
     def check_large_writes(self, leader: Machine) -> None:
-        """In a healthy cluster, values that are slow to arrive cause no election, and stop no read.
+        """Check that slow transfers of large values cause no election and block no read.
 
-        One is put at the leader, which must succeed. Another is forwarded by a follower at the same
-        time, ahead of its acknowledgements; with two transfers, that one may time out.
+        One value is put on the leader, which must succeed. A follower concurrently forwards
+        another, ahead of its acknowledgments. That one needs two transfers, and may time out.
         """
         member, oracle = leader.node.member, self._cluster.oracle
         followers = sorted(member.roster.applied.voters - {leader.id})
@@ -63,7 +63,7 @@ class SlowLinks:
         oracle.note("large put over a slow link")
 
     def _ask(self, member: MemberId, request: Request) -> list[Operation]:
-        """Send a request; the returned list gets its operation when that has ended."""
+        """Send a request. Its operation is appended to the returned list on completion."""
         ended: list[Operation] = []
         self._recorder.ask("large", request, ended.append, member=member)
         return ended

@@ -1,4 +1,4 @@
-"""Clients that watch: resumed at any member where they ended, read slowly, judged at the end."""
+"""Watch clients that read slowly and resume on random members. They are verified at the end."""
 
 from collections.abc import Mapping
 
@@ -17,7 +17,7 @@ _RANGES = ((b"k/", prefix_end(b"k/")), (b"k/0", b""), (b"k/1", b"k/4"), (b"\x00"
 
 
 class WatchClient:
-    """One program that wants to know all that happens to some keys, one stream at a time."""
+    """Follows all changes to a key range, over one stream at a time."""
 
     def __init__(self, name: str, recorder: Recorder) -> None:
         self._name = name
@@ -36,7 +36,7 @@ class WatchClient:
         self._open()
         self._restless()
 
-    # --- the client's life
+    # --- opening streams
 
     def _open(self) -> None:
         machine = self._cluster.machines[self._cluster.any_member()]
@@ -79,7 +79,7 @@ class WatchClient:
         self._stream.request(request.SerializeToString())
 
     def _restless(self) -> None:
-        """Ask for progress, or go elsewhere, from time to time."""
+        """Periodically request progress, or reconnect to another member."""
         if self._cluster.is_quiet:
             return
         self._world.after(self._rng.uniform(0.5, 4.0), self._restless)
@@ -98,7 +98,7 @@ class WatchClient:
         self._stream = None
         self._world.after(self._rng.uniform(0.01, 0.5), self._open)
 
-    # --- what the stream says
+    # --- responses
 
     def received(self, message: bytes, sent_state: int) -> None:
         response = rpc_pb2.WatchResponse.FromString(message)
@@ -126,16 +126,16 @@ class WatchClient:
         self._begin_again()
 
     def _advance(self) -> None:
-        """Resume behind what the first watch of the stream was told."""
+        """Move the resume point past what the stream's first watch has received."""
         if self._reader.all_watches:
             record = self._reader.all_watches[0]
             told = max([record.first_revision - 1, *(_told(seen) for seen in record.seen[-1:])])
             self._next_revision = max(self._next_revision, told + 1)
 
-    # --- the end
+    # --- verification
 
     def has_seen_last(self, history: Mapping[int, Revision]) -> bool:
-        """Whether each open watch was told of the last event that it wants."""
+        """Whether every open watch has received the last event that matches it."""
         if self._stream is None or self._reader.requested:
             return False
         return all(
@@ -144,7 +144,7 @@ class WatchClient:
         )
 
     def judge(self, history: ListHistory) -> None:
-        """Hold every watch that ever was against the history."""
+        """Verify all watches, open or closed, against the history."""
         for record in self.finished + self._reader.all_watches:
             for name, check in VALIDATORS.items():
                 try:
@@ -168,7 +168,7 @@ def _last_wanted(record: WatchRecord, history: Mapping[int, Revision]) -> int:
 
 
 def _told(seen: Seen) -> int:
-    """Return up to which revision a response told everything."""
+    """Return the revision up to which a response is complete."""
     return seen.events[-1].kv.mod_revision if seen.events else seen.header_revision
 
 

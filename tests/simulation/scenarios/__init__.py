@@ -1,1 +1,1 @@
-"""Named situations, reached by whole members in a world that a test steers."""
+"""Directed scenarios on complete simulated members."""

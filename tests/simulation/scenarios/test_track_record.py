@@ -1,6 +1,6 @@
-"""Situations in which etcd was wrong once, reached by whole members; docs/track_record.md.
+"""Scenarios of past etcd bugs, run on complete members. See docs/track_record.md.
 
-Those that concern the watch hub alone are in tests/unit/watch/test_track_record.py.
+Those that involve only the watch hub are in tests/unit/watch/test_track_record.py.
 """
 
 import pytest
@@ -33,7 +33,7 @@ def state(machine: Machine) -> tuple[int, int, list[bytes]]:
 
 
 @pytest.mark.parametrize("is_power_cut", [False, True], ids=["kill", "power cut"])
-def test_13766_a_crash_under_load_leaves_index_and_data_of_one_moment(
+def test_13766_a_crash_under_load_keeps_the_applied_index_and_data_consistent(
     *, is_power_cut: bool
 ) -> None:
     lab = MemberLab(3, SMALL)
@@ -59,7 +59,7 @@ def test_13766_a_crash_under_load_leaves_index_and_data_of_one_moment(
     assert first == second == third
 
 
-def test_14370_one_member_answers_nothing_that_a_crash_takes_back() -> None:
+def test_14370_a_single_member_acknowledges_no_write_that_a_crash_loses() -> None:
     lab = MemberLab(1)
     alone = lab.leader()
     answers: list[Answer] = []
@@ -76,7 +76,7 @@ def test_14370_one_member_answers_nothing_that_a_crash_takes_back() -> None:
     assert state(lab.leader())[0] >= last
 
 
-def test_17780_a_crash_during_compaction_takes_no_revision_back() -> None:
+def test_17780_a_crash_during_compaction_does_not_lower_the_revision() -> None:
     lab = MemberLab(1, SMALL)
     alone = lab.leader()
     request = rpc_pb2.TxnRequest()
@@ -103,7 +103,7 @@ def test_17780_a_crash_during_compaction_takes_no_revision_back() -> None:
     assert store.revision == revision + 1
 
 
-def test_18055_a_second_snapshot_waits_while_the_first_is_about_to_be_in_force() -> None:
+def test_18055_a_second_snapshot_is_ignored_while_the_first_is_being_installed() -> None:
     lab = MemberLab(3, SMALL)
     leader, follower = lab.leader(), lab.follower()
     lab.isolate(follower)
@@ -122,7 +122,7 @@ def test_18055_a_second_snapshot_waits_while_the_first_is_about_to_be_in_force()
     assert lab.value(follower, b"k0") == b"v" * 100
 
 
-def test_20418_a_read_that_a_leader_took_before_its_pause_is_not_answered_from_it() -> None:
+def test_20418_a_paused_leader_serves_no_stale_read() -> None:
     lab = MemberLab(3)
     former = lab.leader()
     lab.put(former, b"k", b"old")
@@ -142,11 +142,11 @@ def test_20418_a_read_that_a_leader_took_before_its_pause_is_not_answered_from_i
         if isinstance(answer, bytes):
             assert rpc_pb2.RangeResponse.FromString(answer).kvs[0].value == b"new"
     assert len(later) == 1
-    (first,) = answers  # either is right: the read began before the write
+    (first,) = answers  # either result is valid: the read started before the write
     assert isinstance(first, bytes | Status)
 
 
-def test_jepsen_2014_a_leader_cut_off_from_its_quorum_answers_no_read() -> None:
+def test_jepsen_2014_a_leader_without_a_quorum_serves_no_linearizable_read() -> None:
     lab = MemberLab(3)
     former = lab.leader()
     lab.put(former, b"k", b"old")
@@ -154,13 +154,13 @@ def test_jepsen_2014_a_leader_cut_off_from_its_quorum_answers_no_read() -> None:
     answers: list[Answer] = []
     lab.ask(former, "KV/Range", rpc_pb2.RangeRequest(key=b"k"), answers)
     lab.elapse(ELECTION_S / 2)
-    assert former.leads, "it still believes"
+    assert former.leads, "it has not stepped down yet"
     assert not answers
     stale: list[Answer] = []
     serializable = rpc_pb2.RangeRequest(key=b"k", serializable=True)
     lab.ask(former, "KV/Range", serializable, stale)
     lab.elapse(0.1)
-    assert len(stale) == 1, "who asks for the past gets it"
+    assert len(stale) == 1, "serializable reads are still served"
 
 
 def lock(lab: MemberLab, lease: int, answers: list[Answer]) -> None:
@@ -175,7 +175,7 @@ def lock(lab: MemberLab, lease: int, answers: list[Answer]) -> None:
     )
 
 
-def test_jepsen_2020_a_waiter_whose_lease_ends_is_not_given_the_lock() -> None:
+def test_jepsen_2020_a_waiter_whose_lease_expires_does_not_get_the_lock() -> None:
     lab = MemberLab(3)
     leader = lab.leader()
     lab.grant(leader, 1, 60)
@@ -186,14 +186,14 @@ def test_jepsen_2020_a_waiter_whose_lease_ends_is_not_given_the_lock() -> None:
     assert isinstance(first[0], bytes)
     waiter: list[Answer] = []
     lock(lab, 2, waiter)
-    lab.elapse(5.0)  # the waiter's lease, and with it its key, is gone
+    lab.elapse(5.0)  # the waiter's lease expires, which deletes its key
     revoke = rpc_pb2.LeaseRevokeRequest(ID=1)
     lab.call(leader, "Lease/LeaseRevoke", revoke, rpc_pb2.LeaseRevokeResponse)
     lab.elapse(2.0)
     assert not any(isinstance(answer, bytes) for answer in waiter), "granted to a dead lease"
 
 
-def test_jepsen_2020_a_watch_from_revision_0_begins_now() -> None:
+def test_jepsen_2020_a_watch_from_revision_0_starts_at_the_current_revision() -> None:
     lab = MemberLab(1)
     alone = lab.leader()
     lab.put(alone, b"k", b"before")

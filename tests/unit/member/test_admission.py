@@ -1,4 +1,4 @@
-"""Which requests a member refuses for lack of disk space, on a real keyspace."""
+"""Disk space admission, on a real keyspace."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -53,7 +53,7 @@ class Store:
         turn.commit()
 
     def leave(self, spare_bytes: int) -> None:
-        """Let the disk have so much beside the file and the reserve, and admission start anew."""
+        """Leave `spare_bytes` free beyond the file and the reserve, and reset admission."""
         self.disk.capacity = self.backend.size_bytes + RESERVE + spare_bytes
         self.admission = Admission(self.clock, 2 * MIB, transfer_leadership=self._transfer)
 
@@ -88,7 +88,7 @@ PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
 REVOKE = rpc_pb2.LeaseRevokeRequest(ID=LEASE)
 
 
-def test_a_delete_is_judged_by_the_keys_that_it_finds(store: Store) -> None:
+def test_a_delete_is_sized_by_the_keys_that_it_matches(store: Store) -> None:
     store.leave(4 * MIB)
     nested = rpc_pb2.TxnRequest()
     nested.failure.add().request_txn.success.add().request_delete_range.CopyFrom(ALL)
@@ -102,7 +102,9 @@ def test_a_delete_is_judged_by_the_keys_that_it_finds(store: Store) -> None:
     assert store.admit(OperationKind.LEASE_REVOKE, REVOKE)
 
 
-def test_a_put_that_keeps_its_value_counts_for_that_value_until_it_is_done(store: Store) -> None:
+def test_a_put_with_ignore_value_counts_for_the_stored_value_until_it_completes(
+    store: Store,
+) -> None:
     store.leave(20 * MIB)
     keeps = rpc_pb2.PutRequest(key=b"long", ignore_value=True)
     admitted = list(filter(None, (store.admit(OperationKind.PUT, keeps) for _ in range(30))))
@@ -120,7 +122,7 @@ def test_a_full_store_refuses_puts_but_can_be_emptied_and_compacted(store: Store
     assert store.admit(OperationKind.COMPACT, rpc_pb2.CompactionRequest(revision=2))
 
 
-def test_only_a_full_disk_moves_leadership_and_not_with_every_refusal(store: Store) -> None:
+def test_only_a_full_disk_transfers_leadership_and_not_on_every_refusal(store: Store) -> None:
     store.leave(4 * MIB)
     store.transfers = 0
     assert not store.admit(OperationKind.DELETE_RANGE, ALL)
@@ -141,14 +143,14 @@ def put_plainly(store: Store, payloads: list[bytes]) -> DoneEach | None:
 
 
 def test_small_puts_that_fit_one_by_one_are_not_all_admitted(store: Store) -> None:
-    """They may share an entry, which then copies a leaf for each."""
+    """They may share an entry, whose transaction then copies a leaf page for each."""
     store.leave(4 * MIB)
     puts = [PUT.SerializeToString()] * 10
     admitted = sum(10 for _ in range(500) if put_plainly(store, puts))
     assert 100 < admitted * 4096 <= 4 * MIB
 
 
-def test_a_kept_value_may_be_that_of_a_put_that_is_not_applied_yet(store: Store) -> None:
+def test_ignore_value_may_keep_the_value_of_an_unapplied_put(store: Store) -> None:
     store.leave(100 * MIB)
     keeps = rpc_pb2.PutRequest(key=b"k/00000", ignore_value=True)
     done = put_plainly(
@@ -162,7 +164,9 @@ def test_a_kept_value_may_be_that_of_a_put_that_is_not_applied_yet(store: Store)
     assert all(store.admit(OperationKind.PUT, keeps) for _ in range(200))
 
 
-def test_kept_values_that_are_not_looked_up_do_not_count_for_the_whole_store(store: Store) -> None:
+def test_kept_values_beyond_the_lookup_budget_do_not_count_for_the_whole_store(
+    store: Store,
+) -> None:
     store.leave(GIB)
     keeps = [rpc_pb2.PutRequest(key=b"long", ignore_value=True).SerializeToString()]
     for _ in range(100):  # within one tick

@@ -1,4 +1,4 @@
-"""A follower applies several entries at once while nobody looks, and nobody can tell."""
+"""A follower defers and batches applies, which no client can observe."""
 
 from kvstore.apply.command import OperationKind
 from kvstore.wire.pb import rpc_pb2
@@ -8,7 +8,7 @@ from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member_lab import MemberLab
 
 BETWEEN_TICKS_S = 0.004
-"""Long enough for a follower to hear what is committed, and far shorter than a tick."""
+"""Long enough for a follower to learn the commit index, and much shorter than a tick."""
 
 
 def unapplied(follower: Machine) -> int:
@@ -21,18 +21,18 @@ def commits(follower: Machine) -> int:
 
 
 def put_until_unapplied(lab: MemberLab, follower: Machine) -> bytes:
-    """Put until the follower has put something off; return the last value."""
+    """Put until the follower has deferred an entry; return the last value."""
     for number in range(100):
         value = b"%d" % number
         lab.put(lab.leader(), b"k", value)
         lab.elapse(BETWEEN_TICKS_S)
         if unapplied(follower):
             return value
-    raise AssertionError("every entry was applied at once")
+    raise AssertionError("every entry was applied immediately")
 
 
 @needs_fast_paths
-def test_entries_that_nobody_looks_at_share_a_transaction() -> None:
+def test_deferred_entries_share_a_transaction() -> None:
     lab = MemberLab()
     follower = lab.follower()
     lab.put(lab.leader(), b"k", b"first")
@@ -65,7 +65,7 @@ def test_a_leader_has_applied_a_put_when_it_responds() -> None:
 
 
 @needs_fast_paths
-def test_a_serializable_read_sees_what_was_put_off() -> None:
+def test_a_serializable_read_sees_deferred_entries() -> None:
     lab = MemberLab()
     follower = lab.follower()
     last = put_until_unapplied(lab, follower)
@@ -78,7 +78,7 @@ def test_a_serializable_read_sees_what_was_put_off() -> None:
 
 
 @needs_fast_paths
-def test_what_was_put_off_is_applied_while_a_read_waits_for_its_round() -> None:
+def test_deferred_entries_are_applied_while_a_read_waits_for_its_round() -> None:
     lab = MemberLab()
     follower = lab.follower()
     put_until_unapplied(lab, follower)
@@ -94,7 +94,7 @@ def test_what_was_put_off_is_applied_while_a_read_waits_for_its_round() -> None:
 
 
 @needs_fast_paths
-def test_a_watch_begins_behind_what_was_put_off() -> None:
+def test_a_watch_starts_after_deferred_entries() -> None:
     lab = MemberLab()
     follower = lab.follower()
     put_until_unapplied(lab, follower)
@@ -117,7 +117,7 @@ def test_events_do_not_wait_for_a_tick() -> None:
 
 
 @needs_fast_paths
-def test_many_watchers_hear_of_several_entries_at_once_and_soon() -> None:
+def test_a_slow_fan_out_publishes_several_entries_together_without_much_delay() -> None:
     lab = MemberLab()
     leader = lab.leader()
     watched = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
@@ -135,21 +135,21 @@ def test_many_watchers_hear_of_several_entries_at_once_and_soon() -> None:
 
 
 @needs_fast_paths
-def test_a_pause_after_telling_many_watchers_ends_by_itself() -> None:
+def test_the_pause_after_a_slow_fan_out_ends_by_itself() -> None:
     lab = MemberLab()
     leader = lab.leader()
     watched = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
     leader.fan_out_s = 0.004
     answers: list[object] = []
     for number in range(12):
-        lab.elapse(0.1 + number * 0.0037)  # another moment between two ticks each time
+        lab.elapse(0.1 + number * 0.0037)  # a different offset from the tick each time
         for value in (b"a%d" % number, b"b%d" % number):
             lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), answers)  # type: ignore[arg-type]
             lab.elapse(0.03)
             assert watched.values[-1] == value
 
 
-def test_a_watch_created_during_a_pause_gets_no_event_from_before() -> None:
+def test_a_watch_created_during_a_pause_gets_no_earlier_event() -> None:
     lab = MemberLab()
     leader = lab.leader()
     first = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))

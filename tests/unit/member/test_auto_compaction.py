@@ -1,4 +1,4 @@
-"""Compaction by itself, on virtual time."""
+"""Automatic compaction, on virtual time."""
 
 from kvstore.member.config import AutoCompactionConfig
 from kvstore.member.maintenance.auto_compaction import AutoCompaction
@@ -13,24 +13,24 @@ def lab_with(config: AutoCompactionConfig) -> tuple[MemberLab, Machine]:
     return lab, machine
 
 
-def test_history_older_than_the_retention_goes_and_younger_stays() -> None:
+def test_periodic_mode_compacts_only_history_older_than_the_retention() -> None:
     lab, machine = lab_with(AutoCompactionConfig(retention=100.0))
     for _ in range(30):
         lab.put(machine, b"k", b"v")
         lab.elapse(10.0)
     store = machine.node.member.machine.store
-    # A put every 10 s: about the last ten are younger than the retention.
+    # With a put every 10 s, about the last ten are within the retention.
     assert store.revision - 13 <= store.compact_revision <= store.revision - 9
 
 
-def test_nothing_goes_before_the_retention_has_passed() -> None:
+def test_nothing_is_compacted_before_the_retention_has_passed() -> None:
     lab, machine = lab_with(AutoCompactionConfig(retention=100.0))
     lab.put(machine, b"k", b"v")
     lab.elapse(95.0)
     assert machine.node.member.machine.store.compact_revision == -1
 
 
-def test_the_last_revisions_stay() -> None:
+def test_revision_mode_keeps_the_latest_revisions() -> None:
     lab, machine = lab_with(AutoCompactionConfig(mode="revision", retention=5))
     for _ in range(20):
         lab.put(machine, b"k", b"v")
@@ -39,7 +39,7 @@ def test_the_last_revisions_stay() -> None:
     assert store.compact_revision == store.revision - 5
 
 
-def test_without_a_retention_nothing_goes() -> None:
+def test_nothing_is_compacted_without_a_retention() -> None:
     lab, machine = lab_with(AutoCompactionConfig())
     lab.put(machine, b"k", b"v")
     lab.elapse(1000.0)

@@ -31,7 +31,7 @@ WAL = Path("/wal")
 
 @dataclass
 class Bench:
-    """One member's disks, opened as often as wanted."""
+    """One member's storage, which can be reopened repeatedly."""
 
     disk: SimDisk = field(default_factory=SimDisk)
     keyspaces: SimKeyspaces = field(default_factory=SimKeyspaces)
@@ -50,7 +50,7 @@ class Bench:
         )
 
     def apply_up_to(self, index: int, *, generation: int = 1) -> None:
-        """Make the keyspace say so."""
+        """Set the keyspace's applied index."""
         backend = self.keyspaces.open(generation)
         txn = backend.begin_write()
         meta.set_membership(txn, encode_membership(FOUNDERS))
@@ -75,19 +75,19 @@ def append(opened: OpenedMember, count: int) -> None:
 # --- the identity
 
 
-def test_an_identity_is_found_as_it_was_stored(tmp_path: Path) -> None:
+def test_a_stored_identity_is_read_back(tmp_path: Path) -> None:
     assert stored_identity(tmp_path) is None
     store_identity(tmp_path, IDENTITY)
     assert stored_identity(tmp_path) == IDENTITY
 
 
-def test_a_member_of_a2ce839_can_have_its_data_back_though_no_checkpoint_was_made(
+def test_a_0_1_0_directory_keeps_its_keyspace_format_without_a_checkpoint(
     bench: Bench, tmp_path: Path
 ) -> None:
     store_identity(tmp_path, IDENTITY)
     path = tmp_path / "member" / "identity.json"
     content = json.loads(path.read_text())
-    del content["keyspace_format"]  # as it was written then
+    del content["keyspace_format"]  # as version 0.1.0 wrote it
     path.write_text(json.dumps(content))
     found = stored_identity(tmp_path)
     assert found is not None
@@ -113,27 +113,27 @@ def test_a_directory_of_another_format_is_refused(tmp_path: Path) -> None:
 # --- the log and the keyspace
 
 
-def test_a_new_member_starts_with_the_founders_and_nothing_applied(bench: Bench) -> None:
+def test_a_new_member_starts_with_the_initial_members_and_nothing_applied(bench: Bench) -> None:
     opened = bench.open()
     assert opened.journal.membership == FOUNDERS
     assert (opened.applied.index, opened.applied.membership) == (1, FOUNDERS)
     assert opened.journal.last_index == 1
 
 
-def test_a_member_that_starts_keeps_no_more_of_the_log_than_others_may_need(bench: Bench) -> None:
+def test_startup_keeps_only_the_log_tail_that_peers_may_need(bench: Bench) -> None:
     append(bench.open(), 40)
     bench.apply_up_to(31)
     opened = bench.open(retained_entries=5)
     assert (opened.journal.first_index, opened.journal.last_index) == (26, 41)
 
 
-def test_what_is_on_disk_wins_over_the_founders_named_later(bench: Bench) -> None:
+def test_the_stored_membership_overrides_the_initial_cluster(bench: Bench) -> None:
     bench.open().wal.close()
     opened = bench.open(STRANGERS)
     assert opened.journal.membership == opened.applied.membership == FOUNDERS
 
 
-def test_a_power_cut_at_any_step_of_the_founding_leaves_a_member_that_starts() -> None:
+def test_a_member_starts_after_a_power_cut_at_any_step_of_its_bootstrap() -> None:
     for steps in range(1, 1000):
         bench = Bench()
         left = steps
@@ -157,7 +157,7 @@ def test_a_power_cut_at_any_step_of_the_founding_leaves_a_member_that_starts() -
         return
 
 
-def test_a_keyspace_without_a_log_is_not_started_over(bench: Bench) -> None:
+def test_a_keyspace_without_a_log_is_refused(bench: Bench) -> None:
     bench.keyspaces.open(3)
     with pytest.raises(WrongDataDirectory, match="holds keyspace"):
         bench.open()
@@ -191,7 +191,9 @@ def test_a_member_starts_at_the_checkpoint_of_its_keyspace(bench: Bench) -> None
     assert bench.open().applied.index == 3
 
 
-def test_a_noted_failure_is_told_once(bench: Bench, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_recorded_sync_failure_is_logged_once(
+    bench: Bench, caplog: pytest.LogCaptureFixture
+) -> None:
     bench.open()
     note_failure(bench.disk, WAL, "a sync failed")
     bench.open()

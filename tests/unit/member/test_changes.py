@@ -1,4 +1,4 @@
-"""kvstore.member.changes: what each change makes of a membership, and what etcd refuses."""
+"""The result of each membership change, and the changes that etcd refuses."""
 
 import pytest
 
@@ -99,14 +99,14 @@ def test_an_update_changes_the_urls_and_nothing_else() -> None:
         (members("1", joining="2"), promote(2), MemberNotLearner),
     ],
 )
-def test_what_does_not_fit_is_refused_in_etcds_words(
+def test_an_invalid_change_is_refused_with_etcds_error(
     now: Membership, change: Change, refusal: type[RequestRefused]
 ) -> None:
     with pytest.raises(refusal):
         changed(now, change, learners_max=1)
 
 
-def test_a_joining_member_is_no_learner_to_the_limit_of_learners() -> None:
+def test_a_joining_member_does_not_count_toward_the_learner_limit() -> None:
     assert changed(members("1", joining="2"), add(3, is_learner=True), learners_max=1)
 
 
@@ -157,7 +157,7 @@ def test_changes_that_could_cost_the_quorum_are_refused(
 
 @pytest.mark.parametrize(("voters", "healthy"), [("1234", "123"), ("12345", "1234")])
 @pytest.mark.parametrize("is_learner", [False, True])
-def test_a_member_may_be_added_while_a_quorum_of_one_more_is_healthy(
+def test_a_member_may_be_added_if_the_healthy_ones_are_a_quorum_of_the_larger_cluster(
     voters: str, healthy: str, is_learner: bool
 ) -> None:
     now = members(voters)

@@ -1,4 +1,4 @@
-"""Members that compare their data, on virtual time; one has its stored bytes changed."""
+"""Corruption checks on virtual time, with one member's stored bytes altered."""
 
 import pytest
 
@@ -52,7 +52,7 @@ def test_members_with_equal_data_raise_no_alarm() -> None:
 
 
 @pytest.mark.parametrize("leads", [False, True])
-def test_the_member_that_the_majority_contradicts_is_named(leads: bool) -> None:
+def test_the_alarm_names_the_member_that_differs_from_the_majority(leads: bool) -> None:
     lab = lab_with(PERIODIC)
     corrupt = lab.leader() if leads else lab.follower()
     flip_a_stored_byte(corrupt)
@@ -60,7 +60,7 @@ def test_the_member_that_the_majority_contradicts_is_named(leads: bool) -> None:
     assert raised(lab) == [(corrupt.id, CORRUPT)]
 
 
-def test_of_two_members_that_differ_neither_is_named() -> None:
+def test_the_alarm_names_no_member_if_two_disagree() -> None:
     lab = lab_with(PERIODIC, members=2)
     flip_a_stored_byte(lab.follower())
     lab.elapse(10.0)
@@ -76,7 +76,7 @@ def test_a_cluster_with_corrupt_data_takes_no_writes_until_the_alarm_is_disarmed
     assert "corrupt cluster" in str(refused)
 
 
-def test_what_is_left_at_a_compaction_is_compared_once() -> None:
+def test_each_compacted_revision_is_compared_once() -> None:
     lab = lab_with(COMPACTIONS)
     corrupt = lab.follower()
     flip_a_stored_byte(corrupt)
@@ -88,7 +88,7 @@ def test_what_is_left_at_a_compaction_is_compared_once() -> None:
     assert raised(lab) == [(corrupt.id, CORRUPT)]
 
 
-def test_a_member_compares_itself_before_it_serves() -> None:
+def test_the_initial_check_compares_a_member_with_its_peers() -> None:
     lab = lab_with(CorruptionConfig())
     told: list[bool] = []
     follower = lab.follower()
@@ -100,7 +100,7 @@ def test_a_member_compares_itself_before_it_serves() -> None:
     assert told == [True, False]
 
 
-def test_a_member_that_nobody_answers_believes_itself() -> None:
+def test_the_initial_check_passes_if_no_peer_responds() -> None:
     lab = lab_with(CorruptionConfig())
     follower = lab.follower()
     lab.isolate(follower)
@@ -127,7 +127,7 @@ def answer(crc: int | None, compacted: int = -1, revision: int = 9) -> HashRespo
         ({ONE: answer(None), TWO: answer(2), THREE: answer(3)}, set()),
     ],
 )
-def test_only_comparable_hashes_convict(
+def test_only_comparable_hashes_count(
     answers: dict[MemberId, HashResponse], expected: set[MemberId]
 ) -> None:
     assert contradicted(ONE, 3, answers) == expected

@@ -1,4 +1,4 @@
-"""Defragmentation of a member that goes on serving, on virtual time."""
+"""Online defragmentation, on virtual time."""
 
 import pytest
 
@@ -25,7 +25,7 @@ def hash_of(lab: MemberLab, machine: Machine) -> tuple[int, int]:
     return answer.hash, answer.hash_revision
 
 
-def test_what_is_written_meanwhile_is_in_the_copy() -> None:
+def test_concurrent_writes_reach_the_copy() -> None:
     lab = MemberLab(3)
     leader = lab.leader()
     lab.put(leader, b"before", b"1")
@@ -57,11 +57,11 @@ def test_a_lease_keeps_its_deadline_through_a_defragmentation_of_the_leader() ->
     assert lab.value(leader, b"k") is None
 
 
-def test_a_member_is_defragmented_at_its_start_only_if_that_frees_enough() -> None:
+def test_a_member_is_defragmented_at_startup_only_if_that_frees_enough() -> None:
     lab = MemberLab(1)
     machine = lab.leader()
     former = machine.node.member.machine.backend
-    machine.node.defragmentation.start_if_worthwhile(1)  # nothing is free in a keyspace in memory
+    machine.node.defragmentation.start_if_worthwhile(1)  # an in-memory keyspace has no free pages
     lab.elapse(1.0)
     assert machine.node.member.machine.backend is former
     machine.node.defragmentation.start_if_worthwhile(0)
@@ -102,7 +102,7 @@ def test_a_full_disk_refuses_and_changes_nothing() -> None:
     lab.put(machine, b"k", b"2")
 
 
-def test_the_copy_gives_way_to_a_transaction_that_waits_for_its_space(
+def test_defragmentation_aborts_for_a_transaction_that_needs_its_space(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     lab = MemberLab(1)
@@ -128,7 +128,7 @@ def test_the_copy_gives_way_to_a_transaction_that_waits_for_its_space(
     assert isinstance(deleted[0], bytes)
 
 
-def test_a_transfer_to_a_named_member_and_to_a_stranger() -> None:
+def test_move_leader_accepts_a_member_and_refuses_an_unknown_id() -> None:
     lab = MemberLab(3)
     leader, target = lab.leader(), lab.follower()
 
@@ -147,7 +147,7 @@ def test_a_transfer_to_a_named_member_and_to_a_stranger() -> None:
     assert lab.leader() is target
 
 
-def test_downgrades_are_validated_in_etcds_words() -> None:
+def test_downgrades_are_validated_with_etcds_errors() -> None:
     lab = MemberLab(1)
     actions = rpc_pb2.DowngradeRequest
 

@@ -1,4 +1,4 @@
-"""Nothing is answered or shown before the disk has it; what fails for good stops the member."""
+"""No write is acknowledged or visible before it is durable. Fatal errors stop the member."""
 
 import pytest
 
@@ -18,14 +18,14 @@ PUT = rpc_pb2.PutRequest(key=b"k", value=b"new")
 
 
 def look(lab: MemberLab, machine: Machine) -> bytes | None:
-    """Read without asking anybody: what this very member shows."""
+    """Return this member's local value, by a serializable read."""
     request = rpc_pb2.RangeRequest(key=b"k", serializable=True)
     answer = lab.call(machine, "KV/Range", request, rpc_pb2.RangeResponse)
     assert isinstance(answer, rpc_pb2.RangeResponse)
     return answer.kvs[0].value if answer.kvs else None
 
 
-def test_a_member_alone_answers_and_shows_nothing_before_its_disk_has_it() -> None:
+def test_a_single_member_neither_acknowledges_nor_shows_a_write_before_it_is_durable() -> None:
     lab = MemberLab(1)
     alone = lab.leader()
     lab.put(alone, b"k", b"old")
@@ -43,7 +43,7 @@ def test_a_member_alone_answers_and_shows_nothing_before_its_disk_has_it() -> No
     assert watched.values == [b"new"]
 
 
-def test_a_follower_shows_nothing_before_its_own_disk_has_it() -> None:
+def test_a_follower_shows_no_write_before_it_is_durable_locally() -> None:
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     lab.put(leader, b"k", b"old")
@@ -52,14 +52,14 @@ def test_a_follower_shows_nothing_before_its_own_disk_has_it() -> None:
     follower.hold_disk(HELD_S)
     lab.put(leader, b"k", b"new")
     lab.elapse(HELD_S - 1.0)
-    assert look(lab, leader) == b"new", "the others go on"
+    assert look(lab, leader) == b"new", "the others continue"
     assert watched.values == []
     assert look(lab, follower) == b"old"
     lab.elapse(2.0)
     assert watched.values == [b"new"]
 
 
-def test_a_failed_sync_stops_the_member_and_answers_nobody_with_success() -> None:
+def test_a_failed_sync_stops_the_member_and_acknowledges_no_write() -> None:
     lab = MemberLab(1)
     alone = lab.leader()
     lab.put(alone, b"k", b"old")
@@ -74,7 +74,7 @@ def test_a_failed_sync_stops_the_member_and_answers_nobody_with_success() -> Non
 
 
 @needs_fast_paths
-def test_an_exception_in_apply_stops_the_member_and_nothing_of_the_entry_stays(
+def test_an_exception_in_apply_stops_the_member_and_discards_the_entrys_changes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     lab = MemberLab(1)
@@ -87,24 +87,24 @@ def test_an_exception_in_apply_stops_the_member_and_nothing_of_the_entry_stays(
 
     monkeypatch.setattr(Turn, "commit", fail)
     lab.ask(alone, "KV/Put", PUT, [])
-    with pytest.raises(ZeroDivisionError):  # a machine passes on what it did not foresee
+    with pytest.raises(ZeroDivisionError):  # a machine re-raises unexpected errors
         lab.elapse(0.1)
     assert isinstance(alone.node.member.failure, ZeroDivisionError)
     monkeypatch.setattr(Turn, "commit", commit)
     lab.elapse(1.0)
     assert machine.applied.index < alone.node.member.consensus.commit_index
     with pytest.raises(MemberFailed):
-        machine.backend.begin_read()  # half of it is shown to nobody
+        machine.backend.begin_read()  # a partial transaction is never visible
     assert isinstance(machine.backend, MemoryBackend)
-    machine.backend.crash()  # as whoever opens it next finds it
+    machine.backend.crash()  # the state after a restart
     assert machine.backend.begin_read().get(KEYS, b"k") is None
 
 
-def test_what_comes_while_the_disk_is_busy_becomes_one_entry() -> None:
+def test_requests_that_arrive_during_a_sync_share_one_entry() -> None:
     lab = MemberLab(1)
     alone = lab.leader()
     lab.put(alone, b"k", b"old")
-    lab.elapse(1.5)  # the time of the put is noted
+    lab.elapse(1.5)  # until the put's timestamp is recorded
     before = alone.node.member.consensus.last_index
     alone.hold_disk(HELD_S)
     answers: list[Answer] = []
@@ -117,7 +117,7 @@ def test_what_comes_while_the_disk_is_busy_becomes_one_entry() -> None:
     assert alone.node.member.consensus.last_index == before + 2
 
 
-def test_a_follower_whose_disk_is_busy_shows_what_was_durable_before() -> None:
+def test_a_follower_with_a_blocked_disk_serves_its_earlier_durable_state() -> None:
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     lab.put(leader, b"k", b"old")

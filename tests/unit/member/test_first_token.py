@@ -1,4 +1,4 @@
-"""Whoever has logged in may write through any member, however far behind that is."""
+"""A new token is valid on every member, however far that member lags."""
 
 from google.protobuf.message import Message
 
@@ -16,7 +16,7 @@ SETUP: tuple[tuple[str, Message], ...] = (
 
 
 def call(lab: MemberLab, machine: Machine, path: str, request: Message, token: str = "") -> bytes:
-    """Make one call that must work; return in the moment in which it is answered."""
+    """Send a request that must succeed, and return as soon as its response arrives."""
     answers: list[Answer] = []
     wire, path, raw = Wire(lab.world, (0.0001, 0.0002)), f"/etcdserverpb.{path}", request
     UnaryRequest(
@@ -29,7 +29,7 @@ def call(lab: MemberLab, machine: Machine, path: str, request: Message, token: s
     return answer
 
 
-def test_a_token_counts_on_a_member_that_does_not_know_yet_that_authentication_is_on() -> None:
+def test_a_token_is_valid_on_a_member_that_has_not_yet_applied_auth_enable() -> None:
     lab = MemberLab()
     leader, follower = lab.leader(), lab.follower()
     for rpc, request in SETUP:

@@ -1,4 +1,4 @@
-"""What becomes of requests that a follower has sent to its leader."""
+"""The outcomes of requests that a follower has forwarded to its leader."""
 
 from kvstore.base.errors import (
     Code,
@@ -19,7 +19,7 @@ PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
 
 
 def forwarded() -> tuple[MemberLab, Machine, Machine, list[Answer]]:
-    """Return a world in which a follower's put is with the leader, and cannot be committed yet."""
+    """Return a cluster in which a follower's put has reached the leader, but cannot commit."""
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     for machine in lab.machines:
@@ -32,14 +32,14 @@ def forwarded() -> tuple[MemberLab, Machine, Machine, list[Answer]]:
     return lab, leader, follower, answers
 
 
-def test_what_was_sent_over_a_link_that_broke_ends_as_unknown_at_once() -> None:
+def test_a_broken_link_fails_forwarded_requests_as_unknown_immediately() -> None:
     lab, leader, follower, answers = forwarded()
     lab.network.cut(leader.id, follower.id)
     lab.elapse(0.05)
     assert answers == [Status(Code.UNAVAILABLE, ProposalConnectionLost.message)]
 
 
-def test_what_a_deposed_leader_was_sent_ends_as_unknown_with_its_term() -> None:
+def test_a_new_term_fails_forwarded_requests_as_unknown() -> None:
     lab, leader, _follower, answers = forwarded()
     for machine in lab.machines:
         if machine is not leader:
@@ -49,7 +49,7 @@ def test_what_a_deposed_leader_was_sent_ends_as_unknown_with_its_term() -> None:
     assert answers == [Status(Code.UNAVAILABLE, ProposalLeaderLost.message)]
 
 
-def test_a_forwarded_write_succeeds_if_its_follower_only_misses_the_leader_for_a_while() -> None:
+def test_a_forwarded_write_succeeds_if_its_follower_briefly_loses_the_leader() -> None:
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     lab.put(follower, b"k", b"first")
@@ -64,8 +64,8 @@ def test_a_forwarded_write_succeeds_if_its_follower_only_misses_the_leader_for_a
     assert [type(answer) for answer in answers] == [bytes]
 
 
-def test_a_former_leader_that_refuses_is_not_asked_again_at_once() -> None:
-    lab = MemberLab(3, seed=3)  # in some worlds the put travels just when the leader changes
+def test_a_former_leader_that_refuses_a_batch_is_not_retried_immediately() -> None:
+    lab = MemberLab(3, seed=3)  # with this seed the put is in flight when the leader changes
     former, follower = lab.leader(), lab.follower()
     higher = wire.StaleTerm(Term(former.node.member.consensus.term + 1))
     former.node.member.receive(follower.id, Channel.RAFT, wire.encode(higher))

@@ -20,7 +20,7 @@ SENDER = MemberId(3)
 BATCH = encode_batch(BatchId(SENDER, 1, 2), [(OperationKind.PUT, [b"x"])])
 
 
-def test_a_batch_and_a_refusal_arrive_as_they_were_sent() -> None:
+def test_a_batch_and_a_refusal_round_trip() -> None:
     assert decode(SENDER, batch_message(BATCH)) == BATCH
     assert decode(SENDER, refusal_message(2)) == 2
 
@@ -31,7 +31,7 @@ def test_a_member_can_forward_its_own_batches_only() -> None:
 
 
 @given(st.binary(max_size=100))
-def test_any_other_bytes_close_the_link(received: bytes) -> None:
+def test_arbitrary_bytes_round_trip_or_are_a_protocol_error(received: bytes) -> None:
     try:
         found = decode(SENDER, received)
     except ProtocolError:
@@ -47,7 +47,7 @@ def test_any_other_bytes_close_the_link(received: bytes) -> None:
             assert batch_message(found) == received
 
 
-def test_a_relay_hands_out_what_fits_but_at_least_one_batch() -> None:
+def test_a_relay_dequeues_the_batches_that_fit_but_at_least_one() -> None:
     relay = Relay(bytes_max=1000)
     for size in (50, 30, 30):
         assert relay.add(b"x" * size)
@@ -58,7 +58,7 @@ def test_a_relay_hands_out_what_fits_but_at_least_one_batch() -> None:
     assert relay.waiting_bytes == 0
 
 
-def test_a_full_relay_takes_no_more_until_it_has_handed_out() -> None:
+def test_a_full_relay_refuses_batches_until_it_is_drained() -> None:
     relay = Relay(bytes_max=10)
 
     assert relay.add(b"x" * 11)

@@ -9,7 +9,7 @@ from tests.support.sim_member import SimBackend
 from tests.support.sim_member_lab import MemberLab
 
 
-def test_a_member_without_room_to_apply_waits_and_does_not_spin() -> None:
+def test_a_member_without_space_to_apply_waits_without_spinning() -> None:
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     follower.fill_disk()
@@ -20,7 +20,7 @@ def test_a_member_without_room_to_apply_waits_and_does_not_spin() -> None:
     assert follower.node.member.machine.store.revision == 1
 
 
-def test_a_member_goes_on_where_it_stopped_once_there_is_room() -> None:
+def test_a_member_resumes_applying_once_there_is_space() -> None:
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     follower.fill_disk()
@@ -30,7 +30,7 @@ def test_a_member_goes_on_where_it_stopped_once_there_is_room() -> None:
     assert lab.value(follower, b"k") == b"v"
 
 
-def test_a_leader_without_room_refuses_writes_and_hands_over() -> None:
+def test_a_full_leader_refuses_writes_and_transfers_leadership() -> None:
     lab = MemberLab(3)
     leader = lab.leader()
     leader.fill_disk()
@@ -44,11 +44,11 @@ def test_a_leader_without_room_refuses_writes_and_hands_over() -> None:
     lab.put(successor, b"k", b"v")
 
 
-def test_a_leader_without_room_goes_on_serving_reads() -> None:
+def test_a_full_leader_keeps_serving_reads() -> None:
     lab = MemberLab(1)
     alone = lab.leader()
     lab.put(alone, b"k", b"v")
-    lab.elapse(0.1)  # applied: the simulated disk forgets what was reserved for it
+    lab.elapse(0.1)  # until applied: the simulated disk does not honor reservations
     alone.fill_disk()
     request = rpc_pb2.PutRequest(key=b"k", value=b"w")
     assert isinstance(lab.call(alone, "KV/Put", request, rpc_pb2.PutResponse), Status)
@@ -56,7 +56,7 @@ def test_a_leader_without_room_goes_on_serving_reads() -> None:
 
 
 def put_until_refused(lab: MemberLab, machine: Machine) -> Status:
-    """Fill the log; return the refusal that ends it."""
+    """Fill the WAL, and return the first refusal."""
     request = rpc_pb2.PutRequest(key=b"k", value=b"v" * 1000)
     for _ in range(200):
         answer = lab.call(machine, "KV/Put", request, rpc_pb2.PutResponse)
@@ -65,7 +65,7 @@ def put_until_refused(lab: MemberLab, machine: Machine) -> Status:
     raise AssertionError("there is no room for the log, and puts go on")
 
 
-def test_a_member_without_room_for_its_log_refuses_writes_and_goes_on_when_there_is() -> None:
+def test_a_member_with_a_full_wal_refuses_writes_until_there_is_space() -> None:
     lab = MemberLab(1)
     alone = lab.leader()
     alone.fill_log_disk()
@@ -78,7 +78,7 @@ def test_a_member_without_room_for_its_log_refuses_writes_and_goes_on_when_there
     assert lab.value(alone, b"k") == b"w"
 
 
-def test_a_follower_whose_log_waits_for_room_goes_on_once_there_is() -> None:
+def test_a_follower_with_a_full_wal_resumes_once_there_is_space() -> None:
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     follower.fill_log_disk()
@@ -96,7 +96,7 @@ def test_a_follower_whose_log_waits_for_room_goes_on_once_there_is() -> None:
     assert lab.value(follower, b"k") == b"last"
 
 
-def test_a_member_whose_log_waits_for_room_lets_the_others_elect_and_follows_later() -> None:
+def test_a_member_with_a_full_wal_does_not_block_an_election_and_follows_later() -> None:
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     follower.fill_log_disk()
@@ -118,7 +118,7 @@ def test_a_member_whose_log_waits_for_room_lets_the_others_elect_and_follows_lat
     assert lab.value(follower, b"k") == b"w"
 
 
-def test_a_leader_whose_log_waits_for_room_makes_way_for_a_higher_term() -> None:
+def test_a_leader_with_a_full_wal_steps_down_for_a_higher_term() -> None:
     lab = MemberLab(3)
     leader = lab.leader()
     leader.fill_log_disk()
@@ -135,11 +135,11 @@ def test_a_leader_whose_log_waits_for_room_makes_way_for_a_higher_term() -> None
     assert lab.value(leader, b"k") == b"w"
 
 
-def test_a_full_disk_has_no_room_for_a_checkpoint_and_the_member_goes_on() -> None:
+def test_a_member_survives_a_checkpoint_that_fails_for_lack_of_space() -> None:
     lab = MemberLab(1, Limits(checkpoint_interval_s=1.0))
     alone = lab.leader()
     lab.put(alone, b"k", b"v")
-    lab.elapse(0.1)  # applied: the simulated disk forgets what was reserved for it
+    lab.elapse(0.1)  # until applied: the simulated disk does not honor reservations
     alone.fill_disk()
     lab.elapse(5.0)
     assert lab.value(alone, b"k") == b"v"
@@ -152,7 +152,7 @@ def test_a_full_disk_has_no_room_for_a_checkpoint_and_the_member_goes_on() -> No
     assert lab.value(alone, b"k") == b"w"
 
 
-def test_a_leader_accepts_only_what_fits_beside_all_that_is_on_its_way(
+def test_a_leader_accepts_only_entries_that_fit_with_all_unapplied_ones(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     lab = MemberLab(3)

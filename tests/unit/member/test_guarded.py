@@ -15,7 +15,7 @@ class Owner:
 
 
 class Loop:
-    """Collects what is put off."""
+    """A scheduler that only collects its callbacks."""
 
     def __init__(self) -> None:
         self.steps: list[Callable[[], None]] = []
@@ -45,7 +45,7 @@ def test_a_step_that_fails_stops_its_member() -> None:
     assert isinstance(owner.failure, ValueError)
 
 
-def test_what_was_put_off_is_not_done_after_the_end() -> None:
+def test_scheduled_callbacks_do_not_run_after_a_stop() -> None:
     owner, loop, ran = Owner(), Loop(), list[int]()
     scheduler = GuardedScheduler(loop, owner)
     scheduler.soon(lambda: ran.append(1))
@@ -56,7 +56,7 @@ def test_what_was_put_off_is_not_done_after_the_end() -> None:
     assert ran == [1]
 
 
-def test_a_result_is_taken_after_the_end_and_its_failure_stops_the_member() -> None:
+def test_a_workers_callback_runs_after_a_stop_and_stops_the_member_if_it_raises() -> None:
     owner, ran = Owner(), list[object]()
     worker = GuardedWorker(InlineWorker(), owner)
     worker.submit(lambda: 5, fail)

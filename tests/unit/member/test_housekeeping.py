@@ -23,7 +23,7 @@ def lab_of(members: int, **limits: int | float) -> tuple[MemberLab, Machine]:
             checkpoint_interval_s=INTERVAL_S,
             retained_entries=RETAINED,
             snapshot_entries=20,
-            **limits,  # type: ignore[arg-type]  # a test's own choice of fields
+            **limits,  # type: ignore[arg-type]  # each test picks its own fields
         ),
     )
     return lab, lab.leader()
@@ -35,14 +35,12 @@ def put_many(lab: MemberLab, machine: Machine) -> None:
 
 
 def first_index(machine: Machine) -> int:
-    """Return where the log begins that the machine would find at its next start."""
+    """Return the first log index that the machine would recover at its next start."""
     return machine.journal.first_index
 
 
 @pytest.mark.parametrize(("members", "tail"), [(1, 0), (3, RETAINED)])
-def test_the_log_is_trimmed_once_a_checkpoint_holds_it_but_for_a_tail_that_others_may_need(
-    members: int, tail: int
-) -> None:
+def test_the_log_is_trimmed_after_a_checkpoint_except_for_a_tail(members: int, tail: int) -> None:
     lab, machine = lab_of(members)
     put_many(lab, machine)
     assert first_index(machine) == 1
@@ -51,7 +49,7 @@ def test_the_log_is_trimmed_once_a_checkpoint_holds_it_but_for_a_tail_that_other
     assert first_index(machine) == applied - tail
 
 
-def test_the_log_waits_for_members_that_answer_but_not_for_those_that_do_not() -> None:
+def test_the_log_is_kept_for_responsive_members_only() -> None:
     limits = Limits(
         wal_segment_bytes=16 * 1024,
         checkpoint_interval_s=0.2,
@@ -60,7 +58,7 @@ def test_the_log_waits_for_members_that_answer_but_not_for_those_that_do_not() -
     )
     lab = MemberLab(3, limits)
     leader, follower = lab.leader(), lab.follower()
-    follower.hold_disk(4.0)  # it answers, and acknowledges nothing new
+    follower.hold_disk(4.0)  # it responds, but acknowledges nothing new
     put_many(lab, leader)
     lab.elapse(2.0)
     assert first_index(leader) < leader.node.member.machine.applied.index - PUTS // 2
@@ -76,7 +74,7 @@ def test_the_log_waits_for_members_that_answer_but_not_for_those_that_do_not() -
     assert first_index(leader) > before + PUTS // 2
 
 
-def test_the_log_is_bounded_whoever_lags_and_who_needs_more_is_sent_a_snapshot() -> None:
+def test_the_log_is_bounded_and_a_member_that_lags_further_gets_a_snapshot() -> None:
     limits = Limits(
         wal_segment_bytes=4 * 1024,
         wal_retained_bytes_max=64 * 1024,
@@ -106,7 +104,7 @@ def test_nothing_is_trimmed_while_the_checkpoint_waits_for_the_disk() -> None:
     assert first_index(machine) > 1
 
 
-def test_only_what_the_checkpoint_holds_is_trimmed_not_what_was_applied_meanwhile() -> None:
+def test_entries_applied_during_a_checkpoint_are_not_trimmed() -> None:
     lab, machine = lab_of_one()
     put_many(lab, machine)
     machine._disk_worker.held_until = lab.world.now + INTERVAL_S + 1.0
@@ -118,7 +116,7 @@ def test_only_what_the_checkpoint_holds_is_trimmed_not_what_was_applied_meanwhil
     assert 1 < first_index(machine) <= held
 
 
-def test_a_checkpoint_is_made_early_when_much_was_written() -> None:
+def test_heavy_writes_trigger_an_early_checkpoint() -> None:
     lab, machine = lab_of_one(checkpoint_wal_bytes=1000)
     put_many(lab, machine)
     lab.elapse(0.2)
@@ -133,7 +131,7 @@ def test_a_checkpoint_is_made_early_when_much_was_written() -> None:
         pytest.param(b"v", 2.5, False, id="not for a little"),
     ],
 )
-def test_a_burst_of_writes_is_saved_soon_after_its_end(
+def test_a_burst_of_writes_is_checkpointed_soon_after_it_ends(
     value: bytes, pause_s: float, is_saved: bool
 ) -> None:
     lab, machine = lab_of_one()
@@ -155,7 +153,7 @@ def test_a_burst_of_writes_is_saved_soon_after_its_end(
     )
 
 
-def test_a_power_cut_takes_back_nothing_whatever_the_checkpoint_holds() -> None:
+def test_a_power_cut_loses_no_write_whatever_the_checkpoint_holds() -> None:
     lab, machine = lab_of_one()
     put_many(lab, machine)
     lab.elapse(INTERVAL_S + 0.1)
@@ -167,7 +165,7 @@ def test_a_power_cut_takes_back_nothing_whatever_the_checkpoint_holds() -> None:
     assert lab.value(machine, b"late") == b"1"
 
 
-def test_a_checkpoint_that_fails_stops_the_member_which_returns_to_the_last_one() -> None:
+def test_a_failed_checkpoint_stops_the_member_which_recovers_from_the_previous_one() -> None:
     lab, machine = lab_of_one()
     put_many(lab, machine)
     machine.fail_syncs()
@@ -178,14 +176,14 @@ def test_a_checkpoint_that_fails_stops_the_member_which_returns_to_the_last_one(
 
 
 def compact(lab: MemberLab, machine: Machine) -> list[Answer]:
-    """Ask for a compaction that is answered once its garbage is gone."""
+    """Request a physical compaction, which responds once the old versions are removed."""
     answers: list[Answer] = []
     request = rpc_pb2.CompactionRequest(revision=PUTS, physical=True)
     lab.ask(machine, "KV/Compact", request, answers)
     return answers
 
 
-def test_a_physical_compaction_is_answered_once_everything_is_removed() -> None:
+def test_a_physical_compaction_responds_once_everything_is_removed() -> None:
     lab, machine = lab_of_one(compaction_batch=1)
     put_many(lab, machine)
     before = machine.node.member.machine.backend.live_bytes
@@ -196,7 +194,7 @@ def test_a_physical_compaction_is_answered_once_everything_is_removed() -> None:
     assert machine.node.member.machine.backend.live_bytes < before
 
 
-def test_removal_waits_for_room_on_the_disk() -> None:
+def test_removal_waits_for_disk_space() -> None:
     lab, machine = lab_of_one(compaction_batch=1)
     put_many(lab, machine)
     answers = compact(lab, machine)
@@ -210,7 +208,7 @@ def test_removal_waits_for_room_on_the_disk() -> None:
     assert answers
 
 
-def test_removal_goes_on_after_a_restart() -> None:
+def test_removal_resumes_after_a_restart() -> None:
     lab, machine = lab_of_one(compaction_batch=1)
     put_many(lab, machine)
     compact(lab, machine)
@@ -223,7 +221,7 @@ def test_removal_goes_on_after_a_restart() -> None:
     assert machine.node.member.machine.store.removal() is None
 
 
-def test_a_checkpoint_ends_the_shared_view_which_would_pin_the_last_freed_pages() -> None:
+def test_a_checkpoint_closes_the_shared_view_which_would_pin_freed_pages() -> None:
     lab, machine = lab_of_one()
     lab.put(machine, b"k", b"v")
     lab.elapse(2.0)

@@ -1,4 +1,4 @@
-"""Whoever reads what a member has stored finds every write that was answered."""
+"""Backups, hashes and streamed reads include every acknowledged write."""
 
 import ast
 from collections.abc import Callable
@@ -34,7 +34,7 @@ class Collected:
 
 
 def stream(lab: MemberLab, machine: Machine, path: str, request: Message) -> list[bytes]:
-    """Make one streaming rpc, and return all that came."""
+    """Run a streaming RPC, and return all its messages."""
     collected = Collected()
     wire = Wire(lab.world, (0.0001, 0.0002))
     call = StreamRequest(wire, machine, f"/etcdserverpb.{path}", collected, message_s=0.0001)
@@ -47,7 +47,7 @@ def stream(lab: MemberLab, machine: Machine, path: str, request: Message) -> lis
 
 
 def put_and_go_on(lab: MemberLab, leader: Machine, value: bytes) -> int:
-    """Put a key; return its revision in the moment in which the client hears of it."""
+    """Put a key, and return its revision as soon as the response arrives."""
     answers: list[Answer] = []
     lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), answers)
     while not answers:
@@ -88,7 +88,7 @@ Look = Callable[[MemberLab, Machine, Path], int]
 
 @pytest.mark.parametrize("look", [backup_revision, streamed_revision, hashed_revision])
 @pytest.mark.parametrize("members", [1, 3])
-def test_what_begins_after_an_answered_put_shows_it_on_every_member(
+def test_a_read_after_an_acknowledged_put_includes_it_on_every_member(
     look: Look, members: int, tmp_path: Path
 ) -> None:
     lab = MemberLab(members)
@@ -100,7 +100,7 @@ def test_what_begins_after_an_answered_put_shows_it_on_every_member(
             assert look(lab, machine, tmp_path) >= revision, machine.id
 
 
-def test_a_member_without_a_majority_still_gives_backups_and_hashes(tmp_path: Path) -> None:
+def test_a_member_without_a_quorum_still_serves_backups_and_hashes(tmp_path: Path) -> None:
     lab = MemberLab(3)
     follower = lab.follower()
     lab.put(lab.leader(), b"k", b"1")
@@ -111,8 +111,8 @@ def test_a_member_without_a_majority_still_gives_backups_and_hashes(tmp_path: Pa
     assert hashed_revision(lab, follower, tmp_path) == 2
 
 
-def test_nothing_above_the_member_reaches_behind_its_keyspace() -> None:
-    """`machine` would show a keyspace without the entries that a follower has deferred."""
+def test_no_higher_layer_bypasses_the_keyspace() -> None:
+    """`machine` lacks the entries that a follower has deferred."""
     sources = [*(PACKAGE / "rpc").rglob("*.py"), *(PACKAGE / "server").rglob("*.py")]
     reached = [
         f"{source.relative_to(PACKAGE)}:{node.lineno}"

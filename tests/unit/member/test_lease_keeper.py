@@ -18,7 +18,7 @@ def lab_with_lease() -> MemberLab:
     return lab
 
 
-def test_a_lease_that_nobody_renews_takes_its_key_with_it() -> None:
+def test_an_expired_lease_deletes_its_key() -> None:
     lab = lab_with_lease()
     lab.elapse(TTL_S - 1.0)
     assert lab.value(lab.follower(), b"k") == b"held"
@@ -26,7 +26,7 @@ def test_a_lease_that_nobody_renews_takes_its_key_with_it() -> None:
     assert lab.value(lab.follower(), b"k") is None
 
 
-def test_a_renewal_through_a_follower_starts_the_ttl_again() -> None:
+def test_a_renewal_through_a_follower_restarts_the_ttl() -> None:
     lab = lab_with_lease()
     for _ in range(4):
         lab.elapse(TTL_S - 0.5)
@@ -34,14 +34,14 @@ def test_a_renewal_through_a_follower_starts_the_ttl_again() -> None:
     assert lab.value(lab.follower(), b"k") == b"held"
 
 
-def test_an_expired_lease_answers_ttl_0_only_once_its_key_is_gone() -> None:
+def test_an_expired_lease_reports_ttl_0_only_once_its_key_is_gone() -> None:
     lab = lab_with_lease()
     lab.elapse(TTL_S + 0.001)
     assert lab.renew(lab.leader(), LEASE) == 0
     assert lab.value(lab.leader(), b"k") is None
 
 
-def test_a_new_leader_starts_a_lease_again_at_its_full_ttl() -> None:
+def test_a_new_leader_restarts_a_lease_at_its_full_ttl() -> None:
     lab = lab_with_lease()
     lab.elapse(TTL_S - 0.2)
     lab.leader().kill()
@@ -52,14 +52,14 @@ def test_a_new_leader_starts_a_lease_again_at_its_full_ttl() -> None:
     assert lab.value(successor, b"k") is None
 
 
-def test_a_renewal_that_asked_a_leader_in_vain_is_answered_by_the_next_one() -> None:
+def test_a_renewal_sent_to_a_failed_leader_is_served_by_its_successor() -> None:
     lab = lab_with_lease()
     follower = lab.follower()
     lab.isolate(lab.leader())
     assert lab.renew(follower, LEASE) == TTL_S
 
 
-def test_a_leader_that_nobody_follows_any_more_renews_nothing() -> None:
+def test_a_leader_without_followers_renews_nothing() -> None:
     lab = lab_with_lease()
     former = lab.leader()
     lab.isolate(former)
@@ -85,7 +85,7 @@ def test_an_isolated_leader_neither_renews_nor_revokes() -> None:
     assert lab.value(former, b"k") == b"held"
 
 
-def test_a_leader_that_nobody_follows_any_more_proposes_no_revoke() -> None:
+def test_a_leader_without_followers_proposes_no_revoke() -> None:
     lab = lab_with_lease()
     former = lab.leader()
     lab.elapse(TTL_S - 0.3)
@@ -101,21 +101,21 @@ def test_a_leader_that_nobody_follows_any_more_proposes_no_revoke() -> None:
     assert former.node.member.consensus.last_index == before
 
 
-def test_setting_the_calendar_forward_ends_no_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_wall_clock_jump_expires_no_lease(monkeypatch: pytest.MonkeyPatch) -> None:
     lab = lab_with_lease()
     monkeypatch.setattr(DriftingClock, "unix", lambda clock: clock.monotonic() + 1e10)
     lab.elapse(TTL_S - 1.0)
     assert lab.value(lab.leader(), b"k") == b"held"
 
 
-def test_a_former_leader_does_not_pass_its_revokes_on_to_the_next_one() -> None:
+def test_a_former_leader_does_not_forward_its_revokes() -> None:
     lab = lab_with_lease()
     former = lab.leader()
     lab.elapse(TTL_S - 0.1)
-    for machine in lab.machines:  # with its own disk alone held, it would resign too early
+    for machine in lab.machines:  # it would resign too early if only its own disk blocked
         machine.hold_disk(60.0 if machine is former else 0.8)
     lab.ask(former, "KV/Put", _put(), [])
-    lab.elapse(0.8)  # expired and confirmed; the revoke waits for room in the log
+    lab.elapse(0.8)  # expired and confirmed; the revoke is queued behind the sync
     lab.isolate(former)
     lab.elapse(3 * ELECTION_S)
     successor = lab.leader()

@@ -1,4 +1,4 @@
-"""What grows with the data is done in slices: everybody else goes on in between."""
+"""Work that grows with the data runs in time slices, and other requests are served in between."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from tests.support.sim_member_lab import MemberLab
 KEYS = 3000
 PER_TXN = 100
 TIMELESS = Limits(wal_segment_bytes=64 * 1024, slice_s=0.0)
-"""In a world where steps take no time, a slice is over at once."""
+"""Steps take no virtual time, so only a zero-length slice ever ends."""
 
 
 def put_many(lab: MemberLab) -> None:
@@ -25,7 +25,7 @@ def put_many(lab: MemberLab) -> None:
         lab.call(lab.leader(), "KV/Txn", request, rpc_pb2.TxnResponse)
 
 
-def test_a_long_delete_is_one_transaction_while_heartbeats_and_reads_go_on() -> None:
+def test_a_long_delete_is_one_transaction_while_heartbeats_and_reads_continue() -> None:
     lab = MemberLab(3, TIMELESS)
     put_many(lab)
     leader = lab.leader()
@@ -56,7 +56,7 @@ def test_a_long_delete_is_one_transaction_while_heartbeats_and_reads_go_on() -> 
     assert member.consensus.term == term
 
 
-def test_a_long_delete_waits_for_room_when_others_fill_the_disk_meanwhile() -> None:
+def test_a_long_delete_waits_for_space_if_the_disk_fills_up_meanwhile() -> None:
     lab = MemberLab(3, TIMELESS)
     put_many(lab)
     leader = lab.leader()
@@ -103,7 +103,7 @@ def test_compaction_removes_in_slices_and_requests_are_served_in_between() -> No
     assert store.removal() is None
 
 
-def test_few_chunks_of_a_snapshot_are_under_way_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_few_snapshot_chunks_are_in_flight_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     lab = MemberLab(
         3,
         Limits(

@@ -16,7 +16,7 @@ _Seen = TypeVar("_Seen")
 
 
 def write(lab: MemberLab, value_bytes: int) -> None:
-    """Begin a write that is answered only once it is applied."""
+    """Send a write without waiting for its response."""
     request = rpc_pb2.TxnRequest()
     request.success.add().request_put.CopyFrom(
         rpc_pb2.PutRequest(key=b"k", value=bytes(value_bytes))
@@ -33,7 +33,7 @@ def settled_lab() -> MemberLab:
 
 
 def at_each_step(machine: Machine, look: Callable[[], _Seen]) -> list[_Seen]:
-    """Return a list that gets the result of `look` whenever the member has applied entries."""
+    """Return a list that collects the result of `probe` after each apply transaction."""
     seen: list[_Seen] = []
     machine.node.member.register(on_applied=lambda: seen.append(look()))
     return seen

@@ -1,4 +1,4 @@
-"""Responses and permission checks rest on one state of keys, alarms and users: the applied one."""
+"""Responses and permission checks use one consistent state of keys, alarms and users."""
 
 from collections.abc import Callable
 
@@ -15,7 +15,7 @@ from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member_lab import MemberLab
 
 SLICED = Limits(wal_segment_bytes=64 * 1024, slice_s=0.0)
-"""Steps take no virtual time, so only a slice of no length makes a long delete pause."""
+"""Steps take no virtual time, so only a zero-length slice makes a long delete yield."""
 LONG_DELETE = rpc_pb2.DeleteRangeRequest(key=b"many/", range_end=b"many0")
 READ = rpc_pb2.RangeRequest(key=b"secret", serializable=True)
 READS: dict[str, Message] = {
@@ -25,7 +25,7 @@ READS: dict[str, Message] = {
 
 
 class Call:
-    """A call that reaches its handler at once, without a certificate; also a group of one."""
+    """A call without a certificate or network delay. It also serves as a batch of one call."""
 
     client_name = ""
     is_open = True
@@ -68,7 +68,7 @@ def run_until(lab: MemberLab, is_done: Callable[[], object]) -> None:
 
 
 def succeed(lab: MemberLab, path: str, request: Message) -> bytes:
-    """Call the leader, and return the response in the moment in which it arrives."""
+    """Call the leader, and return as soon as the response arrives."""
     answers: list[Answer] = []
     lab.ask(lab.leader(), path, request, answers)
     run_until(lab, lambda: answers)
@@ -91,7 +91,7 @@ def put_many(lab: MemberLab) -> None:
 
 
 def commit_together(lab: MemberLab, *requests: tuple[str, Message]) -> list[list[Answer]]:
-    """Give each request an entry of its own, and let one acknowledgement commit them all."""
+    """Give each request its own entry, and commit them all with one acknowledgment."""
     leader = lab.leader()
     for machine in lab.machines:
         if machine is not leader:

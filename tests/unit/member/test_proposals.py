@@ -28,7 +28,7 @@ ROOM = 1 << 20
 
 
 class Callers:
-    """Collects what each caller is told; a caller that is told twice fails the test."""
+    """Collects each caller's outcome, and fails the test if a caller gets two."""
 
     def __init__(self, proposals: Proposals) -> None:
         self._proposals = proposals
@@ -49,7 +49,7 @@ def proposals_and_callers(limits: Limits | None = None) -> tuple[Proposals, Call
     return proposals, Callers(proposals)
 
 
-def test_requests_of_a_turn_are_one_batch_and_are_answered_in_order() -> None:
+def test_queued_requests_form_one_batch_and_get_their_responses_in_order() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
     callers.ask("b")
@@ -63,7 +63,7 @@ def test_requests_of_a_turn_are_one_batch_and_are_answered_in_order() -> None:
     assert callers.told == {"a": Reply(2, b""), "b": Reply(3, b"")}
 
 
-def test_a_batch_takes_what_fits_but_always_one_request() -> None:
+def test_a_batch_takes_the_requests_that_fit_but_at_least_one() -> None:
     proposals, callers = proposals_and_callers()
     for name in "abc":
         callers.ask(name, size=1000)
@@ -75,7 +75,7 @@ def test_a_batch_takes_what_fits_but_always_one_request() -> None:
     assert sizes == [1, 1, 1]
 
 
-def test_another_members_or_another_lifes_batch_answers_nobody() -> None:
+def test_a_batch_of_another_member_or_incarnation_completes_no_request() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
     encoded = proposals.take_batch(LEADER, capacity=ROOM)
@@ -87,7 +87,7 @@ def test_another_members_or_another_lifes_batch_answers_nobody() -> None:
     assert callers.told == {}
 
 
-def test_a_refused_batch_goes_out_again_in_front_under_a_new_sequence() -> None:
+def test_a_refused_batch_is_resent_first_with_a_new_sequence() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
     first = proposals.take_batch(LEADER, capacity=ROOM)
@@ -102,7 +102,7 @@ def test_a_refused_batch_goes_out_again_in_front_under_a_new_sequence() -> None:
     assert batch == (BatchId(ME, 5, 2), [(1, [b"a", b"b"])])
 
 
-def test_a_refusal_for_the_former_life_has_nothing_sent_again() -> None:
+def test_a_refusal_for_an_earlier_incarnation_causes_no_resend() -> None:
     former, next_ = (Proposals(ME, incarnation, Limits()) for incarnation in (7 << 40, 9 << 40))
     Callers(former).ask("a")
     callers = Callers(next_)
@@ -118,7 +118,7 @@ def test_a_refusal_for_the_former_life_has_nothing_sent_again() -> None:
     assert callers.told == {"b": Reply(2, b"")}
 
 
-def test_a_lost_batch_ends_with_its_outcome_unknown_and_is_never_sent_again() -> None:
+def test_a_lost_batch_has_an_unknown_outcome_and_is_never_resent() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
     encoded = proposals.take_batch(LEADER, capacity=ROOM)
@@ -131,7 +131,7 @@ def test_a_lost_batch_ends_with_its_outcome_unknown_and_is_never_sent_again() ->
     assert proposals.take_batch(LEADER, capacity=ROOM) is None
 
 
-def test_losing_one_peer_leaves_what_was_sent_to_others() -> None:
+def test_losing_one_peer_keeps_the_batches_sent_to_others() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
     proposals.take_batch(LEADER, capacity=ROOM)
@@ -171,7 +171,7 @@ def test_too_many_waiting_bytes_are_refused() -> None:
     assert proposals.has_waiting
 
 
-def test_a_stop_answers_everybody() -> None:
+def test_a_stop_fails_all_requests() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("sent")
     proposals.take_batch(LEADER, capacity=ROOM)
@@ -183,7 +183,7 @@ def test_a_stop_answers_everybody() -> None:
     assert len(callers.told) == 2
 
 
-def test_what_only_a_leader_may_ask_for_is_not_passed_on_to_the_next_one() -> None:
+def test_leader_only_requests_are_not_forwarded_to_the_next_leader() -> None:
     proposals, callers = proposals_and_callers()
     callers.ask("a")
     told: list[Outcome] = []
@@ -206,7 +206,7 @@ def test_what_only_a_leader_may_ask_for_is_not_passed_on_to_the_next_one() -> No
     ("capacity", "operations_max", "sizes"),
     [(ROOM, 4096, [5]), (ROOM, 2, [2, 2, 1]), (BATCH_OVERHEAD_BYTES + 3 * 15, 4096, [3, 2])],
 )
-def test_requests_that_came_together_are_split_where_a_batch_ends_and_each_answered_once(
+def test_requests_split_across_batches_each_get_one_response(
     capacity: int, operations_max: int, sizes: list[int]
 ) -> None:
     proposals = Proposals(ME, 5, Limits(entry_operations_max=operations_max))
@@ -235,7 +235,7 @@ def test_requests_that_came_together_are_split_where_a_batch_ends_and_each_answe
     assert told == {number: Reply(2 + number, b"") for number in range(5)}
 
 
-def test_what_waits_of_split_requests_still_has_its_deadline() -> None:
+def test_the_queued_part_of_split_requests_keeps_its_deadline() -> None:
     proposals = Proposals(ME, 5, Limits(entry_operations_max=2))
     told: list[tuple[int, type[Outcome]]] = []
     proposals.add(

@@ -23,7 +23,7 @@ DELETE = rpc_pb2.DeleteRangeRequest(key=b"k")
 
 
 class Cluster:
-    """A cluster; `leave` makes some short of space for puts, but not for deletes."""
+    """A cluster in which `leave` makes members short of space for puts, but not for deletes."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, members: int = 3) -> None:
         self.lab = MemberLab(members)

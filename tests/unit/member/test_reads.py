@@ -13,7 +13,7 @@ from kvstore.raft.consensus import ReadIndexCallback
 
 
 class Rounds:
-    """Raft as `Reads` sees it: collects the rounds that were asked for."""
+    """A fake of Raft that collects the requested rounds."""
 
     def __init__(self) -> None:
         self.asked: list[ReadIndexCallback] = []
@@ -40,10 +40,10 @@ class World:
         )
         self.told: dict[str, RpcError | None] = {}
         self.sent: list[int] = []
-        """How many reads had been told, whenever answers were sent early."""
+        """The number of completed reads at each early flush."""
 
     def flush(self) -> None:
-        """Nobody is linked."""
+        """Do nothing: there are no peers."""
 
     def soon(self, action: Callable[[], None]) -> None:
         self.steps.append(action)
@@ -59,13 +59,13 @@ class World:
 
     def read(self, name: str) -> Callable[[RpcError | None], None]:
         def told(error: RpcError | None) -> None:
-            assert name not in self.told, f"{name} is told twice"
+            assert name not in self.told, f"{name} completed twice"
             self.told[name] = error
 
         return told
 
 
-def test_the_server_hears_once_of_each_round_that_is_confirmed() -> None:
+def test_the_hook_is_called_once_per_confirmed_round() -> None:
     world = World()
     for number, answer in enumerate((LogIndex(0), ReadLeaderChanged(), LogIndex(0))):
         world.join(f"first {number}")
@@ -75,7 +75,7 @@ def test_the_server_hears_once_of_each_round_that_is_confirmed() -> None:
     assert world.confirmed == [1, 3]
 
 
-def test_clients_go_on_while_many_others_are_answered() -> None:
+def test_responses_are_flushed_while_many_reads_are_served() -> None:
     world = World()
     for number in range(150):
         world.join(str(number))
@@ -85,7 +85,7 @@ def test_clients_go_on_while_many_others_are_answered() -> None:
     assert world.sent == [64, 128], "the rest is sent at the end of the loop's iteration"
 
 
-def test_all_reads_that_wait_share_one_round() -> None:
+def test_all_queued_reads_share_one_round() -> None:
     world = World()
     world.join("a")
     world.join("b")
@@ -98,7 +98,7 @@ def test_all_reads_that_wait_share_one_round() -> None:
     assert world.told == {"a": None, "b": None}
 
 
-def test_reads_that_come_in_one_iteration_begin_a_round_without_a_turn() -> None:
+def test_reads_start_a_round_without_a_full_iteration() -> None:
     world = World()
     world.join("a")
     world.join("b")
@@ -113,7 +113,7 @@ def test_reads_that_come_in_one_iteration_begin_a_round_without_a_turn() -> None
     assert world.turns == 0
 
 
-def test_a_confirmed_read_whose_index_is_not_applied_needs_a_turn() -> None:
+def test_a_confirmed_read_whose_index_is_not_applied_schedules_an_iteration() -> None:
     world = World()
     world.join("a")
     world.reads.begin()
@@ -124,7 +124,7 @@ def test_a_confirmed_read_whose_index_is_not_applied_needs_a_turn() -> None:
     assert world.turns == 1
 
 
-def test_a_read_can_be_joined_until_its_round_begins_or_time_has_passed() -> None:
+def test_a_read_can_be_merged_into_until_its_round_starts_or_a_tick_passes() -> None:
     world = World()
     read = world.read("a")
     world.reads.join(read, deadline=10.0)
@@ -138,7 +138,7 @@ def test_a_read_can_be_joined_until_its_round_begins_or_time_has_passed() -> Non
 
 
 def test_a_read_that_arrives_during_a_round_waits_for_the_next() -> None:
-    """The round may have begun before a write that the reader already knows of."""
+    """The round may have started before a write that the reader already knows of."""
     world = World()
     world.join("early")
     world.reads.begin()
@@ -169,7 +169,7 @@ def test_a_confirmed_read_waits_until_its_index_is_applied() -> None:
     assert world.told == {"a": None}
 
 
-def test_a_round_that_fails_tells_its_reads_why() -> None:
+def test_a_failed_round_passes_its_error_to_its_reads() -> None:
     world = World()
     world.join("a")
     world.reads.begin()
@@ -179,7 +179,7 @@ def test_a_round_that_fails_tells_its_reads_why() -> None:
     assert isinstance(world.told["a"], ReadLeaderChanged)
 
 
-def test_an_answer_after_the_deadline_of_its_round_is_ignored() -> None:
+def test_a_result_after_the_deadline_of_its_round_is_ignored() -> None:
     world = World()
     world.join("a", deadline=5.0)
     world.reads.begin()
@@ -194,7 +194,7 @@ def test_an_answer_after_the_deadline_of_its_round_is_ignored() -> None:
     assert "b" not in world.told
 
 
-def test_waiting_too_long_for_the_apply_is_told_as_such() -> None:
+def test_a_timeout_while_waiting_for_apply_has_its_own_error() -> None:
     world = World()
     world.join("slow", deadline=5.0)
     world.reads.begin()
@@ -207,7 +207,7 @@ def test_waiting_too_long_for_the_apply_is_told_as_such() -> None:
     assert isinstance(world.told["joining"], ReadTimedOut)
 
 
-def test_a_stop_answers_everybody_once() -> None:
+def test_a_stop_fails_every_read_once() -> None:
     world = World()
     world.join("confirmed")
     world.reads.begin()

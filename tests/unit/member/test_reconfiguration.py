@@ -1,4 +1,4 @@
-"""Changes of the members, in a simulated cluster on virtual time."""
+"""Membership changes in a simulated cluster."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
 
 def lab_of(members: int) -> MemberLab:
-    """Return a cluster whose members have told their names and allow changes."""
+    """Return a cluster whose members have published their attributes and allow changes."""
     lab = MemberLab(members)
     lab.publish()
     return lab
@@ -41,7 +41,7 @@ def promote(lab: MemberLab, at: Machine, member: MemberId) -> Status | None:
 
 
 def listed(lab: MemberLab, at: Machine) -> dict[int, bool]:
-    """Return who is a member, and whether as a learner."""
+    """Return each member's ID, and whether it is a learner."""
     request = rpc_pb2.MemberListRequest(linearizable=True)
     answer = lab.call(at, "Cluster/MemberList", request, rpc_pb2.MemberListResponse)
     assert isinstance(answer, rpc_pb2.MemberListResponse), answer
@@ -53,7 +53,7 @@ def voters(machine: Machine) -> frozenset[MemberId]:
 
 
 @pytest.mark.parametrize("asks_leader", [True, False])
-def test_a_member_that_joins_becomes_a_voter_by_itself(*, asks_leader: bool) -> None:
+def test_a_joining_member_becomes_a_voter_automatically(*, asks_leader: bool) -> None:
     lab = lab_of(3)
     at = lab.leader() if asks_leader else lab.follower()
     lab.put(at, b"k", b"v")
@@ -66,7 +66,7 @@ def test_a_member_that_joins_becomes_a_voter_by_itself(*, asks_leader: bool) -> 
     assert lab.value(joined, b"k") == b"v"
 
 
-def test_a_single_member_goes_on_while_the_second_is_missing() -> None:
+def test_a_single_member_keeps_serving_until_the_second_starts() -> None:
     lab = lab_of(1)
     new = add(lab, lab.leader())
     lab.put(lab.leader(), b"k", b"v")
@@ -93,7 +93,7 @@ def test_a_learner_is_promoted_once_it_has_caught_up_and_not_before() -> None:
     assert not learner.node.member.is_learner
 
 
-def test_a_removed_follower_answers_and_stops() -> None:
+def test_a_removed_follower_responds_and_stops() -> None:
     lab = lab_of(3)
     gone = lab.follower()
     rest = remove(lab, gone, gone.id)
@@ -104,7 +104,7 @@ def test_a_removed_follower_answers_and_stops() -> None:
     assert voters(lab.leader()) == {each.id for each in lab.machines if each is not gone}
 
 
-def test_a_leader_hands_over_before_it_is_removed() -> None:
+def test_a_leader_transfers_leadership_before_it_is_removed() -> None:
     lab = lab_of(3)
     leader = lab.leader()
     changes = max(each.node.member.leader_changes for each in lab.machines)
@@ -134,14 +134,14 @@ def test_the_last_member_and_a_needed_one_cannot_be_removed() -> None:
     assert refused.text == "etcdserver: unhealthy cluster"
 
 
-def test_changes_asked_for_at_once_are_done_one_after_the_other() -> None:
+def test_concurrent_changes_are_applied_one_at_a_time() -> None:
     lab = lab_of(3)
     answers: list[bytes | Status] = []
     for number in range(4):
         request = rpc_pb2.MemberAddRequest(peerURLs=[f"http://new{number}:1"])
         lab.ask(lab.machines[number % 3], "Cluster/MemberAdd", request, answers)
     lab.elapse(8.0)
-    # The voters that have not started yet are a reason to refuse; nothing is lost or done twice.
+    # Voters that have not started may cause refusals, but no change is lost or applied twice.
     added = [
         rpc_pb2.MemberAddResponse.FromString(answer).member.ID
         for answer in answers
@@ -151,7 +151,7 @@ def test_changes_asked_for_at_once_are_done_one_after_the_other() -> None:
     assert set(added) == set(listed(lab, lab.leader())) - {1, 2, 3}
 
 
-def test_a_change_that_a_deposed_leader_took_ends_as_unknown_or_done() -> None:
+def test_a_change_accepted_by_a_deposed_leader_succeeds_or_has_an_unknown_outcome() -> None:
     lab = lab_of(3)
     deposed = lab.leader()
     lab.isolate(deposed)

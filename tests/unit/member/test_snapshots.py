@@ -38,13 +38,13 @@ def snapshots_of(lab: MemberLab) -> int:
 
 
 def wait_for_a_transfer(lab: MemberLab) -> None:
-    """Return in the middle of one."""
+    """Run until a snapshot transfer is in progress."""
     while not lab.leader().node.member.meters.snapshots_sent.under_way:
         lab.elapse(0.005)
     assert not snapshots_of(lab)
 
 
-def test_a_member_that_lags_beyond_the_log_is_brought_up_by_a_snapshot() -> None:
+def test_a_member_that_lags_beyond_the_log_catches_up_by_a_snapshot() -> None:
     lab, follower = lab_with_one_left_behind()
     lab.network.heal()
     lab.elapse(3.0)
@@ -61,7 +61,7 @@ def test_a_member_that_lags_beyond_the_log_is_brought_up_by_a_snapshot() -> None
 
 
 @pytest.mark.parametrize("by_snapshot", [True, False], ids=["snapshot", "log"])
-def test_a_member_takes_a_value_above_its_own_request_limit(*, by_snapshot: bool) -> None:
+def test_a_member_accepts_a_value_above_its_own_request_limit(*, by_snapshot: bool) -> None:
     lab, follower = lab_with_one_left_behind()
     if not by_snapshot:
         lab.heal()
@@ -80,7 +80,7 @@ def test_a_member_takes_a_value_above_its_own_request_limit(*, by_snapshot: bool
     assert lab.value(follower, b"long") == value
 
 
-def test_the_log_waits_for_the_member_that_a_keyspace_travels_to() -> None:
+def test_the_log_is_kept_for_a_member_that_is_receiving_a_snapshot() -> None:
     lab, follower = lab_with_one_left_behind(frame_bytes=300)
     lab.network.heal()
     lab.network._delay_s = (0.02, 0.03)
@@ -96,7 +96,7 @@ def test_the_log_waits_for_the_member_that_a_keyspace_travels_to() -> None:
 
 
 @pytest.mark.parametrize("is_power_cut", [False, True], ids=["killed", "power cut"])
-def test_a_member_comes_back_on_the_keyspace_that_was_installed(*, is_power_cut: bool) -> None:
+def test_a_member_restarts_with_the_installed_keyspace(*, is_power_cut: bool) -> None:
     lab, follower = lab_with_one_left_behind()
     lab.network.heal()
     while not snapshots_of(lab):
@@ -111,7 +111,7 @@ def test_a_member_comes_back_on_the_keyspace_that_was_installed(*, is_power_cut:
     assert lab.value(follower, b"k0") == b"v" * 100
 
 
-def test_a_transfer_that_its_sender_does_not_survive_begins_again_with_the_next_leader() -> None:
+def test_the_next_leader_restarts_a_transfer_whose_sender_died() -> None:
     lab, follower = lab_with_one_left_behind(frame_bytes=300)
     lab.network.heal()
     wait_for_a_transfer(lab)
@@ -122,7 +122,7 @@ def test_a_transfer_that_its_sender_does_not_survive_begins_again_with_the_next_
     assert lab.value(follower, b"k0") == b"v" * 100
 
 
-def test_a_transfer_to_a_member_that_restarts_begins_again() -> None:
+def test_a_transfer_restarts_when_its_receiver_does() -> None:
     lab, follower = lab_with_one_left_behind(frame_bytes=300)
     lab.network.heal()
     wait_for_a_transfer(lab)
@@ -133,7 +133,7 @@ def test_a_transfer_to_a_member_that_restarts_begins_again() -> None:
     assert lab.value(follower, b"k0") == b"v" * 100
 
 
-def test_a_member_that_lost_what_it_had_taken_is_sent_another_soon() -> None:
+def test_a_member_that_lost_an_acknowledged_snapshot_soon_gets_another() -> None:
     lab, follower = lab_with_one_left_behind()
     follower._disk_worker.held_until = lab.world.now + 60.0
     lab.network.heal()
@@ -145,7 +145,7 @@ def test_a_member_that_lost_what_it_had_taken_is_sent_another_soon() -> None:
     assert snapshots_of(lab) == 1
 
 
-def test_a_receiver_without_room_goes_on_and_takes_a_later_snapshot() -> None:
+def test_a_receiver_without_space_survives_and_accepts_a_later_snapshot() -> None:
     lab, follower = lab_with_one_left_behind()
     follower.fill_disk()
     lab.network.heal()
@@ -158,7 +158,7 @@ def test_a_receiver_without_room_goes_on_and_takes_a_later_snapshot() -> None:
     assert snapshots_of(lab) == 1
 
 
-def test_what_was_asked_before_a_switch_ends_as_unknown_never_as_refused() -> None:
+def test_requests_from_before_a_switch_end_as_unknown_never_as_refused() -> None:
     lab, follower = lab_with_one_left_behind(frame_bytes=1000)
     lab.network.heal()
     lab.elapse(0.03)
@@ -174,7 +174,7 @@ def test_what_was_asked_before_a_switch_ends_as_unknown_never_as_refused() -> No
         assert "possibly due to" in answer.text
 
 
-def test_what_was_forwarded_before_a_switch_ends_as_unknown_at_the_switch() -> None:
+def test_forwarded_requests_end_as_unknown_at_the_switch() -> None:
     lab = MemberLab(3)
     leader = lab.leader()
     for machine in lab.machines:
@@ -185,13 +185,13 @@ def test_what_was_forwarded_before_a_switch_ends_as_unknown_at_the_switch() -> N
     lab.ask(lab.follower(), "KV/Put", rpc_pb2.PutRequest(key=b"k", value=b"1"), answers)
     lab.elapse(0.5)
     assert not answers
-    # Whether it is in there, nobody could tell.
+    # The member cannot know whether the snapshot includes the request.
     member.replace_machine(member.machine, member.roster.applied)
     lab.elapse(0.01)
     assert answers == [Status(Code.UNAVAILABLE, ProposalConnectionLost.message)]
 
 
-def test_a_former_keyspace_stays_for_its_readers_and_is_gone_after_a_minute(
+def test_a_replaced_keyspace_stays_open_for_its_readers_and_is_deleted_after_a_minute(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     lab, follower = lab_with_one_left_behind()

@@ -1,4 +1,4 @@
-"""A leader whose disk hangs steps aside; disks that are merely slow cause no election."""
+"""A leader whose disk hangs resigns. Disks that are merely slow cause no election."""
 
 import logging
 
@@ -25,7 +25,7 @@ def settled(members: int = 3) -> MemberLab:
 
 
 def hang(lab: MemberLab, leader: Machine) -> list[Answer]:
-    """Let the leader's next sync hang; return where the response to the put in it arrives."""
+    """Hang the leader's next sync; return the list that gets the response to its put."""
     answers: list[Answer] = []
     leader.hold_disk(HANGS_S)
     lab.ask(leader, "KV/Put", PUT, answers)
@@ -33,7 +33,7 @@ def hang(lab: MemberLab, leader: Machine) -> list[Answer]:
 
 
 def readiness(lab: MemberLab, machine: Machine) -> list[str]:
-    """Return the checks of `/readyz` that fail; they must all end promptly."""
+    """Return the failing checks of `/readyz`, all of which must finish promptly."""
     results: list[list[str]] = []
     checks = HealthChecks(machine.node.member)
     checks.run("readyz", checks.names["readyz"], lambda lines, has_failed: results.append(lines))
@@ -61,8 +61,8 @@ def test_a_leader_whose_sync_hangs_is_replaced_within_two_election_timeouts(
     assert record.message.startswith("giving up leadership: a sync of the log hangs")
 
 
-def test_it_saves_no_term_while_it_hangs_and_follows_again_afterwards() -> None:
-    """Saving a term would block its loop behind the sync: no probe and no read would be served."""
+def test_a_stalled_member_saves_no_term_and_follows_again_afterwards() -> None:
+    """Saving a term would block the loop behind the sync, and with it probes and reads."""
     lab = settled()
     former = lab.leader()
     term = former.journal.term
@@ -80,7 +80,7 @@ def test_it_saves_no_term_while_it_hangs_and_follows_again_afterwards() -> None:
     assert readiness(lab, former) == []
 
 
-def test_a_sync_without_an_entry_that_hangs_is_noticed_too() -> None:
+def test_a_hung_sync_without_an_entry_is_detected_too() -> None:
     lab = settled()
     former = lab.leader()
     consensus = former.node.member.consensus
@@ -93,7 +93,7 @@ def test_a_sync_without_an_entry_that_hangs_is_noticed_too() -> None:
     lab.put(lab.leader(), b"k", b"goes on")
 
 
-def test_it_leads_and_serves_reads_until_the_others_are_a_majority() -> None:
+def test_a_stalled_leader_stays_and_serves_reads_until_its_peers_are_a_quorum() -> None:
     lab = settled()
     former, away = lab.leader(), lab.follower()
     away.kill()
@@ -128,6 +128,6 @@ def test_disks_that_are_all_slow_cause_no_election_and_no_extra_entry(members: i
         assert [type(answer) for answer in answers] == [bytes]
 
     assert consensus.term == term
-    if members > 1:  # a single member has trimmed these entries, and has nobody to probe
+    if members > 1:  # a single member has trimmed these entries, and has no peers to probe
         entries = leader.journal.batch(first, MIB, upto=consensus.last_index)
         assert {entry.kind for entry in entries} == {EntryKind.COMMAND}

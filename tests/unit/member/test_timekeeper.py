@@ -1,4 +1,4 @@
-"""Members know which revision was current when, whatever has become of them."""
+"""The mapping from times to revisions survives failovers, restarts and snapshots."""
 
 from bisect import bisect_right
 
@@ -8,7 +8,7 @@ from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 NOTE_S = 1.2
-"""After this time a change is noted and applied everywhere, in calm weather."""
+"""Without faults, a write's time is recorded and applied everywhere after this long."""
 
 
 def now_ms(machine: Machine) -> int:
@@ -20,7 +20,7 @@ def revision_of(machine: Machine) -> int:
 
 
 def write_for(lab: MemberLab, seconds: int, made: list[tuple[int, int]]) -> None:
-    """Write twice a second; add (moment, revision) for each write."""
+    """Write twice per second, and append (time, revision) for each write."""
     for _ in range(2 * seconds):
         leader = lab.leader()
         lab.put(leader, b"k", b"v")
@@ -29,7 +29,7 @@ def write_for(lab: MemberLab, seconds: int, made: list[tuple[int, int]]) -> None
 
 
 def check(machine: Machine, made: list[tuple[int, int]]) -> None:
-    """Each moment has a revision that was current then, or at most a second earlier."""
+    """Assert that each time maps to a revision that was current at most a second earlier."""
     moments = [moment for moment, _ in made]
     for wanted in range(moments[0] + 1200, moments[-1], 333):
         (note,) = machine.node.timekeeper.at([wanted])
@@ -39,7 +39,7 @@ def check(machine: Machine, made: list[tuple[int, int]]) -> None:
         assert earliest <= note.revision <= latest
 
 
-def test_every_member_tells_which_revision_was_current() -> None:
+def test_every_member_reports_which_revision_was_current() -> None:
     lab, made = MemberLab(), list[tuple[int, int]]()
     write_for(lab, 10, made)
     lab.elapse(NOTE_S)
@@ -47,7 +47,7 @@ def test_every_member_tells_which_revision_was_current() -> None:
         check(machine, made)
 
 
-def test_times_outlive_leaders_and_restarts() -> None:
+def test_times_survive_failovers_and_restarts() -> None:
     lab, made = MemberLab(), list[tuple[int, int]]()
     for _ in range(3):
         write_for(lab, 4, made)
@@ -62,7 +62,7 @@ def test_times_outlive_leaders_and_restarts() -> None:
         check(machine, made)
 
 
-def test_what_a_leader_wrote_just_before_its_end_is_noted_by_the_next_one() -> None:
+def test_the_next_leader_records_the_last_writes_of_its_predecessor() -> None:
     lab = MemberLab()
     write_for(lab, 2, [])
     leader = lab.leader()
@@ -78,7 +78,7 @@ def test_what_a_leader_wrote_just_before_its_end_is_noted_by_the_next_one() -> N
     assert written_ms <= note.unix_ms <= elected_ms + 100
 
 
-def test_a_member_that_was_sent_the_whole_state_knows_the_times_before() -> None:
+def test_a_snapshot_includes_earlier_times() -> None:
     limits = Limits(
         wal_segment_bytes=16 * 1024,
         retained_entries=1,
@@ -88,7 +88,7 @@ def test_a_member_that_was_sent_the_whole_state_knows_the_times_before() -> None
     lab, made = MemberLab(3, limits), list[tuple[int, int]]()
     follower = lab.follower()
     write_for(lab, 2, made)
-    check(follower, made)  # it knows times already, and learns of those that it missed
+    check(follower, made)  # it has cached some times, and must load those that it missed
     lab.isolate(follower)
     write_for(lab, 20, made)
     lab.heal()
@@ -97,7 +97,7 @@ def test_a_member_that_was_sent_the_whole_state_knows_the_times_before() -> None
     check(follower, made)
 
 
-def test_a_compaction_leaves_the_times_of_what_can_be_read() -> None:
+def test_a_compaction_keeps_the_times_of_readable_revisions() -> None:
     lab, made = MemberLab(), list[tuple[int, int]]()
     write_for(lab, 10, made)
     moment, revision = made[10]
@@ -115,7 +115,7 @@ def test_a_compaction_leaves_the_times_of_what_can_be_read() -> None:
     assert moment - 100 <= oldest.unix_ms <= moment + 1100
 
 
-def test_nothing_is_noted_while_nothing_is_written() -> None:
+def test_nothing_is_recorded_without_writes() -> None:
     lab = MemberLab(1)
     machine = lab.leader()
     lab.put(machine, b"k", b"v")

@@ -5,14 +5,14 @@ from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
 
 def put_during_transfer(lab: MemberLab, at: Machine, to: Machine) -> list[Answer]:
-    """Ask for a put while leadership is on its way."""
+    """Send a put during a leadership transfer."""
     lab.leader().node.member.consensus.transfer_leadership(to.id)
     answers: list[Answer] = []
     lab.ask(at, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=b"v"), answers)
     return answers
 
 
-def test_what_is_asked_during_a_transfer_is_done_by_the_next_leader() -> None:
+def test_a_request_during_a_transfer_is_served_by_the_next_leader() -> None:
     lab = MemberLab(3)
     leader, target = lab.leader(), lab.follower()
     answers = put_during_transfer(lab, leader, target)
@@ -22,7 +22,7 @@ def test_what_is_asked_during_a_transfer_is_done_by_the_next_leader() -> None:
     assert lab.value(leader, b"k") == b"v"
 
 
-def test_a_transfer_that_fails_holds_requests_up_without_spinning() -> None:
+def test_a_failing_transfer_delays_requests_without_spinning() -> None:
     lab = MemberLab(3)
     leader, target = lab.leader(), lab.follower()
     target.pause(10.0)

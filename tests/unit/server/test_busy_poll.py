@@ -1,4 +1,4 @@
-"""The loop stays awake while rounds of reads follow each other closely, and at no other time."""
+"""The loop busy-polls only while ReadIndex rounds follow each other closely."""
 
 import os
 from collections.abc import Callable
@@ -14,12 +14,12 @@ LOOK_S = 0.00001
 
 
 class Machine(ManualClock):
-    """A clock and a loop; each iteration of the loop takes `LOOK_S`."""
+    """A fake clock and event loop. Each iteration takes `POLL_S`."""
 
     def __init__(self) -> None:
         super().__init__()
         self.others_take_s = 0.0
-        """For how long others keep a processor that they are offered."""
+        """How long other processes keep the CPU when it is yielded."""
         self.due: list[Callable[[], None]] = []
         self.awake = BusyPoller(AWAKE_S, clock=self, scheduler=self, yield_cpu=self._offer)
 
@@ -30,7 +30,7 @@ class Machine(ManualClock):
         raise AssertionError("a timer would let the loop sleep")
 
     def rounds(self, count: int, *, apart_s: float) -> float:
-        """Confirm rounds, with a pause after each; return for how long the loop was awake."""
+        """Confirm rounds with a pause after each; return the time spent polling."""
         awake_s = 0.0
         for _ in range(count):
             self.awake.round_confirmed()
@@ -47,13 +47,13 @@ class Machine(ManualClock):
         self.now += self.others_take_s
 
 
-def test_the_loop_does_not_sleep_between_rounds_in_a_row() -> None:
+def test_the_loop_polls_between_consecutive_rounds() -> None:
     machine = Machine()
     assert machine.rounds(ROUNDS_IN_A_ROW - 1, apart_s=0.0002) == 0
     assert machine.rounds(100, apart_s=0.0002) == pytest.approx(0.02, rel=0.1)
 
 
-def test_it_sleeps_soon_after_the_last_round() -> None:
+def test_polling_stops_soon_after_the_last_round() -> None:
     machine = Machine()
     machine.rounds(100, apart_s=0.0002)
     assert machine.rounds(1, apart_s=1.0) == pytest.approx(AWAKE_S, rel=0.1)
@@ -68,14 +68,14 @@ def test_rounds_with_pauses_between_them_cost_nothing() -> None:
         assert machine.rounds(1, apart_s=0.001) == 0
 
 
-def test_a_busy_machine_loses_little_time_to_it() -> None:
+def test_polling_costs_a_busy_machine_little_time() -> None:
     machine = Machine()
     machine.others_take_s = 0.003
     machine.rounds(10_000, apart_s=0.0002)
     assert machine.now < 1.06 * 10_000 * 0.0002
 
 
-def test_a_short_stall_now_and_then_is_no_reason_to_rest() -> None:
+def test_an_occasional_short_stall_causes_no_backoff() -> None:
     machine = Machine()
     for _ in range(3):
         machine.rounds(1000, apart_s=0.0002)
@@ -87,7 +87,7 @@ def test_a_short_stall_now_and_then_is_no_reason_to_rest() -> None:
 
 
 @pytest.mark.parametrize("yielded_s", [0.02, 3600.0])
-def test_it_stays_awake_again_when_the_machine_is_no_longer_busy(yielded_s: float) -> None:
+def test_polling_resumes_when_the_machine_is_no_longer_busy(yielded_s: float) -> None:
     machine = Machine()
     machine.others_take_s = yielded_s
     machine.rounds(ROUNDS_IN_A_ROW, apart_s=0.0002)
@@ -108,7 +108,7 @@ def test_it_stays_awake_again_when_the_machine_is_no_longer_busy(yielded_s: floa
         (1, "400000 100000\n", False),
     ],
 )
-def test_it_needs_two_processors_also_in_a_container(
+def test_polling_needs_two_cpus_also_in_a_container(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     *,
