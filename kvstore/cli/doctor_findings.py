@@ -53,7 +53,7 @@ class MemberReport:
     clock_ahead_s: float | None = None
     """How far the member's clock is ahead of this machine's; None if unknown."""
     certificate_days: float | None = None
-    """Days until its certificate expires; None without TLS."""
+    """Days until the member's certificate expires; None without TLS."""
 
 
 def percentile(samples: Sequence[float], share: float) -> float:

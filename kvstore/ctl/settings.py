@@ -72,7 +72,7 @@ class Settings:
         return bool(self.ca_file or self.certificate_file or self.key_file or self.is_secure)
 
     def tls_context(self) -> "ssl.SSLContext":
-        """Return the context for HTTPS."""
+        """Return the TLS context for HTTPS requests to the members."""
         import ssl
 
         from kvstore.base.certificate_files import identify_by_files

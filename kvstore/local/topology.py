@@ -36,7 +36,7 @@ class MemberPlan:
     data_dir: Path
     log_file: Path
     tls_directory: Path | None = None
-    """The directory of its certificates; None without TLS."""
+    """The directory of the member's certificates; None without TLS."""
 
     @property
     def peer_port(self) -> int:

@@ -72,11 +72,11 @@ class _Root(GoGroup):
     """The root group. It imports a command's module only when the command is used."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Return the names, without importing anything."""
+        """Return the command names, without importing their modules."""
         return list(_COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Return the command of that name."""
+        """Import and return a command; None if the name is unknown."""
         if cmd_name not in _COMMANDS:
             return None
         module, _, name = _COMMANDS[cmd_name].partition(":")
@@ -89,7 +89,7 @@ class _Root(GoGroup):
         return [name for name in self.list_commands(ctx) if name not in _EXTENSIONS]
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the commands by subject."""
+        """Write the command list of the help, grouped into sections."""
         for title, section in _SECTIONS.items():
             found = [(name, self.get_command(ctx, name)) for name in section]
             with formatter.section(title):

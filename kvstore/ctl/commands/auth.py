@@ -36,7 +36,7 @@ class OneRpc(Generic[_Reply]):
     request: Callable[[Sequence[str]], Message]
     reply: type[_Reply]
     lines: Callable[[Sequence[str], _Reply], Sequence[str]]
-    """Returns the lines of the simple format."""
+    """Formats the response for `-w simple`, given the arguments."""
 
     def add_to(self, group: click.Group) -> None:
         """Register the command in `group`."""

@@ -21,7 +21,7 @@ def context() -> None: ...
 @context.command(
     cls=GoCommand,
     help="Save the connection flags on this command line as a context.\n\n"
-    "All global flags (see `options`) are saved, including a password, in a file that "
+    "Global flags with a value (see `options`) are saved, even a password, in a file that "
     "only you can read. An existing context of that name is replaced.",
     epilog="context add prod --endpoints https://db1.example:2379 --cacert ca.pem --user anna",
 )

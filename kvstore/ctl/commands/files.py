@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from kvstore.client import Client
 
 _OPERATIONS_MAX = 128
-"""etcd's --max-txn-ops."""
+"""The most puts per transaction: the default of etcd's --max-txn-ops."""
 _BYTES_MAX = 1_000_000
-"""Less than etcd's --max-request-bytes."""
+"""The most data per transaction: below the default of etcd's --max-request-bytes."""
 
 Pair = tuple[bytes, bytes]
 
