@@ -15,7 +15,7 @@ from typing import BinaryIO, Protocol
 
 from kvstore.apply.snapshot import CorruptSnapshot
 
-_HEAD = Struct("<8sI")
+_HEADER = Struct("<8sI")
 _LENGTH = Struct("<I")
 _MAGIC, _FORMAT = b"kvst-bak", 1
 _BLOCK_BYTES = 512
@@ -41,7 +41,7 @@ def framed(chunks: Iterable[bytes]) -> Iterator[bytes]:
         digest.update(piece)
         return piece
 
-    yield passed(_HEAD.pack(_MAGIC, _FORMAT))
+    yield passed(_HEADER.pack(_MAGIC, _FORMAT))
     for chunk in chunks:
         yield passed(_LENGTH.pack(len(chunk)) + chunk)
     end = _LENGTH.pack(0)
@@ -57,7 +57,7 @@ def check_digest(path: Path, progress: Progress) -> None:
     """
     size = path.stat().st_size
     if size % _BLOCK_BYTES != DIGEST_BYTES:
-        raise CorruptSnapshot(f"{path}: {size} bytes: it is cut short, or holds no checksum")
+        raise CorruptSnapshot(f"{path}: {size} bytes: the file is truncated or has no checksum")
     digest = hashlib.sha256()
     left = size - DIGEST_BYTES
     with path.open("rb") as file:
@@ -80,11 +80,11 @@ def chunks_of(path: Path) -> Iterator[bytes]:
         CorruptSnapshot: the file is not a kvstore backup, or is truncated.
     """
     with path.open("rb") as file:
-        head = file.read(_HEAD.size)
-        if len(head) < _HEAD.size or head[:8] != _MAGIC:
-            raise CorruptSnapshot(f"{path}: neither a backup of kvstore's nor one of etcd's")
-        if _HEAD.unpack(head)[1] != _FORMAT:
-            raise CorruptSnapshot(f"{path}: format version {_HEAD.unpack(head)[1]}")
+        header = file.read(_HEADER.size)
+        if len(header) < _HEADER.size or header[:8] != _MAGIC:
+            raise CorruptSnapshot(f"{path}: not a kvstore or etcd backup")
+        if _HEADER.unpack(header)[1] != _FORMAT:
+            raise CorruptSnapshot(f"{path}: format version {_HEADER.unpack(header)[1]}")
         while (length := _LENGTH.unpack(_exactly(file, _LENGTH.size))[0]) > 0:
             if length > _CHUNK_BYTES_MAX:
                 raise CorruptSnapshot(f"{path}: a chunk of {length} bytes")
@@ -94,5 +94,5 @@ def chunks_of(path: Path) -> Iterator[bytes]:
 def _exactly(file: BinaryIO, count: int) -> bytes:
     data = file.read(count)
     if len(data) < count:
-        raise CorruptSnapshot("the file is cut short")
+        raise CorruptSnapshot("the file is truncated")
     return data

@@ -21,7 +21,7 @@ from struct import Struct, error, pack, unpack_from
 from typing import Final, NamedTuple
 
 from kvstore.apply.mapped_txn import mapped_txns, without_map
-from kvstore.apply.requests import are_plain_puts
+from kvstore.apply.requests import are_simple_puts
 from kvstore.auth import ANONYMOUS, Identity
 from kvstore.base.errors import CorruptWal
 from kvstore.base.ids import MemberId
@@ -54,7 +54,7 @@ class OperationKind(IntEnum):
     MEMBER_ATTRIBUTES = 8
     """kvstorepb.MemberAttributes, preceded by the member's id (u64)."""
     PLAIN_PUT = 9
-    """A put for which `requests.are_plain_puts` holds; see `stored_kind` for long keys."""
+    """A put for which `requests.are_simple_puts` holds; see `stored_kind` for long keys."""
     PLAIN_TXN = 10
     """A transaction preceded by a map of its fields: see `mapped_txn`."""
     LEASE_EXPIRE = 16
@@ -109,8 +109,8 @@ def decode_as_user(payload: bytes) -> tuple[Identity, int, bytes]:
         revision, name_bytes, kind = _AS_USER.unpack_from(payload)
         end = _AS_USER.size + name_bytes
         name = payload[_AS_USER.size : end].decode()
-    except (error, UnicodeDecodeError) as damage:
-        raise CorruptWal("operation of a user is cut short") from damage
+    except (error, UnicodeDecodeError) as cause:
+        raise CorruptWal("AS_USER operation is truncated") from cause
     return Identity(name, revision), kind, payload[end:]
 
 
@@ -155,10 +155,10 @@ def batch_id_of(encoded: bytes) -> BatchId:
         ValueError: the bytes are not exactly one batch.
     """
     if len(encoded) < _BATCH.size:
-        raise ValueError("batch is cut short")
+        raise ValueError("batch is truncated")
     origin, incarnation, sequence, _, body_bytes = _BATCH.unpack_from(encoded)
     if body_bytes != len(encoded) - _BATCH.size:
-        raise ValueError("batch has another length than it says")
+        raise ValueError("batch length does not match its header")
     return BatchId(origin, incarnation, sequence)
 
 
@@ -181,29 +181,29 @@ def check_batch(encoded: bytes) -> BatchId:
     batch_id = batch_id_of(encoded)
     try:
         (batch,) = decode_entry(ENTRY_FORMAT + encoded)
-    except CorruptWal as damage:
-        raise ValueError(str(damage)) from damage
+    except CorruptWal as cause:
+        raise ValueError(str(cause)) from cause
     for kind, payloads in batch.operations:
         OperationKind(kind)
         if kind == OperationKind.AS_USER:
             for payload in payloads:
                 _check_as_user(payload)
         if kind == OperationKind.PLAIN_PUT and not (
-            are_plain_puts(payloads) and stored_kind(kind, payloads) == kind
+            are_simple_puts(payloads) and stored_kind(kind, payloads) == kind
         ):
-            raise ValueError("a put that is not plain")
+            raise ValueError("malformed simple put")
         if kind == OperationKind.PLAIN_TXN and mapped_txns(map(without_map, payloads)) != payloads:
-            raise ValueError("a transaction that is not as its map says")
+            raise ValueError("transaction does not match its map")
     return batch_id
 
 
 def _check_as_user(payload: bytes) -> None:
     try:
         _, kind, _ = decode_as_user(payload)
-    except CorruptWal as damage:
-        raise ValueError(str(damage)) from damage
+    except CorruptWal as cause:
+        raise ValueError(str(cause)) from cause
     if OperationKind(kind) is OperationKind.AS_USER:
-        raise ValueError("an operation of a user within another")
+        raise ValueError("nested AS_USER operation")
 
 
 def decode_entry(data: bytes) -> Iterator[Batch]:
@@ -226,10 +226,10 @@ def decode_entry(data: bytes) -> Iterator[Batch]:
                 operations.append((kind, payloads))
                 count -= len(payloads)
             if count or position != batch_end or position > end:
-                raise CorruptWal("log entry holds a batch of another length than it says")
+                raise CorruptWal("log entry has a batch whose length does not match its header")
             yield Batch(BatchId(MemberId(origin), incarnation, sequence), operations)
-    except error as damage:
-        raise CorruptWal("log entry is cut short") from damage
+    except error as cause:
+        raise CorruptWal("log entry is truncated") from cause
 
 
 def _decode_operations(data: bytes, position: int) -> tuple[int, list[bytes], int]:

@@ -50,9 +50,9 @@ class MeasuredBody:
             elif part == END:
                 place, number, start = open_messages.pop()
                 tag = encode_varint(number << 3 | WireType.LENGTH_DELIMITED)
-                head = tag + encode_varint(self.size_bytes - start)
-                self.kept[place] = head
-                self.size_bytes += len(head)
+                prefix = tag + encode_varint(self.size_bytes - start)
+                self.kept[place] = prefix
+                self.size_bytes += len(prefix)
             else:
                 open_messages.append((len(self.kept), part, self.size_bytes))
                 self.kept.append(b"")

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from struct import Struct
 from typing import Final
 
-from kvstore.apply.requests import are_plain_puts, plain_range_keys
+from kvstore.apply.requests import are_simple_puts, single_range_keys
 from kvstore.wire.protobuf import LENGTH_MORE, MalformedProtobuf, decode_varint
 
 _COMPARE, _SUCCESS, _FAILURE = 0x0A, 0x12, 0x1A
@@ -23,7 +23,8 @@ _TARGETS: Final = ((2, 0x20), (1, 0x28), (0, 0x30), (_VALUE, 0x3A), (3, 0x40))
 _INT64_MAX: Final = 2**63 - 1
 
 _MAP: Final = Struct("<BBBBBBQBII")
-"""Target, relation, start and end of the compared key, start and end of a bytes operand, numeric operand, start and end of the put, and start of the key that `failure` reads (or 0).
+"""Target, relation, start and end of the compared key, start and end of a bytes operand, numeric
+operand, start and end of the put, and start of the key that `failure` reads (or 0).
 
 Offsets are relative to the start of the map.
 """
@@ -59,7 +60,7 @@ def _map(raw: bytes) -> bytes:
     if (
         put + size != put_end
         or put_end > len(raw)
-        or not are_plain_puts((raw[put:put_end],))
+        or not are_simple_puts((raw[put:put_end],))
         or raw[put + 1] >= LENGTH_MORE
     ):
         raise _OtherShape
@@ -76,7 +77,7 @@ def _otherwise(raw: bytes, start: int) -> int:
         or raw[start + 1] + start + 2 != len(raw)
         or raw[start + 2] != _REQUEST_RANGE
         or raw[start + 3] + start + 4 != len(raw)
-        or plain_range_keys([raw[start + 4 :]]) is None
+        or single_range_keys([raw[start + 4 :]]) is None
     ):
         raise _OtherShape
     return start + 6

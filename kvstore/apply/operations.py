@@ -138,7 +138,7 @@ class Operations:
     def range(self, query: RangeQuery) -> bytes | DeferredRead:
         """Return RangeResponse without its header; it includes this request's earlier writes."""
         if self.is_awaited and self._reads_now(query):
-            return self._note_read(range_body(self.writer.range(query)))
+            return self._count_read(range_body(self.writer.range(query)))
         self.writer.counts.ranges += 1
         if not self.is_awaited:
             return b""
@@ -154,12 +154,12 @@ class Operations:
                 self.writer.as_of_now(query), field, has_tail=False, is_checked=True
             )
         found = self.writer.get(keys.start)
-        return b"" if found is None else self._note_read(repeated_field(field, [found.key_value]))
+        return b"" if found is None else self._count_read(repeated_field(field, [found.key_value]))
 
     def _reads_now(self, query: RangeQuery) -> bool:
         return query.keys.is_single and query.revision <= 0 and self.spare_read_bytes > 0
 
-    def _note_read(self, body: bytes) -> bytes:
+    def _count_read(self, body: bytes) -> bytes:
         self.spare_read_bytes -= len(body)
         self.meter.add(0, len(body))
         return body

@@ -130,9 +130,9 @@ def response_op(number: int, revision: int, body: bytes) -> bytes:
     """
     header = operation_header(revision)
     inner_bytes = len(header) + len(body)
-    inner_head = encode_varint(number << 3 | _MESSAGE) + encode_varint(inner_bytes)
-    outer_head = _RESPONSES_TAG + encode_varint(len(inner_head) + inner_bytes)
-    return b"".join((outer_head, inner_head, header, body))
+    inner_prefix = encode_varint(number << 3 | _MESSAGE) + encode_varint(inner_bytes)
+    outer_prefix = _RESPONSES_TAG + encode_varint(len(inner_prefix) + inner_bytes)
+    return b"".join((outer_prefix, inner_prefix, header, body))
 
 
 def _repeated(tag: bytes, messages: Sequence[bytes]) -> bytes:
@@ -141,10 +141,10 @@ def _repeated(tag: bytes, messages: Sequence[bytes]) -> bytes:
     # The messages often have the same length, and then a single `join` is enough.
     first = len(messages[0])
     if all(len(message) == first for message in messages):
-        head = tag + encode_varint(first)
-        return head + head.join(messages)
-    heads = {length: tag + encode_varint(length) for length in set(map(len, messages))}
+        prefix = tag + encode_varint(first)
+        return prefix + prefix.join(messages)
+    prefixes = {length: tag + encode_varint(length) for length in set(map(len, messages))}
     parts = [b""] * (2 * len(messages))
-    parts[::2] = map(heads.__getitem__, map(len, messages))
+    parts[::2] = map(prefixes.__getitem__, map(len, messages))
     parts[1::2] = messages
     return b"".join(parts)

@@ -24,7 +24,7 @@ class PutRequest(NamedTuple):
     ignore_lease: bool = False
 
 
-def are_plain_puts(requests: Iterable[bytes]) -> bool:
+def are_simple_puts(requests: Iterable[bytes]) -> bool:
     """Whether every request is a simple put, which cannot fail validation.
 
     A simple put has a key shorter than `CHUNK_BYTES`, a value of 1 to 16383 bytes, and no other
@@ -59,7 +59,7 @@ def are_plain_puts(requests: Iterable[bytes]) -> bool:
 
 
 def split_simple_puts(requests: list[bytes]) -> list[tuple[bytes, bytes]]:
-    """Return the key and value of each put for which `are_plain_puts` holds."""
+    """Return the key and value of each put for which `are_simple_puts` holds."""
     puts = []
     for raw in requests:
         size, key = raw[1], 2
@@ -71,7 +71,7 @@ def split_simple_puts(requests: list[bytes]) -> list[tuple[bytes, bytes]]:
     return puts
 
 
-def plain_range_keys(requests: list[bytes]) -> list[bytes] | None:
+def single_range_keys(requests: list[bytes]) -> list[bytes] | None:
     """Return the key of each RangeRequest, or None if any of them has another field."""
     keys = []
     try:

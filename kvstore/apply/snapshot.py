@@ -33,11 +33,11 @@ A stored value may exceed this member's request limit: the member that accepted 
 was imported from, may have had a higher one.
 """
 
-_HEAD_CHUNK, _ITEMS_CHUNK, _END_CHUNK = 1, 2, 3
+_HEADER_CHUNK, _ITEMS_CHUNK, _END_CHUNK = 1, 2, 3
 _CHUNK = Struct("<BI")
 """Kind, and CRC32C of kind and body, continued from the previous chunk."""
 _MAGIC = b"kvst-snp"
-_HEAD = Struct("<8sIQQQII")
+_HEADER = Struct("<8sIQQQII")
 """Magic, format version, cluster ID, index, term, size of the membership, number of trees."""
 _TREE = Struct("<IQ")
 """The length of a tree's name, and the number of its items."""
@@ -80,8 +80,8 @@ def snapshot_chunks(txn: ReadTxn, head: SnapshotHead, *, chunk_bytes_max: int) -
     Only the header chunk (membership and tree names) may exceed `chunk_bytes_max`.
     """
     assert chunk_bytes_max >= _CHUNK_BYTES_MIN
-    room = chunk_bytes_max - _CHUNK.size
-    chunk, crc = _seal(_HEAD_CHUNK, _encode_head(txn, head), 0)
+    capacity = chunk_bytes_max - _CHUNK.size
+    chunk, crc = _seal(_HEADER_CHUNK, _encode_header(txn, head), 0)
     yield chunk
     items = total = 0
     parts: list[bytes] = []
@@ -93,14 +93,14 @@ def snapshot_chunks(txn: ReadTxn, head: SnapshotHead, *, chunk_bytes_max: int) -
             key_bytes, value_bytes = len(key), len(value)
             parts += (pack(key_bytes, value_bytes), key, value)
             size += head_bytes + key_bytes + value_bytes
-            if size < room:
+            if size < capacity:
                 continue
             pending = b"".join(parts)
             offset = 0
-            while size - offset >= room:
-                chunk, crc = _seal(_ITEMS_CHUNK, pending[offset : offset + room], crc)
+            while size - offset >= capacity:
+                chunk, crc = _seal(_ITEMS_CHUNK, pending[offset : offset + capacity], crc)
                 yield chunk
-                offset += room
+                offset += capacity
             total += offset
             parts, size = [pending[offset:]], size - offset
     if size:
@@ -180,14 +180,14 @@ class SnapshotBuilder:
             StorageFull: there is no disk space for it.
         """
         if len(chunk) < _CHUNK.size or self._is_complete:
-            raise CorruptSnapshot("a chunk that is cut short, or behind the end")
+            raise CorruptSnapshot("a chunk is truncated, or follows the end chunk")
         kind, crc = _CHUNK.unpack_from(chunk)
         body = chunk[_CHUNK.size :]
         if _chunk_crc(kind, body, self._crc) != crc:
-            raise CorruptSnapshot(f"checksum of a chunk behind {self._items} items")
+            raise CorruptSnapshot(f"checksum mismatch in the chunk after {self._items} items")
         self._crc = crc
         if self._head is None:
-            if kind != _HEAD_CHUNK:
+            if kind != _HEADER_CHUNK:
                 raise CorruptSnapshot(f"begins with a chunk of kind {kind}")
             self._begin(body)
         elif kind == _ITEMS_CHUNK:
@@ -198,7 +198,7 @@ class SnapshotBuilder:
             raise CorruptSnapshot(f"unexpected chunk of kind {kind}")
 
     def _begin(self, body: bytes) -> None:
-        head, self._missing = _decode_head(body)
+        head, self._missing = _decode_header(body)
         if self._cluster_id not in {None, head.cluster_id}:
             raise CorruptSnapshot(f"of cluster {head.cluster_id:x}, not {self._cluster_id or 0:x}")
         self._head = head
@@ -292,9 +292,9 @@ def _seal(kind: int, body: bytes, previous: int) -> tuple[bytes, int]:
     return _CHUNK.pack(kind, crc) + body, crc
 
 
-def _encode_head(txn: ReadTxn, head: SnapshotHead) -> bytes:
+def _encode_header(txn: ReadTxn, head: SnapshotHead) -> bytes:
     parts = [
-        _HEAD.pack(
+        _HEADER.pack(
             _MAGIC,
             FORMAT_VERSION,
             head.cluster_id,
@@ -310,32 +310,32 @@ def _encode_head(txn: ReadTxn, head: SnapshotHead) -> bytes:
     return b"".join(parts)
 
 
-def _decode_head(body: bytes) -> tuple[SnapshotHead, list[tuple[Tree, int]]]:
+def _decode_header(body: bytes) -> tuple[SnapshotHead, list[tuple[Tree, int]]]:
     """Return the header, and the number of items in each non-empty tree."""
-    if len(body) < _HEAD.size or not body.startswith(_MAGIC):
+    if len(body) < _HEADER.size or not body.startswith(_MAGIC):
         raise CorruptSnapshot("not a snapshot")
-    _, version, cluster, index, term, membership_bytes, tree_count = _HEAD.unpack_from(body)
+    _, version, cluster, index, term, membership_bytes, tree_count = _HEADER.unpack_from(body)
     if version != FORMAT_VERSION:
-        raise CorruptSnapshot(f"format version {version}; this program reads {FORMAT_VERSION}")
-    offset = _HEAD.size + membership_bytes
+        raise CorruptSnapshot(f"format version {version}; this version reads {FORMAT_VERSION}")
+    offset = _HEADER.size + membership_bytes
     head = SnapshotHead(
         cluster_id=ClusterId(cluster),
         index=LogIndex(index),
         term=Term(term),
-        membership=body[_HEAD.size : offset],
+        membership=body[_HEADER.size : offset],
     )
     names: list[bytes] = []
     counts: list[tuple[Tree, int]] = []
     for _ in range(tree_count):
         if offset + _TREE.size > len(body):
-            raise CorruptSnapshot("the head is cut short")
+            raise CorruptSnapshot("the header is truncated")
         name_bytes, count = _TREE.unpack_from(body, offset)
         offset += _TREE.size
         names.append(body[offset : offset + name_bytes])
         offset += name_bytes
         counts.append((_tree(names[-1]), count))
     if offset != len(body) or sorted(names) != sorted(tree.value for tree in Tree):
-        raise CorruptSnapshot("the head does not name each tree once")
+        raise CorruptSnapshot("the header does not name each tree once")
     return head, [(tree, count) for tree, count in counts if count]
 
 

@@ -308,11 +308,11 @@ def _general_form(kind: int, payload: bytes) -> tuple[int, bytes]:
 
 def _changes(writer: KeyspaceWriter, backend: Backend) -> Iterator[Changes]:
     """Lazily yield the changes that were just committed."""
-    look = backend.look()
+    view = backend.look()
     try:
-        yield from writer.changes(look)
+        yield from writer.changes(view)
     finally:
-        look.close()
+        view.close()
 
 
 def attributes_operation(member: MemberId, attributes: raft_pb2.MemberAttributes) -> bytes:

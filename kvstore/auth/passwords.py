@@ -81,5 +81,5 @@ def decode_hash(text: str) -> bytes:
     """
     try:
         return b64decode(text, validate=True)
-    except ValueError as damage:
-        raise NoPasswordUser from damage
+    except ValueError as cause:
+        raise NoPasswordUser from cause

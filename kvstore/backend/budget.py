@@ -77,7 +77,7 @@ class Budget:
         ample = 2 * size + _AMPLE_MARGIN_BYTES
         self._is_tight = self._space.growth_max(size, self._reserve_bytes) < ample
         if self._is_tight:
-            self._look_at_readers()
+            self._find_oldest_reader()
         self._is_open = True
 
     def estimate(self, size: int, changes: int, *, deletes: int = 0, removals: int = 0) -> Pages:
@@ -151,7 +151,7 @@ class Budget:
 
     def fits(self, upcoming: Pages, released_bytes: int, *, frees_space: bool) -> bool:
         """Whether `upcoming` and the open transaction fit once `released_bytes` are reusable."""
-        self._look_at_readers()
+        self._find_oldest_reader()
         pages = _sum(self._taken, upcoming)
         reusable = self._reusable_pages() + released_bytes // self._page_bytes
         kept_back = self._kept_back(pages, reusable, self._reserve_bytes)
@@ -199,7 +199,7 @@ class Budget:
         pinned = self.pinned_bytes(is_under_way=is_under_way)
         if pinned < _WORTH_RELEASING_BYTES or pinned <= (spare := self.spare_bytes()):
             return False
-        self._look_at_readers()
+        self._find_oldest_reader()
         return pinned > spare + self._reusable_pages() * self._page_bytes
 
     # --- internals
@@ -216,7 +216,7 @@ class Budget:
                 self._is_tight = True
             else:
                 return
-        self._look_at_readers()
+        self._find_oldest_reader()
         reusable = self._reusable_pages()
         kept_back = self._kept_back(pages, reusable, kept_back)
         self._space.require(size, self._growth(pages, reusable), kept_back, self._reserve_bytes)
@@ -244,7 +244,7 @@ class Budget:
             self._committed_shapes(), now, self.tallies, self._page_bytes
         )
 
-    def _look_at_readers(self) -> None:
+    def _find_oldest_reader(self) -> None:
         """Find the oldest reader. This takes milliseconds if there are thousands of readers."""
         if self._is_open:
             return

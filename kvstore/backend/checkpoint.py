@@ -136,7 +136,7 @@ class Checkpointer:
         try:
             _write_durably(self.directory / FAILED_FILE, self._failure.encode())
         except OSError as second:
-            self._failure += f" (and it could not be noted: {second})"
+            self._failure += f" (and it could not be recorded: {second})"
         return RoomLost(self._failure) if is_full(error) else MemberFailed(self._failure)
 
     def _fill_up(self, meta: Meta) -> None:

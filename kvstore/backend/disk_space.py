@@ -32,8 +32,8 @@ _NO_COPY_ON_WRITE: Final = 0x00800000
 _FLAGS: Final = Struct("@l")
 _EXTENTS: Final = 0xC020660B
 """FICLONE, FS_IOC_GETFLAGS, FS_IOC_SETFLAGS, FS_NOCOW_FL and FS_IOC_FIEMAP."""
-_EXTENTS_ASKED: Final = 256
-_EXTENTS_HEAD: Final = Struct("=QQIIII")
+_EXTENTS_PER_CALL: Final = 256
+_EXTENTS_HEADER: Final = Struct("=QQIIII")
 """Start, length, flags, number of extents returned, number of extents requested."""
 _EXTENT: Final = Struct("=Q8xQ16xI12x")
 """Offset, length, flags."""
@@ -119,18 +119,18 @@ def own_bytes(descriptor: int) -> int:
     """Return the length of the file's prefix that is in unshared blocks; 0 if unknown."""
     own = 0
     while True:
-        asked = bytearray(_EXTENTS_HEAD.size + _EXTENTS_ASKED * _EXTENT.size)
-        _EXTENTS_HEAD.pack_into(asked, 0, own, (1 << 64) - 1 - own, 0, 0, _EXTENTS_ASKED, 0)
+        query = bytearray(_EXTENTS_HEADER.size + _EXTENTS_PER_CALL * _EXTENT.size)
+        _EXTENTS_HEADER.pack_into(query, 0, own, (1 << 64) - 1 - own, 0, 0, _EXTENTS_PER_CALL, 0)
         try:
-            fcntl.ioctl(descriptor, _EXTENTS, asked)
+            fcntl.ioctl(descriptor, _EXTENTS, query)
         except OSError as error:
             if error.errno in _UNKNOWN_REQUEST:
                 return 0
             raise
-        found = _EXTENTS_HEAD.unpack_from(asked)[3]
+        found = _EXTENTS_HEADER.unpack_from(query)[3]
         for number in range(found):
-            place = _EXTENTS_HEAD.size + number * _EXTENT.size
-            start, size, flags = map(int, _EXTENT.unpack_from(asked, place))
+            place = _EXTENTS_HEADER.size + number * _EXTENT.size
+            start, size, flags = map(int, _EXTENT.unpack_from(query, place))
             if start > own or flags & _NOT_OWN:
                 return own
             own = start + size

@@ -83,8 +83,8 @@ class LmdbBackend:
         self._shared_pages = 0
         """An upper bound on the dirty pages of `_shared`."""
         self.shared_pages_max = _SHARED_PAGES_MAX
-        """Bounds the memory of dirty pages, and the time that their commit blocks the event loop."""
-        self._looks: list[LmdbReadTxn] = []
+        """Bounds the memory of dirty pages, and how long their commit blocks the event loop."""
+        self._peeks: list[LmdbReadTxn] = []
         """The open views into the shared transaction."""
         self._reserved_bytes = self._reserved_changes = 0
         """The arguments of the last `reserve`, which describe the next transaction."""
@@ -149,26 +149,26 @@ class LmdbBackend:
 
     def look(self) -> LmdbReadTxn:
         """Return a transient view, into the shared transaction if there is one."""
-        self._check_whole()
+        self._check_usable()
         if self._shared is None:
             return LmdbReadTxn(self.env.begin(), self._trees)
-        look = LmdbReadTxn(self._shared, self._trees, is_own=False)
-        self._looks.append(look)
-        return look
+        view = LmdbReadTxn(self._shared, self._trees, is_own=False)
+        self._peeks.append(view)
+        return view
 
     def begin_write(self, *, is_short: bool = False) -> LmdbWriteTxn:
         """Return the write transaction."""
         assert self._writing is None, "one write transaction at a time"
         if not is_short or not self._can_share():
             self.commit_shared()
-        self._check_whole()
+        self._check_usable()
         txn, self._shared = self._shared, None
         if txn is None:
             self._budget.begin()
             txn = self.env.begin(write=True)
-        for look in self._looks:
-            look.close()  # its data is about to change
-        self._looks.clear()
+        for view in self._peeks:
+            view.close()  # its data is about to change
+        self._peeks.clear()
         self._is_short = is_short
         self._engine_txn = txn
         self._writing = LmdbWriteTxn(
@@ -182,7 +182,7 @@ class LmdbBackend:
 
     def commit_shared(self) -> None:
         """Commit the transaction that short writes share."""
-        self._check_whole()
+        self._check_usable()
         txn, self._shared = self._shared, None
         if txn is not None:
             self._commit(txn)
@@ -361,7 +361,9 @@ class LmdbBackend:
             txn.abort()
             self._budget.ended()
             if self._is_short:
-                self._failure = MemberFailed("a short write ended halfway, and others with it")
+                self._failure = MemberFailed(
+                    "a short write was aborted, which discarded the shared transaction"
+                )
         elif self._is_short:
             self._shared = txn
             self._shared_pages += pages
@@ -404,27 +406,27 @@ class LmdbBackend:
             MemberFailed: the disk failed.
         """
         self._shared_pages = 0
-        looks, self._looks = self._looks, []
+        views, self._peeks = self._peeks, []
         try:
             txn.commit()
         except lmdb.Error as error:
-            for look in looks:
-                look.close()
-            kind = RoomLost if _tells_of_full_disk(error) else MemberFailed
+            for view in views:
+                view.close()
+            kind = RoomLost if _is_disk_full_error(error) else MemberFailed
             self._failure = kind(f"the keyspace could not be written: {error}")
             raise self._failure from error
-        for look in looks:
-            look.go_on_in(self.env.begin())
+        for view in views:
+            view.switch_to(self.env.begin())
         self._budget.committed()
         if self._throttle.is_due(self.shared_pages_max):
             self._throttle.renew(self.shared_pages_max, self._trees)
 
-    def _check_whole(self) -> None:
+    def _check_usable(self) -> None:
         """Raise if a short transaction is incomplete or has failed."""
         if self._failure is not None:
             raise self._failure
         if self._writing is not None and self._is_short:
-            raise MemberFailed("a short write has ended halfway")
+            raise MemberFailed("a short write was left incomplete")
 
 
 @contextmanager
@@ -451,9 +453,9 @@ def _readers_in_memory(directory: Path) -> Iterator[None]:
 
 def _refusal(error: lmdb.Error) -> Exception:
     """Convert an LMDB error from an operation that can be retried."""
-    return (StorageFull if _tells_of_full_disk(error) else MemberFailed)(str(error))
+    return (StorageFull if _is_disk_full_error(error) else MemberFailed)(str(error))
 
 
-def _tells_of_full_disk(error: lmdb.Error) -> bool:
+def _is_disk_full_error(error: lmdb.Error) -> bool:
     """Whether the error means that the disk is full; only its message shows that."""
     return any(os.strerror(number) in str(error) for number in FULL)

@@ -30,13 +30,13 @@ META_BYTES = _META.size
 PAGE_BYTES_MIN = 512
 PAGE_BYTES_MAX = 65536
 
-_PAGE_HEAD: Final = struct.Struct("<QHHHH")
+_PAGE_HEADER: Final = struct.Struct("<QHHHH")
 """MDB_page: page number, padding, flags, the ends of the lists of nodes and of free space."""
 _NODE: Final = struct.Struct("<HHHH")
 """MDB_node: the low and the high half of the data's size, flags, the key's size."""
 _NUMBER: Final = struct.Struct("<Q")
 _BRANCH_FLAG: Final = 0x01
-_ELSEWHERE_FLAG: Final = 0x01
+_BIG_DATA_FLAG: Final = 0x01
 """Node flag F_BIGDATA: the data is on overflow pages."""
 _NO_PAGE: Final = (1 << 64) - 1
 
@@ -68,7 +68,7 @@ def parse_meta(page: bytes, *, number: int) -> Meta:
         CorruptKeyspace: it is not an LMDB 0.9 meta page.
     """
     if len(page) < META_BYTES:
-        raise CorruptKeyspace(f"meta page {number} is cut short")
+        raise CorruptKeyspace(f"meta page {number} is truncated")
     found = _META.unpack_from(page)
     page_number, _pad, flags, _space, magic, version, _address, map_bytes, page_bytes = found[:9]
     free_root, last, txn = found[9:]
@@ -131,9 +131,9 @@ def free_lists(descriptor: int, meta: Meta, *, newest_first: bool = False) -> It
     while waiting:
         page_offset = waiting.pop() * meta.page_bytes
         page = _read(descriptor, page_offset, meta.page_bytes)
-        _, _, flags, end, _ = _PAGE_HEAD.unpack_from(page)
-        count = (end - _PAGE_HEAD.size) // 2
-        places = struct.unpack_from(f"<{count}H", page, _PAGE_HEAD.size)
+        _, _, flags, end, _ = _PAGE_HEADER.unpack_from(page)
+        count = (end - _PAGE_HEADER.size) // 2
+        places = struct.unpack_from(f"<{count}H", page, _PAGE_HEADER.size)
         if newest_first:
             places = places[::-1]
         if flags & _BRANCH_FLAG:
@@ -146,9 +146,9 @@ def free_lists(descriptor: int, meta: Meta, *, newest_first: bool = False) -> It
             (txn_id,) = _NUMBER.unpack_from(page, place + _NODE.size)
             start = place + _NODE.size + key_bytes
             offset = page_offset + start
-            if node_flags & _ELSEWHERE_FLAG:
+            if node_flags & _BIG_DATA_FLAG:
                 (number,) = _NUMBER.unpack_from(page, start)
-                offset = number * meta.page_bytes + _PAGE_HEAD.size
+                offset = number * meta.page_bytes + _PAGE_HEADER.size
             yield FreeList(txn_id, (low | high << 16) // _NUMBER.size - 1, offset + _NUMBER.size)
 
 

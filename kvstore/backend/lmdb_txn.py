@@ -125,7 +125,7 @@ class LmdbReadTxn(_LmdbReader):
         super().__init__(txn, trees)
         self._is_own = is_own
 
-    def go_on_in(self, snapshot: "lmdb.Transaction[bytes]") -> None:
+    def switch_to(self, snapshot: "lmdb.Transaction[bytes]") -> None:
         """Switch to a snapshot with the same data, after the viewed transaction has committed."""
         if hasattr(self, "_txn"):
             self._txn = snapshot

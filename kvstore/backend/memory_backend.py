@@ -252,7 +252,7 @@ class MemoryBackend:
         """The trees that other threads see; they lack short writes until `commit_shared`."""
         self._durable = self._trees
         self._is_writing = self._is_short = self._has_failed = False
-        self._looks: list[MemoryReadTxn] = []
+        self._peeks: list[MemoryReadTxn] = []
 
     def begin_read(self) -> MemoryReadTxn:
         """Return a view of all commits."""
@@ -261,19 +261,19 @@ class MemoryBackend:
 
     def look(self) -> MemoryReadTxn:
         """Return a transient view, valid until the next short write."""
-        self._check_whole()
-        look = MemoryReadTxn(self._trees)
-        self._looks.append(look)
-        return look
+        self._check_usable()
+        view = MemoryReadTxn(self._trees)
+        self._peeks.append(view)
+        return view
 
     def begin_write(self, *, is_short: bool = False) -> MemoryWriteTxn:
         """Return the write transaction."""
         assert not self._is_writing, "one write transaction at a time"
         if is_short:
-            self._check_whole()
-            for look in self._looks:
-                look.close()
-            self._looks.clear()
+            self._check_usable()
+            for view in self._peeks:
+                view.close()
+            self._peeks.clear()
         else:
             self.commit_shared()
         self._is_writing = True
@@ -282,7 +282,7 @@ class MemoryBackend:
 
     def commit_shared(self) -> None:
         """Make the changes of short transactions visible to other threads."""
-        self._check_whole()
+        self._check_usable()
         self.committed = self._trees
 
     def reserve(
@@ -360,7 +360,7 @@ class MemoryBackend:
         """Simulate a power failure: roll back to the last durable checkpoint, if any."""
         self._trees = self.committed = self._durable
         self._is_writing = self._has_failed = False
-        self._looks.clear()
+        self._peeks.clear()
 
     def end_write(self, trees: _Trees | None) -> None:
         """End the write transaction; `trees` is its result, or None if it was aborted."""
@@ -373,10 +373,10 @@ class MemoryBackend:
         if not self._is_short:
             self.committed = trees
 
-    def _check_whole(self) -> None:
+    def _check_usable(self) -> None:
         """Raise if a short transaction is incomplete or has failed."""
         if self._has_failed or (self._is_writing and self._is_short):
-            raise MemberFailed("a short write has ended halfway")
+            raise MemberFailed("a short write was left incomplete")
 
     def set_durable(self, trees: _Trees) -> None:
         """Make `trees` the state that survives a crash."""

@@ -47,7 +47,7 @@ class Lessor:
         self._fresh: list[LeaseId] = []
         self._expiring: set[LeaseId] = set()
         self._waiting: dict[LeaseId, list[Renewed]] = {}
-        self._gone: list[Renewed] = []
+        self._revoked_waiters: list[Renewed] = []
         self._allowance = 0.0
         self._allowance_at = 0.0
 
@@ -118,7 +118,7 @@ class Lessor:
         if self._deadlines is not None:
             self._deadlines.discard(lease_id)
         self._expiring.discard(lease_id)
-        self._gone.extend(self._waiting.pop(lease_id, ()))
+        self._revoked_waiters.extend(self._waiting.pop(lease_id, ()))
 
     # --- deadlines: on the leader only
 
@@ -154,8 +154,8 @@ class Lessor:
         """
         if self._deadlines is None:
             return
-        if self._gone:
-            self._answer_gone()
+        if self._revoked_waiters:
+            self._notify_revoked()
         for lease_id in self._fresh:
             ttl_s = self._granted.get(lease_id)
             if ttl_s is not None and lease_id not in self._deadlines:
@@ -234,13 +234,13 @@ class Lessor:
     def _is_over(self, deadlines: ExpiryQueue, lease_id: LeaseId, now: float) -> bool:
         return lease_id in self._expiring or deadlines.deadline(lease_id) <= now
 
-    def _answer_gone(self) -> None:
-        gone, self._gone = self._gone, []
+    def _notify_revoked(self) -> None:
+        gone, self._revoked_waiters = self._revoked_waiters, []
         for done in gone:
             done(0)
 
     def _forget_deadlines(self) -> None:
-        self._answer_gone()
+        self._notify_revoked()
         self._deadlines = None
         self._fresh.clear()
         self._expiring.clear()

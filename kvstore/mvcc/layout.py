@@ -57,14 +57,14 @@ _FIRST_DIRECTORY: Final = 1
 _SHORT, _LONG = b"\x00", b"\x01"
 
 
-class Place(NamedTuple):
+class HeadLocation(NamedTuple):
     """The tree and the tree key at which a key's head is stored."""
 
     tree: Tree
     key: bytes
 
 
-def find_place(txn: Reader, key: bytes) -> Place | None:
+def find_location(txn: Reader, key: bytes) -> HeadLocation | None:
     """Return the location of the head of `key`, or None if one of its directories is missing."""
     tree, prefix, depth = KEYS, b"", 0
     # Use offsets: slicing chunks off a 1 MB key would copy it thousands of times.
@@ -73,30 +73,30 @@ def find_place(txn: Reader, key: bytes) -> Place | None:
         if record is None:
             return None
         tree, prefix, depth = Tree.LONG_KEYS, record[1:], depth + CHUNK_BYTES
-    return Place(tree, prefix + key[depth:])
+    return HeadLocation(tree, prefix + key[depth:])
 
 
-def make_place(txn: WriteTxn, key: bytes) -> Place:
+def create_location(txn: WriteTxn, key: bytes) -> HeadLocation:
     """Return the location for the head of `key`, creating its directories as needed."""
     tree, prefix, depth = KEYS, b"", 0
-    made = 0
+    created = 0
     while len(key) - depth >= CHUNK_BYTES:
         chunk = prefix + key[depth : depth + CHUNK_BYTES]
         record = txn.get(tree, chunk)
         if record is None:
             # The directory just created is still empty, so LONG_KEYS does not show it.
-            made = made + 1 if made else _next_directory(txn)
-            record = _DIRECTORY_RECORD.pack(DIRECTORY, made)
+            created = created + 1 if created else _next_directory(txn)
+            record = _DIRECTORY_RECORD.pack(DIRECTORY, created)
             txn.put(tree, chunk, record)
         tree, prefix, depth = Tree.LONG_KEYS, record[1:], depth + CHUNK_BYTES
-    return Place(tree, prefix + key[depth:])
+    return HeadLocation(tree, prefix + key[depth:])
 
 
 def get_head(txn: Reader, key: bytes) -> bytes | None:
     """Return the head of `key`, which may be a tombstone, or None."""
     if len(key) < CHUNK_BYTES:
         return txn.get(KEYS, key)
-    place = find_place(txn, key)
+    place = find_location(txn, key)
     return None if place is None else txn.get(place.tree, place.key)
 
 
@@ -105,7 +105,7 @@ def put_head(txn: WriteTxn, key: bytes, head: bytes) -> None:
     if len(key) < CHUNK_BYTES:
         txn.put(KEYS, key, head)
         return
-    place = make_place(txn, key)
+    place = create_location(txn, key)
     txn.put(place.tree, place.key, head)
 
 
@@ -117,7 +117,7 @@ def delete_head(txn: WriteTxn, key: bytes) -> None:
     path = []
     tree, prefix, depth = KEYS, b"", 0
     while len(key) - depth >= CHUNK_BYTES:
-        place = Place(tree, prefix + key[depth : depth + CHUNK_BYTES])
+        place = HeadLocation(tree, prefix + key[depth : depth + CHUNK_BYTES])
         record = txn.get(*place)
         assert record is not None, "a stored key without its directory"
         tree, prefix, depth = Tree.LONG_KEYS, record[1:], depth + CHUNK_BYTES
@@ -195,7 +195,7 @@ def address(txn: Reader, key: bytes) -> bytes:
     """Return a bounded-length identifier for `key`, valid for as long as the key is stored."""
     if len(key) < CHUNK_BYTES:
         return _SHORT + key
-    place = find_place(txn, key)
+    place = find_location(txn, key)
     assert place is not None, "the address of a key that is not stored"
     return _LONG + place.key
 

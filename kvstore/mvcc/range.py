@@ -67,7 +67,8 @@ class RangeQuery:
     min_create_revision: int = 0
     max_create_revision: int = 0
     changes_seen: int = ALL_CHANGES
-    """How many changes of `revision` itself are visible: a range inside a transaction sees only the writes that precede it."""
+    """How many changes of `revision` itself are visible: a range inside a transaction sees only the
+    writes that precede it."""
 
     @property
     def has_filters(self) -> bool:
@@ -124,7 +125,7 @@ def range_slices(txn: Reader, query: RangeQuery, current: int) -> RangeSlices:
         return _sorted(found, query)
     if query.has_filters:
         return _filtered(found, query)
-    return _plain(found, query)
+    return _in_key_order(found, query)
 
 
 def run_range(txn: Reader, query: RangeQuery, current: int) -> RangeResult:
@@ -168,7 +169,7 @@ def _count(found: Iterator[list[bytes]]) -> RangeSlices:
     return RangeTail(count, more=False)
 
 
-def _plain(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
+def _in_key_order(found: Iterator[list[bytes]], query: RangeQuery) -> RangeSlices:
     count = 0
     limit = max(query.limit, 0)
     left = limit

@@ -89,7 +89,7 @@ class KeyspaceWriter:
 
     @property
     def revision(self) -> int:
-        """The store's revision as the current request sees it: the new one after its first write."""
+        """The revision as the current request sees it: the new one after its first write."""
         return self._main if self._sub else self._main - 1
 
     def changes(self, txn: Reader) -> Iterator[Changes]:

@@ -38,15 +38,15 @@ class LogDirectory:
             try:
                 note_failure(self.disk, self.path, failure)
             except OSError as second:
-                failure = f"{failure} (and it could not be noted: {second})"
+                failure = f"{failure} (and it could not be recorded: {second})"
         return WalFailed(failure)
 
-    def noted_failure(self) -> str:
+    def recorded_failure(self) -> str:
         """Return the failure that an earlier run recorded, or an empty string."""
         if FAILURE_NAME not in self.disk.names(self.path):
             return ""
         text = self.disk.read(self.path / FAILURE_NAME).decode(errors="replace")
-        return text or "a failure whose text was lost"
+        return text or "a failure whose message was lost"
 
     def forget_failure(self) -> None:
         """Remove the record of the failure."""

@@ -18,7 +18,8 @@ from kvstore.base import system_calls
 from kvstore.base.write_back import write_back
 
 _ZEROS: Final = bytes(64 * 1024)
-"""Zeros are written in small pieces: a write creates page cache folios of its own size, and each later write to a folio dirties all of it."""
+"""Zeros are written in small pieces: a write creates page cache folios of its own size, and each
+later write to a folio dirties all of it."""
 _DSYNC: int = getattr(os, "RWF_DSYNC", 0) if hasattr(os, "pwritev") else 0
 _NO_SUCH_FLAG: Final = (errno.EOPNOTSUPP, errno.ENOSYS)
 """Errors from kernels and filesystems that do not support RWF_DSYNC; nothing was written."""

@@ -27,7 +27,8 @@ _BLOCK_BYTES: Final = 4096
 _BLANK_BLOCK: Final = bytes(_BLOCK_BYTES)
 
 SPARES_MAX: Final = 2
-"""With only one spare, a retired segment would be deleted and a new file created just afterwards, which keeps the disk busy allocating new blocks."""
+"""With only one spare, a retired segment would be deleted and a new file created just afterwards,
+which keeps the disk busy allocating new blocks."""
 
 
 class Spare(NamedTuple):
@@ -88,7 +89,7 @@ class SyncJob:
         "_rest_of_block",
         "_state",
         "_was_tried",
-        "lacks_room",
+        "lacks_space",
         "position",
         "sequence",
     )
@@ -113,7 +114,7 @@ class SyncJob:
         if end + blank_bytes > segment.capacity:
             blank_bytes = segment.capacity - end
         self._rest_of_block = _BLANK_BLOCK[:blank_bytes]
-        self.lacks_room = False
+        self.lacks_space = False
         """Whether the last attempt found the disk full."""
         self.sequence = sequence
         self.position = position
@@ -147,9 +148,9 @@ class SyncJob:
                 elif not self.is_durable:
                     self._sync()
             except StorageFull:
-                self.lacks_room = True
+                self.lacks_space = True
                 raise
-            self.lacks_room = False
+            self.lacks_space = False
 
     def write(self) -> None:
         """Write without syncing; for simulations that let time pass before `run`."""
@@ -269,7 +270,7 @@ class UpkeepJob:
         wants_spare = self._spares < SPARES_MAX and self.spare is None
         if wants_spare and segment.capacity == self._capacity:
             try:
-                self._use_again(path, zeroing)
+                self._reuse(path, zeroing)
             except OSError as error:
                 if not is_full(error):
                     raise
@@ -279,7 +280,7 @@ class UpkeepJob:
             self._remove(path)
         failpoint.hit("wal_after_release")
 
-    def _use_again(self, path: Path, zeroing: Path) -> None:
+    def _reuse(self, path: Path, zeroing: Path) -> None:
         disk = self._directory.disk
         # Make the rename durable before zeroing, so that a `.wal` file is never found blank.
         disk.rename(path, zeroing)

@@ -15,12 +15,12 @@ from typing import Final, NamedTuple
 
 from google_crc32c import extend
 
-HEAD_BYTES: Final = 48
+RECORD_HEADER_BYTES: Final = 48
 _SEALED_FROM: Final = 8
 """Marker and CRC come first, and are not covered by the CRC."""
 _LEAD: Final = Struct("<4sI")
 _SEALED: Final = Struct("<IIQQQBB6x")
-assert _LEAD.size + _SEALED.size == HEAD_BYTES
+assert _LEAD.size + _SEALED.size == RECORD_HEADER_BYTES
 
 _STATE: Final = Struct("<QQQQ")
 _LOWEST_BIT: Final = 1
@@ -101,12 +101,12 @@ def encode(  # noqa: PLR0913, PLR0917  # the fields of a record, positional for 
 
 def decode(seal: Seal, image: bytes, offset: int) -> Record | None:
     """Return the record at `offset` of `image`, or None if no intact one begins there."""
-    if not image.startswith(seal.marker, offset) or offset + HEAD_BYTES > len(image):
+    if not image.startswith(seal.marker, offset) or offset + RECORD_HEADER_BYTES > len(image):
         return None
     previous, length, durable, index, term, record_type, kind = _SEALED.unpack_from(
         image, offset + _SEALED_FROM
     )
-    data_from = offset + HEAD_BYTES
+    data_from = offset + RECORD_HEADER_BYTES
     end = data_from + length
     if end > len(image):
         return None
@@ -119,10 +119,10 @@ def decode(seal: Seal, image: bytes, offset: int) -> Record | None:
 
 def size_named(seal: Seal, image: bytes) -> int:
     """Return the declared size of the record at the start of `image`, or 0 if there is none."""
-    if not image.startswith(seal.marker) or len(image) < HEAD_BYTES:
+    if not image.startswith(seal.marker) or len(image) < RECORD_HEADER_BYTES:
         return 0
     _, length, *_ = _SEALED.unpack_from(image, _SEALED_FROM)
-    return HEAD_BYTES + int(length)
+    return RECORD_HEADER_BYTES + int(length)
 
 
 def watermark_beyond(seal: Seal, image: bytes, offset: int, until: int | None = None) -> int:

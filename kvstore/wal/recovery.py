@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from kvstore.base.errors import CorruptWal
 from kvstore.wal.disk import Disk
-from kvstore.wal.record import HEAD_BYTES, Record, RecordType, decode_state
+from kvstore.wal.record import RECORD_HEADER_BYTES, Record, RecordType, decode_state
 from kvstore.wal.segment import (
     HEADER_BYTES,
     SUFFIX,
@@ -136,7 +136,7 @@ def recover(
     if tail_until > HEADER_BYTES + tail.used or dropped:
         notes.append(
             f"{directory / tail.name}: offset {HEADER_BYTES + tail.used}: "
-            "cut off what follows: it was never acknowledged"
+            "truncated the tail, which was never acknowledged"
         )
     replay.check(directory)
     return Recovery(
@@ -182,7 +182,7 @@ def _follow(
             raise CorruptWal(f"{path}: offset {offset}: {problem}")
         promised = max(promised, record.durable)
         crc = record.crc
-        offset += HEAD_BYTES + len(record.data)
+        offset += RECORD_HEADER_BYTES + len(record.data)
     segment.used = offset - HEADER_BYTES
     return crc, promised
 
@@ -192,7 +192,7 @@ def _check_never_completed(directory: Path, segment: Segment) -> None:
     if segment.start:
         raise CorruptWal(
             f"{directory / segment.name}: offset {HEADER_BYTES}: damaged, "
-            "and what it continued was already given up"
+            "and the preceding segments were already released"
         )
 
 

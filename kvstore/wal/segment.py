@@ -133,7 +133,7 @@ def parse_header(path: Path, image: bytes, identity: WalIdentity) -> Segment:
     _, version = _LEAD.unpack_from(image)
     if version != FORMAT_VERSION:
         raise WrongDataDirectory(
-            f"{path}: log format version {version}; this program reads version {FORMAT_VERSION}"
+            f"{path}: log format version {version}; this binary reads version {FORMAT_VERSION}"
         )
     _, _, previous, segment_id, sequence, cluster, member, start, capacity = _HEADER.unpack_from(
         image

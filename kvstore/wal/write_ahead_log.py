@@ -28,7 +28,14 @@ from kvstore.wal.jobs import (
     UpkeepJob,
     make_fresh,
 )
-from kvstore.wal.record import HEAD_BYTES, RecordType, State, encode, encode_state, sealable
+from kvstore.wal.record import (
+    RECORD_HEADER_BYTES,
+    RecordType,
+    State,
+    encode,
+    encode_state,
+    sealable,
+)
 from kvstore.wal.recovery import NO_BASE, Recovery, WalBase, WalEntry, lower_last_index, recover
 from kvstore.wal.segment import HEADER_BYTES, SUFFIX, Segment, WalIdentity
 
@@ -94,8 +101,8 @@ class WriteAheadLog:
         self._spares: deque[Spare] = deque()
         self.is_full = False
         """Whether the last attempt to create a spare segment found the disk full."""
-        self._upkeep: UpkeepJob | None = None
-        self._upkeeps = 0
+        self._maintenance: UpkeepJob | None = None
+        self._maintenance_count = 0
 
     @classmethod
     def open(
@@ -233,14 +240,16 @@ class WriteAheadLog:
             StorageFull: the disk is full; retrying is cheap.
         """
         self._directory.check_usable()
-        if any(job.lacks_room for job in self._outstanding):
-            raise StorageFull(f"{self._directory.path}: what was appended waits for room")
+        if any(job.lacks_space for job in self._outstanding):
+            raise StorageFull(
+                f"{self._directory.path}: appended records are waiting for disk space"
+            )
         self.sync()
         segment = self._segments[-1]
-        if segment.used + HEAD_BYTES + data_bytes <= segment.capacity or self._spares:
+        if segment.used + RECORD_HEADER_BYTES + data_bytes <= segment.capacity or self._spares:
             return
         if self.is_full:
-            raise StorageFull(f"{self._directory.path}: no room for the next segment")
+            raise StorageFull(f"{self._directory.path}: no space for the next segment")
         try:
             with refusing_full():
                 capacity = self._next_capacity()
@@ -273,24 +282,24 @@ class WriteAheadLog:
         must wait while a new segment is created.
         """
         self._directory.check_usable()
-        if self._upkeep is not None or (self._spares and not self._retired):
+        if self._maintenance is not None or (self._spares and not self._retired):
             return None
-        self._upkeeps += 1
-        self._upkeep = UpkeepJob(
+        self._maintenance_count += 1
+        self._maintenance = UpkeepJob(
             self._directory,
             retired=self._retired,
             spares=len(self._spares),
-            number=self._upkeeps,
+            number=self._maintenance_count,
             capacity=self._next_capacity(),
         )
         self._retired = []
-        return self._upkeep
+        return self._maintenance
 
     def finish_upkeep(self, job: UpkeepJob) -> None:
         """Finish a maintenance job that has run, whether or not it raised `StorageFull`."""
         self._directory.check_usable()
-        assert job is self._upkeep
-        self._upkeep = None
+        assert job is self._maintenance
+        self._maintenance = None
         if job.spare is not None:
             self._spares.append(job.spare)
         # Appends may have used the last spare meanwhile, which does not mean the disk is full.
@@ -303,9 +312,11 @@ class WriteAheadLog:
             StorageFull: the entry needs a new segment, and there is no space for one.
         """
         segment = self._segments[-1]
-        needed = HEAD_BYTES + data_bytes + min(_KEPT_FOR_VOTES_BYTES, segment.capacity // 8)
+        needed = (
+            RECORD_HEADER_BYTES + data_bytes + min(_KEPT_FOR_VOTES_BYTES, segment.capacity // 8)
+        )
         if self.is_full and segment.used + needed > segment.capacity:
-            raise StorageFull(f"{self._directory.path}: no room for the next segment")
+            raise StorageFull(f"{self._directory.path}: no space for the next segment")
 
     @property
     def position(self) -> int:
@@ -349,7 +360,7 @@ class WriteAheadLog:
         if self._directory.failure:
             self._directory.check_usable()
         segment = self._segments[-1]
-        size = HEAD_BYTES + len(data)
+        size = RECORD_HEADER_BYTES + len(data)
         if segment.used + size > segment.capacity:
             segment = self._begin_segment(size)
         self._encode(segment, record_type, kind, index, term, data)
@@ -359,17 +370,17 @@ class WriteAheadLog:
     def _encode(  # noqa: PLR0913, PLR0917  # the fields of a record, positional for the hot path
         self, segment: Segment, record_type: int, kind: int, index: int, term: int, data: bytes
     ) -> None:
-        head, self._crc = encode(
+        header, self._crc = encode(
             segment.seal, record_type, kind, index, term, data, self._crc, self._durable_position
         )
         if not self._pieces:
             self._pieces.append(Piece(segment, segment.used))
             self._buffers = self._pieces[-1].buffers
         buffers = self._buffers
-        buffers.append(head)
+        buffers.append(header)
         if data:
             buffers.append(data)
-        segment.used += HEAD_BYTES + len(data)
+        segment.used += RECORD_HEADER_BYTES + len(data)
 
     def _append_state(self, record_type: RecordType, base: WalBase) -> int:
         last_index = self._last_index
@@ -385,7 +396,7 @@ class WriteAheadLog:
             State(base.generation, self._term, self._vote, self._last_index, base.membership)
         )
         older = self._segments[-1] if self._segments else None
-        needed = HEAD_BYTES + len(state) + size
+        needed = RECORD_HEADER_BYTES + len(state) + size
         capacity = max(self._next_capacity(), needed)
         blank: Path | None = None
         if self._spares and self._spares[0].capacity >= needed:
@@ -438,7 +449,7 @@ class WriteAheadLog:
         disk, directory = self._directory.disk, self._directory.path
         disk.make_directory(directory)
         names = disk.names(directory)
-        failure = self._directory.noted_failure()
+        failure = self._directory.recorded_failure()
         recovery = recover(directory, names, disk, self._identity)
         for name in names:
             if name.endswith(BLANK_SUFFIX):
@@ -465,7 +476,7 @@ class WriteAheadLog:
             return
         number, spare = found
         self._spares.append(spare)
-        self._upkeeps = max(self._upkeeps, number)
+        self._maintenance_count = max(self._maintenance_count, number)
 
     def _make_first(self, names: list[str]) -> None:
         disk, directory = self._directory.disk, self._directory.path

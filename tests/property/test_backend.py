@@ -1,4 +1,4 @@
-"""The contract of the `Backend` port: both backends beside a dictionary."""
+"""The `Backend` contract: both backends, compared with a dictionary."""
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -34,7 +34,7 @@ ENDS = st.one_of(st.none(), KEYS, st.just(b"z" * 2000))
 
 
 class BackendMachine(RuleBasedStateMachine):
-    """One writer, readers of several commits, and what each of them must see."""
+    """One writer and readers of several commits, with the data that each must see."""
 
     backend: Backend
 
@@ -44,8 +44,8 @@ class BackendMachine(RuleBasedStateMachine):
         self.written = self.committed
         self.txn: WriteTxn | None = None
         self.readers: list[tuple[ReadTxn, dict[Tree, Contents]]] = []
-        self.looks: list[ReadTxn] = []
-        """All of them see what is committed now."""
+        self.peeks: list[ReadTxn] = []
+        """The open transient views, which all see the current commit."""
 
     def writer(self) -> WriteTxn:
         if self.txn is None:
@@ -124,15 +124,15 @@ class BackendMachine(RuleBasedStateMachine):
         assert txn.count(tree) == len(contents)
         txn.commit()
         self.committed = {**self.committed, tree: contents}
-        for look in self.looks:
-            look.close()
-        self.looks.clear()
-        self.begin_look()
-        assert dict(self.looks[0].scan(tree)) == contents
+        for view in self.peeks:
+            view.close()
+        self.peeks.clear()
+        self.begin_peek()
+        assert dict(self.peeks[0].scan(tree)) == contents
 
     @rule()
-    def begin_look(self) -> None:
-        self.looks.append(self.backend.look())
+    def begin_peek(self) -> None:
+        self.peeks.append(self.backend.look())
 
     @rule()
     def commit_shared(self) -> None:
@@ -145,9 +145,9 @@ class BackendMachine(RuleBasedStateMachine):
         if commits:
             self.txn.commit()
             self.committed = self.written
-            for look in self.looks:
-                look.close()  # each still sees what was before, but all shall see the same
-            self.looks.clear()
+            for view in self.peeks:
+                view.close()  # these would keep the old state, but the model has one state for all
+            self.peeks.clear()
         else:
             self.txn.abort()
         self.txn = None
@@ -164,9 +164,9 @@ class BackendMachine(RuleBasedStateMachine):
         reader.close()
 
     @rule(tree=TREES, start=BOUNDS, end=ENDS, key=KEYS)
-    def look(self, tree: Tree, start: bytes, end: bytes | None, key: bytes) -> None:
+    def read(self, tree: Tree, start: bytes, end: bytes | None, key: bytes) -> None:
         views: list[tuple[Reader, dict[Tree, Contents]]] = [*self.readers]
-        views += [(look, self.committed) for look in self.looks]
+        views += [(view, self.committed) for view in self.peeks]
         if self.txn is not None:
             views.append((self.txn, self.written))
         for reader, trees in views:
@@ -190,7 +190,7 @@ class BackendMachine(RuleBasedStateMachine):
         assert 0 < self.backend.live_bytes <= self.backend.size_bytes
 
     def teardown(self) -> None:
-        for reader in (*(reader for reader, _contents in self.readers), *self.looks):
+        for reader in (*(reader for reader, _contents in self.readers), *self.peeks):
             reader.close()
         if self.txn is not None:
             self.txn.abort()
@@ -208,7 +208,7 @@ class LmdbMachine(BackendMachine):
         super().__init__()
         self.directory = TemporaryDirectory()
         self.backend = LmdbBackend(Path(self.directory.name), quota_bytes=1 << 20)
-        # So that it also happens that short transactions are many enough to be committed.
+        # Small enough that short transactions sometimes fill the shared one.
         self.backend.shared_pages_max = 1000
 
     def teardown(self) -> None:
@@ -228,7 +228,7 @@ def test_a_backend_keeps_its_contract(machine: type[BackendMachine], examples: i
 def filled(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Reader]:
-    """A view of 1000 keys, so that lists of several slices occur."""
+    """A view of 1000 keys, so that scans have several slices."""
     backend: Backend = MemoryBackend()
     if request.param == "lmdb":
         backend = LmdbBackend(tmp_path_factory.mktemp("filled"), quota_bytes=1 << 20)
@@ -243,9 +243,7 @@ def filled(
 
 
 @given(start=st.integers(0, 1001), end=st.integers(0, 1001))
-def test_values_come_in_lists_that_end_where_the_range_does(
-    filled: Reader, start: int, end: int
-) -> None:
+def test_scanned_values_stop_at_the_end_of_the_range(filled: Reader, start: int, end: int) -> None:
     lists = list(filled.scan_values(Tree.KEYS, b"%04d" % start, b"%04d" % end))
     assert all(lists)
     assert [v for values in lists for v in values] == [

@@ -30,7 +30,7 @@ counted = settings(
 )
 
 
-def made(world: str, seed: int) -> tuple[Random, History]:
+def generated(world: str, seed: int) -> tuple[Random, History]:
     random = Random(seed)
     return random, WORLDS[world][0](random, worlds.shape(random))
 
@@ -38,8 +38,8 @@ def made(world: str, seed: int) -> tuple[Random, History]:
 @pytest.mark.parametrize("world", WORLDS)
 @counted
 @seeds
-def test_what_a_correct_store_produced_is_accepted(world: str, seed: int) -> None:
-    _, history = made(world, seed)
+def test_a_history_of_a_correct_store_is_accepted(world: str, seed: int) -> None:
+    _, history = generated(world, seed)
 
     report = check(history, budget=Budget(200_000))
 
@@ -51,11 +51,11 @@ def test_what_a_correct_store_produced_is_accepted(world: str, seed: int) -> Non
 @seeds
 def test_one_injected_anomaly_is_rejected(world: str, seed: int) -> None:
     random = Random(seed)
-    # Whether a watch skipped an event can be told only where it is known what happened.
+    # A skipped watch event is detectable only if all outcomes are known.
     shape = worlds.shape(random)
     shape = replace(shape, unknown=0) if world == "watches" else shape
     found = anomalies.inject(random, WORLDS[world][0](random, shape), WORLDS[world][1])
-    while found is None:  # the history was too poor for any
+    while found is None:  # the history was too simple for any anomaly
         longer = replace(shape, operations=60, refused=0.05)
         found = anomalies.inject(random, WORLDS[world][0](random, longer), WORLDS[world][1])
     name, bad = found
@@ -65,8 +65,8 @@ def test_one_injected_anomaly_is_rejected(world: str, seed: int) -> None:
     assert report.verdict is Verdict.VIOLATED, f"{name} was not seen\n{report.text}"
 
 
-def test_every_anomaly_finds_a_place_and_is_rejected() -> None:
-    """One that never found a place would be a claim without proof."""
+def test_every_anomaly_can_be_injected_and_is_rejected() -> None:
+    """An anomaly that could never be injected would go untested."""
     for world, (generate, injected) in WORLDS.items():
         for anomaly in injected:
             found = 0
@@ -83,8 +83,8 @@ def test_every_anomaly_finds_a_place_and_is_rejected() -> None:
             assert found == 3, f"{anomaly.__name__} found {found} places"
 
 
-def test_a_skipped_expiry_is_seen_though_another_lease_may_have_ended() -> None:
-    """Both leases had keys that the watch covers: it should have been told of either."""
+def test_a_skipped_expiry_is_detected_even_if_another_lease_may_have_expired() -> None:
+    """The watch covers keys of both leases, so it should have seen an event for either one."""
     random = Random(15851)
     shape = replace(worlds.shape(random), unknown=0)
     found = anomalies.inject(random, WORLDS["watches"][0](random, shape), anomalies.WATCH)

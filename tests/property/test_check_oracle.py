@@ -1,4 +1,4 @@
-"""The search against an oracle that tries every order: small histories, possible and impossible."""
+"""The linearizability search, compared with a brute-force oracle on small histories."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -23,13 +23,13 @@ EXAMPLES = 2000 if FULL else 150
 
 
 def has_an_order(model: Model[object], tried: History) -> bool:
-    """Say by brute force whether an order explains the whole history."""
+    """Decide by brute force whether some order explains the whole history."""
     operations = [o for o in tried.operations if o.outcome is not Outcome.REFUSED]
     return all(can_continue(part.initial, part.calls) for part in model.parts(operations))
 
 
 def can_continue(state: object, unplaced: tuple[Call[object], ...]) -> bool:
-    """Try every call that may come next, with no cache and no short cut."""
+    """Try every call that may come next, without caching or pruning."""
     first_return = min((call.completed for call in unplaced), default=FOREVER)
     return first_return == FOREVER or any(
         can_continue(after, unplaced[:place] + unplaced[place + 1 :])
@@ -118,7 +118,7 @@ OVERLAPPING = Shape(clients=3, operations=9, keys=1, unknown=0.1, refused=0.0)
 
 
 def register_with_two_values(random: Random) -> tuple[Model[object], History]:
-    """What a correct register did."""
+    """Return a history of a correct register."""
     value: Json = None
 
     def request(_client: str) -> tuple[str, Fields]:
@@ -139,7 +139,7 @@ def register_with_two_values(random: Random) -> tuple[Model[object], History]:
 
 
 def store_with_two_values(random: Random) -> tuple[Model[object], History]:
-    """What a correct store did, recorded without revisions and with only some results of writes."""
+    """Return a history of a correct store, without revisions and with only some write results."""
     keys: dict[str, Json] = {}
 
     def simple() -> Fields:
@@ -183,25 +183,25 @@ def same_verdict(model: Model[object], tried: History) -> None:
 
 @many
 @seeds
-def test_registers_are_judged_as_by_trying_every_order(seed: int) -> None:
+def test_register_verdicts_match_brute_force(seed: int) -> None:
     same_verdict(RegisterModel(), random_registers(Random(seed)))
 
 
 @many
 @seeds
-def test_lists_are_judged_as_by_trying_every_order(seed: int) -> None:
+def test_list_verdicts_match_brute_force(seed: int) -> None:
     same_verdict(ListAppendModel(), random_lists(Random(seed)))
 
 
 @many
 @seeds
-def test_mutexes_are_judged_as_by_trying_every_order(seed: int) -> None:
+def test_mutex_verdicts_match_brute_force(seed: int) -> None:
     same_verdict(MutexModel(), random_mutexes(Random(seed)))
 
 
 @many
 @seeds
-def test_the_store_is_judged_as_by_trying_every_order(seed: int) -> None:
+def test_store_verdicts_match_brute_force(seed: int) -> None:
     tried = random_store(Random(seed))
     same_verdict(EtcdModel(tried), tried)
 
@@ -209,7 +209,7 @@ def test_the_store_is_judged_as_by_trying_every_order(seed: int) -> None:
 @pytest.mark.parametrize("world", [register_with_two_values, store_with_two_values])
 @settings(max_examples=EXAMPLES // 15, deadline=None)
 @seeds
-def test_repeated_values_are_judged_as_by_trying_every_order(
+def test_verdicts_on_repeated_values_match_brute_force(
     world: Callable[[Random], tuple[Model[object], History]], seed: int
 ) -> None:
     random = Random(seed)
@@ -245,8 +245,8 @@ def test_cycles_never_contradict_the_search(seed: int) -> None:
 
 @many
 @seeds
-def test_a_shrunk_violation_is_one_still(seed: int) -> None:
-    """What is left fails when everything else is free to happen at any time, or not at all."""
+def test_a_shrunk_violation_is_still_a_violation(seed: int) -> None:
+    """The remaining operations fail even if all others may happen at any time, or never."""
     tried = random_registers(Random(seed))
     _, part = linearizable(tried.operations, RegisterModel(), Budget())
     if part is None:

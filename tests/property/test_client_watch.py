@@ -1,4 +1,4 @@
-"""A client's watch over streams that break and tokens that run out, beside a list of changes."""
+"""A client's watch under broken streams and expired tokens, compared with a list of changes."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -31,19 +31,19 @@ History = list[int]
 
 @dataclass(frozen=True)
 class Stream:
-    """One stream to a server, from its beginning to its end."""
+    """The script of one stream to a server."""
 
     refusal: str | None
     """The server refuses the watch for this reason."""
     revisions: int
-    """So many revisions of the history have happened when the stream begins."""
+    """The number of revisions that exist when the stream opens."""
     responses: int
-    """So many responses arrive before the stream breaks."""
+    """The number of responses that arrive before the stream breaks."""
     fragments: bool
     end: tuple[Code, str]
 
     def sent(self, history: History, request: rpc_pb2.WatchRequest) -> Iterator[bytes]:
-        """Yield what the server sends, as it travels."""
+        """Yield the encoded responses that the server sends."""
         now = history[: self.revisions]
         header = rpc_pb2.ResponseHeader(revision=len(now))
         created = rpc_pb2.WatchResponse(created=True, header=header)
@@ -61,7 +61,7 @@ class Stream:
                 has_more = number < len(parts)
                 response = rpc_pb2.WatchResponse(header=header, events=part, fragment=has_more)
                 yield response.SerializeToString()
-        if start <= len(now) + 1:  # a watch of the future is told of no progress
+        if start <= len(now) + 1:  # a watch on a future revision gets no progress notifications
             yield rpc_pb2.WatchResponse(header=header).SerializeToString()
 
 
@@ -112,7 +112,7 @@ def test_a_watch_delivers_every_event_once_whatever_happens_to_its_streams(
 
 
 def refused_until_it_ends(watch: WatchProgress, reason: str) -> tuple[int, str]:
-    """Return how many refusals the watch survives, and what it says in the end."""
+    """Return how many refusals the watch survives, and its final error message."""
     refusal = rpc_pb2.WatchResponse(created=True, canceled=True, cancel_reason=reason)
     for count in range(1000):
         watch.create_request()
@@ -127,19 +127,19 @@ def refused_until_it_ends(watch: WatchProgress, reason: str) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize("reason", REFUSALS)
-def test_a_token_that_is_refused_again_and_again_ends_the_watch(reason: str) -> None:
+def test_a_repeatedly_refused_token_ends_the_watch(reason: str) -> None:
     watch = WatchProgress("k", WatchOptions(), reconnection())
     assert refused_until_it_ends(watch, reason) == (TOKEN_RENEWALS_MAX, reason)
 
 
 @pytest.mark.parametrize("reason", REFUSALS)
-def test_a_client_without_a_password_is_refused_at_once(reason: str) -> None:
+def test_a_client_without_a_password_fails_immediately(reason: str) -> None:
     watch = WatchProgress("k", WatchOptions(), reconnection(can_log_in=False))
     assert refused_until_it_ends(watch, reason) == (0, reason)
 
 
 def test_a_watch_that_is_not_permitted_is_refused_after_one_new_login() -> None:
-    """Before 3.6 etcd says the same of a token that ran out."""
+    """Before 3.6, etcd returns the same error for an expired token."""
     watch = WatchProgress("k", WatchOptions(), reconnection())
     reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
     assert refused_until_it_ends(watch, reason) == (1, reason)

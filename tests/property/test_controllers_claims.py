@@ -1,4 +1,4 @@
-"""What becomes of the claims of a StatefulSet: just what its retention policy says."""
+"""The PersistentVolumeClaims of a StatefulSet follow its retention policy."""
 
 import os
 import random
@@ -16,7 +16,7 @@ from tests.support.kube_world import World
 
 FOLLOWED = (STATEFUL_SETS, PODS, PERSISTENT_VOLUME_CLAIMS)
 STRANGER = "default/data-db-9"
-"""A claim that somebody made before there was a pod for it."""
+"""A claim that a user created before its pod existed."""
 POLICY = st.sampled_from(["Retain", "Delete"])
 COUNT = st.integers(0, 3)
 
@@ -47,7 +47,7 @@ def named(count: int) -> set[str]:
 
 @settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 25, deadline=None)
 @given(st.integers(0, 1 << 32), COUNT, COUNT, POLICY, POLICY)
-def test_claims_go_with_their_pods_or_their_set_where_the_policy_says_so(
+def test_claims_are_deleted_with_their_pods_or_their_set_as_the_policy_says(
     seed: int, before: int, after: int, when_scaled: str, when_deleted: str
 ) -> None:
     rng = random.Random(seed)

@@ -1,4 +1,4 @@
-"""CronJobs, what goes after its end, quotas and tokens, under late watches and failing writes."""
+"""CronJobs, TTL cleanup, quotas and tokens, under delayed watches and failing writes."""
 
 import base64
 import os
@@ -84,7 +84,7 @@ def chaos(world: World, rng: random.Random) -> None:
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32), policy=st.sampled_from(["Allow", "Forbid", "Replace"]))
-def test_every_minute_has_one_job_at_most_and_policies_are_kept(seed: int, policy: str) -> None:
+def test_each_minute_has_at_most_one_job_and_the_policy_holds(seed: int, policy: str) -> None:
     rng = random.Random(seed)
     made: set[str] = set()
     with World(lambda environment: [CronJobController(environment)]) as world:
@@ -114,7 +114,7 @@ def test_every_minute_has_one_job_at_most_and_policies_are_kept(seed: int, polic
         assert "active" not in world.api.objects(CRON_JOBS)[0]["status"]
 
 
-def test_a_finished_job_goes_when_its_time_is_over() -> None:
+def test_a_finished_job_is_deleted_after_its_ttl() -> None:
     with World(lambda environment: [TtlAfterFinishedController(environment)]) as world:
         spec = {"ttlSecondsAfterFinished": 100}
         body = {"metadata": {"namespace": "default", "name": "j"}, "spec": spec}
@@ -135,7 +135,7 @@ async def discover() -> Sequence[Resource]:
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
-def test_a_quota_ends_with_what_is_used(seed: int) -> None:
+def test_a_quota_converges_to_the_actual_usage(seed: int) -> None:
     rng = random.Random(seed)
     hard = {"pods": "10", "requests.cpu": "8", "configmaps": "5", "count/jobs.batch": "4"}
     with World(lambda environment: [ResourceQuotaController(environment, discover)]) as world:
@@ -170,7 +170,7 @@ def test_a_quota_ends_with_what_is_used(seed: int) -> None:
         assert used["configmaps"] == "0"
 
 
-def test_a_token_secret_is_filled_once_and_goes_with_its_account() -> None:
+def test_a_token_secret_is_filled_once_and_deleted_with_its_account() -> None:
     with World(lambda environment: [AccountTokensController(environment, "PEM")]) as world:
         account = {"metadata": {"namespace": "default", "name": "robot"}}
         world.api.put(SERVICE_ACCOUNTS, account)
@@ -188,7 +188,7 @@ def test_a_token_secret_is_filled_once_and_goes_with_its_account() -> None:
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
-def test_endpoints_of_somebody_are_mirrored_until_they_go(seed: int) -> None:
+def test_custom_endpoints_are_mirrored_until_they_are_deleted(seed: int) -> None:
     rng = random.Random(seed)
     with World(lambda environment: [SliceMirroringController(environment)]) as world:
         metadata = {"namespace": "default", "name": "db"}

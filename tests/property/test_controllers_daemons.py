@@ -1,4 +1,4 @@
-"""StatefulSets and DaemonSets under late watches, failing writes, restarts and dying pods."""
+"""StatefulSets and DaemonSets under delayed watches, failing writes, restarts and pod failures."""
 
 import os
 import random
@@ -88,7 +88,7 @@ def images(world: World) -> list[str]:
     replicas=st.integers(0, 4),
     then=st.integers(0, 4),
 )
-def test_a_stateful_set_ends_with_its_numbers_and_its_template(
+def test_a_stateful_set_converges_to_its_ordinals_and_its_template(
     seed: int, policy: str, replicas: int, then: int
 ) -> None:
     claim = {"metadata": {"name": "data"}, "spec": {"resources": {"requests": {"storage": "1Gi"}}}}
@@ -111,7 +111,9 @@ def test_a_stateful_set_ends_with_its_numbers_and_its_template(
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32), replicas=st.integers(2, 5))
-def test_pods_in_order_are_made_when_all_lower_ones_are_well(seed: int, replicas: int) -> None:
+def test_an_ordered_pod_is_created_only_when_all_lower_ones_are_ready(
+    seed: int, replicas: int
+) -> None:
     with make_world() as world:
         world.api.put(STATEFUL_SETS, stateful_set(replicas, "OrderedReady"))
 
@@ -163,7 +165,7 @@ def test_a_rollout_takes_one_pod_at_a_time_and_stops_at_the_partition(
     seed=st.integers(0, 1 << 32),
     limits=st.sampled_from([(0, 1), (0, 2), (1, 0), (2, 0), (0, "50%")]),
 )
-def test_daemons_run_once_on_every_node_they_are_for(seed: int, limits: tuple[Any, Any]) -> None:
+def test_one_daemon_pod_runs_on_every_eligible_node(seed: int, limits: tuple[Any, Any]) -> None:
     with make_world() as world:
         rng = random.Random(seed)
         world.api.put(DAEMON_SETS, daemon_set(maxSurge=limits[0], maxUnavailable=limits[1]))
@@ -205,7 +207,7 @@ def test_pods_of_a_daemon_set_with_a_long_name_have_labels_that_fit() -> None:
         assert revision["metadata"]["labels"]["controller-revision-hash"] == digest
         assert revision["metadata"]["annotations"] == {"kubernetes.io/change-cause": "why"}
 
-        # Releases before this one labelled pods with the whole name: they are of it, too.
+        # Earlier releases labeled pods with the full name; those pods belong to it too.
         labels = made["metadata"]["labels"] | {"controller-revision-hash": f"{'d' * 60}-{digest}"}
         world.api.put(PODS, {**made, "metadata": {**made["metadata"], "labels": labels}})
         settle(world)

@@ -1,4 +1,4 @@
-"""Endpoints and EndpointSlices say what stands behind a Service, whatever happened on the way."""
+"""Endpoints and EndpointSlices converge to the pods behind a Service, despite faults."""
 
 import os
 import random
@@ -84,7 +84,7 @@ def in_subsets(value: JsonObject) -> list[tuple[str, int, bool]]:
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
-def test_both_forms_end_equal_to_the_pods_that_a_service_selects(seed: int) -> None:
+def test_endpoints_and_slices_converge_to_the_pods_that_a_service_selects(seed: int) -> None:
     with make_world() as world:
         rng = random.Random(seed)
         world.api.put(SERVICES, SERVICE)
@@ -107,7 +107,7 @@ def test_both_forms_end_equal_to_the_pods_that_a_service_selects(seed: int) -> N
         assert not world.api.objects(ENDPOINTS)
 
 
-def test_a_slice_holds_a_hundred_and_a_change_touches_one_slice() -> None:
+def test_a_slice_holds_100_endpoints_and_a_change_touches_one_slice() -> None:
     with make_world() as world:
         for number in range(230):
             world.api.put(PODS, pod(number, 80, "web"))
@@ -122,7 +122,7 @@ def test_a_slice_holds_a_hundred_and_a_change_touches_one_slice() -> None:
         assert len(touched) == 1
 
 
-def test_a_service_without_pods_says_so_in_one_empty_slice() -> None:
+def test_a_service_without_pods_has_one_empty_slice() -> None:
     with make_world() as world:
         world.api.put(SERVICES, SERVICE)
         world.settle()
@@ -131,7 +131,7 @@ def test_a_service_without_pods_says_so_in_one_empty_slice() -> None:
         assert slices[0]["metadata"]["labels"]["kubernetes.io/service-name"] == "web"
 
 
-def test_a_service_may_want_pods_that_are_not_ready_to_the_last() -> None:
+def test_a_service_can_publish_pods_that_are_not_ready() -> None:
     with make_world() as world:
         one = pod(1, 80, "web")
         one["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"

@@ -1,4 +1,4 @@
-"""Jobs that say themselves which failures count, and when they have succeeded."""
+"""Jobs with pod failure policies and success policies."""
 
 import os
 import random
@@ -19,18 +19,18 @@ from tests.support.kube_world import World
 
 SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 12, deadline=None)
 Ends = Callable[[int], int]
-"""With which exit code a pod of an index ends; -1: it goes on."""
+"""The exit code of the pod for each index; -1 means that it keeps running."""
 
 
 def end(world: World, pod: JsonObject, code: int, **status: object) -> None:
-    """Let the only container of a pod end."""
+    """Terminate the only container of a pod."""
     ended = {"name": "c", "state": {"terminated": {"exitCode": code}}}
     phase = "Failed" if code else "Succeeded"
     world.api.put(PODS, {**pod, "status": {"phase": phase, "containerStatuses": [ended], **status}})
 
 
 def node(ends: Ends) -> Callable[[World, int], bool]:
-    """Return what a kubelet does next: some pod ends, or vanishes when nobody holds it."""
+    """Return a kubelet step: a pod terminates, or is removed once it has no finalizer."""
 
     def step(world: World, choice: int) -> bool:
         pods = [pod for pod in world.api.objects(PODS) if _has_work(pod, ends)]
@@ -53,13 +53,13 @@ def _has_work(pod: JsonObject, ends: Ends) -> bool:
 
 
 def finish(world: World, step: Callable[[World, int], bool]) -> JsonObject:
-    """Let everybody finish; return the status."""
+    """Run until nothing changes; return the status."""
     world.settle(between=lambda: step(world, 0), within_s=4000)
     return dict(the_job(world)["status"])
 
 
 def put(world: World, **spec: object) -> None:
-    no_limit = (1 << 31) - 1  # as the API server defaults it for those who limit each index
+    no_limit = (1 << 31) - 1  # the API server's default when there is a per-index limit
     world.api.put(JOBS, job(completionMode="Indexed", **{"backoffLimit": no_limit, **spec}))
 
 
@@ -70,7 +70,7 @@ def put(world: World, **spec: object) -> None:
     bad=st.sets(st.integers(0, 3)),
     parallelism=st.integers(1, 4),
 )
-def test_each_index_is_tried_as_often_as_it_may_and_the_others_succeed(
+def test_each_index_is_retried_up_to_its_limit_and_the_others_succeed(
     seed: int, limit: int, bad: set[int], parallelism: int
 ) -> None:
     with make_world() as world:
@@ -89,7 +89,7 @@ def test_each_index_is_tried_as_often_as_it_may_and_the_others_succeed(
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
-def test_a_failure_that_is_fatal_ends_the_job_at_once(seed: int) -> None:
+def test_a_fatal_failure_ends_the_job_immediately(seed: int) -> None:
     codes = {"operator": "In", "values": [42]}
     rules = [{"action": "FailJob", "onExitCodes": codes}]
     with make_world() as world:
@@ -106,7 +106,7 @@ def test_a_failure_that_is_fatal_ends_the_job_at_once(seed: int) -> None:
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32), times=st.integers(1, 5))
-def test_what_a_job_ignores_is_tried_again_and_not_counted(seed: int, times: int) -> None:
+def test_an_ignored_failure_is_retried_and_not_counted(seed: int, times: int) -> None:
     target = {"type": "DisruptionTarget", "status": "True"}
     rules = [{"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]}]
     left = [times]
@@ -135,7 +135,7 @@ def test_what_a_job_ignores_is_tried_again_and_not_counted(seed: int, times: int
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
-def test_a_job_has_succeeded_when_its_policy_says_so(seed: int) -> None:
+def test_a_job_succeeds_when_its_success_policy_is_met(seed: int) -> None:
     rules = [{"succeededIndexes": "0,2", "succeededCount": 1}]
     with make_world() as world:
         put(world, completions=4, parallelism=4, successPolicy={"rules": rules})

@@ -1,4 +1,4 @@
-"""Jobs under late watches, failing writes, restarts: every pod's end counts once."""
+"""Jobs under delayed watches, failing writes and restarts: each finished pod is counted once."""
 
 import os
 import random
@@ -37,7 +37,7 @@ def job(**spec: Any) -> JsonObject:
 
 
 class Node:
-    """Ends pods, and knows how often each end was seen."""
+    """Terminates pods, and counts their results."""
 
     def __init__(self, world: World, rng: random.Random, failures: int) -> None:
         self.world = world
@@ -69,7 +69,7 @@ class Node:
         return True
 
     def _vanish(self, pod: JsonObject) -> bool:
-        """The kubelet has ended it; it is gone when nobody holds it."""
+        """Terminate the pod as the kubelet would; it is removed once it has no finalizer."""
         if job_plan.is_tracked(pod):
             if pod["metadata"]["deletionGracePeriodSeconds"]:
                 metadata = {**pod["metadata"], "deletionGracePeriodSeconds": 0}
@@ -92,7 +92,7 @@ def the_job(world: World) -> JsonObject:
     mode=st.sampled_from(["NonIndexed", "Indexed"]),
     failures=st.integers(0, 4),
 )
-def test_a_job_completes_and_counts_every_end_once(
+def test_a_job_completes_and_counts_every_finished_pod_once(
     seed: int, completions: int, parallelism: int, mode: str, failures: int
 ) -> None:
     with make_world() as world:
@@ -138,7 +138,7 @@ def test_a_job_whose_pods_fail_too_often_fails_and_leaves_nothing_running(
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
-def test_a_suspended_job_runs_nothing_and_what_it_ended_did_not_fail(seed: int) -> None:
+def test_a_suspended_job_runs_nothing_and_its_stopped_pods_are_not_failures(seed: int) -> None:
     with make_world() as world:
         node = Node(world, random.Random(seed), 0)
         world.api.put(JOBS, job(completions=4, parallelism=4))
@@ -168,7 +168,7 @@ def test_a_job_that_takes_too_long_fails() -> None:
         assert job_plan.has_condition(found, "Failed")
 
 
-def test_a_job_that_another_controller_sees_to_is_left_alone() -> None:
+def test_a_job_managed_by_another_controller_is_ignored() -> None:
     with make_world() as world:
         one = world.api.put(JOBS, job(completions=1, managedBy="kueue.x-k8s.io/multikueue"))
         world.settle()
@@ -180,7 +180,7 @@ def test_a_job_that_another_controller_sees_to_is_left_alone() -> None:
         assert len(world.api.objects(PODS)) == 1
 
 
-def test_a_pod_whose_job_is_gone_is_let_go() -> None:
+def test_a_pod_whose_job_is_deleted_loses_its_finalizer() -> None:
     with make_world() as world:
         world.api.put(JOBS, job(completions=1, parallelism=1))
         world.settle()
@@ -191,7 +191,7 @@ def test_a_pod_whose_job_is_gone_is_let_go() -> None:
 
 
 @pytest.mark.parametrize("change", [{"labels": {}}, {"labels": {}, "ownerReferences": []}])
-def test_a_pod_that_leaves_its_job_is_let_go_and_held_again_when_it_comes_back(
+def test_a_pod_that_leaves_its_job_is_released_and_adopted_again_when_it_returns(
     change: dict[str, Any],
 ) -> None:
     with make_world() as world:
@@ -215,7 +215,7 @@ def test_a_pod_that_leaves_its_job_is_let_go_and_held_again_when_it_comes_back(
 
 @given(st.sets(st.integers(0, 60)))
 @example({0, 1, 2, 4, 6, 7})
-def test_indexes_are_written_short_and_read_back(indexes: set[int]) -> None:
+def test_index_sets_round_trip_in_compact_form(indexes: set[int]) -> None:
     assert job_plan.indexes_of(job_plan.text_of(indexes)) == indexes
 
 

@@ -1,4 +1,4 @@
-"""Nodes that fall silent: told so, left by their pods, and taken back when they are heard again."""
+"""Nodes that stop sending heartbeats are tainted and drained, and recover when they resume."""
 
 import os
 
@@ -31,7 +31,7 @@ def make_world() -> World:
 
 
 def heartbeat(world: World, name: str) -> None:
-    """Renew a node's lease, and its condition if it was said to be lost, as a kubelet does."""
+    """Renew a node's lease, and reset its condition if it was marked unknown, like a kubelet."""
     stamp = timestamp(world.clock.unix())
     metadata = {"namespace": "kube-node-lease", "name": name}
     world.api.put(LEASES, {"metadata": metadata, "spec": {"renewTime": stamp}})
@@ -42,7 +42,7 @@ def heartbeat(world: World, name: str) -> None:
 
 
 def pass_time(world: World, seconds: int, *alive: str) -> None:
-    """Let time pass, in which only some nodes are heard, and only these work."""
+    """Advance time while only the given nodes send heartbeats and run pods."""
     for _ in range(0, seconds, 5):
         for name in alive:
             heartbeat(world, name)
@@ -51,7 +51,7 @@ def pass_time(world: World, seconds: int, *alive: str) -> None:
 
 
 def _work(world: World, alive: tuple[str, ...]) -> bool:
-    """Let a scheduler, or the kubelet of a node that lives, do one thing."""
+    """Run one step of the scheduler, or of the kubelet of a live node."""
     for pod in world.api.objects(PODS):
         where = string_at(pod, "spec", "nodeName")
         if not where:
@@ -85,7 +85,7 @@ def tolerating(seconds: int) -> JsonObject:
 
 
 def start(world: World, *, tolerates_s: int) -> None:
-    """Have two nodes, and two pods on each."""
+    """Create two nodes with two pods each."""
     for name in ("n1", "n2"):
         world.api.put(NODES, node(name))
     spec = {"replicas": 4, "selector": {"app": "web"}, "template": tolerating(tolerates_s)}
@@ -127,8 +127,8 @@ def test_pods_leave_a_node_that_is_silent_for_longer_than_they_tolerate(
         assert all(is_ready(pod) for pod in world.api.objects(PODS))
 
 
-def test_pods_stay_where_no_node_is_heard_of() -> None:
-    """The fault is likelier with who listens."""
+def test_pods_are_not_evicted_when_all_nodes_are_silent() -> None:
+    """The fault is then more likely in the control plane."""
     with make_world() as world:
         start(world, tolerates_s=0)
         for _ in range(60):
@@ -146,7 +146,7 @@ def test_pods_of_a_node_that_was_removed_are_replaced() -> None:
         assert places(world) == ["n1"] * 4
 
 
-def test_pods_that_end_on_a_lost_node_are_gone_when_that_is_out_of_service() -> None:
+def test_terminating_pods_on_a_lost_node_are_removed_when_it_is_out_of_service() -> None:
     with make_world() as world:
         start(world, tolerates_s=0)
         pass_time(world, 100, "n1")

@@ -1,4 +1,4 @@
-"""Garbage, namespaces and what each of them has: under late watches, failing writes, any order."""
+"""Garbage collection and namespace deletion, under delayed watches and failing writes."""
 
 import asyncio
 import os
@@ -64,7 +64,7 @@ def everything(world: World) -> dict[str, JsonObject]:
 
 
 def happen(world: World, rng: random.Random, count: int) -> None:
-    """Objects come with owners that are or were there, and are deleted in one of three ways."""
+    """Create objects with current or former owners, and delete some with each policy."""
 
     def fault(_verb: str, _resource: object) -> str:
         return rng.choice([""] * 8 + ["refuse", "lose"])
@@ -98,7 +98,7 @@ def happen(world: World, rng: random.Random, count: int) -> None:
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
-def test_what_has_an_owner_left_stays_and_what_has_none_goes(seed: int) -> None:
+def test_an_object_is_collected_exactly_when_it_has_no_owner_left(seed: int) -> None:
     with collecting() as world:
         happen(world, random.Random(seed), 120)
         world.settle()
@@ -109,7 +109,7 @@ def test_what_has_an_owner_left_stays_and_what_has_none_goes(seed: int) -> None:
             assert not string_at(one, "metadata", "deletionTimestamp"), "it waits for nothing"
 
 
-def test_dependents_go_with_their_owner_in_the_background() -> None:
+def test_background_deletion_removes_the_dependents() -> None:
     with collecting() as world:
         owner = world.api.put(REPLICA_SETS, thing(REPLICA_SETS, "owner"))
         middle = world.api.put(PODS, thing(PODS, "middle", owner))
@@ -120,7 +120,7 @@ def test_dependents_go_with_their_owner_in_the_background() -> None:
         assert not everything(world)
 
 
-def test_an_owner_that_is_deleted_in_the_foreground_goes_last() -> None:
+def test_foreground_deletion_removes_the_owner_last() -> None:
     with collecting() as world:
         owner = world.api.put(REPLICA_SETS, thing(REPLICA_SETS, "owner"))
         world.api.put(PODS, thing(PODS, "held", owner, blocks=True))
@@ -135,7 +135,7 @@ def test_an_owner_that_is_deleted_in_the_foreground_goes_last() -> None:
         assert ended[-2:] == ["default/held", "default/owner"]
 
 
-def test_orphans_stay_and_have_no_owner_any_more() -> None:
+def test_orphans_remain_and_lose_their_owner_reference() -> None:
     with collecting() as world:
         owner = world.api.put(REPLICA_SETS, thing(REPLICA_SETS, "owner"))
         world.api.put(PODS, thing(PODS, "kept", owner))
@@ -147,7 +147,7 @@ def test_orphans_stay_and_have_no_owner_any_more() -> None:
         assert list_at(world.api.objects(PODS)[0], "metadata", "ownerReferences") == []
 
 
-def test_what_is_in_no_namespace_stays_though_it_names_an_owner_in_one() -> None:
+def test_a_cluster_scoped_object_with_a_namespaced_owner_is_not_collected() -> None:
     with collecting() as world:
         owner = world.api.put(REPLICA_SETS, thing(REPLICA_SETS, "owner"))
         whole = thing(NAMESPACES, "whole", owner)
@@ -172,7 +172,7 @@ def test_an_owner_may_be_named_by_any_version() -> None:
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
-def test_a_namespace_that_goes_takes_everything_with_it_and_the_others_have_their_own(
+def test_deleting_a_namespace_deletes_its_contents_and_spares_other_namespaces(
     seed: int,
 ) -> None:
     rng = random.Random(seed)
@@ -216,7 +216,7 @@ def test_a_namespace_that_goes_takes_everything_with_it_and_the_others_have_thei
 
 
 def _mark(world: World) -> None:
-    """Begin the end of a namespace, as the API server does."""
+    """Mark a namespace as terminating, as the API server does."""
     going = world.api.collection(NAMESPACES).objects["going"]
     metadata = {**going["metadata"], "deletionTimestamp": "2026-01-01T00:00:00Z"}
     world.api.put(NAMESPACES, {**going, "metadata": metadata})

@@ -1,4 +1,4 @@
-"""ReplicaSets and Deployments under late watches, failing writes, restarts and dying pods."""
+"""ReplicaSets and Deployments under delayed watches, failing writes, restarts and pod failures."""
 
 import os
 import random
@@ -76,7 +76,7 @@ def assert_rests_at(world: World, replicas: int) -> None:
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32), replicas=st.integers(0, 6), then=st.integers(0, 6))
-def test_a_replica_set_ends_with_the_wanted_pods_and_never_had_more(
+def test_a_replica_set_converges_to_its_replicas_and_never_exceeds_them(
     seed: int, replicas: int, then: int
 ) -> None:
     with make_world() as world:
@@ -84,7 +84,7 @@ def test_a_replica_set_ends_with_the_wanted_pods_and_never_had_more(
         world.api.put(REPLICA_SETS, replica_set(replicas))
 
         def never_more() -> None:
-            # What was lost in an answer is waited for: it is not asked for a second time.
+            # After a lost response the controller waits, and does not repeat the request.
             assert len(active_pods(world)) <= max(replicas, then)
 
         world.check = never_more
@@ -167,7 +167,7 @@ def test_a_deployment_that_is_scaled_while_a_rollout_hangs_takes_the_next_templa
         assert images == ["web:3"] * after
 
 
-def test_pods_of_others_are_left_alone(world: World) -> None:
+def test_pods_of_other_owners_are_ignored(world: World) -> None:
     foreign = {"uid": "other", "kind": "ReplicaSet", "name": "x", "controller": True}
     labels = {"app": "web"}
     pod = {"metadata": {"namespace": "default", "name": "theirs", "labels": labels}, "spec": {}}
@@ -180,7 +180,7 @@ def test_pods_of_others_are_left_alone(world: World) -> None:
     assert len(names) == 3
 
 
-def test_an_orphan_that_fits_is_adopted_and_one_that_stops_fitting_is_released(
+def test_a_matching_orphan_is_adopted_and_a_pod_that_stops_matching_is_released(
     world: World,
 ) -> None:
     orphan = {"metadata": {"namespace": "default", "name": "orphan", "labels": {"app": "web"}}}

@@ -1,4 +1,4 @@
-"""Claims and volumes find each other whatever happens in between, and nothing is bound twice."""
+"""Claims are bound to volumes despite faults, and nothing is bound twice."""
 
 import os
 import random
@@ -77,7 +77,7 @@ def phases(world: World) -> dict[str, str]:
 
 
 def pairs(world: World) -> dict[str, str]:
-    """Who says to be bound to which volume."""
+    """Return the volume that each claim is bound to."""
     return {
         string_at(one, "metadata", "name"): string_at(one, "spec", "volumeName")
         for one in world.api.objects(PERSISTENT_VOLUME_CLAIMS)
@@ -85,7 +85,7 @@ def pairs(world: World) -> dict[str, str]:
     }
 
 
-def test_a_claim_gets_the_smallest_volume_that_will_do() -> None:
+def test_a_claim_gets_the_smallest_sufficient_volume() -> None:
     with World(controllers) as world:
         for name, size in (("large", "100Gi"), ("small", "500Mi"), ("right", "2Gi")):
             world.api.put(PERSISTENT_VOLUMES, volume(name, size))
@@ -117,7 +117,7 @@ def test_a_deleted_claim_stays_while_a_pod_uses_it_and_its_volume_is_kept(tmp_pa
         assert phases(world) == {"disk": "Released"}
 
 
-def test_a_volume_that_was_deleted_first_goes_with_its_claim() -> None:
+def test_a_volume_that_was_deleted_first_is_removed_with_its_claim() -> None:
     with World(controllers) as world:
         finalizers = ["kubernetes.io/pv-protection"]
         one = volume("disk", "1Gi")
@@ -134,7 +134,9 @@ def test_a_volume_that_was_deleted_first_goes_with_its_claim() -> None:
         assert phases(world) == {}
 
 
-def test_a_volume_is_made_where_a_class_says_so_and_goes_with_its_claim(tmp_path: Path) -> None:
+def test_a_provisioned_volume_is_created_for_its_class_and_deleted_with_its_claim(
+    tmp_path: Path,
+) -> None:
     with World(lambda environment: controllers(environment, str(tmp_path))) as world:
         metadata = {"name": "standard"}
         provisioner = "kubernetes.io/host-path"
@@ -152,7 +154,7 @@ def test_a_volume_is_made_where_a_class_says_so_and_goes_with_its_claim(tmp_path
         assert not list(tmp_path.iterdir())
 
 
-def test_a_claim_that_nothing_fits_says_why() -> None:
+def test_a_claim_without_a_matching_volume_reports_the_reason() -> None:
     with World(controllers) as world:
         world.api.put(PERSISTENT_VOLUMES, volume("small", "1Mi"))
         world.api.put(PERSISTENT_VOLUME_CLAIMS, claim("none"))

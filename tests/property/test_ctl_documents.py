@@ -1,4 +1,4 @@
-"""Keys and values survive a way through each kind of document."""
+"""Keys and values round-trip through each document format."""
 
 import pytest
 from hypothesis import given
@@ -13,12 +13,12 @@ TEXTS = st.text(st.characters(exclude_categories=["Cs", "Cc"]) | st.just("\n"))
 
 @pytest.mark.parametrize("format_", ["json", "yaml"])
 @given(pairs=st.dictionaries(KEYS, VALUES))
-def test_any_bytes_survive(format_: str, pairs: dict[bytes, bytes]) -> None:
+def test_arbitrary_bytes_round_trip(format_: str, pairs: dict[bytes, bytes]) -> None:
     assert read(written(pairs.items(), format_), format_) == pairs
 
 
 @pytest.mark.parametrize("format_", ["json", "yaml"])
-def test_a_document_moves_no_cursor_and_turns_no_text(format_: str) -> None:
+def test_a_document_has_no_terminal_or_bidi_control_characters(format_: str) -> None:
     hostile = "<script>\x1b[2J\x9b2J\x7f\u202e\u2028\ufeff"
     text = written([(hostile.encode(), hostile.encode())], format_)
     assert "<script>" in text
@@ -27,12 +27,12 @@ def test_a_document_moves_no_cursor_and_turns_no_text(format_: str) -> None:
 
 
 @given(st.dictionaries(st.from_regex(r"[A-Za-z_][A-Za-z0-9_]{0,9}", fullmatch=True), TEXTS))
-def test_texts_survive_as_variables(pairs: dict[str, str]) -> None:
+def test_text_round_trips_as_environment_variables(pairs: dict[str, str]) -> None:
     wanted = {f"app/{name}".encode(): value.encode() for name, value in pairs.items()}
     assert read(written(wanted.items(), "env", b"app/"), "env", b"app/") == wanted
 
 
-def test_env_files_are_read_as_people_write_them() -> None:
+def test_hand_written_env_files_are_parsed() -> None:
     text = '# of the app\n\nexport PORT=80 # default\nCOLOUR=#fff\nNAME="it\'s \\"me\\""\nNONE='
     expected = {b"PORT": b"80", b"COLOUR": b"#fff", b"NAME": b'it\'s "me"', b"NONE": b""}
     assert read(text, "env") == expected
@@ -56,7 +56,7 @@ def test_nested_mappings_are_keys_with_slashes(format_: str) -> None:
         ("{", "json", "Expecting"),
     ],
 )
-def test_what_is_wrong_is_said(text: str, format_: str, why: str) -> None:
+def test_an_invalid_document_is_reported_with_the_reason(text: str, format_: str, why: str) -> None:
     with pytest.raises(ValueError, match=why):
         read(text, format_)
 

@@ -1,4 +1,4 @@
-"""Messages come out of any cut as they went in."""
+"""gRPC framing yields the same messages however the bytes are split."""
 
 import gzip
 from itertools import pairwise
@@ -14,7 +14,7 @@ MESSAGES = st.lists(st.tuples(st.binary(max_size=50), st.booleans()), max_size=6
 
 
 @given(messages=MESSAGES, cuts=st.lists(st.integers(0, 400), max_size=8))
-def test_any_cut_gives_the_same_messages(
+def test_any_split_gives_the_same_messages(
     messages: list[tuple[bytes, bool]], cuts: list[int]
 ) -> None:
     data = b"".join(
@@ -29,7 +29,9 @@ def test_any_cut_gives_the_same_messages(
 
 
 @given(data=st.binary(max_size=200), encoding=st.sampled_from([None, "gzip"]))
-def test_any_bytes_are_cut_or_refused_and_little_is_held(data: bytes, encoding: str | None) -> None:
+def test_arbitrary_bytes_are_framed_or_refused_with_bounded_buffering(
+    data: bytes, encoding: str | None
+) -> None:
     reader = MessageReader(message_bytes_max=20, encoding=encoding)
     try:
         for _ in reader.messages(data):
@@ -56,7 +58,7 @@ def test_status_texts_are_printable_ascii_and_decode_to_the_text(text: str) -> N
 
 
 @given(text=st.text(max_size=12))
-def test_any_header_text_is_read_or_refused(text: str) -> None:
+def test_any_header_text_is_parsed_or_refused(text: str) -> None:
     for read in (timeout_s, lambda value: metadata_of({"x-bin": value})):
         try:
             read(text)

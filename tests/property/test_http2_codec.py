@@ -104,7 +104,9 @@ FREQUENT = ((b"content-type", b"application/grpc"), (b"grpc-status", b"0"))
         max_size=12,
     )
 )
-def test_what_we_encode_the_library_decodes(steps: list[int | list[tuple[bytes, bytes]]]) -> None:
+def test_the_library_decodes_our_header_blocks(
+    steps: list[int | list[tuple[bytes, bytes]]],
+) -> None:
     encoder, decoder = HeaderEncoder(FREQUENT), hpack.Decoder()
     for step in steps:
         if isinstance(step, int):
@@ -153,7 +155,7 @@ def test_header_frames_join_to_the_block(
     payload=st.binary(min_size=8, max_size=8),
     is_ack=st.booleans(),
 )
-def test_small_frames_are_what_the_library_reads(
+def test_the_library_parses_our_small_frames(
     stream_id: int, number: int, code: ErrorCode, payload: bytes, is_ack: bool
 ) -> None:
     window, reset, goaway, ping = parsed(
@@ -178,11 +180,11 @@ def test_small_frames_are_what_the_library_reads(
         st.integers(0, 2**32 - 1),
     )
 )
-def test_settings_there_and_back(values: dict[Setting, int]) -> None:
+def test_settings_round_trip(values: dict[Setting, int]) -> None:
     assert dict(setting_values(settings_frame(values)[9:])) == values
 
 
 @given(data=st.binary(max_size=30), padding=st.integers(0, 255))
-def test_padding_there_and_back(data: bytes, padding: int) -> None:
+def test_padding_round_trips(data: bytes, padding: int) -> None:
     frame = hf.DataFrame(1, data, pad_length=padding, flags=["PADDED"])
     assert unpadded(frame.serialize()[9:]) == data

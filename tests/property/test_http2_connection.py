@@ -1,4 +1,4 @@
-"""Whatever bytes come, in whatever pieces: no crash, no growth, the same outcome."""
+"""Arbitrary bytes, split in any way, cause no crash or memory growth and give the same outcome."""
 
 from itertools import pairwise
 
@@ -89,8 +89,8 @@ STEPS = st.lists(
 )
 
 
-def bytes_of(steps: list[Step]) -> bytes:  # noqa: C901 - a case a kind of step
-    """Return what a client sends that takes these steps, good and bad."""
+def bytes_of(steps: list[Step]) -> bytes:  # noqa: C901  # one case for each kind of step
+    """Return the bytes that a client sends for these valid and invalid steps."""
     encoder = hpack.Encoder()
     pieces = [PREFACE, settings_frame({})]
     for name, stream_id, flags, value in steps:
@@ -105,7 +105,7 @@ def bytes_of(steps: list[Step]) -> bytes:  # noqa: C901 - a case a kind of step
             headers, body = value  # type: ignore[misc]
             pieces.append(frame(HEADERS, END_HEADERS, stream_id, encoder.encode(headers)))
             pieces.append(frame(DATA, END_STREAM, stream_id, body))
-        elif name == "run":  # first all HEADERS, then all DATA; `flags` is the step of ids
+        elif name == "run":  # all HEADERS, then all DATA; `flags` is the stream ID increment
             headers, count, bodies = value  # type: ignore[misc]
             ids = range(stream_id, stream_id + flags * count, flags)
             pieces += [frame(HEADERS, END_HEADERS, one, encoder.encode(headers)) for one in ids]
@@ -129,7 +129,7 @@ def bytes_of(steps: list[Step]) -> bytes:  # noqa: C901 - a case a kind of step
 
 
 def outcome(data: bytes, cuts: list[int]) -> tuple[object, ...]:
-    """Return all that can be seen of a connection that received `data` cut at `cuts`."""
+    """Return the observable state of a connection that received `data` split at `cuts`."""
     service = EchoService()
     server = server_connection(service, LIMITS)
     edges = [0, *sorted({min(cut, len(data)) for cut in cuts}), len(data)]
@@ -192,7 +192,7 @@ def test_any_bytes_after_the_preface_never_crash_the_connection(data: bytes) -> 
 
 
 @given(steps=STEPS)
-def test_when_the_client_is_lost_nothing_stays_open(steps: list[Step]) -> None:
+def test_a_lost_connection_leaves_nothing_open(steps: list[Step]) -> None:
     service = EchoService()
     service.responds_immediately = False
     server = server_connection(service, LIMITS)
@@ -211,7 +211,7 @@ def test_when_the_client_is_lost_nothing_stays_open(steps: list[Step]) -> None:
     cuts=st.lists(st.integers(0, 3000), max_size=2),
     more=STEPS,
 )
-def test_requests_of_any_length_are_served_together_as_one_by_one(
+def test_batched_requests_of_any_length_are_served_like_single_ones(
     headers: object, bodies: list[bytes], cuts: list[int], more: list[Step]
 ) -> None:
     whole: list[Step] = [

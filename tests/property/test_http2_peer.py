@@ -1,4 +1,4 @@
-"""An `h2` client that opens, cancels, stalls and shrinks at random; every answer must be whole."""
+"""An `h2` client that randomly opens, cancels, stalls and shrinks windows gets whole responses."""
 
 from hypothesis import settings
 from hypothesis import strategies as st
@@ -7,11 +7,11 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, invariant, rule
 from tests.support.http2_pair import Http2Pair, Response, grpc_headers, message
 
 _SLOW_WINDOW, _SLOW_BYTES_MAX = 1, 200
-"""Through a window of one byte each byte takes a round trip: few are sent then."""
+"""With a one-byte window each byte takes a round trip, so few are sent."""
 
 
 class AdversarialPeer(RuleBasedStateMachine):
-    """Model: what each call sent is what it gets back, in order, once the windows allow."""
+    """Model: each call gets back the data that it sent, in order, once the windows allow."""
 
     unary = Bundle("unary")
     streams = Bundle("streams")
@@ -27,7 +27,7 @@ class AdversarialPeer(RuleBasedStateMachine):
     def _next_id(self) -> int:
         return self.pair.client.get_next_available_stream_id()
 
-    def _unanswered_bytes(self) -> int:
+    def _pending_bytes(self) -> int:
         return sum(
             len(expected) - len(self.pair.responses[stream_id].body)
             for stream_id, expected in self.expected.items()
@@ -35,24 +35,24 @@ class AdversarialPeer(RuleBasedStateMachine):
         )
 
     def _is_slow(self, size: int) -> bool:
-        return self.window == _SLOW_WINDOW and self._unanswered_bytes() + size > _SLOW_BYTES_MAX
+        return self.window == _SLOW_WINDOW and self._pending_bytes() + size > _SLOW_BYTES_MAX
 
-    @rule(size=st.sampled_from([0, 1, 100, 20_000, 90_000]), at_once=st.booleans())
-    def call(self, size: int, at_once: bool) -> None:
+    @rule(size=st.sampled_from([0, 1, 100, 20_000, 90_000]), immediately=st.booleans())
+    def call(self, size: int, immediately: bool) -> None:
         if self.pair.client.outbound_flow_control_window < size + 5 or self._is_slow(size):
             return
         stream_id = self._next_id()
-        self.pair.service.responds_immediately = at_once
+        self.pair.service.responds_immediately = immediately
         count = len(self.pair.service.calls)
         body = bytes([stream_id % 251]) * size
         self.pair.request(grpc_headers("/test.Echo/Unary", ("n", str(stream_id))), message(body))
         assert len(self.pair.service.calls) == count + 1
-        if not at_once:
+        if not immediately:
             self.kept.append((stream_id, count))
         self.expected[stream_id] = message(body)
 
     @rule()
-    def answer_the_oldest(self) -> None:
+    def respond_to_the_oldest(self) -> None:
         if self.kept:
             stream_id, place = self.kept.pop(0)
             call, request = self.pair.service.calls[place]
@@ -86,7 +86,7 @@ class AdversarialPeer(RuleBasedStateMachine):
 
     @rule(size=st.sampled_from([0, 1, 1000, 65_535, 1_000_000]))
     def change_initial_window(self, size: int) -> None:
-        if size == _SLOW_WINDOW and self._unanswered_bytes() > _SLOW_BYTES_MAX:
+        if size == _SLOW_WINDOW and self._pending_bytes() > _SLOW_BYTES_MAX:
             return
         self.window = size
         self.pair.client.update_settings({4: size})
@@ -98,7 +98,7 @@ class AdversarialPeer(RuleBasedStateMachine):
         self.pair.exchange()
 
     @rule(acknowledges=st.booleans())
-    def stall_or_go_on(self, acknowledges: bool) -> None:
+    def stall_or_resume(self, acknowledges: bool) -> None:
         self.pair.acknowledges_data = acknowledges
 
     @rule(is_writable=st.booleans())
@@ -107,19 +107,19 @@ class AdversarialPeer(RuleBasedStateMachine):
         self.pair.exchange()
 
     @invariant()
-    def answers_are_prefixes_of_what_is_expected(self) -> None:
+    def responses_are_prefixes_of_the_expected_data(self) -> None:
         assert self.pair.goaway is None
         for stream_id, expected in self.expected.items():
             response = self.pair.responses[stream_id]
             assert expected.startswith(response.body)
 
     def teardown(self) -> None:
-        """Open every window: all that was not cancelled must come to its end."""
+        """Open every window; every call that was not canceled must then complete."""
         pair = self.pair
         pair.server.sender.set_writable(is_writable=True)
         pair.acknowledges_data = True
         while self.kept:
-            self.answer_the_oldest()
+            self.respond_to_the_oldest()
         pair.client.increment_flow_control_window(
             min(
                 2**31 - 1 - pair.client._inbound_flow_control_window_manager.current_window_size,

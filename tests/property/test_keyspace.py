@@ -1,4 +1,4 @@
-"""The keyspace beside its model, over both backends, with compaction, removal and crashes."""
+"""The keyspace compared with its model, on both backends, with compaction, removal and crashes."""
 
 import contextlib
 from dataclasses import replace
@@ -78,7 +78,7 @@ BACK = st.integers(0, 1000)
 
 
 class KeyspaceMachine(RuleBasedStateMachine):
-    """`Store` and model side by side."""
+    """Runs a `Store` and the model in lockstep."""
 
     backend: Backend
 
@@ -91,11 +91,11 @@ class KeyspaceMachine(RuleBasedStateMachine):
         self.model = KeyspaceModel()
         self.views: list[tuple[ReadView, KeyspaceModel]] = []
         self.pages: list[RangeQuery] = []
-        """What clients ask for next that page through lists."""
+        """The next query of each client that is paginating."""
 
     @rule(requests=st.lists(REQUESTS, min_size=1, max_size=3), commits=st.integers(0, 9))
     def write(self, requests: list[Any], commits: int) -> None:
-        """A turn of several requests; now and then its transaction is given up."""
+        """Apply several requests in one transaction, which is sometimes aborted."""
         model = self.model.copy()
         before = model.revision
         txn = self.backend.begin_write()
@@ -161,13 +161,13 @@ class KeyspaceMachine(RuleBasedStateMachine):
         removal.step(txn, batch)
         if commits:
             txn.commit()
-        else:  # a crash, which also ends what the removal has in memory
+        else:  # a crash, which also loses the removal's in-memory state
             txn.abort()
             self.store._removal = Removal(garbage_max=batch)
 
     @rule()
     def remove_all(self) -> None:
-        """After a complete removal the trees hold exactly what the model keeps."""
+        """After a complete removal, the trees hold exactly the records that the model keeps."""
         removal = self.store.removal()
         while removal is not None:
             txn = self.backend.begin_write()
@@ -220,7 +220,7 @@ class KeyspaceMachine(RuleBasedStateMachine):
 
     @rule(keys=RANGES, limit=st.integers(1, 4), back=BACK, is_current=st.booleans())
     def begin_pages(self, keys: KeyRange, limit: int, back: int, is_current: bool) -> None:
-        """Begin to page through a list, at one revision or always at the current one."""
+        """Start paginating a range, at a fixed revision or always at the current one."""
         oldest = max(self.model.compact_revision, 1)
         revision = self.model.revision - back % (self.model.revision - oldest + 1)
         query = RangeQuery(keys=keys, limit=limit, revision=0 if is_current else revision)
@@ -229,7 +229,7 @@ class KeyspaceMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.pages)
     @rule(which=BACK)
     def next_page(self, which: int) -> None:
-        """Read on behind the last page, whatever was written or compacted since."""
+        """Read the next page, regardless of writes and compactions since the last one."""
         query = self.pages.pop(which % len(self.pages))
         if 0 < query.revision < self.model.compact_revision:
             return
@@ -286,7 +286,7 @@ class KeyspaceMachine(RuleBasedStateMachine):
         self.store = Store(self.backend)
 
     @invariant()
-    def stands_where_the_model_does(self) -> None:
+    def revisions_match_the_model(self) -> None:
         assert self.store.revision == self.model.revision
         assert self.store.compact_revision == self.model.compact_revision
 
@@ -296,7 +296,7 @@ class KeyspaceMachine(RuleBasedStateMachine):
 
     @contextlib.contextmanager
     def _a_view(self, which: int) -> Any:
-        """One of the open views, or one of now."""
+        """Return one of the open views, or a new one."""
         if self.views and which % 2:
             yield self.views[which // 2 % len(self.views)]
             return
@@ -306,7 +306,7 @@ class KeyspaceMachine(RuleBasedStateMachine):
 
 
 class MemoryMachine(KeyspaceMachine):
-    """With power cuts, which the twin can do in an instant."""
+    """Adds power failures, which the in-memory backend can simulate cheaply."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -333,7 +333,7 @@ class MemoryMachine(KeyspaceMachine):
 
 
 class LmdbMachine(KeyspaceMachine):
-    """On disk, closed and opened again."""
+    """Runs on LMDB, and adds closing and reopening."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -383,9 +383,7 @@ def _hash(view: ReadView, revision: int) -> HashResult:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("machine", "examples"), [(MemoryMachine, 80), (LmdbMachine, 6)])
-def test_the_keyspace_does_what_its_model_does(
-    machine: type[KeyspaceMachine], examples: int
-) -> None:
+def test_the_keyspace_matches_its_model(machine: type[KeyspaceMachine], examples: int) -> None:
     run_state_machine_as_test(
         machine, settings=settings(max_examples=examples, stateful_step_count=40, deadline=None)
     )

@@ -103,7 +103,7 @@ def spec_paths(obj: dict[str, Any]) -> frozenset[Any]:
 
 
 def there(obj: dict[str, Any]) -> set[Any]:
-    """Every path of the object, of what is within others and of what they are within."""
+    """Return every path in the object, including those of intermediate fields."""
     return {path[:length] for path in spec_paths(obj) for length in range(1, len(path) + 1)}
 
 
@@ -121,7 +121,7 @@ def test_applied_fields_are_set_and_owned_by_their_manager(first: Any, second: A
     obj = apply(second, apply(first, None, "one"), "two")
     assert owned(obj, "two") == spec_paths(second)
     assert spec_paths(second) <= there(obj)
-    again = apply(second, obj, "two", force=False)  # nobody else owns another value
+    again = apply(second, obj, "two", force=False)  # no other manager owns a different value
     assert again["spec"] == obj["spec"]
 
 

@@ -35,7 +35,7 @@ def test_decoding_a_decoded_object_changes_nothing(drawn: tuple[Resource, Any]) 
 
 @settings(max_examples=60, deadline=None)
 @given(objects())
-def test_a_protobuf_body_means_what_the_json_body_means(drawn: tuple[Resource, Any]) -> None:
+def test_a_protobuf_body_decodes_to_the_same_object_as_json(drawn: tuple[Resource, Any]) -> None:
     resource, body = drawn
     schema = definition(resource.definition)
     json_form, _ = decoded(body, schema, resource.gvk)
@@ -47,7 +47,7 @@ def test_a_protobuf_body_means_what_the_json_body_means(drawn: tuple[Resource, A
 
 
 def without_empty(value: Any) -> Any:
-    """Protobuf cannot tell an empty list from none."""
+    """Drop empty values, because protobuf cannot distinguish an empty list from a missing one."""
     if isinstance(value, dict):
         bare = {name: without_empty(one) for name, one in value.items()}
         return {name: one for name, one in bare.items() if one not in (None, [], {})}
@@ -56,7 +56,7 @@ def without_empty(value: Any) -> Any:
 
 @settings(max_examples=60, deadline=None)
 @given(objects(), st.data())
-def test_cut_or_changed_protobuf_is_an_error_or_an_object_never_a_crash(
+def test_truncated_or_mutated_protobuf_never_crashes_the_decoder(
     drawn: tuple[Resource, Any], data: st.DataObject
 ) -> None:
     resource, body = drawn
@@ -100,7 +100,7 @@ def wrong_fields(draw: st.DrawFn, schema: Schema) -> tuple[list[str], Any]:
 
 
 def strict_fields(schema: Schema) -> dict[str, Schema]:
-    """Return the fields for which there is a wrong value. An object may have none."""
+    """Return the fields for which an invalid value exists; there may be none."""
     if schema.form is not Form.STRUCT:
         return {}
     return {
@@ -110,7 +110,7 @@ def strict_fields(schema: Schema) -> dict[str, Schema]:
     }
 
 
-def test_an_object_whose_fields_all_hold_anything_is_no_number() -> None:
+def test_an_object_with_only_untyped_fields_still_rejects_a_number() -> None:
     deployment = next(each for each in BUILT_IN if each.kind == "Deployment")
     body = {"spec": {"strategy": {"rollingUpdate": 5}}}
     with pytest.raises(ApiError, match=r"\.spec\.strategy\.rollingUpdate of type"):

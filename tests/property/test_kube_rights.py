@@ -1,4 +1,4 @@
-"""Roles that aggregate each other, in any way."""
+"""ClusterRole aggregation over arbitrary graphs of roles."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -12,7 +12,7 @@ NAME = st.sampled_from(NAMES)
 
 
 def reached(start: str, edges: set[tuple[str, str]]) -> set[str]:
-    """Return the roles that one is made of, itself too."""
+    """Return the roles that `start` aggregates, transitively and including itself."""
     found = {start}
     for _ in NAMES:
         found |= {part for whole, part in edges if whole in found}

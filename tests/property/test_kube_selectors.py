@@ -1,4 +1,4 @@
-"""Label selectors beside a model, and quantities beside fractions."""
+"""Label selectors compared with a model, and quantities compared with fractions."""
 
 from fractions import Fraction
 
@@ -30,7 +30,7 @@ def requirements(draw: st.DrawFn) -> Requirement:
 
 
 def is_fulfilled(requirement: Requirement, labels: dict[str, str]) -> bool:
-    """The table of the documentation, line by line."""
+    """Evaluate a requirement as the Kubernetes documentation defines it."""
     has = requirement.key in labels
     value = labels.get(requirement.key, "")
     match requirement.operator:
@@ -74,13 +74,13 @@ def test_a_quantity_is_its_number_rounded_up_to_a_nano_unit_and_cut_off_at_63_bi
 
 
 @given(st.integers(-(10**20), 10**20), st.sampled_from(list(Family)))
-def test_the_canonical_text_of_a_quantity_is_read_back_and_is_its_own_canonical_text(
+def test_the_canonical_form_of_a_quantity_round_trips_and_is_stable(
     nano: int, family: Family
 ) -> None:
     quantity = Quantity(nano, family)
     again = parse_quantity(str(quantity))
     assert again == quantity
     assert str(parse_quantity(str(again))) == str(again)
-    # A binary amount that is no multiple of 1024 has no suffix, and is read back as a decimal one.
+    # A binary amount that is not a multiple of 1024 has no suffix, and is parsed as decimal.
     if family is not Family.BINARY or str(quantity).endswith("i"):
         assert str(again) == str(quantity)

@@ -1,4 +1,4 @@
-"""Keys of any length in trees with short keys: the order is that of `sorted()`."""
+"""Keys of any length keep the order of `sorted()` in trees that allow only short keys."""
 
 import pytest
 from hypothesis import example, given
@@ -22,7 +22,7 @@ from kvstore.mvcc.layout import (
 _LEASE_BYTES = 8
 _TREE_KEY_BYTES_MAX = 511
 
-# Runs of few bytes around multiples of the chunk, so that keys share chunks and end at their edges.
+# Lengths near multiples of the chunk size, so that keys share chunks and end at boundaries.
 _SIZES = [1, 2, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 2 * CHUNK_BYTES - 1, 2 * CHUNK_BYTES]
 
 
@@ -46,7 +46,7 @@ def keys_in(txn: object, start: bytes, end: bytes | None) -> list[bytes]:
     return [key_of(h[HEAD_BYTES:]) for heads in scan_heads(txn, start, end) for h in heads]  # type: ignore[arg-type]
 
 
-# The end lies behind the same chunk as the key: few random runs come to that.
+# The range end shares a chunk with the key, which random inputs rarely produce.
 @example(keys={b"a" * 481}, gone=set(), start=b"a", end=b"a" * 482)
 @given(
     keys=st.sets(runs(), max_size=12),
@@ -54,7 +54,7 @@ def keys_in(txn: object, start: bytes, end: bytes | None) -> list[bytes]:
     start=runs(),
     end=st.one_of(st.none(), runs()),
 )
-def test_a_scan_meets_the_keys_in_sorted_order(
+def test_a_scan_visits_the_keys_in_sorted_order(
     keys: set[bytes], gone: set[bytes], start: bytes, end: bytes | None
 ) -> None:
     txn = MemoryBackend().begin_write()
@@ -72,7 +72,7 @@ def test_a_scan_meets_the_keys_in_sorted_order(
 
 
 @given(keys=st.lists(runs(), max_size=8, unique=True))
-def test_nothing_is_left_of_keys_that_are_all_gone(keys: list[bytes]) -> None:
+def test_deleting_all_keys_leaves_no_directories(keys: list[bytes]) -> None:
     txn = MemoryBackend().begin_write()
     for key in keys:
         put_head(txn, key, head_of(key))
@@ -82,7 +82,7 @@ def test_nothing_is_left_of_keys_that_are_all_gone(keys: list[bytes]) -> None:
 
 
 @given(keys=st.sets(runs(), min_size=1, max_size=8))
-def test_an_address_is_short_and_of_one_key_alone(keys: set[bytes]) -> None:
+def test_an_address_is_short_and_unique(keys: set[bytes]) -> None:
     txn = MemoryBackend().begin_write()
     for key in keys:
         put_head(txn, key, head_of(key))

@@ -1,4 +1,4 @@
-"""The lessor beside a set with a manual clock: a lease may end late, and is never shortened."""
+"""The lessor compared with a model and a manual clock: a lease may expire late, never early."""
 
 from hypothesis import settings
 from hypothesis import strategies as st
@@ -15,7 +15,7 @@ lease_ids = st.sampled_from([LeaseId(number) for number in (1, 2, 3, -4)])
 
 
 class LessorMachine(RuleBasedStateMachine):
-    """`safe_until` is the instant before which a client may rely on its lease."""
+    """`safe_until` is the time until which a client may rely on its lease."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -72,22 +72,22 @@ class LessorMachine(RuleBasedStateMachine):
         self.lessor.settle(self.now)
         del self.granted[lease], self.safe_until[lease]
         self.doomed.discard(lease)
-        assert lease not in self.waiting, "who waited for the revoke was told"
+        assert lease not in self.waiting, "renewals waiting for the revoke are notified"
 
     @rule(lease=lease_ids)
     def renew(self, lease: LeaseId) -> None:
         self.waiting[lease] = self.waiting.get(lease, 0) + 1
 
-        def done(answer: int | NotPrimaryLessor) -> None:
+        def done(result: int | NotPrimaryLessor) -> None:
             self.waiting[lease] -= 1
             if not self.waiting[lease]:
                 del self.waiting[lease]
-            if isinstance(answer, NotPrimaryLessor):
+            if isinstance(result, NotPrimaryLessor):
                 return
-            if answer:
+            if result:
                 assert lease not in self.doomed, "resurrected"
-                assert answer == self.granted[lease]
-                self.safe_until[lease] = max(self.safe_until[lease], self.now + answer)
+                assert result == self.granted[lease]
+                self.safe_until[lease] = max(self.safe_until[lease], self.now + result)
             else:
                 assert not self.lessor.exists(lease), "0 is said once it is gone"
 
@@ -142,7 +142,7 @@ class LessorMachine(RuleBasedStateMachine):
         txn.close()
 
     @invariant()
-    def what_is_left_is_what_was_promised(self) -> None:
+    def remaining_ttls_match_the_model(self) -> None:
         if not self.lessor.is_primary:
             return
         for lease, ttl_s in self.granted.items():
@@ -154,7 +154,7 @@ class LessorMachine(RuleBasedStateMachine):
                 assert left.remaining_s >= int(self.safe_until[lease] - self.now)
 
     def teardown(self) -> None:
-        """A lease that nobody renews ends: the first leader that lasts expires it."""
+        """A lease that is not renewed expires under the first leader that lasts long enough."""
         self.promote()
         self.now += 40.0
         while self.lessor.has_expired(self.now):

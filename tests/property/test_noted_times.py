@@ -1,4 +1,4 @@
-"""Series of noted times beside a plain list of all notes."""
+"""The stored series of revision timestamps, compared with a list of all samples."""
 
 from bisect import bisect_left
 from itertools import pairwise
@@ -19,16 +19,16 @@ from kvstore.member.maintenance.revision_times import (
 MEASURES = SeriesLayout(spacing_ms=100, first_id=7, parts_max=3, samples_max=4)
 
 STEPS = st.lists(st.tuples(st.integers(0, 300), st.integers(1, 50)), max_size=60)
-"""How many milliseconds and revisions come before each note."""
+"""The milliseconds and revisions that pass before each sample."""
 UNSTEADY_STEPS = st.lists(
     st.tuples(st.integers(0, 300) | st.integers(-3000, 300), st.integers(1, 50)), max_size=60
 )
-"""The same with a clock that is set back at times."""
+"""The same, with a clock that sometimes jumps backward."""
 Steps = list[tuple[int, int]]
 
 
 def written(steps: Steps) -> tuple[dict[int, bytes], list[Sample]]:
-    """Let each note be made by another leader; return what is stored, and the notes."""
+    """Record each sample under a new leader; return the stored data and the samples."""
     store: dict[int, bytes] = {}
     samples: list[Sample] = []
     now, revision = 10_000, 1
@@ -55,7 +55,7 @@ def left_in(series: Series, samples: list[Sample]) -> list[Sample]:
 
 
 @given(UNSTEADY_STEPS, st.lists(st.integers(0, 30_000), min_size=1))
-def test_the_last_note_up_to_a_moment_is_found(steps: Steps, moments: list[int]) -> None:
+def test_the_last_sample_up_to_a_time_is_found(steps: Steps, moments: list[int]) -> None:
     store, samples = written(steps)
     series = opened(store)
     for moment in moments:
@@ -64,7 +64,7 @@ def test_the_last_note_up_to_a_moment_is_found(steps: Steps, moments: list[int])
 
 
 @given(UNSTEADY_STEPS)
-def test_the_first_note_of_each_revision_is_found(steps: Steps) -> None:
+def test_the_first_sample_of_each_revision_is_found(steps: Steps) -> None:
     store, samples = written(steps)
     series = opened(store)
     left = left_in(series, samples)
@@ -72,12 +72,12 @@ def test_the_first_note_of_each_revision_is_found(steps: Steps) -> None:
     if left:
         for revision in range(revisions[0] + 1, revisions[-1] + 1):
             assert series.since(revision) == left[bisect_left(revisions, revision)]
-        assert series.since(revisions[0]) is None  # it may be older than what is left
+        assert series.since(revisions[0]) is None  # it may be older than the remaining samples
         assert series.since(revisions[-1] + 1) is None
 
 
 @given(STEPS)
-def test_only_the_oldest_notes_make_room(steps: Steps) -> None:
+def test_only_the_oldest_samples_are_evicted(steps: Steps) -> None:
     store, samples = written(steps)
     least = (MEASURES.parts_max - 1) * MEASURES.samples_max
     assert len(left_in(opened(store), samples)) >= min(len(samples), least)
@@ -86,7 +86,9 @@ def test_only_the_oldest_notes_make_room(steps: Steps) -> None:
 
 
 @given(UNSTEADY_STEPS, st.integers(1, 20))
-def test_who_looks_now_and_then_knows_as_much_as_who_looks_once(steps: Steps, every: int) -> None:
+def test_incremental_loading_gives_the_same_series_as_loading_once(
+    steps: Steps, every: int
+) -> None:
     store: dict[int, bytes] = {}
     series = opened(store)
     for end in range(0, len(steps) + 1, every):
@@ -98,7 +100,7 @@ def test_who_looks_now_and_then_knows_as_much_as_who_looks_once(steps: Steps, ev
             assert series.at(moment) == new.at(moment)
 
 
-def test_ten_years_of_notes_take_less_than_two_mebibytes() -> None:
+def test_ten_years_of_samples_take_less_than_two_mebibytes() -> None:
     total = 0
     for measures in (SECONDS, MINUTES, HOURS):
         store: dict[int, bytes] = {}

@@ -1,4 +1,4 @@
-"""Merged intervals against the plainest model: a set of the keys that are covered."""
+"""Merged intervals, compared with a set of the keys that they cover."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -9,14 +9,14 @@ from kvstore.wire.pb import auth_pb2
 
 ALPHABET = b"\x00ab\xff"
 KEYS = [bytes([one]) for one in ALPHABET] + [bytes([x, y]) for x in ALPHABET for y in ALPHABET]
-"""Every key of up to two bytes: between any two ends there is one of them, or there is nothing."""
+"""Every key of up to two bytes; any non-empty gap between two bounds contains one of them."""
 ends = st.binary(min_size=1, max_size=1).flatmap(lambda _: st.sampled_from(KEYS))
 ranges = st.builds(KeyRange, ends, st.one_of(st.none(), ends))
 TYPES = (auth_pb2.Permission.READ, auth_pb2.Permission.WRITE, auth_pb2.Permission.READWRITE)
 
 
 def probes(*of: KeyRange) -> set[bytes]:
-    """Keys at, just above and far above every end: a gap holds one of them, if there is one."""
+    """Return keys at, just above and far above every bound, so that every gap contains one."""
     edges = [edge for keys in of for edge in keys if edge is not None]
     return {probe for edge in edges for probe in (edge, edge + b"\x00", edge + b"\xff\xff\xff")} | {
         b"\xff" * 9
@@ -34,7 +34,9 @@ def test_a_range_is_covered_exactly_if_every_key_of_it_is(
 
 
 @given(st.sampled_from(TYPES), st.sampled_from(Access), ends)
-def test_a_permission_lets_do_what_its_type_says(kind: int, access: Access, key: bytes) -> None:
+def test_a_permission_allows_exactly_the_access_of_its_type(
+    kind: int, access: Access, key: bytes
+) -> None:
     permissions = UserPermissions([auth_pb2.Permission(permType=kind, key=key)])
     allowed = {
         auth_pb2.Permission.READ: {Access.READ},

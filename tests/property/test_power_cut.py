@@ -1,15 +1,15 @@
-"""The keyspace's data file and the log after a power cut, beside a model: one dictionary per entry.
+"""The data file and the WAL after a power failure, compared with one dictionary for each entry.
 
-An image of the data file takes every page written since it was last synced independently: as it was
-then, as it is now, any version between, or torn at 512 bytes; sometimes with the newest meta pages
-on otherwise old ones, sometimes cut short or extended. The log is cut by `SimDisk`. From each image
-the keyspace must come back exactly as it was at some entry, and by the log to the last one
-promised, or later; then it goes on.
+An image of the data file picks each page written since the last sync independently: the synced
+version, the current one, any version in between, or one torn at 512 bytes. Some images combine the
+newest meta pages with otherwise old pages, and some are truncated or extended. `SimDisk` damages
+the WAL. From each image the keyspace must recover exactly its state at some entry, replay the WAL
+at least to the last acknowledged entry, and then keep working.
 
-A volume that is lost and mounted again leaves the same, though the machine goes on: beside half of
-the images lies what tells earlier versions that nothing was lost.
+A volume that is lost and remounted leaves the same images without a reboot. So half of the images
+include the marker that makes earlier versions assume that nothing was lost.
 
-`KVSTORE_POWER_CUTS` says how many images to try (1,000 for a full run).
+`KVSTORE_POWER_CUTS` sets the number of images (1,000 for a full run).
 """
 
 import os
@@ -42,7 +42,7 @@ IMAGES_PER_HISTORY = 8
 ENTRIES = 40
 CONTROL_HISTORIES = 3
 WRONG_IMAGE = 3
-"""How a control process ends that found one; a signal's number below 0 is as good."""
+"""The exit code of a control process that found corruption; death by a signal also counts."""
 APPLIED = b"applied"
 
 _WAL = Path("/wal")
@@ -53,7 +53,7 @@ _NUMBER = Struct(">Q")
 State = dict[bytes, bytes]
 
 
-class Dice:
+class SeededEntropy:
     """`Entropy` from a seeded generator."""
 
     def __init__(self, random: Random) -> None:
@@ -62,7 +62,7 @@ class Dice:
 
 
 def changes(seed: int) -> list[tuple[bytes, bytes | None]]:
-    """Return what an entry whose data is `seed` does: puts, some large, and deletes."""
+    """Return the changes of an entry whose data is `seed`: puts, some large, and deletes."""
     random = Random(seed)
     found: list[tuple[bytes, bytes | None]] = []
     for _ in range(random.randint(1, 8)):
@@ -107,7 +107,7 @@ def content(backend: LmdbBackend) -> tuple[int, State]:
 
 
 class History:
-    """A keyspace and its log at work, and what the disk may hold of the data file meanwhile."""
+    """A running keyspace and WAL, and the page versions that the disk may hold."""
 
     def __init__(self, directory: Path, seed: int, *, is_pinned: bool = True) -> None:
         self.random = Random(seed)
@@ -116,15 +116,19 @@ class History:
         self.image = directory / "image"
         self.disk = SimDisk()
         self.wal, _ = WriteAheadLog.open(
-            _WAL, disk=self.disk, limits=_LIMITS, identity=_IDENTITY, entropy=Dice(self.random)
+            _WAL,
+            disk=self.disk,
+            limits=_LIMITS,
+            identity=_IDENTITY,
+            entropy=SeededEntropy(self.random),
         )
         self.backend = LmdbBackend(self.live, quota_bytes=GIB)
         self.release_pins(None)
         self.states: list[State] = [{}]
         self.synced: list[bytes] = []
         self.versions: list[list[bytes]] = []
-        """Of each page, since it was last synced."""
-        self.note_sync()
+        """The versions of each page since its last sync."""
+        self.record_sync()
         self.checkpoint: PinnedCheckpoint | None = None
 
     def close(self) -> None:
@@ -136,11 +140,11 @@ class History:
             data = file.read(self.backend.size_bytes)
         return [data[start : start + PAGE] for start in range(0, len(data), PAGE)]
 
-    def note_sync(self) -> None:
+    def record_sync(self) -> None:
         self.synced = self.pages()
         self.versions = [[] for _ in self.synced]
 
-    def note_write(self) -> None:
+    def record_write(self) -> None:
         for number, page in enumerate(self.pages()):
             if number == len(self.versions):
                 self.versions.append([])
@@ -153,14 +157,14 @@ class History:
         return self.synced[number] if number < len(self.synced) else bytes(PAGE)
 
     def step(self) -> None:
-        """Append an entry, make it durable, apply it; now and then move a checkpoint on."""
+        """Append, sync and apply an entry; sometimes advance a checkpoint."""
         index = len(self.states)
         seed = self.random.getrandbits(32)
         self.wal.append_entry(index, 1, 1, _NUMBER.pack(seed))
         self.wal.sync()
         self.states.append(after(self.states[-1], seed))
-        apply(self.backend, index, seed, self.note_write)
-        self.note_write()
+        apply(self.backend, index, seed, self.record_write)
+        self.record_write()
         rng = self.random.random()
         if self.checkpoint is None:
             if rng < 0.3:
@@ -172,7 +176,7 @@ class History:
             self.checkpoint = None
 
     def release_pins(self, checkpoint: PinnedCheckpoint | None) -> None:
-        """In the control, do without what makes checkpoints sound."""
+        """In the control run, drop the pins on which checkpoints depend."""
         if self.is_pinned:
             return
         self.backend._checkpointer._pinned.abort()
@@ -180,7 +184,7 @@ class History:
             checkpoint._pin.abort()
 
     def cut_power(self) -> SimDisk:
-        """Write an image of the data file as a power cut now could leave it; return the log's."""
+        """Write a data file image that a power failure could leave now; return the WAL's disk."""
         shutil.rmtree(self.image, ignore_errors=True)
         self.image.mkdir()
         shutil.copy(self.live / CHECKPOINT_FILE, self.image / CHECKPOINT_FILE)
@@ -196,7 +200,7 @@ class History:
         run = trusted_by_former_versions(self.image / DATA_FILE) if is_volume_lost else b"a boot\n"
         (self.image / RUN_FILE).write_bytes(run)
         disk = self.disk.copy()
-        disk.crash(Dice(self.random))
+        disk.crash(SeededEntropy(self.random))
         return disk
 
     def page_after_cut(self, number: int, mode: str) -> bytes:
@@ -211,11 +215,11 @@ class History:
         return b"".join(self.random.choice(possible)[start : start + SECTOR] for start in sectors)
 
     def check_image(self) -> None:
-        """Cut the power, come back, compare, go on, come back again."""
+        """Cut the power, recover, compare, write more, and recover again."""
         disk = self.cut_power()
         durable = len(self.states) - 1
         wal, recovered = WriteAheadLog.open(
-            _WAL, disk=disk, limits=_LIMITS, identity=_IDENTITY, entropy=Dice(self.random)
+            _WAL, disk=disk, limits=_LIMITS, identity=_IDENTITY, entropy=SeededEntropy(self.random)
         )
         wal.close()
         seeds = [_NUMBER.unpack(entry.data)[0] for entry in recovered.entries]
@@ -236,7 +240,7 @@ class History:
 
 
 def run_history(seed: int, images: int, *, is_pinned: bool = True) -> None:
-    """Let a keyspace work, cutting the power `images` times, also in the middle of checkpoints."""
+    """Run a keyspace and cut the power `images` times, including during checkpoints."""
     with TemporaryDirectory() as directory:
         history = History(Path(directory), seed, is_pinned=is_pinned)
         left = images
@@ -253,7 +257,7 @@ def run_history(seed: int, images: int, *, is_pinned: bool = True) -> None:
                     os._exit(WRONG_IMAGE)
 
         def data_file_synced() -> None:
-            history.note_sync()
+            history.record_sync()
             maybe_cut(0.5)
 
         failpoint.arm("checkpoint_before_sync", lambda: maybe_cut(0.5))
@@ -274,13 +278,13 @@ def run_history(seed: int, images: int, *, is_pinned: bool = True) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(-(-IMAGES // IMAGES_PER_HISTORY)))
-def test_a_power_cut_at_any_moment_loses_nothing_that_was_promised(seed: int) -> None:
+def test_a_power_cut_at_any_moment_loses_no_acknowledged_entry(seed: int) -> None:
     run_history(seed, IMAGES_PER_HISTORY)
 
 
 @pytest.mark.slow
-def test_without_the_pin_the_same_images_show_that_it_is_needed() -> None:
-    """The control: what it opens may be broken in any way, so it runs in processes of its own."""
+def test_without_the_pin_the_same_images_show_corruption() -> None:
+    """The control opens files that may be arbitrarily corrupt, so it runs in subprocesses."""
     outcomes = [
         subprocess.run(
             [sys.executable, "-m", "tests.property.test_power_cut", str(seed)],

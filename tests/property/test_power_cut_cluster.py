@@ -1,11 +1,11 @@
-"""Power cuts of whole members over real LMDB files: one machine's, or that of all at once.
+"""Power failures of one member or of all members, on real LMDB files.
 
-Members run in the simulated world, with their keyspaces on disk and their logs on a disk in memory;
-clients keep writing, the power goes at any moment, also within a sync, a checkpoint or the taking
-over of a snapshot. Each image of (data file, log) must open at exactly the state that the model had
-at its applied index; and when the members are back, every acknowledged write is there.
+Members run in the simulator, with their keyspaces on disk and their WALs on an in-memory disk.
+Clients keep writing, and the power fails at any moment, including during a sync, a checkpoint or a
+snapshot installation. Each image of (data file, WAL) must open at exactly the model's state at its
+applied index, and once the members are back, every acknowledged write must be present.
 
-`make power-cuts` cuts the power 1,000 times of each kind; the tests here do so less often.
+`make power-cuts` runs 1,000 power failures of each kind; these tests run fewer.
 """
 
 import os
@@ -34,7 +34,7 @@ CUTS_PER_WORLD = 12
 KINDS = (("a member alone", 1, True), ("one of three", 3, False), ("all three at once", 3, True))
 CONTROL_WORLDS = 3
 WRONG_IMAGE = 3
-"""How a control process ends that found one; a signal's number below 0 is as good."""
+"""The exit code of a control process that found corruption; death by a signal also counts."""
 KEYS = [b"key/%02d" % number for number in range(30)]
 SIZES = (0, 10, 300, 2000, 9000)
 _LIMITS = Limits(
@@ -52,7 +52,7 @@ State = dict[bytes, bytes]
 
 
 class World:
-    """One cluster, its clients' writes, and the model of what must be there."""
+    """One cluster, its clients' writes, and a model of the expected state."""
 
     def __init__(self, directory: Path, seed: int, members: int, *, is_pinned: bool = True) -> None:
         self.rng = rng = Random(seed)
@@ -66,13 +66,13 @@ class World:
 
         self.lab = MemberLab(members, _LIMITS, keyspaces=make, seed=seed)
         self.acknowledged: dict[bytes, list[tuple[int, bytes]]] = {key: [] for key in KEYS}
-        """Of each key the writes that were answered: (revision, value)."""
+        """The acknowledged writes of each key: (revision, value)."""
         self._numbers = 0
         self._states: list[State] = [{}, {}]
-        """By revision."""
+        """The expected state at each revision."""
 
     def run(self, cuts: int, *, of_all: bool) -> None:
-        """Write, cut, come back, compare, again and again."""
+        """Repeatedly write, cut the power, recover and compare."""
         lab = self.lab
         for _ in range(cuts):
             lab.leader()
@@ -135,7 +135,7 @@ class World:
         return self._states[revision]
 
     def _check_acknowledged(self) -> None:
-        """Every answered write has its revision for good, and its key is at that one or later."""
+        """Every acknowledged write keeps its revision, and its key is at that revision or later."""
         leader = self.lab.leader()
         answered = {key: list(writes) for key, writes in self.acknowledged.items()}
         request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0")
@@ -149,7 +149,7 @@ class World:
 
 
 class _Acknowledged(list[Answer]):
-    """Where the answer to a write goes."""
+    """Records the response to a write."""
 
     def __init__(self, writes: list[tuple[int, bytes]], value: bytes) -> None:
         super().__init__()
@@ -165,7 +165,7 @@ class _Acknowledged(list[Answer]):
 def run_world(
     seed: int, members: int, cuts: int = CUTS_PER_WORLD, *, of_all: bool, is_pinned: bool = True
 ) -> int:
-    """Run one world; return how many images of data files there were."""
+    """Run one simulation; return the number of data file images."""
     with small_data_files(), TemporaryDirectory(prefix="kvstore-power-cut-") as directory:
         world = World(Path(directory), seed, members, is_pinned=is_pinned)
         world.run(cuts, of_all=of_all)
@@ -184,9 +184,9 @@ def test_a_power_cut_at_any_moment_loses_nothing_acknowledged(
 
 
 @pytest.mark.slow
-def test_without_the_pin_the_same_images_show_that_it_is_needed() -> None:
-    """The control: what it opens may be broken in any way, so it runs in processes of its own."""
-    # Not compiled, wherever servers are: the keyspace is a subclass.
+def test_without_the_pin_the_same_images_show_corruption() -> None:
+    """The control opens files that may be arbitrarily corrupt, so it runs in subprocesses."""
+    # Run uncompiled even if servers are compiled, because the backend is subclassed.
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     outcomes = [
         subprocess.run(
@@ -203,7 +203,7 @@ def test_without_the_pin_the_same_images_show_that_it_is_needed() -> None:
 
 
 def main() -> int:
-    """`--control SEED`, or how many cuts of each kind."""
+    """Take `--control SEED`, or the number of power failures of each kind."""
     if sys.argv[1] == "--control":
         try:
             run_world(int(sys.argv[2]), 3, of_all=True, is_pinned=False)

@@ -1,8 +1,8 @@
-"""A request of any shape costs what it touches: in disk, in memory, and in its longest step.
+"""A request's disk use, memory use and longest step are bounded by the data that it touches.
 
-One real member on LMDB, on a small disk. A request *touches* its own bytes and the stored keys that
-it names, with their values; a model beside the member knows how many those are. Work is counted in
-records and KiB that pass through the storage engine, never in time.
+The test runs one real member on LMDB, on a small disk. A request *touches* its own bytes and the
+stored keys that it names, with their values; a model tracks their size. Work is measured in records
+and KiB that pass through the backend, never in time.
 """
 
 import asyncio
@@ -42,19 +42,21 @@ DISK_MIB = 200
 LIMITS = Limits(wal_first_segment_bytes=4 * MIB, wal_segment_bytes=4 * MIB, reserve_bytes=8 * MIB)
 
 RECORD_BYTES = 256
-"""What a key counts beside its bytes, as in etcd's quota."""
+"""The overhead of a key, as in etcd's quota."""
 DISK_MULTIPLE, DISK_BASE = 4, 24 * MIB
-"""Growth of the data directory: a multiple of what is written or deleted, and one step of growth
-each of the keyspace's file and of the log."""
+"""Growth of the data directory: a multiple of the data written or deleted, plus one growth step
+each for the keyspace file and the WAL."""
 MEMORY_MULTIPLE, MEMORY_BASE = 4, 12 * MIB
-"""Peak of memory: a multiple of what is written or sorted, and the buffers of one response. Values
-that are only listed, compared or deleted do not count."""
+"""Peak memory: a multiple of the data written or sorted, plus the buffers of one response.
+
+Values that are only listed, compared or deleted do not count.
+"""
 WORK_MULTIPLE, WORK_BASE = 12, 4 * RECORDS_PER_SLICE
-"""All work: a multiple of the records and KiB that each operation names."""
+"""Total work: a multiple of the records and KiB that each operation names."""
 STEP_MAX = 8 * RECORDS_PER_SLICE
-"""The longest step, whatever the request: the attempt to read a list at once is the longest."""
+"""The longest step of any request, which is the attempt to read a list without yielding."""
 ADMISSION_BYTES_MAX = 16 * MIB
-"""Beside that, admission control reads so much at most of the values that are written again."""
+"""In addition, admission control reads at most this much of the values that are rewritten."""
 
 SMALL_KEYS, LONG_KEYS, LONG_VALUE = 3000, 60, bytes(256 * KIB)
 LEASE, UNKNOWN_LEASE = 7, 8
@@ -172,7 +174,7 @@ class Touched:
             self.kept_bytes += before if request.ignore_value else 0
         elif isinstance(request, DeleteRangeRequest):
             self._write(self._visit(request.key, request.range_end))
-        else:  # the end of the lease, or a compaction
+        else:  # a lease revocation or a compaction
             self._write(self._visit(b"\0", b"\0"))
 
     def _visit(self, key: bytes, range_end: bytes) -> list[bytes]:
@@ -187,7 +189,7 @@ class Touched:
 
 @dataclass
 class Run:
-    """A filled member, and the model of its keys."""
+    """A member with data, and the model of its keys."""
 
     member: MeteredMember
     directory: Path
@@ -207,7 +209,7 @@ class Run:
         touched, raw = Touched(self.sizes), request.SerializeToString()
         touched.add(request)
         written = touched.written_bytes + touched.kept_bytes + len(raw)
-        for _ in range(ADMISSION_BYTES_MAX // MIB):  # time passes, which restores that allowance
+        for _ in range(ADMISSION_BYTES_MAX // MIB):  # advance time to restore that allowance
             self.member.member._admission.tick()
         revision, disk_bytes = await self._revision(), self._disk_bytes()
 
@@ -254,7 +256,7 @@ def small_disk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @settings(
     max_examples=300 if FULL else 6,
-    phases=set(Phase) - {Phase.shrink},  # each attempt fills a store: it would take half an hour
+    phases=set(Phase) - {Phase.shrink},  # each attempt fills a store, so shrinking is too slow
     suppress_health_check=[HealthCheck.too_slow],
 )
 @given(st.lists(REQUESTS, min_size=3, max_size=6))

@@ -1,5 +1,4 @@
-"""Under late watches, failing bindings and restarts: no node gets more than it has room for, and
-every pod for which there is room gets a node."""
+"""Despite faults, the scheduler never overcommits a node, and schedules every pod that fits."""
 
 import asyncio
 import os
@@ -21,8 +20,8 @@ from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecor
 SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 20, deadline=None)
 
 
-class Desk:
-    """A scheduler whose informers and time the test moves."""
+class Harness:
+    """A scheduler whose informers and clock the test controls."""
 
     def __init__(self, seed: int) -> None:
         self.clock = SettableClock()
@@ -62,52 +61,52 @@ class Desk:
 
 
 async def scenario(seed: int) -> None:
-    desk = Desk(seed)
-    rng = desk.rng
+    harness = Harness(seed)
+    rng = harness.rng
     for number in range(3):
-        desk.api.put(NODES, node(f"n{number}", cpu=str(rng.choice([1, 2, 4]))))
+        harness.api.put(NODES, node(f"n{number}", cpu=str(rng.choice([1, 2, 4]))))
 
     def fault(_verb: str, _resource: object) -> str:
         return rng.choice([""] * 6 + ["refuse", "lose"])
 
-    desk.api.fault = fault
+    harness.api.fault = fault
     for number in range(150):
         match rng.randrange(9):
             case 0 | 1:
                 cpu = f"{rng.choice([100, 500, 900, 1500])}m"
-                desk.api.put(PODS, pod(f"p{number}", cpu=cpu, priority=rng.choice([0, 0, 5])))
-            case 2 if pods := desk.api.objects(PODS):
+                harness.api.put(PODS, pod(f"p{number}", cpu=cpu, priority=rng.choice([0, 0, 5])))
+            case 2 if pods := harness.api.objects(PODS):
                 one = rng.choice(pods)
-                desk.api.remove(PODS, f"default/{one['metadata']['name']}")
+                harness.api.remove(PODS, f"default/{one['metadata']['name']}")
             case 3 if number % 5 == 0:
-                desk.restart()
+                harness.restart()
             case 4:
-                desk.clock.now += rng.choice([0.5, 2, 11])
+                harness.clock.now += rng.choice([0.5, 2, 11])
             case 5 | 6:
-                desk.deliver()
+                harness.deliver()
             case _:
-                await desk.scheduler.step()
-        desk.check()
-    desk.api.fault = lambda _verb, _resource: ""
-    await _rest(desk)
-    waiting = [one for one in desk.api.objects(PODS) if not string_at(one, "spec", "nodeName")]
+                await harness.scheduler.step()
+        harness.check()
+    harness.api.fault = lambda _verb, _resource: ""
+    await _rest(harness)
+    waiting = [one for one in harness.api.objects(PODS) if not string_at(one, "spec", "nodeName")]
     for one in waiting:
-        snapshot = desk.scheduler.snapshot(PodInfo(one))
-        assert not decide(PodInfo(one), snapshot, None).scores, "there was room"
-        assert _says_why(one)
+        snapshot = harness.scheduler.snapshot(PodInfo(one))
+        assert not decide(PodInfo(one), snapshot, None).scores, "a node had capacity"
+        assert _has_reason(one)
 
 
-async def _rest(desk: Desk) -> None:
+async def _rest(harness: Harness) -> None:
     for _ in range(40):
-        while desk.deliver() or await desk.scheduler.step():
-            desk.check()
-        for one in desk.api.objects(PODS):
-            if one["metadata"].get("deletionTimestamp"):  # preempted: its kubelet lets it end
-                desk.api.remove(PODS, f"default/{one['metadata']['name']}")
-        desk.clock.now += 11
+        while harness.deliver() or await harness.scheduler.step():
+            harness.check()
+        for one in harness.api.objects(PODS):
+            if one["metadata"].get("deletionTimestamp"):  # preempted, so its kubelet terminates it
+                harness.api.remove(PODS, f"default/{one['metadata']['name']}")
+        harness.clock.now += 11
 
 
-def _says_why(one: JsonObject) -> bool:
+def _has_reason(one: JsonObject) -> bool:
     conditions = one.get("status", {}).get("conditions", [])
     return any(
         found["type"] == "PodScheduled" and found["status"] == "False" for found in conditions
@@ -116,5 +115,5 @@ def _says_why(one: JsonObject) -> bool:
 
 @SCENARIOS
 @given(st.integers(0, 1 << 32))
-def test_nodes_are_never_overcommitted_and_room_is_used(seed: int) -> None:
+def test_nodes_are_never_overcommitted_and_capacity_is_used(seed: int) -> None:
     asyncio.run(scenario(seed))

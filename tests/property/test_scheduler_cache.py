@@ -1,4 +1,4 @@
-"""The snapshot that is kept as changes come says what one made anew would say."""
+"""The scheduler's incrementally updated snapshot equals one that is rebuilt from scratch."""
 
 import os
 import random
@@ -30,37 +30,37 @@ def shown(snapshot: Snapshot) -> list[tuple[object, ...]]:
 
 
 class Model:
-    """All objects as they are, and a snapshot made from them all."""
+    """All current objects, and a snapshot built from them."""
 
     def __init__(self) -> None:
         self.nodes: dict[str, JsonObject] = {}
         self.pods: dict[str, JsonObject] = {}
         self.assumed: dict[str, str] = {}
 
-    def snapshot(self, asking: PodInfo) -> Snapshot:
+    def snapshot(self, candidate: PodInfo) -> Snapshot:
         infos = []
         for name in sorted(self.nodes):
             here = [
                 PodInfo(one, name)
                 for uid, one in sorted(self.pods.items())
-                if self._place(uid, one, asking) == name
+                if self._place(uid, one, candidate) == name
             ]
             infos.append(NodeInfo(self.nodes[name], tuple(here)))
         return Snapshot(infos)
 
-    def _place(self, uid: str, one: JsonObject, asking: PodInfo) -> str:
+    def _place(self, uid: str, one: JsonObject, candidate: PodInfo) -> str:
         if string_at(one, "status", "phase") == "Succeeded":
             return ""
         if name := string_at(one, "spec", "nodeName") or self.assumed.get(uid, ""):
             return name
-        if uid == asking.uid or one["spec"].get("priority", 0) < asking.priority:
+        if uid == candidate.uid or one["spec"].get("priority", 0) < candidate.priority:
             return ""
         return string_at(one, "status", "nominatedNodeName")
 
 
 @SCENARIOS
 @given(seed=st.integers(0, 1 << 32))
-def test_a_kept_snapshot_equals_one_made_anew(seed: int) -> None:
+def test_an_incremental_snapshot_equals_a_rebuilt_one(seed: int) -> None:
     rng = random.Random(seed)
     cache, model = Cache(dict), Model()
     names = [f"n{number}" for number in range(4)]
@@ -104,5 +104,5 @@ def test_a_kept_snapshot_equals_one_made_anew(seed: int) -> None:
                 cache.remove_pod(uid)
             case _:
                 pass
-        asking = PodInfo(pod("asking", priority=rng.choice([0, 3])))
-        assert shown(cache.snapshot(asking)) == shown(model.snapshot(asking))
+        candidate = PodInfo(pod("asking", priority=rng.choice([0, 3])))
+        assert shown(cache.snapshot(candidate)) == shown(model.snapshot(candidate))

@@ -1,4 +1,4 @@
-"""Pods whose volumes are chosen after their node: each gets both, or waits without either."""
+"""With WaitForFirstConsumer, each pod gets both a node and a volume, or neither."""
 
 import asyncio
 import os
@@ -30,7 +30,7 @@ SCENARIOS = settings(max_examples=300 if os.environ.get("KVSTORE_FULL") else 25,
 
 
 def volume(number: int) -> JsonObject:
-    """Return a local volume of the node of its number."""
+    """Return a local volume on the node with the same number."""
     here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [f"n{number}"]}
     return {
         "metadata": {"name": f"v{number}"},
@@ -56,7 +56,7 @@ def claim(number: int) -> JsonObject:
 
 
 class Machine:
-    """A scheduler and the controllers of claims and volumes, each with a late view of its own."""
+    """A scheduler and the volume controllers, each with its own delayed cache."""
 
     def __init__(self, seed: int) -> None:
         self.clock = SettableClock()
@@ -100,7 +100,7 @@ class Machine:
         return False
 
     def check(self) -> None:
-        """A pod on a node has its claim's volume there."""
+        """A scheduled pod's volume is on its node."""
         claims = self.api.collection(PERSISTENT_VOLUME_CLAIMS).objects
         for one in self.api.objects(PODS):
             if node_name := string_at(one, "spec", "nodeName"):
@@ -149,7 +149,7 @@ async def scenario(seed: int) -> None:
 
 
 @SCENARIOS
-@example(19285)  # a scheduler that starts anew reserves a second volume for a claim
+@example(19285)  # a restarted scheduler reserves a second volume for a claim
 @given(st.integers(0, 1 << 32))
-def test_a_pod_comes_to_a_node_when_its_volume_is_there(seed: int) -> None:
+def test_a_pod_is_bound_to_the_node_of_its_volume(seed: int) -> None:
     asyncio.run(scenario(seed))

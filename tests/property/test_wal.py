@@ -1,4 +1,4 @@
-"""The write-ahead log beside a model a child could check: the list of everything ever appended."""
+"""The write-ahead log, compared with a list of everything that was ever appended."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -46,7 +46,7 @@ class SeededEntropy:
 
 @dataclass(frozen=True)
 class Model:
-    """What a log says, after some number of records."""
+    """The content of a log after some number of records."""
 
     base: WalBase = NOTHING
     entries: tuple[WalEntry, ...] = ()
@@ -63,7 +63,7 @@ class Model:
 
 
 class LogUnderFaults(RuleBasedStateMachine):
-    """Every recovery yields a state the log went through: none before what was promised."""
+    """Every recovery yields a past state of the log, no older than the last durable one."""
 
     @initialize(
         segment_bytes=st.sampled_from([100, 700, 3000, 20_000]),
@@ -242,7 +242,7 @@ class LogUnderFaults(RuleBasedStateMachine):
                 )
 
     def kill(self) -> None:
-        """The process ends: what was written is read back, though perhaps never synced."""
+        """Kill the process: written data is read back, although it may never have been synced."""
         self.disk.kill()
         self.open()
 
@@ -253,7 +253,7 @@ class LogUnderFaults(RuleBasedStateMachine):
     def after(
         self, steps: int, error: BaseException, operations: set[str]
     ) -> Callable[[str, Path], None]:
-        """Raise `error` in the middle of whatever comes then, recovery included."""
+        """Raise `error` during a later disk operation, which may be part of recovery."""
         countdown = steps
 
         def fault(operation: str, path: Path) -> None:
@@ -267,10 +267,10 @@ class LogUnderFaults(RuleBasedStateMachine):
 
         return fault
 
-    # --- inside
+    # --- internals
 
     def open(self) -> None:
-        """Recover, however often the power fails meanwhile."""
+        """Recover, retrying after each power failure."""
         self.jobs = []
         while True:
             try:
@@ -319,7 +319,7 @@ class LogUnderFaults(RuleBasedStateMachine):
                 call()
             except WalFailed:
                 continue
-            raise AssertionError("a failed log goes on")
+            raise AssertionError("a failed log accepted a call")
 
     @invariant()
     def positions_make_sense(self) -> None:
@@ -327,7 +327,7 @@ class LogUnderFaults(RuleBasedStateMachine):
         assert 0 < self.wal.retained_bytes <= self.wal.position
 
     def teardown(self) -> None:
-        """Whatever happened, the log opens once more, and a second time the same."""
+        """The log must open once more, and give the same content a second time."""
         if hasattr(self, "wal"):
             self.cut_power()
             self.disk.kill()

@@ -1,4 +1,4 @@
-"""The hub's hand-made bytes beside protobuf's own, and its index beside a list."""
+"""The hub's manual encoding compared with protobuf's, and its index compared with a list."""
 
 from types import SimpleNamespace
 
@@ -33,7 +33,7 @@ def change(is_delete: bool, now: kv_pb2.KeyValue, before: kv_pb2.KeyValue | None
 
 
 @given(st.lists(events, min_size=1, max_size=4), int64, int64, st.booleans())
-def test_an_event_response_is_what_protobuf_writes(
+def test_an_event_response_matches_the_protobuf_encoding(
     changed: list[tuple[bool, kv_pb2.KeyValue, kv_pb2.KeyValue | None]],
     watch_id: int,
     revision: int,
@@ -54,7 +54,7 @@ def test_an_event_response_is_what_protobuf_writes(
 
 
 @given(int64, int64, st.text())
-def test_control_responses_are_what_protobuf_writes(
+def test_control_responses_match_the_protobuf_encoding(
     watch_id: int, revision: int, reason: str
 ) -> None:
     head = header(3) + encoding.watch_id_field(watch_id)
@@ -88,13 +88,13 @@ def test_fragments_join_to_the_response_and_are_as_large_as_allowed(
     for message, part in zip(messages, parts, strict=True):
         assert len(message) < bytes_max or len(part.events) == 1
     for message, following in zip(messages, parts[1:], strict=False):
-        # One more event would not have fitted.
+        # One more event would not fit.
         assert len(message) + following.events[0].ByteSize() + 2 >= bytes_max
 
 
 @settings(max_examples=50, deadline=None)
 @given(st.data())
-def test_the_index_finds_what_a_list_finds(data: st.DataObject) -> None:
+def test_the_index_matches_a_linear_search(data: st.DataObject) -> None:
     index: RangeIndex[KeyRange] = RangeIndex()
     ranges = st.builds(KeyRange, keys, keys | st.none()).filter(lambda keys: not keys.is_empty)
     ranges |= keys.map(KeyRange.single)

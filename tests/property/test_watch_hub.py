@@ -1,4 +1,4 @@
-"""The hub beside a dictionary of histories, under everything a client and a server may do."""
+"""The watch hub compared with a dictionary of histories, under any client and server actions."""
 
 from typing import NamedTuple
 
@@ -28,7 +28,7 @@ writes = st.lists(
 )
 Request = list[tuple[bytes, int | None]]
 """Keys and the sizes of their new values; None deletes."""
-Turn = list[Request]
+Transaction = list[Request]
 
 turns = st.lists(writes, min_size=1, max_size=4)
 ranges = st.sampled_from(
@@ -47,8 +47,8 @@ ranges = st.sampled_from(
 numbers = st.integers(0, 2)
 
 
-class Wish(NamedTuple):
-    """A create: `start` counts from the current revision unless it is absolute."""
+class Create(NamedTuple):
+    """A create request; `start` is relative to the current revision unless it is absolute."""
 
     keys: KeyRange
     start: int
@@ -61,8 +61,8 @@ class Wish(NamedTuple):
     watch_id: int
 
 
-wishes = st.builds(
-    Wish,
+creates = st.builds(
+    Create,
     keys=ranges,
     start=st.sampled_from([0, 0, 1, 1, -1, -1, -2, -3, -5, 2, 4]),
     is_absolute=st.sampled_from([False, False, False, True]),
@@ -76,7 +76,7 @@ wishes = st.builds(
 
 
 class Client:
-    """A stream, its slow reader, and what it has understood so far."""
+    """A stream, its slow reader, and the responses that it has processed so far."""
 
     def __init__(self, hub: WatchHub, limits: Limits) -> None:
         self.sink = SlowSink()
@@ -85,8 +85,8 @@ class Client:
         self.read = 0
         self._unsent_bytes_max = limits.watch_unsent_bytes_max
 
-    def look(self, compact_revision: int) -> None:
-        """Understand what was sent since; the bytes stay unsent until `drain`."""
+    def process(self, compact_revision: int) -> None:
+        """Process the new responses; their bytes count as unsent until `drain`."""
         for response in self.sink.messages[self.read :]:
             self.view.read(response, compact_revision)
         self.read = len(self.sink.messages)
@@ -104,15 +104,15 @@ class HubMachine(RuleBasedStateMachine):
         revisions_max=st.sampled_from([1, 2, 7]),
         message=st.sampled_from([60, 150, 10_000]),
         past=st.lists(turns, max_size=3),
-        first=st.lists(wishes, min_size=1, max_size=4),
+        first=st.lists(creates, min_size=1, max_size=4),
     )
     def begin(
         self,
         unsent: int,
         revisions_max: int,
         message: int,
-        past: list[Turn],
-        first: list[Wish],
+        past: list[Transaction],
+        first: list[Create],
     ) -> None:
         self.limits = Limits(
             watch_unsent_bytes_max=unsent,
@@ -127,11 +127,11 @@ class HubMachine(RuleBasedStateMachine):
         self.open_clients: list[Client] = []
         self.all_clients: list[Client] = []
         self.now = 0.0
-        for turn in past:
-            self.publish(turn)
+        for requests in past:
+            self.publish(requests)
         self.open()
-        for wish in first:
-            self.create(0, wish)
+        for spec in first:
+            self.create(0, spec)
 
     def client(self, number: int) -> Client:
         return self.open_clients[number % len(self.open_clients)]
@@ -144,18 +144,18 @@ class HubMachine(RuleBasedStateMachine):
         ]
         return [self.history.write(*done)] if done else []
 
-    @rule(turn=turns)
-    def publish(self, turn: Turn) -> None:
-        self.hub.publish([revision for changes in turn for revision in self.write(changes)])
+    @rule(requests=turns)
+    def publish(self, requests: Transaction) -> None:
+        self.hub.publish([revision for changes in requests for revision in self.write(changes)])
 
     @rule(several=st.lists(turns, min_size=2, max_size=5))
-    def publish_several(self, several: list[Turn]) -> None:
-        for turn in several:
-            self.publish(turn)
+    def publish_several(self, several: list[Transaction]) -> None:
+        for requests in several:
+            self.publish(requests)
 
-    @rule(turn=turns, compact=st.booleans())
-    def install_snapshot(self, turn: Turn, compact: bool) -> None:
-        for changes in turn:
+    @rule(requests=turns, compact=st.booleans())
+    def install_snapshot(self, requests: Transaction, compact: bool) -> None:
+        for changes in requests:
             self.write(changes)
         if compact and self.history.revision > self.history.compact_revision:
             self.history.compact(self.history.revision)
@@ -175,35 +175,35 @@ class HubMachine(RuleBasedStateMachine):
         client.stream.close()
         self.open_clients.remove(client)
 
-    @rule(number=numbers, several=st.lists(wishes, min_size=2, max_size=4))
-    def create_several(self, number: int, several: list[Wish]) -> None:
-        for wish in several:
-            self.create(number, wish)
+    @rule(number=numbers, several=st.lists(creates, min_size=2, max_size=4))
+    def create_several(self, number: int, several: list[Create]) -> None:
+        for spec in several:
+            self.create(number, spec)
 
-    @rule(number=numbers, wish=wishes)
-    def create(self, number: int, wish: Wish) -> None:
+    @rule(number=numbers, spec=creates)
+    def create(self, number: int, spec: Create) -> None:
         client = self.client(number)
-        start = wish.start if wish.is_absolute else max(0, self.history.revision + wish.start)
+        start = spec.start if spec.is_absolute else max(0, self.history.revision + spec.start)
         spec = WatchSpec(
-            keys=wish.keys,
+            keys=spec.keys,
             start_revision=start,
-            prev_kv=wish.prev_kv,
-            progress_notify=wish.progress_notify,
-            fragment=wish.fragment,
-            no_put=wish.no_put,
-            no_delete=wish.no_delete,
+            prev_kv=spec.prev_kv,
+            progress_notify=spec.progress_notify,
+            fragment=spec.fragment,
+            no_put=spec.no_put,
+            no_delete=spec.no_delete,
         )
         client.view.requested.append(spec)
-        client.stream.create(spec, WatchId(wish.watch_id))
-        client.look(self.history.compact_revision)
-        assert not client.view.requested, "a create is answered at once"
+        client.stream.create(spec, WatchId(spec.watch_id))
+        client.process(self.history.compact_revision)
+        assert not client.view.requested, "a create gets its response immediately"
 
     @rule(number=numbers, watch_id=st.sampled_from([0, 1, 2, -3]))
     def cancel(self, number: int, watch_id: int) -> None:
         client = self.client(number)
         known = watch_id in client.view.watches
         client.stream.cancel(WatchId(watch_id))
-        client.look(self.history.compact_revision)
+        client.process(self.history.compact_revision)
         assert watch_id not in client.view.watches
         assert client.sink.messages[-1:] == [] or not known or client.sink.messages[-1].canceled
 
@@ -236,12 +236,12 @@ class HubMachine(RuleBasedStateMachine):
         if not hasattr(self, "hub"):
             return
         for client in self.open_clients:
-            client.look(self.history.compact_revision)
+            client.process(self.history.compact_revision)
         assert self.hub.stream_count == len(self.open_clients)
         assert self.hub.watcher_count == sum(len(c.view.watches) for c in self.open_clients)
 
     def teardown(self) -> None:
-        """When all read and nothing changes, everyone has been told everything, or cancelled."""
+        """Once all streams are drained, every watcher has received all events or was canceled."""
         if not hasattr(self, "hub"):
             return
         for _ in range(100_000):
@@ -252,7 +252,7 @@ class HubMachine(RuleBasedStateMachine):
             self.hub.catch_up()
         assert not self.hub.behind_count
         for client in self.open_clients:
-            client.look(self.history.compact_revision)
+            client.process(self.history.compact_revision)
             for record in client.view.watches.values():
                 assert len(record.events) == len(list(wanted(record, self.history)))
             client.drain(None)

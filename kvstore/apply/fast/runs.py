@@ -5,7 +5,7 @@ from typing import Final
 
 from kvstore.apply.command import Batch, OperationKind, decode_as_user
 from kvstore.apply.fast.planning import plan_put, plan_txn
-from kvstore.apply.requests import are_plain_puts
+from kvstore.apply.requests import are_simple_puts
 from kvstore.auth import ANONYMOUS, Identity
 from kvstore.mvcc.fast.plan import Plan
 
@@ -23,7 +23,7 @@ class Run:
         self.kind = kind
         self.requests = requests
         self.are_simple_puts = kind == OperationKind.PLAIN_PUT or (
-            kind == OperationKind.PUT and are_plain_puts(requests)
+            kind == OperationKind.PUT and are_simple_puts(requests)
         )
         self.plans: list[Plan | None]
         """The plan of each request, if it has one. Simple puts need none."""

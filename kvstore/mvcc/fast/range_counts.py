@@ -38,7 +38,7 @@ class RangeCounts:
         """Return the number of cached counts."""
         return len(self._counts)
 
-    def note(self, keys: KeyRange, revision: int, count: int) -> None:
+    def remember(self, keys: KeyRange, revision: int, count: int) -> None:
         """Cache that `keys` had `count` live keys at `revision`."""
         if len(keys.start) + len(keys.end or b"") > _KEY_BYTES_MAX:
             return
@@ -58,13 +58,13 @@ class RangeCounts:
         Yields empty lists between slices of work. History is complete above `compacted`.
         """
         exact = self._counts.get((keys, revision))
-        noted = self._latest.get(keys)
-        if exact is not None or noted is None:
+        cached = self._latest.get(keys)
+        if exact is not None or cached is None:
             return exact
-        first, last = min(noted, revision), max(noted, revision)
+        first, last = min(cached, revision), max(cached, revision)
         if first < compacted:
             return None
-        count = self._counts[keys, noted]
+        count = self._counts[keys, cached]
         seen = seen_bytes = change = 0
         start, end = keys
         for place, record in txn.scan(
@@ -87,7 +87,7 @@ class RangeCounts:
                 and decode_key_value(key_value).version == 1
             ):
                 change += 1
-        return count + change if noted < revision else count - change
+        return count + change if cached < revision else count - change
 
 
 def counted_slices(
@@ -114,9 +114,9 @@ def counted_slices(
             read, last = read + len(found), found[-1]
         yield found
     slices.close()
-    counts.note(query.keys, revision, count)
+    counts.remember(query.keys, revision, count)
     is_more = 0 < wanted < count
     if is_more:
-        behind = KeyRange(key_of(last) + b"\x00", query.keys.end)
-        counts.note(behind, revision, count - read)
+        remaining = KeyRange(key_of(last) + b"\x00", query.keys.end)
+        counts.remember(remaining, revision, count - read)
     return RangeTail(count, is_more)

@@ -12,7 +12,7 @@ from kvstore.apply import Outcome, PutReplies, Reply
 from kvstore.apply.command import OperationKind, as_user
 from kvstore.apply.fast.planning import plan_put, plan_txn
 from kvstore.apply.fast.replies import PlanReplies
-from kvstore.apply.requests import are_plain_puts, plain_range_keys
+from kvstore.apply.requests import are_simple_puts, single_range_keys
 from kvstore.auth import ANONYMOUS
 from kvstore.base.errors import RpcError
 from kvstore.base.key_range import KeyRange
@@ -97,7 +97,7 @@ class FastKvService(KvService):
     # --- reads of one key
 
     def _range(self, call: UnaryCall, raw: bytes) -> None:
-        keys = plain_range_keys([raw])
+        keys = single_range_keys([raw])
         if keys is None:
             super()._range(call, raw)
             return
@@ -106,12 +106,12 @@ class FastKvService(KvService):
 
     def _range_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Handle ranges that arrived together; single-key ranges are decoded manually."""
-        keys = plain_range_keys(raw)
+        keys = single_range_keys(raw)
         if keys is not None:
             self._pipeline.check_voter()
             self._member.read(partial(self._reply_keys, calls, keys))
             return
-        keys = requests.plain_serializable_keys(raw)
+        keys = requests.serializable_range_keys(raw)
         if keys is not None:
             self._reply_keys(calls, keys, None)
             return
@@ -125,10 +125,10 @@ class FastKvService(KvService):
             self._reply_key(calls.one(0), keys[0], None)
             return
         try:
-            if self._reply_together(calls, keys):
+            if self._reply_batch(calls, keys):
                 return
         except Exception:  # retry each key separately, so that only the faulty read fails
-            logger.warning("keys that were asked for together could not be read together")
+            logger.warning("a batched read failed; retrying each key separately")
         for index, key in enumerate(keys):
             call = calls.one(index)
             if call.is_open:
@@ -153,7 +153,7 @@ class FastKvService(KvService):
         self._read_times.observe(self._monotonic() - started)
         call.reply(_range_response(header, stored))
 
-    def _reply_together(self, calls: UnaryCalls, keys: list[bytes]) -> bool:
+    def _reply_batch(self, calls: UnaryCalls, keys: list[bytes]) -> bool:
         """Respond to all calls, or return False if each needs its own permission check."""
         started = self._monotonic()
         view = self._keyspace.view()
@@ -174,7 +174,7 @@ class FastKvService(KvService):
 
     def _put(self, call: UnaryCall, raw: bytes) -> None:
         if self._fits(len(raw)):
-            if are_plain_puts((raw,)):
+            if are_simple_puts((raw,)):
                 self._quota.check(PUT_COST_BYTES + len(raw))
                 self._gather(call, OperationKind.PLAIN_PUT, raw, 1)
                 return
@@ -187,7 +187,7 @@ class FastKvService(KvService):
 
     def _put_each(self, calls: UnaryCalls, raw: list[bytes]) -> None:
         """Handle puts that arrived together; simple puts need no further validation."""
-        if not self._fits(max(map(len, raw))) or not are_plain_puts(raw):
+        if not self._fits(max(map(len, raw))) or not are_simple_puts(raw):
             _one_by_one(calls, raw, self._put)
             return
         self._quota.check(PUT_COST_BYTES * len(raw) + sum(map(len, raw)))

@@ -4,19 +4,19 @@ from collections.abc import Iterable
 from typing import Final
 
 from kvstore.apply.fast.planning import plan_txn
-from kvstore.apply.requests import plain_range_keys
+from kvstore.apply.requests import single_range_keys
 from kvstore.mvcc.fast.plan import PUT, Plan
 from kvstore.rpc.kv_checks import PUT_COST_BYTES
 
 _SERIALIZABLE: Final = b"\x38\x01"
 
 
-def plain_serializable_keys(requests: list[bytes]) -> list[bytes] | None:
+def serializable_range_keys(requests: list[bytes]) -> list[bytes] | None:
     """Return the keys of serializable single-key ranges, or None if any request is different."""
     if not requests[0].endswith(_SERIALIZABLE):
         return None
-    plain = [raw[:-2] for raw in requests if raw.endswith(_SERIALIZABLE)]
-    return plain_range_keys(plain) if len(plain) == len(requests) else None
+    stripped = [raw[:-2] for raw in requests if raw.endswith(_SERIALIZABLE)]
+    return single_range_keys(stripped) if len(stripped) == len(requests) else None
 
 
 def check_txns(requests: Iterable[bytes], ops_max: int) -> tuple[int, int] | None:

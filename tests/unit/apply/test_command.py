@@ -37,14 +37,14 @@ operations = st.lists(
 
 
 @given(st.lists(st.tuples(batch_ids, operations)))
-def test_an_entry_gives_its_batches_back_in_order(batches: list[tuple[BatchId, list]]) -> None:
+def test_an_entry_decodes_to_its_batches_in_order(batches: list[tuple[BatchId, list]]) -> None:
     entry = encode_entry([encode_batch(batch_id, content) for batch_id, content in batches])
 
     assert list(decode_entry(entry)) == [Batch(*batch) for batch in batches]
 
 
 @given(batch_ids, operations)
-def test_a_batch_is_known_by_its_id_without_decoding_it(batch_id: BatchId, content: list) -> None:
+def test_a_batch_id_is_read_without_decoding_the_batch(batch_id: BatchId, content: list) -> None:
     encoded = encode_batch(batch_id, content)
 
     assert batch_id_of(encoded) == batch_id
@@ -52,7 +52,7 @@ def test_a_batch_is_known_by_its_id_without_decoding_it(batch_id: BatchId, conte
 
 
 @given(batch_ids, operations, st.data())
-def test_an_entry_that_is_cut_short_stops_the_member(
+def test_a_truncated_entry_stops_the_member(
     batch_id: BatchId, content: list, data: st.DataObject
 ) -> None:
     entry = encode_entry([encode_batch(batch_id, content)])
@@ -63,7 +63,7 @@ def test_an_entry_that_is_cut_short_stops_the_member(
 
 
 @given(st.binary(max_size=200))
-def test_bytes_of_a_peer_are_a_whole_batch_or_refused(received: bytes) -> None:
+def test_bytes_from_a_peer_are_a_whole_batch_or_refused(received: bytes) -> None:
     try:
         check_batch(received)
     except ValueError:
@@ -84,7 +84,7 @@ def test_a_batch_with_an_operation_of_unknown_kind_is_refused() -> None:
 
 
 @given(st.text(max_size=50), st.integers(1, 2**64 - 1), st.sampled_from(OperationKind), st.binary())
-def test_an_operation_of_a_user_gives_user_and_operation_back(
+def test_an_operation_wrapped_with_its_user_round_trips(
     name: str, revision: int, kind: OperationKind, payload: bytes
 ) -> None:
     user = Identity(name, revision)
@@ -101,7 +101,7 @@ def test_an_operation_of_a_user_gives_user_and_operation_back(
     ],
     ids=["cut short", "unknown operation", "nested"],
 )
-def test_a_peers_operation_of_a_user_that_is_none_is_refused(payload: bytes) -> None:
+def test_a_malformed_as_user_operation_from_a_peer_is_refused(payload: bytes) -> None:
     encoded = encode_batch(BatchId(MemberId(1), 1, 1), [(OperationKind.AS_USER, [payload])])
 
     with pytest.raises(ValueError):  # noqa: PT011 - any refusal closes the link
@@ -113,7 +113,7 @@ TXN = rpc_pb2.TxnRequest(compare=[rpc_pb2.Compare(key=b"k")])
 TXN.success.add().request_put.CopyFrom(PUT)
 
 
-def test_a_peers_plain_requests_are_taken() -> None:
+def test_simple_puts_and_mapped_txns_from_a_peer_are_accepted() -> None:
     (mapped,) = mapped_txns([TXN.SerializeToString()]) or []
     plain = [
         (int(OperationKind.PLAIN_PUT), [PUT.SerializeToString()] * 2),
@@ -134,7 +134,7 @@ def test_a_peers_plain_requests_are_taken() -> None:
         (OperationKind.PLAIN_TXN, b""),
     ],
 )
-def test_a_peers_request_that_is_not_plain_but_says_so_is_refused(
+def test_a_peers_request_that_does_not_match_its_kind_is_refused(
     kind: OperationKind, payload: bytes
 ) -> None:
     plain = rpc_pb2.PutRequest(key=b"k", value=b"v").SerializeToString()
@@ -145,7 +145,7 @@ def test_a_peers_request_that_is_not_plain_but_says_so_is_refused(
 
 
 @pytest.mark.parametrize(("key_bytes", "kind"), [(127, "PLAIN_PUT"), (128, "PUT")])
-def test_a_plain_put_with_a_long_key_is_stored_as_older_members_know_it(
+def test_a_simple_put_with_a_long_key_is_logged_in_a_form_that_older_members_accept(
     key_bytes: int, kind: str
 ) -> None:
     short = rpc_pb2.PutRequest(key=b"k", value=b"v").SerializeToString()

@@ -1,4 +1,4 @@
-"""No turn takes more of the disk than was reserved for it, nor much less."""
+"""An apply transaction uses no more disk space than was reserved for it, and not much less."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -44,14 +44,14 @@ def apply(machine: StateMachine, entry: bytes) -> int:
     """Apply `entry`; return the bound on the file's size that was known before the commit."""
     backend, read = machine.backend, read_short(entry)
     changes = count_operations(entry) if read is None else read.changes
-    turn = machine.begin_turn(len(entry), changes, is_short=read is not None)
+    applying = machine.begin_turn(len(entry), changes, is_short=read is not None)
     space = space_of(backend)
-    for _ in turn.apply(LogIndex(machine.applied.index + 1), Term(1), entry):
+    for _ in applying.apply(LogIndex(machine.applied.index + 1), Term(1), entry):
         pass
     if read is None:
         space._peak = 0
         backend.reserve_written()
-    turn.commit()
+    applying.commit()
     return space._peak
 
 
@@ -61,7 +61,7 @@ def space_of(backend: LmdbBackend) -> FileSpace:
 
 @contextmanager
 def full_keyspace(directory: Path, value_bytes: int, count: int) -> Iterator[StateMachine]:
-    """Many leaves, filled in no order, all of them pinned."""
+    """Yield a keyspace with many randomly filled leaves, all of them pinned."""
     backend = LmdbBackend(directory, quota_bytes=GIB)
     machine = StateMachine(backend)
     grants = [rpc_pb2.LeaseGrantRequest(ID=lease, TTL=60) for lease in LEASES]
@@ -113,7 +113,7 @@ def puts_that_keep_values() -> bytes:
         (puts_that_keep_values, 200_000, 60),
     ],
 )
-def test_a_turn_grows_the_file_by_no_more_than_was_reserved_and_admitted(
+def test_apply_grows_the_file_by_no_more_than_was_reserved_and_admitted(
     tmp_path: Path, make: Callable[[], bytes], value_bytes: int, count: int
 ) -> None:
     with full_keyspace(tmp_path, value_bytes, count) as machine:
@@ -135,7 +135,7 @@ def test_a_turn_grows_the_file_by_no_more_than_was_reserved_and_admitted(
         assert grown <= admitted <= 5 * grown
 
 
-def test_deletes_that_find_nothing_reserve_next_to_nothing(tmp_path: Path) -> None:
+def test_deletes_that_match_nothing_reserve_almost_nothing(tmp_path: Path) -> None:
     request = rpc_pb2.TxnRequest()
     for number in range(128):
         delete = request.success.add().request_delete_range

@@ -1,4 +1,4 @@
-"""Which permissions the operations of the log need."""
+"""The permissions that log operations need."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from kvstore.base.errors import PermissionDenied
 
 
 def test_an_operation_without_a_rule_is_refused() -> None:
-    """Whoever adds one has to decide who may do it."""
+    """A new kind of operation must come with a permission rule."""
     machine = StateMachine(MemoryBackend())
     with pytest.raises(PermissionDenied):
         list(check_operation(Identity("anna", 1), 99, b"", machine, machine.backend.begin_read()))

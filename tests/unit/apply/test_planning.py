@@ -1,4 +1,4 @@
-"""Requests that are planned and carried out together do what they do one by one."""
+"""Plans and the batch write path give the same results as the slow path."""
 
 from itertools import groupby
 
@@ -31,9 +31,9 @@ from tests.support.slices import finished
 
 _COMPARE = rpc_pb2.Compare
 _OPERANDS = ("version", "create_revision", "mod_revision", "value", "lease")
-"""By what is compared."""
+"""The operand field of each compare target."""
 GRANTED, MISSING = 5, 2**62 + 7
-"""Leases."""
+"""Lease IDs."""
 OPS_MAX = 3
 KEYS = st.sampled_from([b"a", b"b", b"c", b"long" * 12, b"longer" * 40])
 VALUES = st.sampled_from([b"", b"x", b"y" * 50, b"z" * 300, b"w" * 20_000])
@@ -75,7 +75,7 @@ def changed_key(operation: rpc_pb2.RequestOp) -> bytes:
 
 
 def changing_each_key_once(branch: list[rpc_pb2.RequestOp]) -> list[rpc_pb2.RequestOp]:
-    """Leave out later changes of a key, which are refused."""
+    """Drop repeated changes of a key, which validation would refuse."""
     first = {changed_key(operation): operation for operation in reversed(branch)}
     return [one for one in branch if not changed_key(one) or first[changed_key(one)] is one]
 
@@ -85,13 +85,13 @@ BRANCHES = st.lists(OPERATIONS, max_size=4).map(changing_each_key_once)
 
 @st.composite
 def planned(draw: st.DrawFn) -> rpc_pb2.TxnRequest:
-    """One that has a plan: it may change something."""
+    """Draw a write transaction that has a plan."""
     request = rpc_pb2.TxnRequest(
         compare=draw(st.lists(compares(), max_size=3)),
         success=draw(BRANCHES),
         failure=draw(BRANCHES),
     )
-    if draw(st.booleans()):  # as Kubernetes asks, or nearly so
+    if draw(st.booleans()):  # the failure branch that Kubernetes sends, or a variant of it
         reads = [rpc_pb2.RequestOp(request_range={"key": one.key}) for one in request.compare]
         place = draw(st.integers(0, 2 * len(reads)))
         reads[place : place + draw(st.integers(0, 1))] = draw(st.lists(OPERATIONS, max_size=1))
@@ -107,7 +107,7 @@ PLANNED = planned()
 
 @st.composite
 def any_txn(draw: st.DrawFn) -> rpc_pb2.TxnRequest:
-    """One that has a plan, with something more."""
+    """Draw a transaction with a plan, and add a feature that plans may not support."""
     request = draw(PLANNED)
     key = draw(KEYS)
     what = draw(st.integers(0, 9))
@@ -138,8 +138,8 @@ def any_txn(draw: st.DrawFn) -> rpc_pb2.TxnRequest:
     return request
 
 
-def said(plan: Plan) -> rpc_pb2.TxnRequest:
-    """The transaction that says what a plan does, with every operand spelled out."""
+def as_request(plan: Plan) -> rpc_pb2.TxnRequest:
+    """Convert a plan back to a TxnRequest, with every operand set explicitly."""
     request = rpc_pb2.TxnRequest()
     for condition in plan.conditions:
         compare = request.compare.add(
@@ -151,11 +151,11 @@ def said(plan: Plan) -> rpc_pb2.TxnRequest:
         setattr(compare, name, condition.value if name == "value" else condition.number)
     for steps, branch in ((plan.steps, request.success), (plan.steps_otherwise(), request.failure)):
         for step in steps:
-            _say(step, branch.add())
+            _fill_operation(step, branch.add())
     return request
 
 
-def _say(step: Step, operation: rpc_pb2.RequestOp) -> None:
+def _fill_operation(step: Step, operation: rpc_pb2.RequestOp) -> None:
     if step.action == READ:
         operation.request_range.key = step.key
         operation.request_range.serializable = step.is_serializable
@@ -170,16 +170,16 @@ def _say(step: Step, operation: rpc_pb2.RequestOp) -> None:
 
 
 def check_reading(raw: bytes) -> bool:
-    """Check that `raw`, if it has a plan, says what the library reads; whether it has."""
+    """Check that the plan of `raw` matches the library's decoding; return whether there is one."""
     plan = plan_txn(raw)
     if plan is None:
         return False
     expected = rpc_pb2.TxnRequest.FromString(raw)
     for compare in expected.compare:
-        if compare.WhichOneof("target_union") is None:  # means the same as its zero
+        if compare.WhichOneof("target_union") is None:  # equivalent to a zero operand
             name = _OPERANDS[compare.target]
             setattr(compare, name, getattr(compare, name))
-    assert said(plan) == expected
+    assert as_request(plan) == expected
     return True
 
 
@@ -189,12 +189,14 @@ def test_a_transaction_that_names_its_keys_has_a_plan(request: rpc_pb2.TxnReques
 
 
 @given(any_txn())
-def test_a_transaction_that_says_more_is_left_to_the_library(request: rpc_pb2.TxnRequest) -> None:
+def test_a_transaction_with_other_features_is_never_planned_incorrectly(
+    request: rpc_pb2.TxnRequest,
+) -> None:
     check_reading(request.SerializeToString())
 
 
 @given(PLANNED, st.data())
-def test_damaged_transactions_are_never_read_as_something_else(
+def test_damaged_transactions_are_never_decoded_incorrectly(
     request: rpc_pb2.TxnRequest, data: st.DataObject
 ) -> None:
     raw = bytearray(request.SerializeToString())
@@ -207,7 +209,7 @@ def test_damaged_transactions_are_never_read_as_something_else(
 @given(st.binary(max_size=40))
 @example(b"")
 @example(b"\x0a")
-def test_any_bytes_are_read_as_the_library_reads_them(raw: bytes) -> None:
+def test_arbitrary_bytes_are_decoded_as_the_library_decodes_them(raw: bytes) -> None:
     check_reading(raw)
 
 
@@ -216,14 +218,14 @@ def test_a_put_has_the_plan_of_a_transaction_that_holds_it(put: rpc_pb2.PutReque
     plan = plan_put(put.SerializeToString())
 
     assert plan is not None
-    assert said(plan) == rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_put=put)])
+    assert as_request(plan) == rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_put=put)])
 
 
 Step_ = tuple[OperationKind, bytes]
 
 
 def is_proposed(request: rpc_pb2.TxnRequest) -> bool:
-    """Whether the general checks let a transaction pass, and the log is asked for it."""
+    """Whether a transaction passes the slow path's validation and is proposed."""
     try:
         finished(kv_checks.check_txn(request, OPS_MAX))
     except RpcError:
@@ -232,7 +234,9 @@ def is_proposed(request: rpc_pb2.TxnRequest) -> bool:
 
 
 @given(st.one_of(PLANNED, any_txn()))
-def test_what_needs_no_check_would_pass_all_and_costs_the_same(request: rpc_pb2.TxnRequest) -> None:
+def test_a_planned_transaction_passes_validation_and_has_the_same_quota_cost(
+    request: rpc_pb2.TxnRequest,
+) -> None:
     planned = requests.check_txns([request.SerializeToString()], OPS_MAX)
 
     if planned is not None:
@@ -242,7 +246,7 @@ def test_what_needs_no_check_would_pass_all_and_costs_the_same(request: rpc_pb2.
 
 
 @given(PUTS)
-def test_a_put_costs_what_a_transaction_costs_that_holds_it(put: rpc_pb2.PutRequest) -> None:
+def test_a_put_has_the_quota_cost_of_a_transaction_that_holds_it(put: rpc_pb2.PutRequest) -> None:
     plan = plan_put(put.SerializeToString())
     assert plan is not None
     cost = requests.cost_of_plan(plan)
@@ -259,7 +263,7 @@ READS = st.builds(
 
 @st.composite
 def proposed_txn(draw: st.DrawFn) -> rpc_pb2.TxnRequest:
-    """One that gets into the log."""
+    """Draw a transaction that would be proposed."""
     request = draw(any_txn())
     return request if is_proposed(request) else draw(PLANNED)
 
@@ -277,7 +281,7 @@ REQUESTS = st.one_of(
 
 
 def applied(batches: list[list[Step_]], *, has_fast_paths: bool = True) -> tuple[object, ...]:
-    """All that can be seen of a machine that has applied these."""
+    """Return the observable results and state after applying these batches."""
     backend = MemoryBackend()
     machine = StateMachine(backend, has_fast_paths=has_fast_paths)
     seen = apply(machine, batches)
@@ -287,7 +291,7 @@ def applied(batches: list[list[Step_]], *, has_fast_paths: bool = True) -> tuple
 
 
 def with_body(outcome: Outcome, view: ReadView) -> Outcome:
-    """Return an outcome with its deferred reads done."""
+    """Return an outcome with its deferred reads resolved."""
     if not isinstance(outcome, Reply) or not outcome.parts:
         return outcome
     body = MeasuredBody(view, 0)
@@ -296,20 +300,20 @@ def with_body(outcome: Outcome, view: ReadView) -> Outcome:
 
 
 def apply(machine: StateMachine, batches: list[list[Step_]]) -> list[object]:
-    """Apply these; return the results."""
+    """Apply the batches; return their results."""
     lease = rpc_pb2.LeaseGrantRequest(ID=GRANTED, TTL=60).SerializeToString()
     seen: list[object] = []
     for batch in [[(OperationKind.LEASE_GRANT, lease)], *batches]:
         index = LogIndex(machine.applied.index + 1)
-        turn = machine.begin_turn(0, len(batch))
+        applying = machine.begin_turn(0, len(batch))
         groups = [
             (kind, [payload for _, payload in group])
             for kind, group in groupby(batch, lambda step: step[0])
         ]
         encoded = encode_batch(BatchId(MemberId(7), 1, index), groups)
-        for _ in turn.apply(index, Term(1), encode_entry([encoded])):
+        for _ in applying.apply(index, Term(1), encode_entry([encoded])):
             pass
-        result = turn.commit()
+        result = applying.commit()
         view = machine.store.look()
         outcomes = [with_body(one, view) for one in joined(result.batches[0][1])]
         view.close()
@@ -318,7 +322,7 @@ def apply(machine: StateMachine, batches: list[list[Step_]]) -> list[object]:
 
 
 @given(st.lists(st.lists(REQUESTS, min_size=1, max_size=6), min_size=1, max_size=4))
-def test_requests_that_are_carried_out_together_leave_what_they_leave_one_by_one(
+def test_the_batch_path_matches_the_slow_path(
     batches: list[list[Step_]],
 ) -> None:
     assert applied(batches) == applied(batches, has_fast_paths=False)
@@ -429,10 +433,10 @@ def test_a_change_of_roles_between_proposal_and_apply_refuses_the_later_puts() -
     puts = [by(Identity("user", AUTH_REVISION), put)] * 2
     payloads = [payload for _, payload in [*puts, by(ROOT, grant(b"a", "READ")), *puts]]
     batch = encode_batch(BatchId(MemberId(7), 1, 1), [(OperationKind.AS_USER, payloads)])
-    turn = machine.begin_turn(0, len(payloads))
-    list(turn.apply(LogIndex(machine.applied.index + 1), Term(1), encode_entry([batch])))
+    applying = machine.begin_turn(0, len(payloads))
+    list(applying.apply(LogIndex(machine.applied.index + 1), Term(1), encode_entry([batch])))
 
-    batched, _, refused = turn.commit().batches[0][1]
+    batched, _, refused = applying.commit().batches[0][1]
 
     assert isinstance(batched, PutReplies)
     assert [type(outcome) for outcome in refused] == [AuthRevisionOld] * 2
@@ -447,7 +451,7 @@ def test_a_length_that_the_library_rejects_as_overlong_has_no_plan() -> None:
 
 
 @pytest.mark.parametrize("lease", [0, GRANTED])
-def test_values_around_the_length_that_abridges_a_head_are_stored_as_one_by_one(lease: int) -> None:
+def test_values_near_the_abridging_threshold_are_stored_as_on_the_slow_path(lease: int) -> None:
     puts = [
         rpc_pb2.PutRequest(key=b"%d" % size, value=b"x" * size, lease=lease, prev_kv=True)
         for size in range(440, 480)
@@ -457,7 +461,7 @@ def test_values_around_the_length_that_abridges_a_head_are_stored_as_one_by_one(
     assert applied([batch, batch]) == applied([batch, batch], has_fast_paths=False)
 
 
-def test_large_versions_and_long_transactions_are_stored_as_one_by_one() -> None:
+def test_large_versions_and_long_transactions_are_stored_as_on_the_slow_path() -> None:
     puts = [rpc_pb2.PutRequest(key=b"%d" % number, value=b"x") for number in range(1100)]
     txn = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_put=put) for put in puts])
     again = rpc_pb2.PutRequest(key=b"1099", prev_kv=True).SerializeToString()
@@ -486,7 +490,7 @@ def reads_of(*keys: bytes, serializable: bool = False) -> list[rpc_pb2.RequestOp
         ),
     ],
 )
-def test_only_plain_reads_of_the_compared_keys_are_made_when_needed(
+def test_the_failure_branch_is_built_lazily_only_if_it_reads_the_compared_keys(
     failure: list[rpc_pb2.RequestOp], *, reads_compared: bool
 ) -> None:
     compare = [rpc_pb2.Compare(key=key, version=0) for key in (b"a", b"b")]
@@ -496,7 +500,7 @@ def test_only_plain_reads_of_the_compared_keys_are_made_when_needed(
 
     assert plan is not None
     assert plan.reads_compared == reads_compared
-    assert said(plan) == request
+    assert as_request(plan) == request
 
 
 def test_plans_that_read_one_long_value_share_it() -> None:
@@ -512,16 +516,16 @@ def test_plans_that_read_one_long_value_share_it() -> None:
     assert first.found[0] is second.found[0]
 
 
-def test_a_turn_that_has_read_enough_for_responses_defers_the_rest() -> None:
+def test_reads_beyond_the_budget_of_an_apply_transaction_are_deferred() -> None:
     put = rpc_pb2.PutRequest(key=b"a", value=bytes(1_000_000), prev_kv=True).SerializeToString()
     delete = rpc_pb2.DeleteRangeRequest(key=b"a", prev_kv=True).SerializeToString()
     batch = [*[(OperationKind.PUT, put)] * 8, (OperationKind.DELETE_RANGE, delete)]
     machine = StateMachine(MemoryBackend())
-    turn = machine.begin_turn(0, len(batch))
+    applying = machine.begin_turn(0, len(batch))
     entry = encode_entry([batch_of(BatchId(MemberId(7), 1, 1), batch)])
-    list(turn.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
+    list(applying.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
 
-    replies = [one for one in joined(turn.commit().batches[0][1]) if isinstance(one, Reply)]
+    replies = [one for one in joined(applying.commit().batches[0][1]) if isinstance(one, Reply)]
 
     assert [bool(reply.parts) for reply in replies] == [False] * 6 + [True] * 3
     view = machine.store.look()
@@ -532,7 +536,7 @@ def test_a_turn_that_has_read_enough_for_responses_defers_the_rest() -> None:
     assert rpc_pb2.DeleteRangeResponse.FromString(deleted.body).prev_kvs[0].version == 8
 
 
-def test_a_key_whose_length_is_written_too_long_is_stored_as_one_by_one() -> None:
+def test_a_key_with_a_padded_length_is_stored_as_on_the_slow_path() -> None:
     put = b"\x0a\x81\x00a\x12\x01x"
     batch = [(OperationKind.PUT, put)]
 
@@ -541,7 +545,7 @@ def test_a_key_whose_length_is_written_too_long_is_stored_as_one_by_one() -> Non
 
 
 @given(st.lists(st.lists(REQUESTS, min_size=1, max_size=6), max_size=3), READS)
-def test_a_transaction_that_reads_finds_by_its_plan_what_it_finds_in_the_plain_way(
+def test_a_read_only_plan_returns_the_same_response_as_the_slow_path(
     batches: list[list[Step_]], request: rpc_pb2.TxnRequest
 ) -> None:
     machine = StateMachine(MemoryBackend())
@@ -556,7 +560,7 @@ def test_a_transaction_that_reads_finds_by_its_plan_what_it_finds_in_the_plain_w
 
 
 @given(st.one_of(READS, PLANNED, any_txn()), st.data())
-def test_only_transactions_that_read_are_planned_as_such(
+def test_only_read_only_transactions_get_a_read_only_plan(
     request: rpc_pb2.TxnRequest, data: st.DataObject
 ) -> None:
     raw = bytearray(request.SerializeToString())
@@ -581,11 +585,11 @@ MAPPED = st.builds(
     ),
     failure=st.sampled_from([[], [{"request_range": {"key": b"a"}}]]),
 )
-"""What older members write behind a map."""
+"""The transactions that version 0.1.0 writes with a map."""
 
 
 @given(st.lists(MAPPED.map(rpc_pb2.TxnRequest.SerializeToString), min_size=1, max_size=12))
-def test_transactions_behind_maps_of_older_members_are_read_without_them(txns: list[bytes]) -> None:
+def test_mapped_transactions_of_older_members_apply_like_ordinary_ones(txns: list[bytes]) -> None:
     behind_maps = mapped_txns(txns)
     assert behind_maps is not None
 

@@ -8,7 +8,7 @@ VALUES = st.lists(st.sampled_from([0, 1, 120, 127, 128, 16_383, 70_000]).map(byt
 
 
 @given(VALUES)
-def test_spliced_keys_are_what_protobuf_makes_of_them(values: list[bytes]) -> None:
+def test_spliced_key_values_match_the_protobuf_encoding(values: list[bytes]) -> None:
     kvs = [kv_pb2.KeyValue(key=b"%d" % number, value=value) for number, value in enumerate(values)]
     spliced = range_kvs([kv.SerializeToString() for kv in kvs])
     assert rpc_pb2.RangeResponse.FromString(spliced) == rpc_pb2.RangeResponse(kvs=kvs)

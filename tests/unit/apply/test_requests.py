@@ -3,30 +3,30 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kvstore.apply.requests import (
-    are_plain_puts,
+    are_simple_puts,
     decode_put,
-    plain_range_keys,
+    single_range_keys,
     split_simple_puts,
 )
-from kvstore.rpc.fast.requests import plain_serializable_keys
+from kvstore.rpc.fast.requests import serializable_range_keys
 from kvstore.wire.pb import rpc_pb2
 
 keys = st.binary(min_size=1, max_size=200)
 values = st.one_of(st.binary(max_size=300), st.integers(16_370, 16_400).map(bytes))
 
 
-def plain_put(raw: bytes) -> tuple[bytes, bytes] | None:
-    """The key and the value of a put that can be read by hand."""
-    if not are_plain_puts([raw]):
+def simple_put(raw: bytes) -> tuple[bytes, bytes] | None:
+    """Return the key and value of a simple put, or None for any other request."""
+    if not are_simple_puts([raw]):
         return None
     return split_simple_puts([raw])[0]
 
 
 @given(keys, values)
-def test_a_plain_put_is_read_by_hand_as_the_library_reads_it(key: bytes, value: bytes) -> None:
+def test_a_simple_put_is_decoded_as_the_library_decodes_it(key: bytes, value: bytes) -> None:
     raw = rpc_pb2.PutRequest(key=key, value=value).SerializeToString()
 
-    found = plain_put(raw)
+    found = simple_put(raw)
 
     if found is not None:
         assert found == (key, value)
@@ -34,18 +34,18 @@ def test_a_plain_put_is_read_by_hand_as_the_library_reads_it(key: bytes, value: 
 
 
 @pytest.mark.parametrize("key_bytes", [3, 127, 128, 479])
-def test_the_commonest_put_is_read_by_hand(key_bytes: int) -> None:
+def test_the_most_common_put_is_a_simple_put(key_bytes: int) -> None:
     raw = rpc_pb2.PutRequest(key=b"k" * key_bytes, value=b"x" * 5000).SerializeToString()
 
-    assert plain_put(raw) == (b"k" * key_bytes, b"x" * 5000)
+    assert simple_put(raw) == (b"k" * key_bytes, b"x" * 5000)
 
 
 def test_one_put_of_another_shape_leaves_all_of_them_to_the_library() -> None:
     plain = rpc_pb2.PutRequest(key=b"a", value=b"1").SerializeToString()
     leased = rpc_pb2.PutRequest(key=b"b", value=b"2", lease=7).SerializeToString()
 
-    assert are_plain_puts([plain, plain])
-    assert not are_plain_puts([plain, leased])
+    assert are_simple_puts([plain, plain])
+    assert not are_simple_puts([plain, leased])
 
 
 requests = st.builds(
@@ -66,33 +66,33 @@ def test_a_put_with_any_other_field_is_left_to_the_library(request: rpc_pb2.PutR
 
     assert decode_put(raw) == (request.key, request.value, *others)
     if any(others):
-        assert plain_put(raw) is None
+        assert simple_put(raw) is None
 
 
 @given(st.binary(max_size=64))
 @example(b"\x0a\x00\x12\x00")
 @example(b"\x0a\x01a\x12\x80")
 @example(b"\x0a\x85" + bytes(133))
-def test_any_bytes_read_by_hand_are_what_the_library_would_read(raw: bytes) -> None:
-    found = plain_put(raw)
+def test_manual_decoding_of_arbitrary_bytes_matches_the_library(raw: bytes) -> None:
+    found = simple_put(raw)
     if found is not None:
         assert decode_put(raw)[:2] == found
-    keys = plain_range_keys([raw])
+    keys = single_range_keys([raw])
     if keys is not None:
         assert rpc_pb2.RangeRequest.FromString(raw) == rpc_pb2.RangeRequest(key=keys[0])
-    keys = plain_serializable_keys([raw])
+    keys = serializable_range_keys([raw])
     if keys is not None:
         expected = rpc_pb2.RangeRequest(key=keys[0], serializable=True)
         assert rpc_pb2.RangeRequest.FromString(raw) == expected
 
 
 @given(st.binary(min_size=1, max_size=127) | st.binary(min_size=128, max_size=600))
-def test_a_range_of_one_key_is_read_by_hand(key: bytes) -> None:
+def test_a_single_key_range_is_decoded_manually(key: bytes) -> None:
     raw = rpc_pb2.RangeRequest(key=key).SerializeToString()
     serializable = rpc_pb2.RangeRequest(key=key, serializable=True).SerializeToString()
 
-    assert plain_range_keys([raw, raw]) == [key, key]
-    assert plain_serializable_keys([serializable, serializable]) == [key, key]
-    assert plain_range_keys([serializable]) is None
-    assert plain_range_keys([raw, serializable]) is None
-    assert plain_serializable_keys([serializable, raw]) is None
+    assert single_range_keys([raw, raw]) == [key, key]
+    assert serializable_range_keys([serializable, serializable]) == [key, key]
+    assert single_range_keys([serializable]) is None
+    assert single_range_keys([raw, serializable]) is None
+    assert serializable_range_keys([serializable, raw]) is None

@@ -1,4 +1,4 @@
-"""Which entries are applied in one step, so that they can share a transaction."""
+"""Short entries are applied in one step, so they can share an LMDB transaction."""
 
 import pytest
 from google.protobuf.message import Message
@@ -35,7 +35,7 @@ def txn_of(*requests: Message) -> bytes:
 
 SHORT = {
     "a put": (OperationKind.PUT, PUT.SerializeToString()),
-    "a plain put": (OperationKind.PLAIN_PUT, PUT.SerializeToString()),
+    "a simple put": (OperationKind.PLAIN_PUT, PUT.SerializeToString()),
     "a delete": (OperationKind.DELETE_RANGE, DELETE.SerializeToString()),
     "a transaction": (OperationKind.TXN, txn_of(PUT, DELETE)),
     "a compaction": (OperationKind.COMPACT, b""),
@@ -55,12 +55,12 @@ LONG = {
 
 @pytest.mark.parametrize("name", [*SHORT, *LONG])
 @pytest.mark.parametrize("is_of_user", [False, True])
-def test_what_may_take_long_is_not_short(name: str, *, is_of_user: bool) -> None:
+def test_an_entry_that_may_take_long_is_not_short(name: str, *, is_of_user: bool) -> None:
     kind, payload = (SHORT | LONG)[name]
     if is_of_user:
         kind, payload = OperationKind.AS_USER, as_user(Identity("u", 1), kind, payload)
     assert (read_short(entry_of((kind, payload))) is not None) == (name in SHORT)
-    after_a_put = entry_of(SHORT["a plain put"], (kind, payload))
+    after_a_put = entry_of(SHORT["a simple put"], (kind, payload))
     assert (read_short(after_a_put) is not None) == (name in SHORT)
 
 

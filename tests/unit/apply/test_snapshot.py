@@ -69,7 +69,7 @@ ITEMS = st.dictionaries(st.binary(min_size=1, max_size=40), st.binary(max_size=4
 
 
 @given(keys=ITEMS, revisions=ITEMS, chunk_bytes_max=st.integers(64, 600))
-def test_a_keyspace_comes_back_whole_in_chunks_of_any_size(
+def test_a_keyspace_round_trips_in_chunks_of_any_size(
     keys: dict[bytes, bytes], revisions: dict[bytes, bytes], chunk_bytes_max: int
 ) -> None:
     source = filled({Tree.AUTH: keys, Tree.REVISIONS: revisions})
@@ -80,7 +80,7 @@ def test_a_keyspace_comes_back_whole_in_chunks_of_any_size(
     assert all(len(chunk) <= chunk_bytes_max for chunk in chunks[1:])
 
 
-def test_the_head_says_what_the_snapshot_is_of() -> None:
+def test_the_header_identifies_the_state_of_the_snapshot() -> None:
     builder, _ = build(stream(filled(SAMPLE))[:1])
     assert builder.head == SnapshotHead(
         cluster_id=CLUSTER, index=LogIndex(70), term=Term(3), membership=b"members"
@@ -88,7 +88,7 @@ def test_the_head_says_what_the_snapshot_is_of() -> None:
     assert not builder.is_complete
 
 
-def test_a_snapshot_shows_one_moment_while_writes_go_on() -> None:
+def test_a_snapshot_is_consistent_despite_concurrent_writes() -> None:
     source = filled(SAMPLE)
     before = contents(source)
     view = source.begin_read()
@@ -120,7 +120,7 @@ def test_a_long_value_is_stored_in_one_step_with_space_reserved_for_all_of_it() 
     assert max(reserved) >= 100_000
 
 
-def test_a_real_keyspace_is_built_and_opens_again(tmp_path: Path) -> None:
+def test_a_keyspace_built_on_lmdb_can_be_reopened(tmp_path: Path) -> None:
     source = filled(SAMPLE)
     backend = LmdbBackend(tmp_path / "keyspace.2", quota_bytes=GIB)
     builder = SnapshotBuilder(backend, CLUSTER, value_bytes_max=10_000)
@@ -174,13 +174,13 @@ def test_another_clusters_snapshot_is_refused() -> None:
         build(stream(filled(SAMPLE)), ClusterId(0xC2))
 
 
-def test_a_value_beyond_the_bound_is_refused_before_it_is_kept() -> None:
+def test_a_value_beyond_the_limit_is_refused_before_it_is_buffered() -> None:
     source = filled({Tree.AUTH: {b"k": b"v" * 10_001}})
     with pytest.raises(CorruptSnapshot, match="10001 bytes"):
         build(stream(source)[:2])
 
 
-def test_a_head_that_announces_another_index_than_the_content_is_refused() -> None:
+def test_a_header_whose_index_differs_from_the_content_is_refused() -> None:
     source = filled(SAMPLE)
     txn = source.begin_read()
     head = SnapshotHead(cluster_id=CLUSTER, index=LogIndex(71), term=Term(3), membership=b"")

@@ -1,4 +1,4 @@
-"""Backups and snapshots are read piece by piece, also by the compiled modules."""
+"""Backups and snapshots are streamed with bounded memory, including in the compiled modules."""
 
 import subprocess
 import sys
@@ -11,7 +11,7 @@ from tests.support.snapshot_memory import KEYS, VALUE_BYTES
 
 @pytest.mark.slow
 def test_a_snapshot_holds_only_a_few_values_at_a_time() -> None:
-    """A new process gets the compiled modules of `make test`; this one has the sources."""
+    """Runs in a subprocess, which gets the compiled modules under `make test`."""
     printed = subprocess.check_output([sys.executable, "-m", snapshot_memory.__name__])
     sent_bytes, peak_bytes = map(int, printed.split())
 

@@ -23,8 +23,8 @@ from tests.support.entries import batch_of
 BATCH = BatchId(MemberId(7), 1, 1)
 
 
-class Applying:
-    """A state machine in memory, and the log index that it has reached."""
+class Harness:
+    """An in-memory state machine, and its applied index."""
 
     def __init__(self) -> None:
         self.backend = MemoryBackend()
@@ -37,10 +37,10 @@ class Applying:
             for kind, request in operations
         ]
         index = LogIndex(self.machine.applied.index + 1)
-        turn = self.machine.begin_turn(0, 1)
-        for _ in turn.apply(index, Term(1), encode_entry([batch_of(BATCH, payloads)])):
+        applying = self.machine.begin_turn(0, 1)
+        for _ in applying.apply(index, Term(1), encode_entry([batch_of(BATCH, payloads)])):
             pass
-        self.applied = turn.commit()
+        self.applied = applying.commit()
         ((_, outcomes),) = self.applied.batches
         return joined(outcomes)
 
@@ -59,82 +59,82 @@ class Applying:
 
 
 @pytest.fixture
-def applying() -> Applying:
-    return Applying()
+def harness() -> Harness:
+    return Harness()
 
 
-def test_requests_of_one_entry_get_revisions_of_their_own(applying: Applying) -> None:
+def test_each_request_of_an_entry_gets_its_own_revision(harness: Harness) -> None:
     put = rpc_pb2.PutRequest(key=b"k", value=b"v")
 
-    outcomes = applying.apply((OperationKind.PUT, put), (OperationKind.PUT, put))
+    outcomes = harness.apply((OperationKind.PUT, put), (OperationKind.PUT, put))
 
     assert list(outcomes) == [Reply(2, b""), Reply(3, b"")]
-    assert [revision for revision, _ in applying.applied.changes] == [2, 3]
+    assert [revision for revision, _ in harness.applied.changes] == [2, 3]
 
 
-def test_a_refused_request_changes_nothing_and_the_next_one_is_applied(applying: Applying) -> None:
+def test_a_refused_request_changes_nothing_and_the_next_one_is_applied(harness: Harness) -> None:
     unknown_lease = rpc_pb2.PutRequest(key=b"a", value=b"1", lease=9)
 
-    refused, applied = applying.apply(
+    refused, applied = harness.apply(
         (OperationKind.PUT, unknown_lease),
         (OperationKind.PUT, rpc_pb2.PutRequest(key=b"b", value=b"2")),
     )
 
     assert isinstance(refused, LeaseNotFound)
     assert applied == Reply(2, b"")
-    assert applying.value(b"a") is None
+    assert harness.value(b"a") is None
 
 
-def test_the_applied_index_is_stored_with_the_change_itself(applying: Applying) -> None:
-    applying.put(b"k")
+def test_the_applied_index_is_stored_with_the_change_itself(harness: Harness) -> None:
+    harness.put(b"k")
 
-    txn = applying.backend.begin_read()
+    txn = harness.backend.begin_read()
     assert meta.applied(txn) == meta.Applied(LogIndex(2), Term(1))
     txn.close()
-    assert StateMachine(applying.backend).applied == applying.machine.applied
+    assert StateMachine(harness.backend).applied == harness.machine.applied
 
 
-def test_an_entry_is_never_applied_twice(applying: Applying) -> None:
-    applying.put(b"k")
+def test_an_entry_is_never_applied_twice(harness: Harness) -> None:
+    harness.put(b"k")
     entry = encode_entry([encode_batch(BATCH, [])])
-    turn = applying.machine.begin_turn(0, 1)
+    applying = harness.machine.begin_turn(0, 1)
 
     with pytest.raises(AssertionError, match="2 applied after 2"):
-        list(turn.apply(LogIndex(2), Term(1), entry))
+        list(applying.apply(LogIndex(2), Term(1), entry))
 
 
-def test_revoking_a_lease_deletes_its_keys_in_one_revision(applying: Applying) -> None:
-    applying.apply((OperationKind.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=5, TTL=60)))
-    applying.put(b"a", lease=5)
-    applying.put(b"b", lease=5)
-    applying.put(b"c")
+def test_revoking_a_lease_deletes_its_keys_in_one_revision(harness: Harness) -> None:
+    harness.apply((OperationKind.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=5, TTL=60)))
+    harness.put(b"a", lease=5)
+    harness.put(b"b", lease=5)
+    harness.put(b"c")
 
-    (outcome,) = applying.apply((OperationKind.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=5)))
+    (outcome,) = harness.apply((OperationKind.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=5)))
 
     assert outcome == Reply(5, b"")
-    ((revision, events),) = applying.applied.changes
+    ((revision, events),) = harness.applied.changes
     assert (revision, [(event.key, event.is_delete) for event in events]) == (
         5,
         [(b"a", True), (b"b", True)],
     )
-    assert applying.value(b"c") == b"v"
+    assert harness.value(b"c") == b"v"
 
 
-def test_a_key_put_without_its_lease_survives_the_revoke(applying: Applying) -> None:
-    applying.apply((OperationKind.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=5, TTL=60)))
-    applying.put(b"a", lease=5)
-    applying.put(b"a", b"free")
+def test_a_key_put_without_its_lease_survives_the_revoke(harness: Harness) -> None:
+    harness.apply((OperationKind.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=5, TTL=60)))
+    harness.put(b"a", lease=5)
+    harness.put(b"a", b"free")
 
-    applying.apply((OperationKind.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=5)))
+    harness.apply((OperationKind.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=5)))
 
-    assert applying.value(b"a") == b"free"
+    assert harness.value(b"a") == b"free"
 
 
-def test_leases_are_refused_in_the_words_of_what_is_wrong(applying: Applying) -> None:
+def test_each_invalid_lease_request_gets_its_specific_error(harness: Harness) -> None:
     grant = rpc_pb2.LeaseGrantRequest(ID=5, TTL=60)
-    applying.apply((OperationKind.LEASE_GRANT, grant))
+    harness.apply((OperationKind.LEASE_GRANT, grant))
 
-    exists, unknown = applying.apply(
+    exists, unknown = harness.apply(
         (OperationKind.LEASE_GRANT, grant),
         (OperationKind.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest(ID=6)),
     )
@@ -143,15 +143,13 @@ def test_leases_are_refused_in_the_words_of_what_is_wrong(applying: Applying) ->
     assert isinstance(unknown, LeaseNotFound)
 
 
-def test_keeping_the_value_of_a_key_that_is_not_there_is_refused(applying: Applying) -> None:
-    (outcome,) = applying.apply(
-        (OperationKind.PUT, rpc_pb2.PutRequest(key=b"k", ignore_value=True))
-    )
+def test_ignore_value_on_a_missing_key_is_refused(harness: Harness) -> None:
+    (outcome,) = harness.apply((OperationKind.PUT, rpc_pb2.PutRequest(key=b"k", ignore_value=True)))
 
     assert isinstance(outcome, KeyNotFound)
 
 
-def test_a_transaction_that_would_fail_half_way_writes_nothing(applying: Applying) -> None:
+def test_a_transaction_that_would_fail_half_way_writes_nothing(harness: Harness) -> None:
     request = rpc_pb2.TxnRequest(
         success=[
             rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"a", value=b"1")),
@@ -159,21 +157,21 @@ def test_a_transaction_that_would_fail_half_way_writes_nothing(applying: Applyin
         ]
     )
 
-    (outcome,) = applying.apply((OperationKind.TXN, request))
+    (outcome,) = harness.apply((OperationKind.TXN, request))
 
     assert isinstance(outcome, LeaseNotFound)
-    assert applying.value(b"a") is None
-    assert applying.machine.store.revision == 1
+    assert harness.value(b"a") is None
+    assert harness.machine.store.revision == 1
 
 
 @pytest.mark.parametrize("revision", [2, -5])
 def test_a_range_of_a_compacted_revision_inside_a_transaction_is_refused_before_its_writes(
-    applying: Applying, revision: int
+    harness: Harness, revision: int
 ) -> None:
-    """etcd #18667: no two members may take different branches. A negative one is compacted."""
+    """etcd #18667: all members must take the same branch. A negative revision is compacted."""
     for number in range(5):
-        applying.put(b"k", b"%d" % number)
-    applying.apply((OperationKind.COMPACT, rpc_pb2.CompactionRequest(revision=4)))
+        harness.put(b"k", b"%d" % number)
+    harness.apply((OperationKind.COMPACT, rpc_pb2.CompactionRequest(revision=4)))
     request = rpc_pb2.TxnRequest(
         success=[
             rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"new", value=b"1")),
@@ -181,35 +179,37 @@ def test_a_range_of_a_compacted_revision_inside_a_transaction_is_refused_before_
         ]
     )
 
-    (outcome,) = applying.apply((OperationKind.TXN, request))
+    (outcome,) = harness.apply((OperationKind.TXN, request))
 
     assert isinstance(outcome, Compacted)
-    assert applying.value(b"new") is None
+    assert harness.value(b"new") is None
 
 
 @pytest.mark.parametrize("is_range_first", [True, False])
-def test_a_transaction_is_refused_for_the_first_operation_that_cannot_be_done(
-    applying: Applying, *, is_range_first: bool
+def test_a_transaction_gets_the_error_of_its_first_failing_operation(
+    harness: Harness, *, is_range_first: bool
 ) -> None:
     put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"none", ignore_value=True))
     read = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"k", revision=99))
     nested = rpc_pb2.RequestOp(request_txn=rpc_pb2.TxnRequest(success=[put]))
     request = rpc_pb2.TxnRequest(success=[read, nested] if is_range_first else [nested, read])
 
-    (outcome,) = applying.apply((OperationKind.TXN, request))
+    (outcome,) = harness.apply((OperationKind.TXN, request))
 
     assert isinstance(outcome, FutureRevision if is_range_first else KeyNotFound)
 
 
-def test_with_the_space_alarm_only_what_frees_space_is_applied(applying: Applying) -> None:
-    applying.put(b"k")
+def test_under_the_nospace_alarm_only_requests_that_free_space_are_applied(
+    harness: Harness,
+) -> None:
+    harness.put(b"k")
     alarm = rpc_pb2.AlarmRequest(
         action=rpc_pb2.AlarmRequest.ACTIVATE, memberID=7, alarm=rpc_pb2.NOSPACE
     )
-    applying.apply((OperationKind.ALARM, alarm))
+    harness.apply((OperationKind.ALARM, alarm))
     puts = rpc_pb2.TxnRequest(failure=[rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"x"))])
 
-    put, txn, grant, delete = applying.apply(
+    put, txn, grant, delete = harness.apply(
         (OperationKind.PUT, rpc_pb2.PutRequest(key=b"x")),
         (OperationKind.TXN, puts),
         (OperationKind.LEASE_GRANT, rpc_pb2.LeaseGrantRequest(ID=1, TTL=5)),
@@ -222,26 +222,26 @@ def test_with_the_space_alarm_only_what_frees_space_is_applied(applying: Applyin
     assert isinstance(delete, Reply)
 
 
-def test_alarms_and_attributes_survive_a_restart(applying: Applying) -> None:
+def test_alarms_and_attributes_survive_a_restart(harness: Harness) -> None:
     alarm = rpc_pb2.AlarmRequest(
         action=rpc_pb2.AlarmRequest.ACTIVATE, memberID=7, alarm=rpc_pb2.CORRUPT
     )
     attributes = raft_pb2.MemberAttributes(name="n1", client_urls=["http://127.0.0.1:2379"])
-    applying.apply(
+    harness.apply(
         (OperationKind.ALARM, alarm),
         (OperationKind.MEMBER_ATTRIBUTES, attributes_operation(MemberId(7), attributes)),
     )
 
-    again = StateMachine(applying.backend)
+    again = StateMachine(harness.backend)
 
     assert again.alarms.raised() == [(MemberId(7), rpc_pb2.CORRUPT)]
     assert again.attributes == {MemberId(7): attributes}
 
 
-def test_what_follows_plain_puts_in_a_turn_finds_them(applying: Applying) -> None:
+def test_later_requests_in_a_transaction_see_its_simple_puts(harness: Harness) -> None:
     put = rpc_pb2.PutRequest(key=b"k", value=b"v")
 
-    *puts, deleted, again = applying.apply(
+    *puts, deleted, again = harness.apply(
         (OperationKind.PLAIN_PUT, put),
         (OperationKind.PLAIN_PUT, put),
         (OperationKind.DELETE_RANGE, rpc_pb2.DeleteRangeRequest(key=b"k")),
@@ -251,16 +251,16 @@ def test_what_follows_plain_puts_in_a_turn_finds_them(applying: Applying) -> Non
     assert puts == [Reply(2, b""), Reply(3, b"")]
     assert deleted == Reply(4, b"\x10\x01")
     assert again == Reply(5, b"")
-    assert applying.value(b"k") == b"v"
+    assert harness.value(b"k") == b"v"
 
 
-def test_a_plain_put_is_refused_as_any_other_while_there_is_no_space(applying: Applying) -> None:
+def test_a_simple_put_is_refused_under_the_nospace_alarm(harness: Harness) -> None:
     alarm = rpc_pb2.AlarmRequest(
         action=rpc_pb2.AlarmRequest.ACTIVATE, memberID=7, alarm=rpc_pb2.NOSPACE
     )
     put = rpc_pb2.PutRequest(key=b"k", value=b"v")
 
-    before, _, refused = applying.apply(
+    before, _, refused = harness.apply(
         (OperationKind.PLAIN_PUT, put), (OperationKind.ALARM, alarm), (OperationKind.PLAIN_PUT, put)
     )
 
@@ -268,34 +268,36 @@ def test_a_plain_put_is_refused_as_any_other_while_there_is_no_space(applying: A
     assert isinstance(refused, SpaceExceeded)
 
 
-def test_a_long_delete_pauses_between_slices_and_is_one_revision(applying: Applying) -> None:
+def test_a_long_delete_pauses_between_slices_and_is_one_revision(harness: Harness) -> None:
     for number in range(600):
-        applying.put(b"k%03d" % number)
+        harness.put(b"k%03d" % number)
     request = rpc_pb2.DeleteRangeRequest(key=b"k", range_end=b"l").SerializeToString()
-    turn = applying.machine.begin_turn(0, 1)
+    applying = harness.machine.begin_turn(0, 1)
     entry = encode_entry([encode_batch(BATCH, [(OperationKind.DELETE_RANGE, [request])])])
 
-    pauses = sum(1 for _ in turn.apply(LogIndex(602), Term(1), entry))
-    applied = turn.commit()
+    pauses = sum(1 for _ in applying.apply(LogIndex(602), Term(1), entry))
+    applied = applying.commit()
 
     assert pauses >= 2
     ((_, events),) = applied.changes
     assert len(events) == 600
 
 
-def test_a_turn_goes_with_all_that_it_holds_once_it_is_committed(applying: Applying) -> None:
-    turn = applying.machine.begin_turn(0, 1)
+def test_a_committed_apply_transaction_is_freed_without_the_garbage_collector(
+    harness: Harness,
+) -> None:
+    applying = harness.machine.begin_turn(0, 1)
     delete = rpc_pb2.DeleteRangeRequest(key=b"k", prev_kv=True).SerializeToString()
     put = rpc_pb2.PutRequest(key=b"k", prev_kv=True).SerializeToString()
     payloads = [(int(OperationKind.PUT), put), (int(OperationKind.DELETE_RANGE), delete)]
-    index = LogIndex(applying.machine.applied.index + 1)
-    for _ in turn.apply(index, Term(1), encode_entry([batch_of(BATCH, payloads)])):
+    index = LogIndex(harness.machine.applied.index + 1)
+    for _ in applying.apply(index, Term(1), encode_entry([batch_of(BATCH, payloads)])):
         pass
-    turn.commit()
-    gone = weakref.ref(turn)
+    applying.commit()
+    gone = weakref.ref(applying)
     gc.disable()
     try:
-        del turn
+        del applying
         assert gone() is None
     finally:
         gc.enable()

@@ -1,4 +1,4 @@
-"""What a transaction costs the members on which nobody waits for it."""
+"""The cost of a transaction on members where no client is waiting for it."""
 
 import pytest
 
@@ -25,23 +25,23 @@ PUT = RequestOp(request_put=PutRequest(key=b"k00", prev_kv=True))
 
 
 def apply(request: TxnRequest, *, is_awaited: bool) -> tuple[Outcome, Work, int]:
-    """Apply it to 50 long values, compacted at 10; return outcome, work and the keyspace's hash."""
+    """Apply it to 50 long values, compacted at 10; return the outcome, work and keyspace hash."""
     keyspace, work = Keyspace(MemoryBackend()), Work()
     for number in range(50):
         keyspace.put(b"k%02d" % number, VALUE)
     keyspace.compact(10)
     machine = StateMachine(counting(keyspace.backend, work))
     batch = batch_of(BatchId(MemberId(1), 1, 1), [(OperationKind.TXN, request.SerializeToString())])
-    turn = machine.begin_turn(0, 1, is_awaited=lambda _: is_awaited)
-    list(turn.apply(LogIndex(machine.applied.index + 1), Term(1), encode_entry([batch])))
-    ((_, outcomes),) = turn.commit().batches
+    applying = machine.begin_turn(0, 1, is_awaited=lambda _: is_awaited)
+    list(applying.apply(LogIndex(machine.applied.index + 1), Term(1), encode_entry([batch])))
+    ((_, outcomes),) = applying.commit().batches
     view = Store(keyspace.backend).view()
     crc = finished(view.hash_kv()).crc
     view.close()
     return joined(outcomes)[0], work, crc
 
 
-def test_nothing_is_read_for_a_response_that_nobody_waits_for() -> None:
+def test_nothing_is_read_for_a_response_without_a_waiting_client() -> None:
     everything = RequestOp(request_range=RangeRequest(key=b"k", range_end=b"l"))
     one = RequestOp(request_range=RangeRequest(key=b"k01"))
     delete = DeleteRangeRequest(key=b"k10", range_end=b"l", prev_kv=True)
@@ -55,7 +55,7 @@ def test_nothing_is_read_for_a_response_that_nobody_waits_for() -> None:
 
 
 @pytest.mark.parametrize(("revision", "refusal"), [(5, Compacted), (99, FutureRevision)])
-def test_a_range_that_is_not_read_refuses_its_transaction_all_the_same(
+def test_an_invalid_range_refuses_its_transaction_even_if_it_is_not_read(
     revision: int, refusal: type[Exception]
 ) -> None:
     read = RequestOp(request_range=RangeRequest(key=b"k", range_end=b"l", revision=revision))

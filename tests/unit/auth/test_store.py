@@ -23,7 +23,7 @@ K = KeyRange.single(b"k")
 
 
 class World:
-    """A store on a backend; each change is a transaction of its own."""
+    """An auth store on a backend; each change has its own transaction."""
 
     def __init__(self) -> None:
         self.backend = MemoryBackend()
@@ -35,7 +35,7 @@ class World:
         self.txn = self.backend.begin_write()
 
     def loaded(self) -> AuthStore:
-        """The store as a restarted member would have it."""
+        """Return the store as a restarted member would load it."""
         self.commit()
         return AuthStore.load(self.txn)
 
@@ -65,12 +65,12 @@ def world() -> Iterator[World]:
     world.txn.abort()
 
 
-def test_everybody_may_do_everything_while_it_is_off(world: World) -> None:
+def test_everything_is_permitted_while_authentication_is_off(world: World) -> None:
     world.store.check(ANONYMOUS, Access.WRITE, K)
     world.store.check_root(ANONYMOUS)
 
 
-def test_it_is_not_switched_on_before_somebody_could_switch_it_off(world: World) -> None:
+def test_authentication_cannot_be_enabled_without_a_root_user(world: World) -> None:
     with pytest.raises(RootUserMissing):
         world.store.enable(world.txn)
     world.user("root")
@@ -83,7 +83,7 @@ def test_it_is_not_switched_on_before_somebody_could_switch_it_off(world: World)
     assert world.store.is_enabled
 
 
-def test_a_user_may_do_what_all_its_roles_add_up_to(world: World) -> None:
+def test_a_user_has_the_union_of_its_roles_permissions(world: World) -> None:
     world.role("first", auth_pb2.Permission.READ, b"a", b"m")
     world.role("second", auth_pb2.Permission.READ, b"m", b"z")
     world.user("u", "first", "second")
@@ -97,7 +97,7 @@ def test_a_user_may_do_what_all_its_roles_add_up_to(world: World) -> None:
         world.store.check(world.now("u"), Access.READ, KeyRange(b"b", b"zz"))
 
 
-def test_a_role_that_is_revoked_counts_no_more(world: World) -> None:
+def test_a_revoked_role_no_longer_grants_access(world: World) -> None:
     world.role("r", auth_pb2.Permission.READWRITE, b"k")
     world.user("u", "r")
     world.enabled()
@@ -109,7 +109,7 @@ def test_a_role_that_is_revoked_counts_no_more(world: World) -> None:
         world.store.check(world.now("u"), Access.WRITE, K)
 
 
-def test_an_identity_of_before_the_last_change_is_refused(world: World) -> None:
+def test_an_identity_from_an_older_auth_revision_is_refused(world: World) -> None:
     world.enabled()
     before = world.now("root")
     world.store.add_role(world.txn, "r")
@@ -120,7 +120,7 @@ def test_an_identity_of_before_the_last_change_is_refused(world: World) -> None:
         world.store.check(ANONYMOUS, Access.READ, K)
 
 
-def test_a_deleted_role_is_taken_from_every_user(world: World) -> None:
+def test_a_deleted_role_is_revoked_from_every_user(world: World) -> None:
     world.role("r", auth_pb2.Permission.READ, b"k")
     world.user("u", "r", "root")
 
@@ -155,7 +155,7 @@ def test_a_refused_change_leaves_no_trace(world: World) -> None:
     assert world.loaded().roles_of("u") == stored
 
 
-def test_what_was_stored_is_loaded_again(world: World) -> None:
+def test_users_and_roles_survive_a_reload(world: World) -> None:
     long_name = "n" * 2000
     world.role("r", auth_pb2.Permission.READ, b"k")
     world.role("revision", auth_pb2.Permission.READ, b"k")  # named like an entry of the tree
@@ -173,7 +173,7 @@ def test_what_was_stored_is_loaded_again(world: World) -> None:
     loaded.check(Identity("u", loaded.revision), Access.READ, K)
 
 
-def test_a_token_is_void_after_its_users_password_has_changed(world: World) -> None:
+def test_changing_a_password_invalidates_the_users_tokens(world: World) -> None:
     world.user("u")
     world.enabled()
     world.store.assign_token("u", "t.1", checked_revision=world.store.revision)
@@ -184,7 +184,7 @@ def test_a_token_is_void_after_its_users_password_has_changed(world: World) -> N
     assert world.store.tokens.user_of("t.1", now=0.0, ttl_s=1.0) is None
 
 
-def test_a_password_that_was_checked_before_a_change_gives_no_token(world: World) -> None:
+def test_a_password_verified_before_an_auth_change_yields_no_token(world: World) -> None:
     world.user("u")
     world.enabled()
     checked = world.store.revision
@@ -197,7 +197,7 @@ def test_a_password_that_was_checked_before_a_change_gives_no_token(world: World
         world.store.assign_token("u", "t.1", checked_revision=world.store.revision)
 
 
-def test_a_user_without_password_has_none_to_compare_with(world: World) -> None:
+def test_a_user_without_a_password_has_no_hash(world: World) -> None:
     world.store.add_user(world.txn, "u", b"", no_password=True)
     world.enabled()
 
@@ -205,7 +205,7 @@ def test_a_user_without_password_has_none_to_compare_with(world: World) -> None:
         world.store.password_hash("u")
 
 
-def test_switching_it_off_voids_every_token(world: World) -> None:
+def test_disabling_authentication_invalidates_every_token(world: World) -> None:
     world.enabled()
     world.store.assign_token("root", "t.1", checked_revision=world.store.revision)
 

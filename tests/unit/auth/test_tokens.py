@@ -17,7 +17,7 @@ from kvstore.server.tls.certificates import self_signed
 USER = Identity("alice", 7)
 
 
-def test_a_token_lives_from_its_last_use() -> None:
+def test_using_a_token_refreshes_its_ttl() -> None:
     tokens = SimpleTokens()
     tokens.assign("t.1", "alice")
 
@@ -39,7 +39,7 @@ def test_a_token_that_is_never_used_expires_too() -> None:
     assert len(tokens) == 0
 
 
-def test_too_many_tokens_push_out_the_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_oldest_token_is_evicted_beyond_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(simple_tokens, "TOKENS_MAX", 2)
     tokens = SimpleTokens()
     for number in range(3):
@@ -49,7 +49,7 @@ def test_too_many_tokens_push_out_the_oldest(monkeypatch: pytest.MonkeyPatch) ->
     assert tokens.user_of("t.2", now=0.0, ttl_s=1.0) == "alice"
 
 
-def test_a_token_says_at_which_entry_it_was_assigned() -> None:
+def test_a_token_contains_the_index_that_assigned_it() -> None:
     prefix = draw_prefix(SystemEntropy())
 
     assert len(prefix) == 16
@@ -81,7 +81,7 @@ KEYS = {
 
 
 @pytest.mark.parametrize("method", KEYS)
-def test_a_signed_token_says_who_it_is_until_it_expires(method: str) -> None:
+def test_a_signed_token_identifies_its_user_until_it_expires(method: str) -> None:
     private, public = KEYS[method]
     keys = JwtKeys(method, private_key=private, public_key=public, ttl_s=60.0)
 
@@ -102,7 +102,7 @@ def test_a_member_with_the_public_key_alone_verifies_and_does_not_sign() -> None
         verifier.sign(USER, now=0.0)
 
 
-def test_the_public_key_may_stand_in_a_certificate() -> None:
+def test_the_public_key_may_be_a_certificate() -> None:
     made = self_signed(["localhost"], now=datetime.datetime.now(datetime.UTC), days=1)
     certificate = made.certificate.public_bytes(serialization.Encoding.PEM)
     private, _ = pem(made.key)
@@ -111,8 +111,8 @@ def test_the_public_key_may_stand_in_a_certificate() -> None:
     assert verifier.identity_of(signer.sign(USER, now=0.0), now=1.0) == USER
 
 
-def test_a_token_of_another_method_is_not_believed() -> None:
-    """Whoever knows the public key could otherwise sign with it, as a secret."""
+def test_a_token_with_another_signing_method_is_rejected() -> None:
+    """Otherwise the public key could be used as an HMAC secret to forge tokens."""
     _, public = KEYS["RS256"]
     keys = JwtKeys("RS256", private_key=None, public_key=public, ttl_s=60.0)
     claims = {"username": "root", "revision": 9}
@@ -134,7 +134,7 @@ def test_a_token_of_another_method_is_not_believed() -> None:
         {"username": "u", "revision": 1, "nbf": datetime.datetime(2050, 1, 1, tzinfo=datetime.UTC)},
     ],
 )
-def test_a_token_without_what_it_must_say_is_not_believed(claims: dict[str, object]) -> None:
+def test_a_token_without_the_required_claims_is_rejected(claims: dict[str, object]) -> None:
     secret, _ = KEYS["HS256"]
     keys = JwtKeys("HS256", private_key=secret, public_key=None, ttl_s=60.0)
 
@@ -153,7 +153,7 @@ def test_a_token_without_what_it_must_say_is_not_believed(claims: dict[str, obje
     ],
     ids=["method", "no key", "no secret", "no PEM", "other kind", "no pair"],
 )
-def test_keys_that_do_not_fit_are_refused(
+def test_mismatched_keys_are_refused(
     method: str, private: bytes | None, public: bytes | None
 ) -> None:
     with pytest.raises(JwtProblem):
@@ -171,13 +171,13 @@ def test_a_hash_matches_its_password_and_no_other() -> None:
         decode_hash("no base64!")
 
 
-def test_a_password_of_which_bcrypt_would_ignore_a_part_is_refused() -> None:
+def test_a_password_that_bcrypt_would_truncate_is_refused() -> None:
     assert matches("x" * 72, hashed("x" * 72, cost=4))
     with pytest.raises(PasswordTooLong, match="exceeds 72 bytes"):
         hashed("ü" * 37, cost=4)
 
 
-def test_tokens_of_an_earlier_life_are_not_known_when_the_log_is_applied_again() -> None:
+def test_replaying_the_log_after_a_restart_does_not_restore_tokens() -> None:
     tokens = SimpleTokens()
     tokens.lose(7)
     tokens.assign("before.7", "ann")

@@ -1,4 +1,4 @@
-"""Where the pages of a transaction are found on a small disk, and what is given back."""
+"""How transactions find pages on a small disk, and when space is released."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -53,7 +53,7 @@ def allocated(backend: LmdbBackend) -> int:
 
 
 def fill(disk: LimitedDisk, backend: LmdbBackend) -> None:
-    """Leave less than a copy of the tree, in the file's blocks and on the disk together."""
+    """Leave less space than a copy of the tree needs, counting preallocated blocks."""
     disk.capacity = backend.size_bytes + MIB
     backend._budget._space.release_unused(0)
     backend._budget._space._allocated = backend.size_bytes
@@ -150,7 +150,7 @@ def test_blocks_that_an_earlier_process_has_allocated_are_released(tmp_path: Pat
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_no_commit_takes_more_than_was_reserved(backend: LmdbBackend, seed: int) -> None:
-    """Beside readers and checkpoints, with puts, deletes and overflow values in any mixture."""
+    """With readers and checkpoints, and any mix of puts, deletes and overflow values."""
     rng, space = Random(seed), backend._budget._space
     readers = []
     for _ in range(40):
@@ -189,7 +189,7 @@ def test_blocks_of_the_shared_transaction_are_not_released(backend: LmdbBackend)
 
 
 def test_a_short_write_that_ends_the_shared_transaction_has_its_space(tmp_path: Path) -> None:
-    """It copies pages that the shared one has added, and that no estimate before knew."""
+    """It copies pages that the shared transaction added, which no earlier estimate included."""
     backend = LmdbBackend(tmp_path, quota_bytes=GIB)
     keys = [b"%06d" % number for number in range(10_000)]
     backend.reserve(0, 0)
@@ -206,10 +206,10 @@ def test_a_short_write_that_ends_the_shared_transaction_has_its_space(tmp_path: 
     backend.close()
 
 
-def test_a_delete_does_not_count_on_pages_that_it_may_begin_without(
+def test_a_delete_does_not_rely_on_pages_that_may_be_released_after_it_begins(
     backend: LmdbBackend, disk: LimitedDisk
 ) -> None:
-    """With more to spare than is pinned, no transaction waits for the checkpoint."""
+    """When more space is free than pinned, no transaction waits for the checkpoint."""
     write(backend, KEYS[:5000])
     fill(disk, backend)
     disk.capacity += 4 * MIB
@@ -219,7 +219,7 @@ def test_a_delete_does_not_count_on_pages_that_it_may_begin_without(
     assert backend.has_space(0, 0, len(KEYS))
 
 
-def test_pages_that_are_released_beside_the_shared_transaction_count(
+def test_pages_released_while_the_shared_transaction_is_open_count(
     backend: LmdbBackend, disk: LimitedDisk
 ) -> None:
     write(backend, KEYS)
@@ -235,7 +235,7 @@ def test_pages_that_are_released_beside_the_shared_transaction_count(
     assert backend.has_space(0, 500, 0)
 
 
-def test_an_emptied_store_takes_writes_and_is_copied_with_less_than_half_the_reserve(
+def test_an_emptied_store_accepts_writes_and_is_copied_with_less_than_half_the_reserve(
     tmp_path: Path, disk: LimitedDisk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     backend = LmdbBackend(tmp_path / "full", quota_bytes=GIB, reserve_bytes=64 * MIB)
@@ -264,7 +264,7 @@ def test_writes_that_are_admitted_one_by_one_leave_the_reserve(
     while backend.has_space(100_000, 1, 0):
         if backend.needs_checkpoint:
             checkpoint(backend)
-        backend.reserve(200_000, 2, is_promised=True)  # several share a turn
+        backend.reserve(200_000, 2, is_promised=True)  # several are applied together
         write(backend, [next(keys)], bytes(100_000))
     assert 8 * MIB < allocated(backend) < 12 * MIB
     backend.close()

@@ -51,9 +51,9 @@ def directory(tmp_path: Path) -> Path:
 
 
 def grown_and_shrunk(directory: Path) -> LmdbBackend:
-    """Return a keyspace whose last pages were taken and given back by one transaction."""
+    """Return a keyspace whose last pages one transaction allocated and freed again."""
     backend = LmdbBackend(directory, quota_bytes=GIB)
-    for _ in range(4):  # now there are free pages, in which the list of free pages can grow
+    for _ in range(4):  # create free pages, into which the freelist can grow
         put(backend, b"old")
         backend.save()
     txn = backend.begin_write()
@@ -64,7 +64,7 @@ def grown_and_shrunk(directory: Path) -> LmdbBackend:
     return backend
 
 
-def test_pages_that_were_given_back_before_they_were_written_are_not_missed(tmp_path: Path) -> None:
+def test_pages_freed_before_they_were_written_are_not_reported_missing(tmp_path: Path) -> None:
     backend = grown_and_shrunk(tmp_path / "keyspace.1")
     backend.save()
     backend.close()
@@ -88,14 +88,14 @@ def test_a_file_of_an_earlier_version_may_end_before_its_last_free_pages(
     assert value_in(tmp_path / "keyspace.1") == b"kept"
 
 
-def test_whatever_ended_the_run_before_the_checkpoint_is_what_counts(directory: Path) -> None:
+def test_opening_restores_the_checkpoint_however_the_last_run_ended(directory: Path) -> None:
     assert value_in(directory) == b"old"
 
 
-def test_a_lost_volume_that_is_mounted_again_is_not_taken_for_what_was_written(
+def test_a_remounted_volume_is_rolled_back_to_the_checkpoint(
     directory: Path,
 ) -> None:
-    """Same boot, same device, same inode: and yet the pages since the checkpoint are garbage."""
+    """Boot, device and inode are the same, but the pages since the checkpoint are garbage."""
     first = max(meta.last_page for meta in read_metas(directory / DATA_FILE)) - 1
     with (directory / DATA_FILE).open("r+b") as file:
         file.seek(first * 4096)
@@ -104,24 +104,24 @@ def test_a_lost_volume_that_is_mounted_again_is_not_taken_for_what_was_written(
     assert value_in(directory) == b"old"
 
 
-def test_a_start_that_fails_leaves_the_checkpoint_as_it_was(directory: Path) -> None:
+def test_a_failed_start_leaves_the_checkpoint_unchanged(directory: Path) -> None:
     saved = (directory / CHECKPOINT_FILE).read_bytes()
     for _ in range(3):
         assert value_in(directory) == b"old"
     assert (directory / CHECKPOINT_FILE).read_bytes() == saved
 
 
-def test_an_orderly_stop_leaves_nothing_to_replay(directory: Path) -> None:
+def test_a_clean_shutdown_leaves_nothing_to_replay(directory: Path) -> None:
     backend = LmdbBackend(directory, quota_bytes=GIB)
     put(backend, b"newest")
-    backend.begin_checkpoint().make_durable()  # which nobody finishes: the loop has ended
+    backend.begin_checkpoint().make_durable()  # never finished, because the loop has stopped
     put(backend, b"last")
     backend.save()
     backend.close()
     assert value_in(directory) == b"last"
 
 
-def test_earlier_versions_are_given_no_reason_to_trust_the_data_file(directory: Path) -> None:
+def test_the_marker_that_earlier_versions_trust_is_removed(directory: Path) -> None:
     (directory / RUN_FILE).write_bytes(trusted_by_former_versions(directory / DATA_FILE))
     backend = LmdbBackend(directory, quota_bytes=GIB)
     assert not (directory / RUN_FILE).exists()
@@ -137,7 +137,7 @@ def fail_at(point: str, number: int) -> None:
     failpoint.arm(point, fail)
 
 
-def test_a_failed_sync_is_final_noted_and_told_at_the_next_start(tmp_path: Path) -> None:
+def test_a_failed_sync_is_permanent_and_is_reported_at_the_next_start(tmp_path: Path) -> None:
     directory = tmp_path / "keyspace.1"
     backend = LmdbBackend(directory, quota_bytes=GIB)
     put(backend, b"lost")
@@ -159,7 +159,7 @@ def test_a_failed_sync_is_final_noted_and_told_at_the_next_start(tmp_path: Path)
     assert value_in(directory) is None
 
 
-def test_a_sync_without_room_for_what_was_written_lets_the_member_begin_again(
+def test_a_sync_that_finds_the_disk_full_lets_the_member_restart(
     directory: Path,
 ) -> None:
     before = value_in(directory)
@@ -176,7 +176,7 @@ def test_a_sync_without_room_for_what_was_written_lets_the_member_begin_again(
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EDQUOT])
-def test_no_room_for_a_checkpoint_leaves_the_one_before_until_there_is(
+def test_on_a_full_disk_the_previous_checkpoint_remains_until_there_is_space(
     directory: Path, number: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     backend = LmdbBackend(directory, quota_bytes=GIB)
@@ -200,14 +200,14 @@ def test_no_room_for_a_checkpoint_leaves_the_one_before_until_there_is(
     assert value_in(directory) == b"newest"
 
 
-def test_a_directory_that_was_never_checkpointed_begins_anew(directory: Path) -> None:
+def test_a_directory_that_was_never_checkpointed_is_reset(directory: Path) -> None:
     (directory / UNFINISHED_FILE).touch()
     assert value_in(directory) is None
     assert not (directory / UNFINISHED_FILE).exists()
 
 
 @pytest.mark.parametrize("name", [CHECKPOINT_FILE, DATA_FILE])
-def test_data_and_checkpoint_do_not_go_without_each_other(directory: Path, name: str) -> None:
+def test_a_missing_data_file_or_checkpoint_is_refused(directory: Path, name: str) -> None:
     (directory / name).unlink()
     with pytest.raises(CorruptKeyspace, match=name):
         value_in(directory)
@@ -219,7 +219,7 @@ def test_a_damaged_or_unknown_checkpoint_is_refused(directory: Path, offset: int
     image = bytearray(path.read_bytes())
     image[offset] ^= 0xFF
     path.write_bytes(image)
-    for _ in range(2):  # and not as in use: whoever is refused holds nothing
+    for _ in range(2):  # twice: a failed open must release the lock
         with pytest.raises(CorruptKeyspace, match="checkpoint"):
             value_in(directory)
 

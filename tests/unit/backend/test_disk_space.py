@@ -18,7 +18,7 @@ from tests.support.page_cache import cached_pages
 PAGE = os.sysconf("SC_PAGE_SIZE")
 
 
-def test_a_backup_never_leaves_much_to_write_and_takes_no_memory() -> None:
+def test_writing_a_backup_keeps_dirty_pages_and_cache_use_low() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as file:
         unwritten, cached = [], []
 
@@ -31,13 +31,13 @@ def test_a_backup_never_leaves_much_to_write_and_takes_no_memory() -> None:
 
         assert write_through(file, pieces()) == 20_000_000  # type: ignore[arg-type]
         assert max(unwritten) < 5 * MIB
-        assert max(cached) < 10 * MIB  # the page cache may keep what it has in one piece
+        assert max(cached) < 10 * MIB  # the page cache may keep a whole folio
         assert cached_pages(file.fileno()).unwritten == 0
         file.seek(0)
         assert file.read() == b"".join(bytes([number]) * 100_000 for number in range(200))
 
 
-def test_what_was_fetched_is_in_memory() -> None:
+def test_prefetched_data_is_in_the_page_cache() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as file:
         os.pwrite(file.fileno(), b"x" * 3 * MIB, 0)
         os.fsync(file.fileno())
@@ -49,7 +49,7 @@ def test_what_was_fetched_is_in_memory() -> None:
         assert cached_pages(file.fileno()).cached == 3 * MIB // PAGE
 
 
-def test_of_blocks_that_were_fetched_each_page_changes_alone() -> None:
+def test_writing_to_prefetched_blocks_dirties_single_pages() -> None:
     with tempfile.NamedTemporaryFile(dir=Path.cwd()) as file:
         descriptor = file.fileno()
         if not can_allocate(descriptor):
@@ -63,7 +63,7 @@ def test_of_blocks_that_were_fetched_each_page_changes_alone() -> None:
         assert cached_pages(descriptor).unwritten == 1
 
 
-def test_a_container_can_use_less_memory_than_its_machine(
+def test_a_container_limit_caps_the_usable_memory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     machine = os.sysconf("SC_PHYS_PAGES") * PAGE
@@ -75,7 +75,7 @@ def test_a_container_can_use_less_memory_than_its_machine(
         assert usable_memory_bytes() == usable
 
 
-def test_a_large_file_goes_in_steps_and_its_hole_at_once(
+def test_a_large_file_is_removed_in_steps_that_skip_its_hole(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "large"

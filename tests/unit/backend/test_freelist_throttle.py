@@ -1,4 +1,4 @@
-"""The engine reaches as many free pages as it needs, and not all that a checkpoint has freed."""
+"""LMDB can reuse as many free pages as it needs, but not all that a checkpoint released."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,13 +12,13 @@ from kvstore.backend.schema import Tree
 from kvstore.base.limits import GIB
 
 KEYS = 60_000
-"""With their values they fill some 4,000 pages."""
+"""With their values, these keys fill about 4,000 pages."""
 ALLOWANCE = 200
 PUTS_TOGETHER = 10
 
 
 class Filled:
-    """A keyspace whose commits are small beside its size, like those of ten million keys."""
+    """A keyspace whose commits are small relative to its size, as with ten million keys."""
 
     def __init__(self, directory: Path) -> None:
         self.backend = backend = LmdbBackend(directory, quota_bytes=GIB)
@@ -40,12 +40,12 @@ class Filled:
 
     @property
     def pins(self) -> list[int]:
-        """The commits that readers hold."""
+        """Return the commits that readers pin."""
         rows = [line.split() for line in self.backend.env.readers().splitlines()[1:]]
         return [int(row[-1]) for row in rows if row[-1] != "-"]
 
     def free(self) -> tuple[int, int]:
-        """Return how many free pages the engine can reach, and how many there are."""
+        """Return the number of reusable free pages, and the number of all free pages."""
         path = self.backend.directory / DATA_FILE
         meta = max(read_metas(path), key=lambda one: one.txn_id)
         oldest = min(self.pins)
@@ -63,7 +63,7 @@ def filled(tmp_path: Path) -> Iterator[Filled]:
     keyspace.backend.close()
 
 
-def test_what_a_checkpoint_frees_comes_into_reach_bit_by_bit(filled: Filled) -> None:
+def test_pages_released_by_a_checkpoint_become_reusable_gradually(filled: Filled) -> None:
     filled.put(1500)
     filled.backend.save()
     size = filled.backend.size_bytes
@@ -93,7 +93,7 @@ def test_commits_that_freed_little_do_not_hold_up_those_that_need_much(filled: F
     assert filled.backend.size_bytes == size
 
 
-def test_nothing_is_kept_back_once_half_of_the_file_is_free(filled: Filled) -> None:
+def test_throttling_stops_once_half_of_the_file_is_free(filled: Filled) -> None:
     filled.put(5000)
     filled.backend.save()
     filled.put(100)
@@ -102,7 +102,7 @@ def test_nothing_is_kept_back_once_half_of_the_file_is_free(filled: Filled) -> N
     assert len(filled.pins) == 1, "the checkpoint's"
 
 
-def test_long_values_reach_all_pages_in_a_row(filled: Filled) -> None:
+def test_long_values_can_use_all_contiguous_free_pages(filled: Filled) -> None:
     for _ in range(30):
         filled.put(500)
         filled.put(20, value_bytes=100_000, keys=20)
@@ -110,7 +110,7 @@ def test_long_values_reach_all_pages_in_a_row(filled: Filled) -> None:
     assert filled.backend.size_bytes < 1.7 * filled.backend.live_bytes
 
 
-def test_pins_leave_room_for_readers(filled: Filled) -> None:
+def test_pins_leave_slots_for_readers(filled: Filled) -> None:
     filled.put(300)
     filled.put(20_000, keys=1)
     assert len(filled.pins) == 256 + 1, "and the checkpoint's"

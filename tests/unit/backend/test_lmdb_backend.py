@@ -1,4 +1,4 @@
-"""What only the backend on disk does: locks, formats, space."""
+"""Behavior specific to the LMDB backend: locks, file formats and disk space."""
 
 import ast
 import logging
@@ -59,7 +59,7 @@ def test_another_process_is_refused(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_what_was_saved_is_there_after_reopening(tmp_path: Path) -> None:
+def test_saved_data_is_present_after_reopening(tmp_path: Path) -> None:
     backend = filled(tmp_path)
     backend.save()
     backend.close()
@@ -84,14 +84,14 @@ def test_a_file_of_another_format_is_refused(tmp_path: Path, offset: int, damage
         read_metas(tmp_path / DATA_FILE)
 
 
-def test_a_file_cut_short_is_refused(tmp_path: Path) -> None:
+def test_a_truncated_file_is_refused(tmp_path: Path) -> None:
     filled(tmp_path).close()
     os.truncate(tmp_path / DATA_FILE, 100)
     with pytest.raises(CorruptKeyspace):
         LmdbBackend(tmp_path, quota_bytes=MIB)
 
 
-def test_the_metas_are_those_that_the_engine_reports(tmp_path: Path) -> None:
+def test_the_parsed_meta_pages_match_lmdb(tmp_path: Path) -> None:
     backend = filled(tmp_path)
     info = backend.env.info()
     newest = max(read_metas(tmp_path / DATA_FILE), key=lambda meta: meta.txn_id)
@@ -102,7 +102,7 @@ def test_the_metas_are_those_that_the_engine_reports(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_a_meta_page_knows_its_place(tmp_path: Path) -> None:
+def test_a_meta_page_in_the_wrong_slot_is_refused(tmp_path: Path) -> None:
     filled(tmp_path).close()
     with (tmp_path / DATA_FILE).open("rb") as file:
         page = file.read(4096)
@@ -121,7 +121,7 @@ def test_reserved_space_is_allocated_and_not_counted_as_used(tmp_path: Path) -> 
     backend.close()
 
 
-def test_a_disk_with_too_little_left_is_refused_before_anything_is_taken(tmp_path: Path) -> None:
+def test_a_nearly_full_disk_is_refused_before_anything_is_allocated(tmp_path: Path) -> None:
     with pytest.raises(StorageFull):
         LmdbBackend(tmp_path / "new", quota_bytes=MIB, reserve_bytes=1 << 60)
 
@@ -160,14 +160,14 @@ def test_the_map_is_opened_once_and_far_larger_than_the_quota(tmp_path: Path) ->
 
 
 def test_the_map_is_never_written_through(tmp_path: Path) -> None:
-    """A page for which there is no block, or that the disk cannot take, would be a signal."""
+    """Through the map, a full or failed disk would raise SIGBUS."""
     backend = filled(tmp_path)
     assert not backend.env.flags()["writemap"]
     backend.close()
 
 
-def test_the_table_of_readers_takes_nothing_of_the_disk(tmp_path: Path) -> None:
-    """It is written through a map, too."""
+def test_the_reader_table_uses_no_disk_space(tmp_path: Path) -> None:
+    """LMDB writes it through a memory map too."""
     (tmp_path / "lock.mdb").write_bytes(b"an earlier version's")
     LmdbBackend(tmp_path, quota_bytes=MIB).close()
     backend = filled(tmp_path)
@@ -179,7 +179,7 @@ def test_the_table_of_readers_takes_nothing_of_the_disk(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_where_nothing_can_be_allocated_that_is_said_and_what_is_free_decides(
+def test_without_fallocate_a_warning_is_logged_and_free_space_decides(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("kvstore.backend.file_space.can_allocate", lambda descriptor: False)
@@ -202,14 +202,14 @@ def test_blocks_that_a_copy_shares_do_not_count_on_a_full_disk(
     backend = filled(tmp_path)
     backend.reserve(MIB, 1)
     monkeypatch.setattr("kvstore.backend.file_space.free_bytes", lambda descriptor: 0)
-    backend.reserve(MIB, 1)  # they are its own
+    backend.reserve(MIB, 1)  # the blocks are not shared yet
     monkeypatch.setattr("kvstore.backend.file_space.own_bytes", lambda descriptor: 0)
     with pytest.raises(StorageFull):
         backend.reserve(MIB, 1)
     backend.close()
 
 
-def test_what_is_promised_may_take_what_is_kept_back(tmp_path: Path) -> None:
+def test_committed_entries_may_use_the_disk_reserve(tmp_path: Path) -> None:
     LmdbBackend(tmp_path, quota_bytes=MIB).close()
     backend = LmdbBackend(tmp_path, quota_bytes=MIB, reserve_bytes=1 << 60)
     with pytest.raises(StorageFull):
@@ -218,7 +218,7 @@ def test_what_is_promised_may_take_what_is_kept_back(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_a_copy_that_finds_no_room_leaves_nothing_behind(
+def test_a_copy_on_a_full_disk_leaves_nothing_behind(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keyspaces = LmdbKeyspaces(tmp_path, Limits(reserve_bytes=0))
@@ -234,7 +234,7 @@ def _refuse(*_: object) -> None:
     raise StorageFull("the disk is full")
 
 
-def test_a_new_page_comes_into_memory_alone(tmp_path: Path) -> None:
+def test_a_new_page_is_cached_without_readahead(tmp_path: Path) -> None:
     backend = filled(tmp_path)
     with (tmp_path / DATA_FILE).open("rb") as file:
         used = backend.size_bytes // backend.env.stat()["psize"]
@@ -242,7 +242,7 @@ def test_a_new_page_comes_into_memory_alone(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_where_memory_is_short_new_blocks_are_in_it_before_they_are_written(
+def test_with_low_memory_new_blocks_are_cached_before_they_are_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("kvstore.backend.prefetch.usable_memory_bytes", lambda: 4 * GIB)
@@ -262,7 +262,7 @@ def test_where_memory_is_short_new_blocks_are_in_it_before_they_are_written(
 
 
 @pytest.mark.parametrize(("memory_bytes", "are_read"), [(4 * GIB, True), (16 * GIB, False)])
-def test_new_blocks_are_read_only_where_memory_is_short(
+def test_new_blocks_are_prefetched_only_with_low_memory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, memory_bytes: int, *, are_read: bool
 ) -> None:
     read_from: list[int] = []
@@ -273,7 +273,7 @@ def test_new_blocks_are_read_only_where_memory_is_short(
     backend = filled(tmp_path)
     backend.reserve(32 * MIB, 1)
     backend.reserve(64 * MIB, 1)
-    backend.close()  # which waits for the thread that reads
+    backend.close()  # this joins the prefetch thread
     assert any(read_from) == are_read
 
 

@@ -11,7 +11,7 @@ from kvstore.base.limits import GIB
 def test_the_second_meta_page_is_found_at_the_page_size_that_the_file_names(
     tmp_path: Path, page_bytes: int
 ) -> None:
-    """Another machine's pages may be larger; its file is read all the same."""
+    """A file from a machine with larger pages can still be read."""
     LmdbBackend(tmp_path, quota_bytes=GIB).close()
     with (tmp_path / DATA_FILE).open("rb") as file:
         metas = [bytearray(file.read(4096)) for _ in range(2)]

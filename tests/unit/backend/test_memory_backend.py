@@ -1,4 +1,4 @@
-"""The twin's own gift: a power cut."""
+"""The simulated power failures of the in-memory backend."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def keys(backend: MemoryBackend) -> list[bytes]:
     return found
 
 
-def test_a_crash_goes_back_to_the_last_checkpoint_made_durable() -> None:
+def test_a_crash_rolls_back_to_the_last_durable_checkpoint() -> None:
     backend = MemoryBackend()
     commit(backend, b"kept")
     checkpoint = backend.begin_checkpoint()
@@ -42,7 +42,7 @@ def test_a_crash_ends_the_write_transaction() -> None:
     assert keys(backend) == [b"next"]
 
 
-def test_a_second_writer_is_a_mistake() -> None:
+def test_a_second_writer_fails_an_assertion() -> None:
     backend = MemoryBackend()
     txn = backend.begin_write()
     with pytest.raises(AssertionError):

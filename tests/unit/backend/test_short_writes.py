@@ -1,4 +1,4 @@
-"""Short write transactions share one of the engine: who sees them, and when they are committed."""
+"""Short writes share one LMDB transaction: their visibility, and when they are committed."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -36,13 +36,13 @@ def commits_of(backend: LmdbBackend) -> int:
     return backend.env.info()["last_txnid"]
 
 
-def test_every_view_shows_them_and_keeps_what_it_showed(backend: Backend) -> None:
+def test_every_view_sees_short_writes_and_stays_unchanged(backend: Backend) -> None:
     put(backend, b"a")
-    look = backend.look()
-    assert look.get(Tree.KEYS, b"a") == b"v"
+    peeked = backend.look()
+    assert peeked.get(Tree.KEYS, b"a") == b"v"
     view = backend.begin_read()
-    assert look.get(Tree.KEYS, b"a") == b"v", "it goes on when what it sees is committed"
-    look.close()
+    assert peeked.get(Tree.KEYS, b"a") == b"v", "a transient view survives the commit"
+    peeked.close()
     put(backend, b"b")
     assert view.get(Tree.KEYS, b"b") is None
     view.close()
@@ -51,20 +51,20 @@ def test_every_view_shows_them_and_keeps_what_it_showed(backend: Backend) -> Non
         later.close()
 
 
-def test_a_look_ends_with_the_next_one(backend: Backend) -> None:
+def test_a_transient_view_is_closed_by_the_next_short_write(backend: Backend) -> None:
     put(backend, b"a")
-    look = backend.look()
+    peeked = backend.look()
     put(backend, b"b")
     with pytest.raises((AttributeError, KeyError)):
-        look.get(Tree.KEYS, b"a")
+        peeked.get(Tree.KEYS, b"a")
 
 
-def test_a_long_write_leaves_others_what_was_before(backend: Backend) -> None:
+def test_readers_see_the_previous_state_during_a_long_write(backend: Backend) -> None:
     put(backend, b"a")
-    look = backend.look()
+    peeked = backend.look()
     txn = backend.begin_write()
     txn.delete(Tree.KEYS, b"a")
-    for reader in (look, backend.look(), backend.begin_read()):
+    for reader in (peeked, backend.look(), backend.begin_read()):
         assert reader.get(Tree.KEYS, b"a") == b"v"
         reader.close()
     txn.abort()
@@ -75,7 +75,7 @@ def test_a_long_write_leaves_others_what_was_before(backend: Backend) -> None:
 
 
 @pytest.mark.parametrize("is_aborted", [True, False])
-def test_half_of_one_is_shown_to_nobody(backend: Backend, *, is_aborted: bool) -> None:
+def test_a_partial_short_write_is_never_visible(backend: Backend, *, is_aborted: bool) -> None:
     put(backend, b"a")
     txn = backend.begin_write(is_short=True)
     txn.put(Tree.KEYS, b"b", b"")
@@ -88,7 +88,7 @@ def test_half_of_one_is_shown_to_nobody(backend: Backend, *, is_aborted: bool) -
         txn.abort()
 
 
-def test_what_is_not_committed_at_the_end_is_left_to_the_log(tmp_path: Path) -> None:
+def test_uncommitted_short_writes_are_discarded_on_close(tmp_path: Path) -> None:
     backend = open_at(tmp_path)
     put(backend, b"saved")
     backend.save()
@@ -100,7 +100,7 @@ def test_what_is_not_committed_at_the_end_is_left_to_the_log(tmp_path: Path) -> 
     backend.close()
 
 
-def test_many_share_a_commit_but_not_too_many(tmp_path: Path) -> None:
+def test_short_writes_share_a_commit_up_to_a_limit(tmp_path: Path) -> None:
     backend = open_at(tmp_path)
     backend.shared_pages_max = 4000
     before = commits_of(backend)
@@ -115,7 +115,7 @@ def test_many_share_a_commit_but_not_too_many(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_sizes_count_them(tmp_path: Path) -> None:
+def test_sizes_include_short_writes(tmp_path: Path) -> None:
     backend = open_at(tmp_path)
     size, live = backend.size_bytes, backend.live_bytes
     put(backend, b"a", bytes(MIB))
@@ -124,7 +124,7 @@ def test_sizes_count_them(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_a_copy_made_by_another_thread_leaves_them_alone(tmp_path: Path) -> None:
+def test_a_copy_by_another_thread_does_not_touch_the_shared_transaction(tmp_path: Path) -> None:
     backend = open_at(tmp_path / "1")
     put(backend, b"a")
     backend.commit_shared()
@@ -140,7 +140,7 @@ def test_a_copy_made_by_another_thread_leaves_them_alone(tmp_path: Path) -> None
     backend.close()
 
 
-def test_on_a_disk_that_is_nearly_full_they_are_committed_before_anything_is_refused(
+def test_on_a_nearly_full_disk_short_writes_are_committed_before_anything_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("kvstore.backend.file_space.can_allocate", lambda _: False)
@@ -149,7 +149,7 @@ def test_on_a_disk_that_is_nearly_full_they_are_committed_before_anything_is_ref
         put(backend, b"shared %d" % number, bytes(50_000))
     monkeypatch.setattr("kvstore.backend.file_space.free_bytes", lambda _: 10 * MIB)
     before = commits_of(backend)
-    backend.reserve(MIB, 1)  # there is space for that, but not beside the others
+    backend.reserve(MIB, 1)  # this fits, but not together with the shared transaction
     assert commits_of(backend) == before + 1
     with pytest.raises(StorageFull):
         backend.reserve(5 * MIB, 1)

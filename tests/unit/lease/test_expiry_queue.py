@@ -4,7 +4,7 @@ from kvstore.lease.expiry_queue import ExpiryQueue, spread
 A, B = LeaseId(1), LeaseId(2)
 
 
-def test_renewals_and_departed_leases_do_not_pile_up_in_the_heap() -> None:
+def test_renewals_and_removed_leases_do_not_accumulate_in_the_heap() -> None:
     queue = ExpiryQueue()
     queue.add(A, 1000.0)
     for number in range(1000):
@@ -24,7 +24,7 @@ def test_a_deadline_never_moves_to_an_earlier_instant() -> None:
     assert queue.due(20.0, 1, retry_after_s=3.0) == [A]
 
 
-def test_an_id_that_comes_back_with_an_earlier_deadline_is_due_then_and_once() -> None:
+def test_a_reused_id_with_an_earlier_deadline_is_due_once_at_that_deadline() -> None:
     queue = ExpiryQueue({A: 100.0})
     queue.discard(A)
     queue.add(A, 50.0)
@@ -40,7 +40,7 @@ def test_the_longest_overdue_comes_first() -> None:
     assert queue.by_deadline() == [B, A]
 
 
-def test_spreading_keeps_order_and_leaves_alone_what_is_not_crowded() -> None:
+def test_spreading_keeps_the_order_and_moves_only_crowded_deadlines() -> None:
     assert spread([(A, 1.0), (B, 1.0)], per_second_max=1) == {A: 1.0, B: 2.0}
     assert spread([(A, 1.0), (B, 1.0)], per_second_max=2) == {A: 1.0, B: 1.0}
     assert spread([(A, 9.0), (B, 1.0)], per_second_max=1) == {A: 9.0, B: 1.0}

@@ -11,7 +11,7 @@ ELECTION_TIMEOUT_S = 1.0
 
 
 class World:
-    """A lessor over a backend; each method is a turn of its own."""
+    """A lessor on a backend; each method has its own transaction."""
 
     def __init__(self) -> None:
         self.backend = MemoryBackend()
@@ -62,7 +62,7 @@ class World:
             txn.close()
 
     def renew(self, lease: LeaseId, now: float) -> list[int | NotPrimaryLessor]:
-        """Return what is answered at once."""
+        """Return the results that are reported immediately."""
         before = len(self.answers)
         self.lessor.renew(lease, now, self.answers.append)
         return self.answers[before:]
@@ -133,7 +133,7 @@ def test_a_revoked_lease_is_gone_after_a_restart_too_and_others_keep_their_keys(
 
 
 @pytest.mark.parametrize("lease", [1, -1, 0x7FFF_FFFF_FFFF_FFFF, -0x8000_0000_0000_0000])
-def test_the_keys_of_a_lease_are_its_own_at_the_ends_of_the_id_space(
+def test_leases_at_the_ends_of_the_id_space_keep_their_keys_separate(
     world: World, lease: int
 ) -> None:
     neighbours = [LeaseId(n) for n in (lease - 1, lease + 1) if n and -(1 << 63) <= n < 1 << 63]
@@ -144,7 +144,7 @@ def test_the_keys_of_a_lease_are_its_own_at_the_ends_of_the_id_space(
     assert world.keys(LeaseId(lease)) == [b"mine"]
 
 
-def test_keys_of_any_length_are_held_in_order_and_let_go(world: World) -> None:
+def test_keys_of_any_length_are_attached_listed_in_order_and_detached(world: World) -> None:
     keys = [b"k" * length for length in (1, INLINE_KEY_BYTES_MAX, INLINE_KEY_BYTES_MAX + 1, 5000)]
     keys += [b"a" * 5000, b"a" * 5000 + b"\x00", b"\xff" * INLINE_KEY_BYTES_MAX]
     world.grant(A)
@@ -187,7 +187,7 @@ def test_an_unknown_lease_renews_to_zero(leader: World) -> None:
     assert leader.renew(A, now=1.0) == [0]
 
 
-def test_an_expired_lease_is_not_resurrected_but_answers_zero_after_its_revoke(
+def test_an_expired_lease_is_not_revived_and_renews_to_zero_after_its_revoke(
     leader: World,
 ) -> None:
     leader.grant(A, ttl_s=10)
@@ -199,7 +199,7 @@ def test_an_expired_lease_is_not_resurrected_but_answers_zero_after_its_revoke(
     assert leader.renew(A, now=11.0) == [0]
 
 
-def test_who_waits_for_a_revoke_is_refused_when_the_leadership_goes(leader: World) -> None:
+def test_a_renewal_waiting_for_a_revoke_fails_when_leadership_is_lost(leader: World) -> None:
     leader.grant(A, ttl_s=10)
     leader.renew(A, now=11.0)
     leader.lessor.demote()
@@ -227,7 +227,9 @@ def test_an_id_granted_again_does_not_inherit_its_old_deadline(leader: World) ->
     assert leader.lessor.expired(110.9, 10) == [A]
 
 
-def test_granted_revoked_and_granted_in_one_turn_has_one_deadline(leader: World) -> None:
+def test_a_lease_granted_revoked_and_granted_in_one_transaction_has_one_deadline(
+    leader: World,
+) -> None:
     txn = leader.backend.begin_write()
     leader.lessor.grant(txn, A, 5)
     leader.lessor.revoke(txn, A)
@@ -239,7 +241,7 @@ def test_granted_revoked_and_granted_in_one_turn_has_one_deadline(leader: World)
     assert leader.lessor.leases() == [A]
 
 
-def test_a_new_leader_starts_every_lease_again_with_an_election_timeout_more(
+def test_a_new_leader_restarts_every_lease_with_an_extra_election_timeout(
     world: World,
 ) -> None:
     world.grant(A, ttl_s=10)
@@ -267,25 +269,25 @@ def test_at_most_a_thousand_leases_expire_per_second(leader: World) -> None:
     assert len(leader.lessor.expired(12.0, 5000)) == 500
 
 
-def test_a_new_leader_spreads_what_would_expire_at_once_and_shortens_nothing(
+def test_a_new_leader_spreads_simultaneous_expiries_and_shortens_no_lease(
     world: World,
 ) -> None:
     ids = [LeaseId(number) for number in range(1, 3001)]
     world.grant(*ids, ttl_s=10)
     world.lessor.promote(0.0, ELECTION_TIMEOUT_S)
-    # Up to the instant at which the first would be proposed again.
+    # Stop before the first lease would be proposed again.
     expired = [len(world.lessor.expired(11.0 + second, 5000)) for second in range(3)]
     assert expired == [750, 750, 750]
 
 
-# --- bugs that others had -------------------------------------------------------------------------
+# --- bugs known from etcd
 
 
-def test_a_leader_deposed_in_its_sleep_revokes_nothing_when_it_wakes(leader: World) -> None:
-    """etcd #15247: it saw its own deadlines pass and revoked what the new leader had renewed."""
+def test_a_leader_deposed_while_paused_revokes_nothing_when_it_resumes(leader: World) -> None:
+    """etcd #15247: a deposed leader revoked leases that the new leader had renewed."""
     leader.grant(A, ttl_s=10)
     assert leader.lessor.has_expired(600.0)
-    # The round that must confirm the leadership first tells it that there is another leader.
+    # The round that confirms leadership reveals that there is another leader.
     leader.lessor.demote()
     assert leader.lessor.expired(600.0, 10) == []
     leader.lessor.promote(700.0, ELECTION_TIMEOUT_S)

@@ -1,4 +1,4 @@
-"""A keyspace to write to, over memory."""
+"""An in-memory keyspace for tests to write to."""
 
 import pytest
 

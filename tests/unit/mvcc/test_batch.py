@@ -1,4 +1,4 @@
-"""Many puts in one step must leave what the same puts leave one after the other."""
+"""A `WriteBatch` has the same effects as the same puts through `KeyspaceWriter.put`."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -49,7 +49,7 @@ def contents(keyspace: Keyspace) -> list[list[tuple[bytes, bytes]]]:
 
 
 @given(EARLIER, PUTS, st.sampled_from([0, 120]))
-def test_puts_in_one_step_leave_the_same_trees_events_and_answers(
+def test_batched_puts_give_the_same_trees_events_and_revisions(
     earlier: list[tuple[str, bytes, int]], puts: list[tuple[bytes, bytes]], idle_revisions: int
 ) -> None:
     together, apart = (keyspace_after(earlier, idle_revisions) for _ in range(2))
@@ -77,7 +77,7 @@ def test_puts_in_one_step_leave_the_same_trees_events_and_answers(
     assert together.store.revision == apart.store.revision
 
 
-def test_requests_after_many_puts_go_on_from_the_last_of_them() -> None:
+def test_requests_after_a_batch_continue_from_its_last_revision() -> None:
     keyspace = Keyspace(MemoryBackend())
     with keyspace.request() as writer:
         first = writer.revision + 1

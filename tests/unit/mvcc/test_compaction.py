@@ -1,4 +1,4 @@
-"""What compaction takes at once, what it leaves, and what removal does later."""
+"""The immediate effects of a compaction, and the physical removal that follows."""
 
 import struct
 from pathlib import Path
@@ -39,7 +39,7 @@ def test_compacting_the_future_is_refused(keyspace: Keyspace) -> None:
         keyspace.compact(2)
 
 
-def test_reads_below_are_refused_at_once_and_at_the_revision_still_answered(
+def test_reads_below_the_compact_revision_are_refused_and_reads_at_it_succeed(
     keyspace: Keyspace,
 ) -> None:
     for _ in range(3):
@@ -53,7 +53,7 @@ def test_reads_below_are_refused_at_once_and_at_the_revision_still_answered(
     assert keyspace.store.revision == 4
 
 
-def test_a_view_from_before_keeps_what_it_saw(keyspace: Keyspace) -> None:
+def test_a_view_opened_before_a_compaction_is_unaffected(keyspace: Keyspace) -> None:
     keyspace.put(b"k", b"old")
     keyspace.put(b"k", b"new")
     view = keyspace.store.view()
@@ -63,7 +63,7 @@ def test_a_view_from_before_keeps_what_it_saw(keyspace: Keyspace) -> None:
     view.close()
 
 
-def test_removal_leaves_the_newest_of_each_key(keyspace: Keyspace) -> None:
+def test_removal_keeps_the_latest_version_of_each_key(keyspace: Keyspace) -> None:
     for _ in range(10):
         keyspace.put(b"a")
         keyspace.put(b"b")
@@ -98,7 +98,7 @@ def test_a_tombstone_at_the_revision_stays_for_watchers_until_the_next(keyspace:
     assert (stored(keyspace, Tree.KEYS), stored(keyspace, Tree.REVISIONS)) == (1, 1)
 
 
-def test_a_removal_goes_on_after_a_restart(keyspace: Keyspace) -> None:
+def test_a_removal_resumes_after_a_restart(keyspace: Keyspace) -> None:
     for _ in range(20):
         keyspace.put(b"k")
     keyspace.compact(keyspace.store.revision)
@@ -129,7 +129,7 @@ def test_a_compaction_during_a_removal_is_done_after_it(keyspace: Keyspace) -> N
     assert stored(keyspace, Tree.REVISIONS) == keyspace.store.revision - 15 + 1
 
 
-def test_the_hash_does_not_depend_on_how_far_removal_has_got(keyspace: Keyspace) -> None:
+def test_the_hash_does_not_depend_on_the_progress_of_removal(keyspace: Keyspace) -> None:
     for number in range(12):
         keyspace.put(b"%d" % (number % 4))
         keyspace.delete(b"%d" % (number % 3))

@@ -4,7 +4,7 @@ from kvstore.mvcc import history
 from tests.support.keyspace import EVERYTHING, Keyspace
 
 
-def test_changes_end_before_the_revision_that_would_make_them_too_long(
+def test_changes_stop_before_the_revision_that_would_exceed_the_size_limit(
     keyspace: Keyspace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(history, "CHANGES_BYTES_MAX", 1000)

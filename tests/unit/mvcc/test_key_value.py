@@ -1,4 +1,4 @@
-"""KeyValues written by hand, against the protobuf runtime."""
+"""The manual KeyValue encoding, compared with the protobuf runtime."""
 
 from hypothesis import given
 from hypothesis import strategies as st

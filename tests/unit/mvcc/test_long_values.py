@@ -1,4 +1,4 @@
-"""Long values are stored once in new keyspaces, and as before in older ones."""
+"""Long values are stored once in keyspace format 2, and twice in format 1."""
 
 import pytest
 
@@ -57,7 +57,7 @@ def test_a_new_keyspace_has_a_long_value_once_and_one_of_format_1_twice() -> Non
     assert stored_bytes(new, REVISIONS) == stored_bytes(old, REVISIONS)
 
 
-def test_keys_alone_are_listed_without_a_look_at_long_values() -> None:
+def test_a_keys_only_range_does_not_read_long_values() -> None:
     backend = keyspace(2)
     txn = backend.begin_write()
     for place, _ in list(txn.scan(REVISIONS)):

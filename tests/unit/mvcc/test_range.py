@@ -1,4 +1,4 @@
-"""The quirks of Range that clients see, one by one."""
+"""The quirks of Range that clients can observe."""
 
 import pytest
 
@@ -11,7 +11,7 @@ from tests.support.keyspace import EVERYTHING, Keyspace
 
 @pytest.fixture
 def filled(keyspace: Keyspace) -> Keyspace:
-    """Keys a to e; versions 1 1 3 1 2 and values that sort the other way round."""
+    """Keys a to e, with versions 1 1 3 1 2 and values that sort in reverse."""
     for key, value in zip(b"abcde", b"98765", strict=True):
         keyspace.put(bytes([key]), bytes([value]), lease=7)
     for key in (b"c", b"c", b"e"):
@@ -72,7 +72,7 @@ def test_an_old_revision_shows_the_old_keys_and_the_current_revision(filled: Key
     assert filled.range(revision=-3).count == 5
 
 
-def test_ends_mean_what_etcd_says(filled: Keyspace) -> None:
+def test_range_ends_have_the_same_meaning_as_in_etcd(filled: Keyspace) -> None:
     def keys(key: bytes, range_end: bytes) -> list[bytes]:
         return [kv.key for kv in filled.live(KeyRange.of(key, range_end))]
 
@@ -82,7 +82,7 @@ def test_ends_mean_what_etcd_says(filled: Keyspace) -> None:
     assert keys(b"d", b"b") == keys(b"d", b"d") == keys(b"x", b"") == []
 
 
-def test_revisions_out_of_reach_are_refused(filled: Keyspace) -> None:
+def test_compacted_and_future_revisions_are_refused(filled: Keyspace) -> None:
     with pytest.raises(FutureRevision):
         filled.range(revision=10)
     filled.compact(5)
@@ -121,11 +121,11 @@ def test_a_key_with_a_long_history_is_searched_in_slices(keyspace: Keyspace) -> 
     view.close()
 
 
-def test_a_slice_of_large_values_has_few_of_them_now_and_in_the_past(keyspace: Keyspace) -> None:
+def test_slices_of_large_values_are_short_at_current_and_past_revisions(keyspace: Keyspace) -> None:
     for number in range(20):
         keyspace.put(b"%02d" % number, b"v" * 200_000)
     past = keyspace.store.revision
-    keyspace.put(b"k" * 600)  # so that keys lie in directories
+    keyspace.put(b"k" * 600)  # so that the scan uses directories
     for number in range(20):
         keyspace.put(b"%02d" % number, b"w" * 200_000)
     for revision in (0, past):

@@ -1,4 +1,4 @@
-"""Pages of a long list: the keys behind them are counted once, and always right."""
+"""When a long range is paginated, its keys are counted once and the count stays correct."""
 
 import pytest
 
@@ -25,7 +25,7 @@ def keyspace() -> Keyspace:
 
 
 def page(keyspace: Keyspace, query: RangeQuery) -> tuple[RangeResult, int]:
-    """Read a page; return it, and in how many slices it was read."""
+    """Read a page; return it and the number of slices that it took."""
     view = keyspace.store.view()
     kvs: list[bytes] = []
     slices = view.range_slices(query)
@@ -46,7 +46,7 @@ def behind(found: RangeResult, **fields: int) -> RangeQuery:
 
 
 @needs_fast_paths
-def test_only_the_first_page_counts_what_is_behind_it(keyspace: Keyspace) -> None:
+def test_only_the_first_page_counts_the_remaining_keys(keyspace: Keyspace) -> None:
     found, steps = page(keyspace, RangeQuery(keys=EVERYTHING, limit=LIMIT))
     assert steps > KEYS // SLICE
     left = KEYS
@@ -60,7 +60,7 @@ def test_only_the_first_page_counts_what_is_behind_it(keyspace: Keyspace) -> Non
 
 
 @needs_fast_paths
-def test_writes_between_pages_count_and_cost_little(keyspace: Keyspace) -> None:
+def test_writes_between_pages_adjust_the_count_cheaply(keyspace: Keyspace) -> None:
     fixed, _ = page(keyspace, RangeQuery(keys=EVERYTHING, limit=LIMIT))
     revision = keyspace.store.revision
     for number in range(10):
@@ -74,7 +74,7 @@ def test_writes_between_pages_count_and_cost_little(keyspace: Keyspace) -> None:
     assert (then.count, steps <= 3) == (KEYS - LIMIT, True)
 
 
-def test_what_was_compacted_is_counted_anew(keyspace: Keyspace) -> None:
+def test_a_range_is_recounted_after_a_compaction(keyspace: Keyspace) -> None:
     found, _ = page(keyspace, RangeQuery(keys=EVERYTHING, limit=LIMIT))
     keyspace.delete(b"%06d" % (KEYS - 1))
     keyspace.put(b"new")
@@ -87,7 +87,7 @@ def test_what_was_compacted_is_counted_anew(keyspace: Keyspace) -> None:
 
 
 @needs_fast_paths
-def test_a_page_with_much_behind_it_is_left_to_slices(keyspace: Keyspace) -> None:
+def test_a_page_with_many_remaining_keys_is_read_in_slices(keyspace: Keyspace) -> None:
     first = RangeQuery(keys=EVERYTHING, limit=LIMIT)
     view = keyspace.store.view()
     assert view.short_range(first, 1 << 30) is None
@@ -103,13 +103,13 @@ def test_a_page_with_much_behind_it_is_left_to_slices(keyspace: Keyspace) -> Non
     assert (found.count, len(found.kvs), found.more) == (KEYS, LIMIT, True)
 
 
-def test_only_so_many_counts_are_remembered_and_none_between_long_keys() -> None:
+def test_the_cache_is_bounded_and_skips_ranges_with_long_keys() -> None:
     counts = RangeCounts()
 
     for number in range(3 * COUNTS_MAX):
-        counts.note(KeyRange(b"%d" % (number % (2 * COUNTS_MAX)), None), number, number)
+        counts.remember(KeyRange(b"%d" % (number % (2 * COUNTS_MAX)), None), number, number)
     assert len(counts) == COUNTS_MAX
     assert len(counts._latest) <= COUNTS_MAX
-    counts.note(KeyRange(b"k" * 5000, None), 1, 1)
+    counts.remember(KeyRange(b"k" * 5000, None), 1, 1)
 
     assert (KeyRange(b"k" * 5000, None), 1) not in counts._counts

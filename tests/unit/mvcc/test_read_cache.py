@@ -1,4 +1,4 @@
-"""What was read lately is answered from memory, and always as the keyspace has it."""
+"""The read cache serves recently read keys, and always agrees with the keyspace."""
 
 import pytest
 from hypothesis import given
@@ -17,7 +17,7 @@ WAYS = st.sampled_from(["put", "batch", "delete"])
 
 
 def write(keyspace: Keyspace, way: str, key: bytes, value: bytes) -> None:
-    """Write in one of the ways that change a key."""
+    """Change a key through one of the write paths."""
     with keyspace.request() as writer:
         if way == "put" or (way != "delete" and len(key) > 100):
             writer.put(key, value, 0)
@@ -31,7 +31,7 @@ def write(keyspace: Keyspace, way: str, key: bytes, value: bytes) -> None:
 
 
 def found_one_by_one(keyspace: Keyspace, keys: list[bytes]) -> list[bytes | None]:
-    """Read keys from the trees alone."""
+    """Read keys from the trees, bypassing the cache."""
     view = keyspace.store.view()
     found = [view.get(key) for key in keys]
     view.close()
@@ -49,15 +49,15 @@ def found_one_by_one(keyspace: Keyspace, keys: list[bytes]) -> list[bytes | None
         max_size=20,
     )
 )
-def test_keys_are_read_as_they_are_after_every_kind_of_write(
+def test_reads_are_current_after_every_kind_of_write(
     steps: list[tuple[str, bytes, bytes, list[bytes]]],
 ) -> None:
     keyspace = Keyspace(MemoryBackend())
-    for way, key, value, asked in steps:
+    for way, key, value, wanted in steps:
         write(keyspace, way, key, value)
         view = keyspace.store.view()
         for _ in range(2):
-            assert view.key_values(asked) == found_one_by_one(keyspace, asked)
+            assert view.key_values(wanted) == found_one_by_one(keyspace, wanted)
         view.close()
 
 
@@ -92,9 +92,7 @@ def test_a_key_is_looked_up_once() -> None:
 
 @needs_fast_paths
 @pytest.mark.parametrize("way", ["put", "batch"])
-def test_a_key_that_is_written_stays_known_with_its_new_value(
-    way: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_write_updates_a_cached_key(way: str, monkeypatch: pytest.MonkeyPatch) -> None:
     keyspace = Keyspace(MemoryBackend())
     keyspace.put(b"k", b"old")
     assert keyspace.store.look().key_value(b"k")
@@ -122,7 +120,7 @@ def test_values_that_grow_stay_within_the_bounds(value_bytes: int, known: int) -
 
 
 @pytest.mark.parametrize("value_bytes", range(65_515, 65_530))
-def test_a_write_keeps_the_values_that_a_read_would(value_bytes: int) -> None:
+def test_writes_and_reads_have_the_same_size_limit_for_caching(value_bytes: int) -> None:
     keyspace, txn = stored([b"k"])
     written, read = (ReadCache(keyspace.store.revision) for _ in range(2))
     written.key_values(txn, [b"k"])
@@ -133,7 +131,7 @@ def test_a_write_keeps_the_values_that_a_read_would(value_bytes: int) -> None:
     assert len(written) == len(read)
 
 
-def test_memory_is_bounded_and_long_values_are_not_kept() -> None:
+def test_memory_is_bounded_and_long_values_are_not_cached() -> None:
     keyspace = Keyspace(MemoryBackend())
     keys = [b"%05d" % number for number in range(5000)]
     for key in keys:

@@ -5,7 +5,7 @@ from kvstore.mvcc import Store
 LONG = b"long" * 300
 
 
-def test_the_bytes_of_a_key_are_those_that_a_point_read_finds() -> None:
+def test_key_value_matches_a_point_read() -> None:
     backend = MemoryBackend()
     store = Store(backend)
     txn = backend.begin_write()

@@ -14,7 +14,7 @@ from tests.support.counting_backend import Work, counting
 from tests.support.keyspace import EVERYTHING, Keyspace
 
 
-def test_a_fresh_store_stands_at_revision_1_and_was_never_compacted(keyspace: Keyspace) -> None:
+def test_a_fresh_store_is_at_revision_1_and_was_never_compacted(keyspace: Keyspace) -> None:
     assert (keyspace.store.revision, keyspace.store.compact_revision) == (1, -1)
 
 
@@ -67,7 +67,7 @@ def test_a_put_returns_the_lease_that_its_key_had(keyspace: Keyspace) -> None:
 
 
 @pytest.mark.parametrize("way", ["delete", "put", "batch"])
-def test_long_values_that_are_replaced_are_read_only_when_a_watcher_asks(way: str) -> None:
+def test_replaced_long_values_are_read_only_on_demand(way: str) -> None:
     work, value = Work(), bytes(100_000)
     keyspace = Keyspace(counting(MemoryBackend(), work))
     keys = [b"%02d" % number for number in range(20)]
@@ -94,7 +94,7 @@ def test_long_values_that_are_replaced_are_read_only_when_a_watcher_asks(way: st
     assert [event.previous for event in events] == before
 
 
-def test_the_history_of_a_large_delete_reads_most_values_only_when_a_watcher_asks() -> None:
+def test_the_history_of_a_large_delete_reads_most_values_only_on_demand() -> None:
     work = Work()
     keyspace = Keyspace(counting(MemoryBackend(), work))
     for number in range(20):
@@ -112,7 +112,7 @@ def test_the_history_of_a_large_delete_reads_most_values_only_when_a_watcher_ask
 
 
 def test_the_previous_of_an_event_is_from_the_revision_before(keyspace: Keyspace) -> None:
-    """A key that one request puts and deletes was, for a watcher, what it was before."""
+    """If one request puts and deletes a key, watchers see the version from before the request."""
     keyspace.put(b"k", b"before")
     before = keyspace.range().kvs[0]
     with keyspace.request() as writer:
@@ -122,7 +122,7 @@ def test_the_previous_of_an_event_is_from_the_revision_before(keyspace: Keyspace
     assert put.previous == delete.previous == before
 
 
-def test_events_say_create_only_for_the_first_of_a_generation(keyspace: Keyspace) -> None:
+def test_only_the_first_event_of_a_generation_is_a_create(keyspace: Keyspace) -> None:
     keyspace.put(b"k")
     keyspace.put(b"k")
     keyspace.delete(b"k")
@@ -146,7 +146,7 @@ def test_an_aborted_transaction_leaves_nothing(keyspace: Keyspace) -> None:
     assert keyspace.put(b"k") == 2
 
 
-def test_a_reopened_store_goes_on_where_it_was(keyspace: Keyspace) -> None:
+def test_a_reopened_store_resumes_at_its_revision(keyspace: Keyspace) -> None:
     keyspace.put(b"k")
     keyspace.compact(1)
     again = Store(keyspace.backend)
@@ -164,7 +164,7 @@ def test_a_delete_of_thousands_of_keys_comes_in_slices(keyspace: Keyspace) -> No
     assert len(keyspace.keys()) == 200
 
 
-def test_a_short_key_and_its_long_kin_live_side_by_side(keyspace: Keyspace) -> None:
+def test_a_short_key_coexists_with_long_keys_that_share_its_prefix(keyspace: Keyspace) -> None:
     long_keys = [b"k" * size for size in (479, 480, 481, 960, 3000)]
     for key in long_keys:
         keyspace.put(key)

@@ -1,4 +1,4 @@
-"""The operating system's disk."""
+"""`RealDisk`, on the operating system's filesystem."""
 
 import errno
 import os
@@ -13,7 +13,7 @@ from kvstore.wal.disk import RealDisk
 from tests.support.page_cache import cached_pages
 
 
-def test_a_durable_write_that_the_kernel_cut_short_is_completed_and_synced(
+def test_a_partial_durable_write_is_completed_and_synced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synced: list[bytes] = []
@@ -32,7 +32,7 @@ def test_a_durable_write_that_the_kernel_cut_short_is_completed_and_synced(
     assert synced == [b"\0\0a record"]
 
 
-def test_where_no_write_can_be_durable_by_itself_a_sync_follows(
+def test_without_rwf_dsync_a_write_is_followed_by_a_sync(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synced: list[bytes] = []
@@ -58,7 +58,7 @@ def test_zeros_written_in_steps_leave_the_next_sync_nothing_to_write() -> None:
         assert cached_pages(named.fileno()).unwritten == 0
 
 
-def test_a_durable_write_leaves_what_is_beside_it(tmp_path: Path) -> None:
+def test_a_durable_write_preserves_adjacent_bytes(tmp_path: Path) -> None:
     path = tmp_path / "log"
     file = RealDisk().create(path)
     file.write_zeros(0, 200_000)

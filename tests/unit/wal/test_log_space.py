@@ -1,4 +1,4 @@
-"""Which files a log keeps, makes and uses again, and what it does on a full disk."""
+"""How the WAL keeps, creates and reuses files, and how it behaves on a full disk."""
 
 import errno
 import os
@@ -33,7 +33,7 @@ def test_a_released_segment_is_zeroed_and_becomes_the_next_one(bench: Bench) -> 
     assert indexes(recovered) == list(range(41, 61))
 
 
-def test_a_start_goes_on_with_the_blank_file_of_the_last_run(bench: Bench) -> None:
+def test_a_restart_reuses_the_spare_of_the_last_run(bench: Bench) -> None:
     wal, _ = bench.open()
     upkeep(wal)
     spares = bench.blanks()
@@ -52,7 +52,7 @@ def test_a_start_goes_on_with_the_blank_file_of_the_last_run(bench: Bench) -> No
     assert indexes(bench.open()[1]) == list(range(1, 21))
 
 
-def test_a_spare_with_the_header_of_a_segment_that_was_not_made_is_used_all_the_same(
+def test_a_spare_with_a_leftover_segment_header_is_still_used(
     bench: Bench,
 ) -> None:
     wal, _ = bench.open()
@@ -93,13 +93,13 @@ def test_a_new_log_is_small_and_its_segments_grow() -> None:
     assert indexes(bench.open()[1]) == list(range(1, 201))
 
 
-def test_in_the_long_run_segments_are_used_again_and_no_file_is_made(bench: Bench) -> None:
+def test_in_steady_state_segments_are_reused_and_no_file_is_created(bench: Bench) -> None:
     wal, _ = bench.open()
     made: list[Path] = []
     made_before = 0
     bench.disk.fault = lambda step, path: made.append(path) if step == "create" else None
 
-    def do_all_upkeep() -> None:
+    def run_all_maintenance() -> None:
         while (job := wal.begin_upkeep()) is not None:
             job.run()
             wal.finish_upkeep(job)
@@ -108,16 +108,16 @@ def test_in_the_long_run_segments_are_used_again_and_no_file_is_made(bench: Benc
         made_before = len(made)
         append(wal, begin, 10)
         wal.sync()
-        do_all_upkeep()
+        run_all_maintenance()
         wal.release(begin, 1, b"")
         wal.sync()
-        do_all_upkeep()
+        run_all_maintenance()
     assert 0 < len(made) == made_before
     assert len(bench.blanks()) <= 2
 
 
 @pytest.mark.parametrize("refused", [set(), {"rename"}], ids=["overwrite", "rename"])
-def test_a_full_disk_that_cannot_use_a_segment_again_gets_its_space_back(
+def test_a_segment_that_cannot_be_reused_on_a_full_disk_is_removed(
     bench: Bench, refused: set[str]
 ) -> None:
     wal, _ = bench.open()
@@ -147,7 +147,7 @@ def test_a_spare_that_waits_for_the_sync_thread_is_not_taken_for_the_next_one(
 ) -> None:
     wal, _ = bench.open()
     upkeep(wal)
-    append(wal, 1, 20)  # goes on in the spare, which stays blank until the job has run
+    append(wal, 1, 20)  # continues in the spare, which stays blank until the job has run
     waiting = wal.begin_sync()
     upkeep(wal)
     assert waiting is not None
@@ -170,7 +170,7 @@ def test_a_segment_is_kept_until_the_release_is_durable(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("is_reopened", [False, True])
-def test_after_a_truncation_only_what_the_base_covers_is_given_up(
+def test_after_a_truncation_only_segments_that_the_base_covers_are_released(
     bench: Bench, is_reopened: bool
 ) -> None:
     wal, _ = bench.open()
@@ -209,7 +209,7 @@ def test_a_full_disk_refuses_the_spare_but_not_the_log(bench: Bench) -> None:
     assert len(bench.blanks()) == 1
 
 
-def test_what_finds_no_room_is_written_later_and_nothing_has_failed(bench: Bench) -> None:
+def test_records_that_find_the_disk_full_are_written_later_without_a_failure(bench: Bench) -> None:
     wal, _ = bench.open()
     bench.disk.free_bytes = 10
     append(wal, 1, 100)  # more than the first segment holds
@@ -230,7 +230,7 @@ def test_what_finds_no_room_is_written_later_and_nothing_has_failed(bench: Bench
     assert indexes(bench.open()[1]) == list(range(1, 102))
 
 
-def test_what_is_written_again_leaves_alone_what_came_after_it(bench: Bench) -> None:
+def test_a_retried_write_does_not_overwrite_later_records(bench: Bench) -> None:
     wal, _ = bench.open()
 
     def refuse(step: str, _path: Path) -> None:
@@ -255,9 +255,7 @@ def test_what_is_written_again_leaves_alone_what_came_after_it(bench: Bench) -> 
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EDQUOT, errno.EFBIG])
-def test_a_write_without_room_is_repeated_whatever_kind_of_room_it_lacks(
-    bench: Bench, number: int
-) -> None:
+def test_a_write_is_retried_after_any_kind_of_out_of_space_error(bench: Bench, number: int) -> None:
     wal, _ = bench.open()
     append(wal, 1, 3)
 
@@ -274,7 +272,7 @@ def test_a_write_without_room_is_repeated_whatever_kind_of_room_it_lacks(
     assert indexes(bench.open()[1]) == [1, 2, 3]
 
 
-def test_what_a_sync_found_no_room_for_is_part_of_the_next_job(bench: Bench) -> None:
+def test_records_of_a_sync_on_a_full_disk_join_the_next_job(bench: Bench) -> None:
     wal, _ = bench.open()
     append(wal, 1, 100)  # more than the first segment holds
     bench.disk.free_bytes = 10
@@ -290,7 +288,7 @@ def test_what_a_sync_found_no_room_for_is_part_of_the_next_job(bench: Bench) -> 
     assert indexes(bench.open()[1]) == list(range(1, 102))
 
 
-def test_room_is_refused_before_a_promise_and_not_in_the_middle_of_it(bench: Bench) -> None:
+def test_lack_of_space_is_reported_before_a_synchronous_record_is_appended(bench: Bench) -> None:
     wal, _ = bench.open()
     sequence = wal.sequence
     bench.disk.free_bytes = 10
@@ -317,7 +315,7 @@ def test_room_is_refused_before_a_promise_and_not_in_the_middle_of_it(bench: Ben
     assert (bench.open()[1].term, len(bench.open()[1].entries)) == (7, 100)
 
 
-def test_a_record_larger_than_a_segment_leaves_the_room_that_was_made(bench: Bench) -> None:
+def test_a_record_larger_than_a_segment_leaves_the_prepared_spare(bench: Bench) -> None:
     wal, _ = bench.open()
     wal.make_room(bench.limits.wal_segment_bytes)
     for index, size in enumerate((2 * bench.limits.wal_segment_bytes, 100, 100), 1):
@@ -327,9 +325,9 @@ def test_a_record_larger_than_a_segment_leaves_the_room_that_was_made(bench: Ben
     assert indexes(bench.open()[1]) == [1, 2, 3]
 
 
-def test_without_room_for_a_segment_the_rest_of_the_last_is_kept_for_votes(bench: Bench) -> None:
+def test_without_space_for_a_segment_the_rest_of_the_last_is_kept_for_votes(bench: Bench) -> None:
     wal, _ = bench.open()
-    wal.require_room(1 << 20)  # as far as it is known
+    wal.require_room(1 << 20)  # the disk is not known to be full yet
     bench.disk.free_bytes = 10
     job = wal.begin_upkeep()
     assert job is not None
@@ -339,7 +337,7 @@ def test_without_room_for_a_segment_the_rest_of_the_last_is_kept_for_votes(bench
     append(wal, 1, 10)
     wal.require_room(100)
     append(wal, 11, 1)
-    with pytest.raises(StorageFull, match="no room for the next segment"):
+    with pytest.raises(StorageFull, match="no space for the next segment"):
         wal.require_room(100)
     for term in range(1, 6):
         wal.append_hard_state(term, 1)
@@ -349,7 +347,7 @@ def test_without_room_for_a_segment_the_rest_of_the_last_is_kept_for_votes(bench
     wal.require_room(100)
 
 
-def test_a_spare_that_is_used_up_during_upkeep_does_not_mean_a_full_disk(bench: Bench) -> None:
+def test_a_spare_that_is_used_during_maintenance_does_not_mean_a_full_disk(bench: Bench) -> None:
     wal, _ = bench.open()
     append(wal, 1, 40)
     wal.sync()
@@ -376,7 +374,7 @@ def test_an_entry_larger_than_a_segment_gets_one_of_its_own_size(bench: Bench) -
     assert indexes(bench.open()[1]) == [1, 2]
 
 
-def test_releasing_what_is_told_bounds_what_is_retained(bench: Bench) -> None:
+def test_releasing_the_suggested_index_bounds_the_retained_bytes(bench: Bench) -> None:
     wal, _ = bench.open()
     append(wal, 1, 100)
     wal.sync()

@@ -2,7 +2,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvstore.wal.record import (
-    HEAD_BYTES,
+    RECORD_HEADER_BYTES,
     Seal,
     State,
     decode,
@@ -34,38 +34,38 @@ def test_a_record_is_read_back_as_it_was_written(
     head, crc = encode(SEAL, 3, *fields, previous, durable)
     data = fields[-1]
     record = decode(SEAL, bytes(lead) + head + data + bytes(9), lead)
-    assert record == (3, *fields, previous, durable, crc, lead + HEAD_BYTES + len(data))
+    assert record == (3, *fields, previous, durable, crc, lead + RECORD_HEADER_BYTES + len(data))
 
 
 @given(data=st.binary(max_size=60), place=st.integers(0, 10_000), bit=st.integers(0, 7))
-def test_a_record_with_any_bit_flipped_is_none(data: bytes, place: int, bit: int) -> None:
+def test_a_record_with_any_bit_flipped_is_rejected(data: bytes, place: int, bit: int) -> None:
     image = bytearray(image_of(data))
     image[place % len(image)] ^= 1 << bit
     assert decode(SEAL, bytes(image), 0) is None
 
 
 @given(data=st.binary(max_size=60), size=st.integers(0, 10_000))
-def test_a_record_cut_short_is_none(data: bytes, size: int) -> None:
+def test_a_truncated_record_is_rejected(data: bytes, size: int) -> None:
     image = image_of(data)
     assert decode(SEAL, image[: size % len(image)], 0) is None
 
 
-def test_a_record_of_another_segment_is_none() -> None:
+def test_a_record_of_another_segment_is_rejected() -> None:
     other = Seal(SEAL.marker, Seal.of(sealable(99)).seed)
     assert decode(SEAL, image_of(b"data", seal=other), 0) is None
 
 
-def test_no_marker_can_pass_for_zeros() -> None:
+def test_a_marker_is_never_all_zeros() -> None:
     assert all(Seal.of(sealable(bits)).marker.strip(b"\0") for bits in (0, 1 << 63, 1 << 32))
 
 
-def test_the_watermark_is_found_behind_damage_of_unknown_length() -> None:
+def test_the_watermark_is_found_after_damage_of_unknown_length() -> None:
     image = b"\x01" * 77 + image_of(b"abc", durable=4000) + b"\x02" * 13 + image_of(b"", durable=7)
     assert watermark_beyond(SEAL, image, 0) == 4000
     assert watermark_beyond(SEAL, image, 78) == 7
 
 
-def test_a_record_inside_a_damaged_ones_data_is_not_told_by_another_seal() -> None:
+def test_a_record_with_another_seal_inside_damaged_data_is_ignored() -> None:
     forged = image_of(b"", durable=10**9, seal=Seal.of(sealable(2)))
     assert watermark_beyond(SEAL, image_of(forged)[1:], 0) == 0
 
@@ -83,5 +83,5 @@ def test_a_state_is_read_back_as_it_was_written(
     assert decode_state(encode_state(state)) == state
 
 
-def test_a_state_that_is_too_short_is_none() -> None:
+def test_a_state_that_is_too_short_is_rejected() -> None:
     assert decode_state(bytes(31)) is None

@@ -21,17 +21,17 @@ class PowerCut(BaseException):
     pass
 
 
-# --- what is promised
+# --- durability
 
 
-def test_a_new_log_is_empty_and_says_so(bench: Bench) -> None:
+def test_a_new_log_is_empty_and_marked_as_new(bench: Bench) -> None:
     _, recovered = bench.open()
     assert recovered.is_new
     assert (recovered.base, recovered.entries) == (WalBase(0, 0, b"", 0), [])
     assert not bench.open()[1].is_new
 
 
-def test_what_was_synced_survives_a_power_cut(bench: Bench) -> None:
+def test_synced_records_survive_a_power_cut(bench: Bench) -> None:
     wal, _ = bench.open()
     append(wal, 1, 30)
     wal.append_hard_state(4, 9)
@@ -64,7 +64,7 @@ def test_no_more_jobs_are_outstanding_than_the_limit(bench: Bench) -> None:
     assert wal.begin_sync() is None
 
 
-def test_a_blocking_sync_covers_jobs_under_way_and_they_may_still_be_run(bench: Bench) -> None:
+def test_a_blocking_sync_covers_pending_jobs_and_they_can_still_run(bench: Bench) -> None:
     wal, _ = bench.open()
     append(wal, 1, 1)
     job = wal.begin_sync()
@@ -79,7 +79,7 @@ def test_a_blocking_sync_covers_jobs_under_way_and_they_may_still_be_run(bench: 
 
 
 def work(wal: WriteAheadLog) -> Iterator[int]:
-    """Fill, sync, release and recycle segments; yield the last index promised."""
+    """Fill, sync, release and recycle segments; yield the last durable index."""
     index = 1
     for batch in (4, 60, 4, 4, 50, 4):
         append(wal, index, batch)
@@ -93,14 +93,14 @@ def work(wal: WriteAheadLog) -> Iterator[int]:
 
 
 @pytest.mark.slow
-def test_a_power_cut_at_any_disk_operation_keeps_what_was_promised() -> None:
-    """Also in the recovery itself, and in its recovery."""
+def test_a_power_cut_at_any_disk_operation_keeps_all_durable_entries() -> None:
+    """This includes power failures during recovery, and during the recovery after that."""
     for stop in range(0, 300, 2):
         bench = Bench(rng=Dice(stop))
         promised = 0
         bench.disk.fault = power_cut_after(stop)
         try:
-            for promised in work(bench.open()[0]):  # noqa: B007 - the last one reached counts
+            for promised in work(bench.open()[0]):  # noqa: B007  # only the last value is used
                 pass
         except PowerCut:
             pass
@@ -134,7 +134,7 @@ def power_cut_after(operations: int) -> Callable[[str, Path], None]:
 # --- damage
 
 
-def test_every_prefix_of_a_segment_opens_with_a_prefix_of_the_log_or_says_why_not() -> None:
+def test_every_prefix_of_a_segment_opens_as_a_prefix_of_the_log_or_raises() -> None:
     bench = Bench(limits=Limits(wal_segment_bytes=1000))
     wal, _ = bench.open()
     append(wal, 1, 2)
@@ -172,12 +172,12 @@ def test_damage_before_the_watermark_is_corruption_that_names_file_and_offset(
             bench.disk = image.copy()
             bench.disk.rot(path, offset)
             if path == bench.paths()[-1] and offset >= used - 150:
-                continue  # the last batch: no later record tells that it was durable
+                continue  # the last batch: no later record shows that it was durable
             with pytest.raises((CorruptWal, WrongDataDirectory), match=str(path)):
                 bench.open()
 
 
-def test_damage_in_the_last_unacknowledged_batch_is_cut_and_told(bench: Bench) -> None:
+def test_damage_in_the_last_unacknowledged_batch_is_truncated_and_reported(bench: Bench) -> None:
     wal, _ = bench.open()
     append(wal, 1, 3)
     wal.sync()
@@ -214,8 +214,8 @@ def test_a_missing_first_segment_is_corruption_unless_it_was_released(bench: Ben
         bench.open()
 
 
-def test_an_intact_record_that_continues_another_log_is_cut(bench: Bench) -> None:
-    """What an earlier cut left behind must not come back when the place before it fits again."""
+def test_an_intact_record_from_another_chain_is_truncated(bench: Bench) -> None:
+    """A record left by an earlier truncation must not reappear when the offsets line up again."""
     wal, _ = bench.open()
     append(wal, 1, 1)
     wal.sync()
@@ -229,7 +229,7 @@ def test_an_intact_record_that_continues_another_log_is_cut(bench: Bench) -> Non
     assert bench.open()[1].notes == []
 
 
-def test_a_power_cut_while_unpromised_segments_are_dropped_leaves_no_gap(bench: Bench) -> None:
+def test_a_power_cut_while_unacknowledged_segments_are_dropped_leaves_no_gap(bench: Bench) -> None:
     wal, _ = bench.open()
     append(wal, 1, 5)
     wal.sync()
@@ -249,7 +249,7 @@ def test_a_power_cut_while_unpromised_segments_are_dropped_leaves_no_gap(bench: 
         assert indexes(bench.open()[1])[:5] == [1, 2, 3, 4, 5]
 
 
-# --- whose log
+# --- identity
 
 
 @pytest.mark.parametrize(
@@ -259,7 +259,9 @@ def test_a_power_cut_while_unpromised_segments_are_dropped_leaves_no_gap(bench: 
         (WalIdentity(ClusterId(0xC1), MemberId(0xA2)), "belongs to member a1, not to a2"),
     ],
 )
-def test_the_log_of_another_is_refused(bench: Bench, identity: WalIdentity, text: str) -> None:
+def test_the_log_of_another_member_or_cluster_is_refused(
+    bench: Bench, identity: WalIdentity, text: str
+) -> None:
     bench.open()
     with pytest.raises(WrongDataDirectory, match=text):
         bench.open(identity)
@@ -277,7 +279,7 @@ def test_an_unknown_format_version_is_refused(bench: Bench) -> None:
 
 
 @pytest.mark.parametrize("point", ["wal_before_write", "wal_before_sync", "wal_before_create"])
-def test_the_first_failure_is_final_and_noted(bench: Bench, point: str) -> None:
+def test_the_first_failure_is_permanent_and_recorded(bench: Bench, point: str) -> None:
     def fail() -> None:
         raise OSError(5, "gone")
 
@@ -300,10 +302,8 @@ def test_the_first_failure_is_final_and_noted(bench: Bench, point: str) -> None:
 
 
 @pytest.mark.parametrize("is_noted", [True, False])
-def test_after_a_failed_sync_what_is_recovered_is_written_anew(
-    bench: Bench, is_noted: bool
-) -> None:
-    """The page cache calls it clean, though it never reached the disk."""
+def test_after_a_failed_sync_the_recovered_tail_is_rewritten(bench: Bench, is_noted: bool) -> None:
+    """The page cache marks the data clean, although it never reached the disk."""
     wal, _ = bench.open()
     append(wal, 1, 3)
 
@@ -353,7 +353,7 @@ def test_disks_agree_on_names_contents_and_errors(place: tuple[Disk, Path]) -> N
         disk.open(directory / "c")
 
 
-def test_a_log_on_the_real_disk_comes_back(place: tuple[Disk, Path]) -> None:
+def test_a_log_on_the_real_disk_can_be_reopened(place: tuple[Disk, Path]) -> None:
     disk, directory = place
     limits = Limits(wal_segment_bytes=5000)
 
