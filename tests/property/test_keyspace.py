@@ -206,17 +206,17 @@ class KeyspaceMachine(RuleBasedStateMachine):
     def read(self, query: RangeQuery, back: int, which: int) -> None:
         with self._a_view(which) as (view, model):
             revision = model.revision + 1 - back % (model.revision + 2)
-            asked = _at(query, revision)
+            at_revision = _at(query, revision)
             if revision > model.revision:
                 with pytest.raises(FutureRevision):
-                    view.range(asked)
+                    view.range(at_revision)
             elif 0 < revision < model.compact_revision:
                 with pytest.raises(Compacted):
-                    view.range(asked)
+                    view.range(at_revision)
             else:
-                _check_range(view.range(asked), model, asked)
-                plain = run_range(view._txn, asked, view.revision)
-                _check_range(plain, model, asked)
+                _check_range(view.range(at_revision), model, at_revision)
+                uncached = run_range(view._txn, at_revision, view.revision)
+                _check_range(uncached, model, at_revision)
 
     @rule(keys=RANGES, limit=st.integers(1, 4), back=BACK, is_current=st.booleans())
     def begin_pages(self, keys: KeyRange, limit: int, back: int, is_current: bool) -> None:

@@ -25,12 +25,12 @@ def probes(*of: KeyRange) -> set[bytes]:
 
 @given(st.lists(ranges, max_size=6), ranges.filter(lambda keys: not keys.is_empty))
 def test_a_range_is_covered_exactly_if_every_key_of_it_is(
-    granted: list[KeyRange], asked: KeyRange
+    granted: list[KeyRange], requested: KeyRange
 ) -> None:
-    wanted = [key for key in probes(asked, *granted) if key in asked]
+    wanted = [key for key in probes(requested, *granted) if key in requested]
     covered = all(any(key in keys for keys in granted) for key in wanted)
 
-    assert Intervals(granted).covers(asked) == covered
+    assert Intervals(granted).covers(requested) == covered
 
 
 @given(st.sampled_from(TYPES), st.sampled_from(Access), ends)

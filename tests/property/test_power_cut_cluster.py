@@ -102,8 +102,8 @@ class World:
         put.value = b"%d " % self._numbers + self.rng.randbytes(self.rng.choice(SIZES))
         if self.rng.random() < 0.2:
             request.success.add().request_delete_range.key = self.rng.choice(KEYS) + b"/none"
-        noted = _Acknowledged(self.acknowledged[key], put.value)
-        self.lab.ask(machine, "KV/Txn", request, noted)
+        recorder = _Acknowledged(self.acknowledged[key], put.value)
+        self.lab.ask(machine, "KV/Txn", request, recorder)
 
     def _cut(self, machine: Machine) -> None:
         keyspaces = self.keyspaces[machine.id - 1]
@@ -137,12 +137,12 @@ class World:
     def _check_acknowledged(self) -> None:
         """Every acknowledged write keeps its revision, and its key is at that revision or later."""
         leader = self.lab.leader()
-        answered = {key: list(writes) for key, writes in self.acknowledged.items()}
+        acknowledged = {key: list(writes) for key, writes in self.acknowledged.items()}
         request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0")
-        answer = self.lab.call(leader, "KV/Range", request, rpc_pb2.RangeResponse)
-        assert isinstance(answer, rpc_pb2.RangeResponse), answer
-        found = {kv.key: kv.mod_revision for kv in answer.kvs}
-        for key, writes in answered.items():
+        response = self.lab.call(leader, "KV/Range", request, rpc_pb2.RangeResponse)
+        assert isinstance(response, rpc_pb2.RangeResponse), response
+        found = {kv.key: kv.mod_revision for kv in response.kvs}
+        for key, writes in acknowledged.items():
             for revision, value in writes:
                 assert found[key] >= revision
                 assert decode_key_value(self._state(revision)[key]).value == value
@@ -156,9 +156,9 @@ class _Acknowledged(list[Answer]):
         self._writes = writes
         self._value = value
 
-    def append(self, answer: Answer) -> None:
-        if isinstance(answer, bytes):
-            revision = rpc_pb2.TxnResponse.FromString(answer).header.revision
+    def append(self, response: Answer) -> None:
+        if isinstance(response, bytes):
+            revision = rpc_pb2.TxnResponse.FromString(response).header.revision
             self._writes.append((revision, self._value))
 
 

@@ -213,11 +213,11 @@ class Run:
             self.member.member._admission.tick()
         revision, disk_bytes = await self._revision(), self._disk_bytes()
 
-        (answer,), cost = await self.member.measure(_path(request), [raw])
+        (response,), cost = await self.member.measure(_path(request), [raw])
 
-        code = int(answer.headers["grpc-status"])
+        code = int(response.headers["grpc-status"])
         if code != Code.OK:
-            assert code in REFUSALS, answer.headers
+            assert code in REFUSALS, response.headers
             assert await self._revision() == revision
         assert self._disk_bytes() - disk_bytes <= DISK_MULTIPLE * written + DISK_BASE
         assert cost.memory_bytes <= MEMORY_MULTIPLE * (written + touched.sorted_bytes) + MEMORY_BASE
@@ -229,8 +229,8 @@ class Run:
         self.sizes[b"still writable"] = 0
 
     async def _call(self, request: Message) -> bytes:
-        (answer,) = await self.member.calls(_path(request), [request.SerializeToString()])
-        return answer.message
+        (response,) = await self.member.calls(_path(request), [request.SerializeToString()])
+        return response.message
 
     async def _revision(self) -> int:
         return RangeResponse.FromString(await self._call(RangeRequest(key=b"-"))).header.revision

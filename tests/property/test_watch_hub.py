@@ -30,7 +30,7 @@ Request = list[tuple[bytes, int | None]]
 """Keys and the sizes of their new values; None deletes."""
 Transaction = list[Request]
 
-turns = st.lists(writes, min_size=1, max_size=4)
+transactions = st.lists(writes, min_size=1, max_size=4)
 ranges = st.sampled_from(
     [
         KeyRange(b"\x00", None),
@@ -103,7 +103,7 @@ class HubMachine(RuleBasedStateMachine):
         unsent=st.sampled_from([1, 200, 1000, 100_000]),
         revisions_max=st.sampled_from([1, 2, 7]),
         message=st.sampled_from([60, 150, 10_000]),
-        past=st.lists(turns, max_size=3),
+        past=st.lists(transactions, max_size=3),
         first=st.lists(creates, min_size=1, max_size=4),
     )
     def begin(
@@ -144,16 +144,16 @@ class HubMachine(RuleBasedStateMachine):
         ]
         return [self.history.write(*done)] if done else []
 
-    @rule(requests=turns)
+    @rule(requests=transactions)
     def publish(self, requests: Transaction) -> None:
         self.hub.publish([revision for changes in requests for revision in self.write(changes)])
 
-    @rule(several=st.lists(turns, min_size=2, max_size=5))
+    @rule(several=st.lists(transactions, min_size=2, max_size=5))
     def publish_several(self, several: list[Transaction]) -> None:
         for requests in several:
             self.publish(requests)
 
-    @rule(requests=turns, compact=st.booleans())
+    @rule(requests=transactions, compact=st.booleans())
     def install_snapshot(self, requests: Transaction, compact: bool) -> None:
         for changes in requests:
             self.write(changes)

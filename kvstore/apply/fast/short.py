@@ -34,7 +34,7 @@ _ALWAYS_SHORT: Final = frozenset(
 
 
 class ShortEntry(NamedTuple):
-    """A decoded short entry, which `Turn.apply` does not need to decode again."""
+    """A decoded short entry, which `ApplyTxn.apply` does not need to decode again."""
 
     batches: list[tuple[BatchId, list[Run]]]
     changes: int

@@ -115,13 +115,13 @@ TXN.success.add().request_put.CopyFrom(PUT)
 
 def test_simple_puts_and_mapped_txns_from_a_peer_are_accepted() -> None:
     (mapped,) = mapped_txns([TXN.SerializeToString()]) or []
-    plain = [
+    simple = [
         (int(OperationKind.PLAIN_PUT), [PUT.SerializeToString()] * 2),
         (int(OperationKind.PLAIN_TXN), [mapped]),
     ]
     batch_id = BatchId(MemberId(1), 1, 1)
 
-    assert check_batch(encode_batch(batch_id, plain)) == batch_id
+    assert check_batch(encode_batch(batch_id, simple)) == batch_id
 
 
 @pytest.mark.parametrize(
@@ -137,8 +137,8 @@ def test_simple_puts_and_mapped_txns_from_a_peer_are_accepted() -> None:
 def test_a_peers_request_that_does_not_match_its_kind_is_refused(
     kind: OperationKind, payload: bytes
 ) -> None:
-    plain = rpc_pb2.PutRequest(key=b"k", value=b"v").SerializeToString()
-    payloads = [payload] if kind is OperationKind.PLAIN_TXN else [plain, payload]
+    simple = rpc_pb2.PutRequest(key=b"k", value=b"v").SerializeToString()
+    payloads = [payload] if kind is OperationKind.PLAIN_TXN else [simple, payload]
 
     with pytest.raises(ValueError, match="that is not"):
         check_batch(encode_batch(BatchId(MemberId(1), 1, 1), [(kind, payloads)]))

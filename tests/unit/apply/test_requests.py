@@ -41,11 +41,11 @@ def test_the_most_common_put_is_a_simple_put(key_bytes: int) -> None:
 
 
 def test_one_put_of_another_shape_leaves_all_of_them_to_the_library() -> None:
-    plain = rpc_pb2.PutRequest(key=b"a", value=b"1").SerializeToString()
+    simple = rpc_pb2.PutRequest(key=b"a", value=b"1").SerializeToString()
     leased = rpc_pb2.PutRequest(key=b"b", value=b"2", lease=7).SerializeToString()
 
-    assert are_simple_puts([plain, plain])
-    assert not are_simple_puts([plain, leased])
+    assert are_simple_puts([simple, simple])
+    assert not are_simple_puts([simple, leased])
 
 
 requests = st.builds(

@@ -46,13 +46,13 @@ def test_a_second_opener_is_refused_and_the_first_not_disturbed(tmp_path: Path) 
 @pytest.mark.slow
 def test_another_process_is_refused(tmp_path: Path) -> None:
     backend = filled(tmp_path)
-    program = (
+    script = (
         "import sys, pathlib\n"
         "from kvstore.backend.lmdb_backend import LmdbBackend\n"
         "LmdbBackend(pathlib.Path(sys.argv[1]), quota_bytes=1)\n"
     )
     ended = subprocess.run(
-        [sys.executable, "-c", program, str(tmp_path)], capture_output=True, text=True, check=False
+        [sys.executable, "-c", script, str(tmp_path)], capture_output=True, text=True, check=False
     )
     assert ended.returncode == 1
     assert "KeyspaceInUse" in ended.stderr

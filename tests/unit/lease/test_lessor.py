@@ -16,7 +16,7 @@ class World:
     def __init__(self) -> None:
         self.backend = MemoryBackend()
         self.lessor = Lessor()
-        self.answers: list[int | NotPrimaryLessor] = []
+        self.renewals: list[int | NotPrimaryLessor] = []
 
     def grant(self, *leases: LeaseId, ttl_s: int = 10, now: float = 0.0) -> None:
         txn = self.backend.begin_write()
@@ -63,9 +63,9 @@ class World:
 
     def renew(self, lease: LeaseId, now: float) -> list[int | NotPrimaryLessor]:
         """Return the results that are reported immediately."""
-        before = len(self.answers)
-        self.lessor.renew(lease, now, self.answers.append)
-        return self.answers[before:]
+        before = len(self.renewals)
+        self.lessor.renew(lease, now, self.renewals.append)
+        return self.renewals[before:]
 
 
 @pytest.fixture
@@ -195,7 +195,7 @@ def test_an_expired_lease_is_not_revived_and_renews_to_zero_after_its_revoke(
     assert leader.lessor.expired(10.5, 10) == [A]
     assert leader.renew(A, now=10.5) == []
     leader.revoke(A, now=11.0)
-    assert leader.answers == [0, 0]
+    assert leader.renewals == [0, 0]
     assert leader.renew(A, now=11.0) == [0]
 
 
@@ -203,7 +203,7 @@ def test_a_renewal_waiting_for_a_revoke_fails_when_leadership_is_lost(leader: Wo
     leader.grant(A, ttl_s=10)
     leader.renew(A, now=11.0)
     leader.lessor.demote()
-    assert [type(answer) for answer in leader.answers] == [NotPrimaryLessor]
+    assert [type(result) for result in leader.renewals] == [NotPrimaryLessor]
 
 
 def test_an_expired_lease_is_proposed_again_after_three_seconds_until_it_is_gone(

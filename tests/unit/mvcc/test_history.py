@@ -13,8 +13,8 @@ def test_changes_stop_before_the_revision_that_would_exceed_the_size_limit(
     view = keyspace.store.view()
     at, found = 2, []
     while at <= keyspace.store.revision:
-        turn, at = view.changes(EVERYTHING, at, keyspace.store.revision, 1000)
-        found.append([revision for revision, _ in turn])
+        page, at = view.changes(EVERYTHING, at, keyspace.store.revision, 1000)
+        found.append([revision for revision, _ in page])
     view.close()
 
     assert found == [[2, 3], [4], [5], [6]], "what was there before counts as well"

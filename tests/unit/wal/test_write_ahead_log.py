@@ -301,15 +301,17 @@ def test_the_first_failure_is_permanent_and_recorded(bench: Bench, point: str) -
     assert bench.open()[1].failure == ""
 
 
-@pytest.mark.parametrize("is_noted", [True, False])
-def test_after_a_failed_sync_the_recovered_tail_is_rewritten(bench: Bench, is_noted: bool) -> None:
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_after_a_failed_sync_the_recovered_tail_is_rewritten(
+    bench: Bench, is_recorded: bool
+) -> None:
     """The page cache marks the data clean, although it never reached the disk."""
     wal, _ = bench.open()
     append(wal, 1, 3)
 
     def fault(operation: str, path: Path) -> None:
         if operation == "sync":
-            if is_noted:
+            if is_recorded:
                 bench.disk.fault = None
             raise OSError(5, "lost")
 
