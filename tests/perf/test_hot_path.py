@@ -272,15 +272,15 @@ def one_more_future() -> None:
     _ = asyncio.get_running_loop().create_future()
 
 
-def plant(work: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
+def inject(work: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
     """Add `work` to every request."""
 
-    def planted_stream(stream_id: int, window: int, *, is_remote_closed: bool = False) -> Stream:
+    def slower_stream(stream_id: int, window: int, *, is_remote_closed: bool = False) -> Stream:
         work()
         return Stream(stream_id, window, is_remote_closed=is_remote_closed)
 
     for module in (connection, fast):
-        monkeypatch.setattr(module, "Stream", planted_stream)
+        monkeypatch.setattr(module, "Stream", slower_stream)
 
 
 @pytest.mark.parametrize(
@@ -294,7 +294,7 @@ def plant(work: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
 def test_extra_work_per_put_is_detected(
     work: Callable[[], None], limit: str, measure: Measure, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plant(work, monkeypatch)
+    inject(work, monkeypatch)
 
     with pytest.raises(AssertionError, match=limit):
         check(measure(PUT), PUT)
@@ -304,7 +304,7 @@ def test_an_extra_kilobyte_per_put_is_detected(
     measure: Measure, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kept: list[bytes] = []
-    plant(lambda: kept.append(bytes(1024)), monkeypatch)
+    inject(lambda: kept.append(bytes(1024)), monkeypatch)
 
     with pytest.raises(AssertionError, match=r"^allocations"):
         check(measure(PUT), PUT)

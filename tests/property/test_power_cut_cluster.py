@@ -23,7 +23,7 @@ from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.mvcc import RangeQuery, decode_key_value
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer
+from tests.simulation.members.calls import CallResult
 from tests.simulation.members.machine import Machine
 from tests.support.keyspace import EVERYTHING
 from tests.support.power_cut_keyspaces import PowerCutKeyspaces, small_data_files
@@ -95,7 +95,7 @@ class World:
         self._numbers += 1
         if self.rng.random() < 0.1:
             revision = self.lab.oracle.last_revision - 5
-            self.lab.ask(machine, "KV/Compact", rpc_pb2.CompactionRequest(revision=revision), [])
+            self.lab.submit(machine, "KV/Compact", rpc_pb2.CompactionRequest(revision=revision), [])
         request = rpc_pb2.TxnRequest()
         put = request.success.add().request_put
         put.key = key
@@ -103,7 +103,7 @@ class World:
         if self.rng.random() < 0.2:
             request.success.add().request_delete_range.key = self.rng.choice(KEYS) + b"/none"
         recorder = _Acknowledged(self.acknowledged[key], put.value)
-        self.lab.ask(machine, "KV/Txn", request, recorder)
+        self.lab.submit(machine, "KV/Txn", request, recorder)
 
     def _cut(self, machine: Machine) -> None:
         keyspaces = self.keyspaces[machine.id - 1]
@@ -148,7 +148,7 @@ class World:
                 assert decode_key_value(self._state(revision)[key]).value == value
 
 
-class _Acknowledged(list[Answer]):
+class _Acknowledged(list[CallResult]):
     """Records the response to a write."""
 
     def __init__(self, writes: list[tuple[int, bytes]], value: bytes) -> None:
@@ -156,7 +156,7 @@ class _Acknowledged(list[Answer]):
         self._writes = writes
         self._value = value
 
-    def append(self, response: Answer) -> None:
+    def append(self, response: CallResult) -> None:
         if isinstance(response, bytes):
             revision = rpc_pb2.TxnResponse.FromString(response).header.revision
             self._writes.append((revision, self._value))

@@ -10,7 +10,7 @@ from tests.simulation.runner import Simulation, main
 PROBES = (
     "election",
     "write acknowledged",
-    "read answered",
+    "read served",
     "compaction",
     "snapshot installed",
     "membership change",

@@ -39,7 +39,7 @@ class Checkers:
     def fail(self, guarantee: str, detail: str) -> NoReturn:
         raise Violation(guarantee, f"{detail} (at {self._world.now - START:.4f} s)")
 
-    def note(self, what: str) -> None:
+    def record(self, what: str) -> None:
         """Count an event that should occur in some seeds."""
         self.counts[what] += 1
 
@@ -68,7 +68,7 @@ class Checkers:
         if known is not None:
             self.fail("one_leader_a_term", f"{known} and {node} lead term {term}")
         self._leaders[term] = node
-        self.note("election")
+        self.record("election")
         committed = self.committed
         if term > committed.leader_term and term_of_committed != committed.term:
             self.fail(
@@ -123,11 +123,11 @@ class Checkers:
         index = self._index_of.get(command)
         if index is None:
             self.fail("no_false_acknowledgement", f"{node}: {command!r}")
-        self.note("write acknowledged")
+        self.record("write acknowledged")
         self.acknowledged_index = max(self.acknowledged_index, index)
 
     def reads(self, node: MemberId, applied: LogIndex, acknowledged_before: int) -> None:
         """Check that a read sees every write acknowledged before it started."""
-        self.note("read answered")
+        self.record("read served")
         if applied < acknowledged_before:
             self.fail("no_stale_read", f"{node} at {applied}, {acknowledged_before} was known")

@@ -16,8 +16,8 @@ from tests.support.world import START, World
 
 _CONVERGENCE_S = 300.0
 _MEMBERS_MAX = 6
-_READS_AT_ONCE = 3
-_MERCY = 0.75
+_CONCURRENT_READS = 3
+_SKIP_FAULT = 0.75
 """The probability of skipping a fault in a run that only needs more operations to count."""
 _CUT_SHORT_S = 0.2
 _BACKLOG_MAX = 200
@@ -72,7 +72,7 @@ class Cluster:
     @property
     def operations(self) -> int:
         """The number of completed client operations."""
-        return self.counts["write acknowledged"] + self.counts["read answered"]
+        return self.counts["write acknowledged"] + self.counts["read served"]
 
     # --- machines
 
@@ -98,12 +98,12 @@ class Cluster:
         return [member for member in self.members.values() if member.is_alive]
 
     @property
-    def _awake(self) -> list[HashChainMember]:
+    def _running(self) -> list[HashChainMember]:
         return [member for member in self._alive if not member.is_paused]
 
     @property
     def _leaders(self) -> list[HashChainMember]:
-        return [member for member in self._awake if member.is_leader]
+        return [member for member in self._running if member.is_leader]
 
     def _restart(self, member: HashChainMember) -> None:
         if not member.is_alive and not member.is_removed:
@@ -170,21 +170,21 @@ class Cluster:
     def _read(self) -> None:
         # Half of the reads go to nodes that consider themselves leader: a deposed one must not
         # serve them.
-        asked = self._leaders if self.world.rng.random() < 0.5 else self._awake
-        if asked:
-            member = self.world.rng.choice(asked)
-            for _ in range(self.world.rng.randint(1, _READS_AT_ONCE)):
+        candidates = self._leaders if self.world.rng.random() < 0.5 else self._running
+        if candidates:
+            member = self.world.rng.choice(candidates)
+            for _ in range(self.world.rng.randint(1, _CONCURRENT_READS)):
                 member.read()
 
     def _compact(self) -> None:
-        for member in self._awake:
+        for member in self._running:
             if self.world.rng.random() < 0.5:
                 member.compact(self.world.rng.randint(0, self.profile.retained_entries))
 
     def _transfer(self) -> None:
         for leader in self._leaders:
-            if leader.hand_over():
-                self.checkers.note("fault: transfer")
+            if leader.transfer_leadership():
+                self.checkers.record("fault: transfer")
 
     # --- membership
 
@@ -217,7 +217,7 @@ class Cluster:
         if newcomer is not None:
             self._add(newcomer, Membership()).start()
         if rng.random() < self.profile.change_crashes:
-            self.checkers.note("fault: change_cut_short")
+            self.checkers.record("fault: change_cut_short")
             leader.stall_disk(_CUT_SHORT_S)
             self.world.after(rng.uniform(0.0, _CUT_SHORT_S), self._crash, [leader])
 
@@ -226,13 +226,13 @@ class Cluster:
     def _fault(self) -> None:
         rng, weights = self.world.rng, self.profile.weights
         is_late = self.world.now - START > self.faults_for_s
-        if is_late and faults_in(self.counts) >= FAULTS_MIN and rng.random() < _MERCY:
+        if is_late and faults_in(self.counts) >= FAULTS_MIN and rng.random() < _SKIP_FAULT:
             return
         kind = rng.choice([name for name, weight in weights.items() for _ in range(weight)])
         present = sorted(node_id for node_id, each in self.members.items() if not each.is_removed)
-        if not self._alive or (len(present) < 2 and kind not in _LONELY_FAULTS):
+        if not self._alive or (len(present) < 2 and kind not in _SINGLE_NODE_FAULTS):
             return
-        self.checkers.note(f"fault: {kind}")
+        self.checkers.record(f"fault: {kind}")
         self._faults[kind](present)
 
     def _crash_one(self, present: list[MemberId]) -> None:
@@ -308,7 +308,7 @@ class Cluster:
         while self.world.now < end:
             self.world.run(self.world.now + 1.0)
             if len(self._leaders) == 1 and self._agrees_with(self._leaders[0]):
-                self.checkers.note("converged")
+                self.checkers.record("converged")
                 return
         states = ", ".join(member.describe() for member in self.members.values())
         self.checkers.fail("convergence", f"not after {_CONVERGENCE_S:.0f} s: {states}")
@@ -330,4 +330,4 @@ class Cluster:
         )
 
 
-_LONELY_FAULTS = {"crash", "crash_all", "slow_disk", "pause"}
+_SINGLE_NODE_FAULTS = {"crash", "crash_all", "slow_disk", "pause"}

@@ -112,7 +112,7 @@ class HashChainMember:
         self._reads: list[_Read] = []
         self._snapshot_after: dict[MemberId, float] = {}
         self._held_up: deque[tuple[MemberId, bytes, bool]] = deque()
-        self._is_turn_due = False
+        self._is_scheduled = False
         self._last_sync_at = 0.0
         self._under_way: list[SyncJob] = []
         self._commit_seen = LogIndex(1)
@@ -202,7 +202,7 @@ class HashChainMember:
         except NotLeader:
             return
         self._pending[index] = (self.engine.term, command)
-        self._turn_soon()
+        self._schedule_iteration()
 
     def propose_membership(self, membership: Membership) -> bool:
         try:
@@ -210,16 +210,16 @@ class HashChainMember:
         except (BadLeaderTransferee, NotLeader, TooManyRequests):
             return False
         self._after_step()
-        self._turn_soon()
+        self._schedule_iteration()
         return True
 
-    def hand_over(self) -> bool:
+    def transfer_leadership(self) -> bool:
         """Start a leadership transfer."""
         try:
             self.engine.transfer_leadership()
         except (NotLeader, BadLeaderTransferee):
             return False
-        self._turn_soon()
+        self._schedule_iteration()
         return True
 
     def read(self) -> None:
@@ -228,13 +228,13 @@ class HashChainMember:
 
         def done(outcome: LogIndex | RpcError) -> None:
             if isinstance(outcome, RpcError):
-                self._checkers.note(f"read failed: {type(outcome).__name__}")
+                self._checkers.record(f"read failed: {type(outcome).__name__}")
             elif incarnation == self._incarnation:
                 self._reads.append(_Read(before, outcome))
-                self._turn_soon()
+                self._schedule_iteration()
 
         self.engine.read_index(done)
-        self._turn_soon()
+        self._schedule_iteration()
 
     # --- the machine's keyspace
 
@@ -245,7 +245,7 @@ class HashChainMember:
     def compact(self, retained: int) -> None:
         durable = self._generations[self._generation].index
         if durable - retained > self.journal.first_index:
-            self._checkers.note("compaction")
+            self._checkers.record("compaction")
         self.engine.compact(LogIndex(max(durable - retained, 1)))
         self._sync_soon()
 
@@ -254,7 +254,7 @@ class HashChainMember:
     def apply(self, entries: Sequence[Entry]) -> bool:
         checkers, rng = self._checkers, self._world.rng
         if rng.random() < _BUSY:
-            self._turn_soon()
+            self._schedule_iteration()
             return False
         for entry in entries:
             state = self.state
@@ -262,7 +262,7 @@ class HashChainMember:
             membership = state.membership
             if entry.kind is EntryKind.MEMBERSHIP:
                 membership = decode_membership(entry.data)
-                checkers.note("membership change")
+                checkers.record("membership change")
             self.state = State(entry.index, entry.term, chain, membership)
             pending = self._pending.pop(entry.index, None)
             if pending is not None and pending[0] == entry.term:
@@ -320,17 +320,17 @@ class HashChainMember:
             return
         if self._held_up or self.is_paused:
             if not self._held_up:
-                self._world.at(self._paused_until, self._go_on, incarnation)
+                self._world.at(self._paused_until, self._resume, incarnation)
             self._held_up.append((sender, message, is_stale))
             return
         self._take(sender, message, is_stale=is_stale)
 
-    def _go_on(self, incarnation: int) -> None:
+    def _resume(self, incarnation: int) -> None:
         """Deliver the messages queued during a pause, in order."""
         if incarnation != self._incarnation:
             return
         if self.is_paused:
-            self._world.at(self._paused_until, self._go_on, incarnation)
+            self._world.at(self._paused_until, self._resume, incarnation)
             return
         while self._held_up and self.is_alive:
             sender, message, is_stale = self._held_up.popleft()
@@ -342,20 +342,20 @@ class HashChainMember:
         kind, content = message[:1], message[1:]
         if self._world.trace is not None and kind == _RAFT:
             self._world.log(sender, "->", self.node_id, wire.decode(content))
-        is_turn_due = True
+        has_work = True
         try:
             if kind == _RAFT:
-                is_turn_due = self.engine.receive(sender, content)
+                has_work = self.engine.receive(sender, content)
             else:
                 self._install(content)
         except PowerCut:
-            self._checkers.note("power cut inside an installation")
+            self._checkers.record("power cut inside an installation")
             self.crash()
             self._world.after(0.05 + self._world.rng.random(), self._restart)
             return
         self._after_step()
-        if is_turn_due:
-            self._turn_soon()
+        if has_work:
+            self._schedule_iteration()
 
     def _install(self, content: bytes) -> None:
         index, term, chain = (
@@ -370,7 +370,7 @@ class HashChainMember:
         if not self.engine.install_snapshot(state.index, state.term, membership, generation):
             del self._generations[generation]
             return
-        self._checkers.note("snapshot installed")
+        self._checkers.record("snapshot installed")
         self._generation = generation  # recorded in the log, so a restart uses it
         self._crash_point()
         self.state = state
@@ -383,7 +383,7 @@ class HashChainMember:
 
     def _crash_after_vote(self, incarnation: int) -> None:
         if self.is_alive and incarnation == self._incarnation:
-            self._checkers.note("fault: crash after a vote")
+            self._checkers.record("fault: crash after a vote")
             self.crash()
             self._world.after(0.05 * self._world.rng.random(), self._restart)
 
@@ -398,30 +398,30 @@ class HashChainMember:
             return
         pause = self._profile.tick_s * self._world.rng.uniform(0.7, 1.3)
         self._world.after(pause, self._tick, incarnation)
-        self._turn()
+        self._iterate()
 
-    def _turn_soon(self) -> None:
-        if not self._is_turn_due:
-            self._is_turn_due = True
-            self._world.after(self._profile.turn_s, self._turn_due, self._incarnation)
+    def _schedule_iteration(self) -> None:
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._world.after(self._profile.iteration_s, self._run_scheduled, self._incarnation)
 
-    def _turn_due(self, incarnation: int) -> None:
+    def _run_scheduled(self, incarnation: int) -> None:
         if self.is_alive and incarnation == self._incarnation:
-            self._is_turn_due = False
-            self._turn()
+            self._is_scheduled = False
+            self._iterate()
 
-    def _turn(self) -> None:
+    def _iterate(self) -> None:
         if self.is_paused:
             return
         self.engine.turn()
         self.engine.apply()
         if self.engine.applied_index < self.engine.commit_index:
-            self._turn_soon()
+            self._schedule_iteration()
         if self._reads:
-            self._answer_reads()
+            self._serve_reads()
         self._after_step()
 
-    def _answer_reads(self) -> None:
+    def _serve_reads(self) -> None:
         ready = [read for read in self._reads if read.index <= self.state.index]
         self._reads = [read for read in self._reads if read.index > self.state.index]
         for read in ready:
@@ -443,25 +443,25 @@ class HashChainMember:
         self._under_way.remove(job)
         job.run()
         self._wal.finish_sync(job)
-        is_turn_due = self.engine.log_durable()
+        has_work = self.engine.log_durable()
         self._after_step()
-        if is_turn_due:
-            self._turn_soon()
+        if has_work:
+            self._schedule_iteration()
 
     # --- checks after each step
 
     def _after_step(self) -> None:
         engine = self.engine
         if engine.is_leader and engine.term != self._led_term:
-            self._judge_leader()
+            self._check_leader()
         commit = engine.commit_index
         if commit != self._commit_seen:
-            self._judge_commit(commit)
+            self._check_commit(commit)
         if engine.applied_index > commit:
             self._checkers.fail("commit_safety", f"{self.node_id} applied beyond {commit}")
         self._sync_soon()
 
-    def _judge_leader(self) -> None:
+    def _check_leader(self) -> None:
         engine, checkers, journal = self.engine, self._checkers, self.journal
         self._led_term = engine.term
         committed = checkers.committed
@@ -469,7 +469,7 @@ class HashChainMember:
         term = committed.term if is_behind_base else journal.term_at(committed.index)
         checkers.leads(self.node_id, engine.term, term)
 
-    def _judge_commit(self, commit: LogIndex) -> None:
+    def _check_commit(self, commit: LogIndex) -> None:
         engine, checkers, journal = self.engine, self._checkers, self.journal
         if commit < self._commit_seen:
             checkers.fail("commit_safety", f"{self.node_id} went back to {commit}")

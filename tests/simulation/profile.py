@@ -12,7 +12,7 @@ class Profile:
     heartbeat_s: float
     election_s: float
     tick_s: float
-    turn_s: float
+    iteration_s: float
     """How long a member collects messages before its next iteration."""
     delay_s: tuple[float, float]
     leftovers: float
@@ -51,7 +51,7 @@ class Profile:
             heartbeat_s=heartbeat,
             election_s=heartbeat * rng.choice((5, 5, 10)),
             tick_s=heartbeat * rng.choice((0.5, 1.0, 1.0, 1.0)),
-            turn_s=rng.choice((0.0002, 0.005, 0.02)),
+            iteration_s=rng.choice((0.0002, 0.005, 0.02)),
             delay_s=rng.choice(((0.0002, 0.002), (0.001, 0.02), (0.001, heartbeat / 4))),
             leftovers=rng.choice((0.0, 0.5, 1.0)),
             unordered=unordered,

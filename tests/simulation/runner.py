@@ -102,15 +102,15 @@ def _add_all(totals: Totals, outcomes: Iterable[Outcome], *, stop: int) -> None:
             print(f"  ... {totals.seeds} seeds", flush=True)
 
 
-def replacements(totals: Totals, asked: range) -> Iterator[range]:
+def replacements(totals: Totals, requested: range) -> Iterator[range]:
     """Yield seeds after the requested ones, to replace those that did not count.
 
     A few seeds draw the worst case of every fault, so that clients make almost no progress. If more
     than a few do, the members are at fault and nothing is replaced.
     """
-    following = asked.stop
-    while not totals.failures and totals.counted < len(asked) and _few_are_uncounted(totals):
-        missing = len(asked) - totals.counted
+    following = requested.stop
+    while not totals.failures and totals.counted < len(requested) and _few_are_uncounted(totals):
+        missing = len(requested) - totals.counted
         yield range(following, following + missing)
         following += missing
 

@@ -52,8 +52,8 @@ def another_python() -> Path | None:
 
 def _is_version(python: str, version: str) -> bool:
     program = "import sys, venv; print('%d.%d' % sys.version_info[:2])"
-    asked = subprocess.run([python, "-c", program], check=False, capture_output=True, text=True)
-    return asked.stdout.strip() == version
+    completed = subprocess.run([python, "-c", program], check=False, capture_output=True, text=True)
+    return completed.stdout.strip() == version
 
 
 @pytest.mark.slow

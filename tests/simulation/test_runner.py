@@ -23,13 +23,13 @@ def totals(seeds: int, *, idle: int) -> Totals:
 
 def test_seeds_that_do_not_count_are_replaced() -> None:
     run = totals(2000, idle=2)
-    asked = []
+    requested = []
     for others in replacements(run, range(2000)):
-        asked.append(others)
-        run.add(outcome(others[0], operations=0 if len(asked) == 1 else OPERATIONS_MIN))
+        requested.append(others)
+        run.add(outcome(others[0], operations=0 if len(requested) == 1 else OPERATIONS_MIN))
         for seed in others[1:]:
             run.add(outcome(seed))
-    assert asked == [range(2000, 2002)]
+    assert requested == [range(2000, 2002)]
     assert problems(SIMULATION, run) == ["3 seeds saw too little to count"]
 
 

@@ -12,7 +12,7 @@ from kvstore.base.limits import Limits
 from kvstore.raft.consensus import Membership
 from kvstore.raft.timing import RaftTiming
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status, StreamRequest, UnaryRequest, Wire
+from tests.simulation.members.calls import CallResult, Status, StreamRequest, UnaryRequest, Wire
 from tests.simulation.members.machine import Machine
 from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.profile import Profile
@@ -23,7 +23,7 @@ from tests.support.world import World
 _Response = TypeVar("_Response", bound=Message)
 
 ELECTION_S = 0.5
-_PATIENCE_S = 30.0
+_TIMEOUT_S = 30.0
 _CALM_SEED = 1
 _HEALTHY_S = 6.0
 """Membership changes are allowed after this long without a fault."""
@@ -144,53 +144,53 @@ class MemberLab:
         token: str = "",
     ) -> _Response | Status:
         """Send a unary RPC, and wait for its response."""
-        answers: list[Answer] = []
-        self.ask(machine, path, request, answers, token=token)
-        for _ in range(int(_PATIENCE_S / 0.01)):
-            if answers:
+        results: list[CallResult] = []
+        self.submit(machine, path, request, results, token=token)
+        for _ in range(int(_TIMEOUT_S / 0.01)):
+            if results:
                 break
             self.elapse(0.01)
-        (answer,) = answers
-        return answer if isinstance(answer, Status) else response.FromString(answer)
+        (result,) = results
+        return result if isinstance(result, Status) else response.FromString(result)
 
-    def ask(
+    def submit(
         self,
         machine: Machine,
         path: str,
         request: Message,
-        answers: list[Answer],
+        results: list[CallResult],
         *,
         token: str = "",
     ) -> None:
-        """Send a unary RPC without waiting. Its response is appended to `responses`."""
+        """Send a unary RPC without waiting. Its response is appended to `results`."""
         UnaryRequest(
             self._wire,
             machine,
             f"/etcdserverpb.{path}",
             request.SerializeToString(),
-            answers.append,
-            timeout_s=_PATIENCE_S,
+            results.append,
+            timeout_s=_TIMEOUT_S,
             token=token,
         )
 
     def put(self, machine: Machine, key: bytes, value: bytes, lease: int = 0) -> None:
         """Put a key, and assert success."""
         request = rpc_pb2.PutRequest(key=key, value=value, lease=lease)
-        answer = self.call(machine, "KV/Put", request, rpc_pb2.PutResponse)
-        assert isinstance(answer, rpc_pb2.PutResponse), answer
+        result = self.call(machine, "KV/Put", request, rpc_pb2.PutResponse)
+        assert isinstance(result, rpc_pb2.PutResponse), result
 
     def value(self, machine: Machine, key: bytes) -> bytes | None:
         """Read a key, and assert success."""
         request = rpc_pb2.RangeRequest(key=key)
-        answer = self.call(machine, "KV/Range", request, rpc_pb2.RangeResponse)
-        assert isinstance(answer, rpc_pb2.RangeResponse), answer
-        return answer.kvs[0].value if answer.kvs else None
+        result = self.call(machine, "KV/Range", request, rpc_pb2.RangeResponse)
+        assert isinstance(result, rpc_pb2.RangeResponse), result
+        return result.kvs[0].value if result.kvs else None
 
     def grant(self, machine: Machine, lease: int, ttl_s: int) -> None:
         """Grant a lease, and assert success."""
         request = rpc_pb2.LeaseGrantRequest(ID=lease, TTL=ttl_s)
-        answer = self.call(machine, "Lease/LeaseGrant", request, rpc_pb2.LeaseGrantResponse)
-        assert isinstance(answer, rpc_pb2.LeaseGrantResponse), answer
+        result = self.call(machine, "Lease/LeaseGrant", request, rpc_pb2.LeaseGrantResponse)
+        assert isinstance(result, rpc_pb2.LeaseGrantResponse), result
 
     def watch(self, machine: Machine, request: rpc_pb2.WatchCreateRequest) -> "Watched":
         """Create a watch, and wait until it is confirmed."""
@@ -210,7 +210,7 @@ class MemberLab:
             self._wire, machine, "/etcdserverpb.Lease/LeaseKeepAlive", reader, message_s=0.0001
         )
         stream.request(rpc_pb2.LeaseKeepAliveRequest(ID=lease).SerializeToString())
-        for _ in range(int(_PATIENCE_S / 0.01)):
+        for _ in range(int(_TIMEOUT_S / 0.01)):
             if reader.message is not None or reader.status is not None:
                 break
             self.elapse(0.01)

@@ -5,15 +5,15 @@ Two members are connected as long as either can dial the other: one connection s
 
 from kvstore.base.ids import MemberId
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status
+from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.clients import Recorder
 
-_PATIENCE_S = 0.5
+_RETRY_S = 0.5
 
 
-def address_of(founder: MemberId) -> str:
+def address_of(member: MemberId) -> str:
     """Return the peer URL of an initial member."""
-    return f"http://m{founder}:2380"
+    return f"http://m{member}:2380"
 
 
 class Addresses:
@@ -27,10 +27,10 @@ class Addresses:
         self._recorder = recorder
         self._world = recorder.world
         self._machines = recorder.cluster.machines
-        self._note = recorder.cluster.oracle.note
+        self._record = recorder.cluster.oracle.record
         self._true = {member: address_of(member) for member in self._machines}
-        founders = sorted(self._machines)
-        self._moving = founders[-1:] if recorder.cluster.profile.has_operator else founders[1:]
+        initial = sorted(self._machines)
+        self._moving = initial[-1:] if recorder.cluster.profile.has_operator else initial[1:]
         self._typos = 0
         self.are_right = True
         """Whether the last completed check found all stored addresses correct."""
@@ -54,9 +54,9 @@ class Addresses:
         """Fix wrong addresses until none is left, then set `are_right`."""
         self.are_right = False
 
-        def listed(answer: Answer) -> None:
-            if not isinstance(answer, Status):
-                known = rpc_pb2.MemberListResponse.FromString(answer).members
+        def listed(result: CallResult) -> None:
+            if not isinstance(result, Status):
+                known = rpc_pb2.MemberListResponse.FromString(result).members
                 wrong = [
                     MemberId(member.ID)
                     for member in known
@@ -66,7 +66,7 @@ class Addresses:
                     self.are_right = True
                     return
                 self._update(wrong[0], self._true[wrong[0]])
-            self._world.after(_PATIENCE_S, self.correct)
+            self._world.after(_RETRY_S, self.correct)
 
         request = rpc_pb2.MemberListRequest(linearizable=True)
         self._recorder.send("mover", "/etcdserverpb.Cluster/MemberList", request, listed)
@@ -76,9 +76,9 @@ class Addresses:
         return not known or two not in self._true or self._true[two] in known
 
     def _update(self, member: MemberId, url: str) -> None:
-        def updated(answer: Answer) -> None:
-            is_refused = isinstance(answer, Status)
-            self._note(f"refused: {answer.text}" if is_refused else "done: MemberUpdate")
+        def updated(result: CallResult) -> None:
+            is_refused = isinstance(result, Status)
+            self._record(f"refused: {result.text}" if is_refused else "done: MemberUpdate")
 
         request = rpc_pb2.MemberUpdateRequest(ID=member, peerURLs=[url])
         self._recorder.send("mover", "/etcdserverpb.Cluster/MemberUpdate", request, updated)

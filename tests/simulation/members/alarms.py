@@ -10,7 +10,7 @@ from random import Random
 from kvstore.base.errors import SpaceExceeded
 from kvstore.base.ids import MemberId
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status
+from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.clients import Recorder
 from tests.simulation.members.records import Fate
 
@@ -54,17 +54,17 @@ class Alarms:
         while any(machine.is_paused for machine in machines):  # it may still raise the alarm
             world.run(world.now + 1.0)
         world.run(world.now + _ATTEMPT_S)
-        answers: list[Answer] = []
+        results: list[CallResult] = []
         for _ in range(_LAST_ATTEMPTS):
             # Prefer the leader: a learner refuses the request.
             leader = next((one.id for one in machines if one.is_alive and one.leads), None)
-            self._send(_DISARM, answers.append, leader)
+            self._send(_DISARM, results.append, leader)
             world.run(world.now + _ATTEMPT_S)
-            if isinstance(answers[-1], bytes):
+            if isinstance(results[-1], bytes):
                 return
-        self._cluster.oracle.fail("convergence", f"the alarm cannot be disarmed: {answers}")
+        self._cluster.oracle.fail("convergence", f"the alarm cannot be disarmed: {results}")
 
-    def judge(self) -> None:
+    def verify(self) -> None:
         """Fail if a put succeeded while the alarm was certainly active."""
         oracle = self._cluster.oracle
         for put in self._recorder.records.operations:
@@ -74,17 +74,17 @@ class Alarms:
                 if put.fate is Fate.OK:
                     oracle.fail("alarm_refuses_puts", f"{put}, though NOSPACE was raised")
                 if put.why == SpaceExceeded.message:
-                    oracle.note("put refused by the alarm")
+                    oracle.record("put refused by the alarm")
 
     def _raise_later(self) -> None:
         self._world.after(self._random.uniform(1.0, 6.0), self._raise)
 
     def _raise(self) -> None:
-        def done(answer: Answer) -> None:
-            if isinstance(answer, Status):
+        def done(result: CallResult) -> None:
+            if isinstance(result, Status):
                 self._disarm()
             else:
-                self._cluster.oracle.note("alarm raised")
+                self._cluster.oracle.record("alarm raised")
                 self._world.after(self._random.uniform(0.0, 1.0), self._burst, self._world.now)
 
         if not self._cluster.is_quiet:
@@ -106,18 +106,18 @@ class Alarms:
                 machine.pause(4 * gap_s)
         self._rounds += 1
         put = rpc_pb2.PutRequest(key=b"n/put", value=b"alarm.%d" % self._rounds)
-        self._recorder.ask("alarm", put, lambda _: None, member=leader.id)
+        self._recorder.submit("alarm", put, lambda _: None, member=leader.id)
         world.after(gap_s, self._disarm, leader.id)
         world.after(2 * gap_s, self._delete, leader.id)
 
     def _delete(self, member: MemberId) -> None:
         delete = rpc_pb2.DeleteRangeRequest(key=b"k/", range_end=b"k0")
-        self._recorder.ask("alarm", delete, lambda _: None, member=member)
+        self._recorder.submit("alarm", delete, lambda _: None, member=member)
 
     def _disarm(self, member: MemberId | None = None) -> None:
-        def done(answer: Answer) -> None:
-            if isinstance(answer, Status):
-                self._is_certain = self._is_certain and not answer.is_ambiguous
+        def done(result: CallResult) -> None:
+            if isinstance(result, Status):
+                self._is_certain = self._is_certain and not result.is_ambiguous
                 self._world.after(_RETRY_S, self._disarm)
             else:
                 self._raise_later()
@@ -128,7 +128,7 @@ class Alarms:
     def _send(
         self,
         request: rpc_pb2.AlarmRequest,
-        done: Callable[[Answer], None],
+        done: Callable[[CallResult], None],
         member: MemberId | None = None,
     ) -> None:
         path = "/etcdserverpb.Maintenance/Alarm"

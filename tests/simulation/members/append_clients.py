@@ -5,7 +5,7 @@ to one or two of them if none has changed in between.
 """
 
 from kvstore.check import History, Outcome
-from kvstore.check import Operation as Noted
+from kvstore.check import Operation as CheckedOperation
 from kvstore.check.json_value import Json
 from kvstore.check.transactions import check_transactions
 from kvstore.check.verdict import Verdict
@@ -28,12 +28,12 @@ class AppendRecords:
     """The transactions of all clients, in the checker's format."""
 
     def __init__(self) -> None:
-        self._operations: list[Noted] = []
+        self._operations: list[CheckedOperation] = []
 
-    def note(self, operation: Operation, outcome: Outcome, invoked: float, ops: Json) -> None:
+    def record(self, operation: Operation, outcome: Outcome, invoked: float, ops: Json) -> None:
         """Record a transaction's reads and appends."""
         self._operations.append(
-            Noted(
+            CheckedOperation(
                 index=len(self._operations),
                 client=operation.client,
                 kind="transaction",
@@ -45,7 +45,7 @@ class AppendRecords:
             )
         )
 
-    def judge(self, oracle: Oracle) -> None:
+    def verify(self, oracle: Oracle) -> None:
         """Fail on the first anomaly."""
         for finding in check_transactions(History(operations=tuple(self._operations))):
             if finding.verdict is not Verdict.HOLDS:
@@ -89,12 +89,12 @@ class AppendClient:
             }
             if self._rng.random() < 0.3:
                 ops = [["r", key.decode(), _elements(value)] for key, value in held.items()]
-                self._records.note(operation, Outcome.OK, invoked, ops)
+                self._records.record(operation, Outcome.OK, invoked, ops)
                 self._again_soon()
             else:
                 self._append(held, invoked)
 
-        self._recorder.ask(self._name, request, read)
+        self._recorder.submit(self._name, request, read)
 
     def _append(self, held: dict[bytes, kv_pb2.KeyValue], invoked: float) -> None:
         request = rpc_pb2.TxnRequest()
@@ -120,13 +120,13 @@ class AppendClient:
             outcome = _OUTCOMES[operation.fate]
             if isinstance(operation.response, rpc_pb2.TxnResponse):
                 if operation.response.succeeded:
-                    self._recorder.cluster.oracle.note("lists appended to")
+                    self._recorder.cluster.oracle.record("lists appended to")
                 else:
                     outcome = Outcome.REFUSED
-            self._records.note(operation, outcome, invoked, ops)
+            self._records.record(operation, outcome, invoked, ops)
             self._again_soon()
 
-        self._recorder.ask(self._name, request, appended)
+        self._recorder.submit(self._name, request, appended)
 
 
 def _elements(value: kv_pb2.KeyValue) -> list[Json]:

@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 from kvstore.base.errors import InvalidAuthToken, PermissionDenied, PermissionNotGranted
 from kvstore.base.key_range import prefix_end
 from kvstore.wire.pb import auth_pb2, rpc_pb2
-from tests.simulation.members.calls import REFUSED_CONNECTION, Answer, Status
+from tests.simulation.members.calls import REFUSED_CONNECTION, CallResult, Status
 from tests.simulation.members.clients import Recorder
 from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.records import Fate, Operation
@@ -79,17 +79,17 @@ class Permission:
         """Record the outcome of one of the worker's puts."""
         self._puts.append(put)
 
-    def judge(self, oracle: Oracle) -> None:
+    def verify(self, oracle: Oracle) -> None:
         """Fail if a put succeeded without the permission, or was denied despite it."""
         for put in self._puts:
             if put.fate is Fate.OK and self._was_always(put, is_granted=False):
                 oracle.fail("permission", f"{put}, but it was not permitted")
             if put.why == PermissionDenied.message:
-                oracle.note("permission denied")
+                oracle.record("permission denied")
                 if self._was_always(put, is_granted=True):
                     oracle.fail("permission", f"{put}, but it was permitted")
             elif put.fate is Fate.OK:
-                oracle.note("permission held")
+                oracle.record("permission held")
 
     def _was_always(self, put: Operation, *, is_granted: bool) -> bool:
         """Whether the permission was certainly in the given state throughout a put."""
@@ -123,19 +123,19 @@ class Administrator:
         if self._cluster.is_quiet:
             return
         if number == len(_SETUP):
-            self._cluster.oracle.note("authentication on")
+            self._cluster.oracle.record("authentication on")
             self._permission.is_on = True
             self._change()
             return
         step = _SETUP[number]
 
-        def done(answer: Answer) -> None:
-            is_done = not isinstance(answer, Status) or (
-                bool(step.is_done_if) and step.is_done_if in answer.text
+        def done(result: CallResult) -> None:
+            is_done = not isinstance(result, Status) or (
+                bool(step.is_done_if) and step.is_done_if in result.text
             )
             self._world.after(0.3, self._set_up, number + is_done)
 
-        self._ask(step.rpc, step.request, done)
+        self._submit(step.rpc, step.request, done)
 
     def _change(self) -> None:
         if self._cluster.is_quiet:
@@ -143,11 +143,11 @@ class Administrator:
         is_grant = not self._has_granted
         change = self._permission.begin_change(is_grant=is_grant, now=self._world.now)
 
-        def done(answer: Answer) -> None:
+        def done(result: CallResult) -> None:
             change.returned = self._world.now
-            if isinstance(answer, Status):
-                change.fate = Fate.UNKNOWN if answer.is_ambiguous else Fate.REFUSED
-                if answer.text == PermissionNotGranted.message:
+            if isinstance(result, Status):
+                change.fate = Fate.UNKNOWN if result.is_ambiguous else Fate.REFUSED
+                if result.text == PermissionNotGranted.message:
                     self._has_granted = False  # an earlier attempt succeeded after all
             else:
                 change.fate = Fate.OK
@@ -155,9 +155,9 @@ class Administrator:
             self._world.after(self._rng.uniform(0.5, 5.0), self._change)
 
         rpc = "RoleGrantPermission" if is_grant else "RoleRevokePermission"
-        self._ask(rpc, _GRANT if is_grant else _TAKE, done)
+        self._submit(rpc, _GRANT if is_grant else _TAKE, done)
 
-    def _ask(self, rpc: str, request: Message, done: Callable[[Answer], None]) -> None:
+    def _submit(self, rpc: str, request: Message, done: Callable[[CallResult], None]) -> None:
         self._recorder.send("admin", _AUTH + rpc, request, done)
 
 
@@ -172,16 +172,16 @@ class Worker:
         self._rng = recorder.world.rng
         self._token = ""
         self._number = 0
-        self._go_on_soon()
+        self._next_soon()
 
-    def _go_on_soon(self) -> None:
-        self._world.after(self._rng.uniform(0.1, 1.0), self._go_on)
+    def _next_soon(self) -> None:
+        self._world.after(self._rng.uniform(0.1, 1.0), self._next)
 
-    def _go_on(self) -> None:
+    def _next(self) -> None:
         if self._cluster.is_quiet:
             return
         if not self._permission.is_on:
-            self._go_on_soon()
+            self._next_soon()
         elif self._token:
             self._put()
         else:
@@ -190,12 +190,12 @@ class Worker:
     def _authenticate(self) -> None:
         request = rpc_pb2.AuthenticateRequest(name=_USER, password=_PASSWORD)
 
-        def answered(answer: Answer) -> None:
-            if not isinstance(answer, Status):
-                self._token = rpc_pb2.AuthenticateResponse.FromString(answer).token
-            self._go_on_soon()
+        def on_result(result: CallResult) -> None:
+            if not isinstance(result, Status):
+                self._token = rpc_pb2.AuthenticateResponse.FromString(result).token
+            self._next_soon()
 
-        self._recorder.send("worker", _AUTH + "Authenticate", request, answered)
+        self._recorder.send("worker", _AUTH + "Authenticate", request, on_result)
 
     def _put(self) -> None:
         self._number += 1
@@ -207,6 +207,6 @@ class Worker:
                 self._token = ""
             elif operation.why != REFUSED_CONNECTION:
                 self._permission.add(operation)
-            self._go_on_soon()
+            self._next_soon()
 
-        self._recorder.ask("worker", request, done, token=self._token)
+        self._recorder.submit("worker", request, done, token=self._token)

@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 from kvstore.base.errors import UserNameEmpty
 from kvstore.base.ids import MemberId
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status, UnaryRequest
+from tests.simulation.members.calls import CallResult, Status, UnaryRequest
 from tests.simulation.members.clients import Recorder
 from tests.simulation.members.machine import Machine
 from tests.simulation.members.records import Fate, Operation
@@ -80,21 +80,21 @@ class AuthSwitch:
             self._world.after(self._random.uniform(0.0, 4 * known_s), self._delete)
 
         request = rpc_pb2.PutRequest(key=_KEY, value=secret)
-        self._recorder.ask("switch", request, done, member=self._leader())
+        self._recorder.submit("switch", request, done, member=self._leader())
 
     def _read(self, machine: Machine, secret: bytes) -> None:
         oracle = self._cluster.oracle
         path, request = self._random.choice(_READS)
 
-        def answered(answer: Answer) -> None:
-            if isinstance(answer, Status):
-                if answer.text == UserNameEmpty.message:
-                    oracle.note("anonymous read refused")
-            elif secret in answer:
-                oracle.fail("permission", f"{path} at {machine.id} shows {secret!r} to anybody")
+        def on_result(result: CallResult) -> None:
+            if isinstance(result, Status):
+                if result.text == UserNameEmpty.message:
+                    oracle.record("anonymous read refused")
+            elif secret in result:
+                oracle.fail("permission", f"{path} at {machine.id} shows {secret!r} anonymously")
 
         wire = self._recorder.wire
-        call = UnaryRequest(wire, machine, path, request, answered, timeout_s=_READ_TIMEOUT_S)
+        call = UnaryRequest(wire, machine, path, request, on_result, timeout_s=_READ_TIMEOUT_S)
         call.client_name = ""
 
     def _delete(self) -> None:
@@ -105,16 +105,16 @@ class AuthSwitch:
                 self._world.after(_RETRY_S, self._delete)
 
         if not self._cluster.is_quiet:
-            self._recorder.ask("switch", rpc_pb2.DeleteRangeRequest(key=_KEY), done)
+            self._recorder.submit("switch", rpc_pb2.DeleteRangeRequest(key=_KEY), done)
 
     def _insist(self, rpc: str, request: Message, then: Callable[[], None]) -> None:
         """Retry a request until it has taken effect, then call `then`."""
 
-        def done(answer: Answer) -> None:
-            if isinstance(answer, bytes) or "already exists" in answer.text:
+        def done(result: CallResult) -> None:
+            if isinstance(result, bytes) or "already exists" in result.text:
                 then()
                 return
-            if rpc == "AuthDisable" and answer.is_ambiguous:
+            if rpc == "AuthDisable" and result.is_ambiguous:
                 self._is_certain = False
             self._world.after(_RETRY_S, self._insist, rpc, request, then)
 

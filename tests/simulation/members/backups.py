@@ -11,9 +11,13 @@ from kvstore.base.key_range import KeyRange
 from kvstore.mvcc import RangeQuery
 from kvstore.raft.consensus import Membership
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status, StreamRequest, UnaryRequest, Wire
+from tests.simulation.members.calls import CallResult, Status, StreamRequest, UnaryRequest, Wire
 from tests.simulation.members.clients import Recorder
-from tests.simulation.members.looks import LookClient, Looking, backup_revision
+from tests.simulation.members.inspections import (
+    InspectionClient,
+    PendingInspection,
+    backup_revision,
+)
 from tests.simulation.members.machine import Machine
 from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.profile import Profile
@@ -21,8 +25,8 @@ from tests.support.sim_network import SimNetwork
 from tests.support.world import World
 
 _EVERYTHING = KeyRange(b"\x00", None)
-_FOUNDERS = Membership(voters=frozenset({MemberId(1), MemberId(2), MemberId(3)}))
-_PATIENCE_S = 60.0
+_INITIAL_MEMBERS = Membership(voters=frozenset({MemberId(1), MemberId(2), MemberId(3)}))
+_TIMEOUT_S = 60.0
 _STEP_S = 0.5
 
 
@@ -32,7 +36,7 @@ class Backups:
     def __init__(self) -> None:
         self.newest: bytes | None = None
 
-    def judge(self, oracle: Oracle, profile: Profile) -> None:
+    def verify(self, oracle: Oracle, profile: Profile) -> None:
         """Check that a restored cluster has the original's state at one revision, and serves."""
         if self.newest is None:
             return
@@ -40,7 +44,7 @@ class Backups:
             path = Path(place) / "backup"
             path.write_bytes(self.newest)
             check_digest(path, lambda _: None)
-            _Restored(path, oracle, profile).judge()
+            _Restored(path, oracle, profile).verify()
 
 
 class BackupClient:
@@ -56,7 +60,7 @@ class BackupClient:
         self._recorder = recorder
         self._blobs: list[bytes] = []
         self._again_soon()
-        LookClient(f"{name}'s inspector", recorder)
+        InspectionClient(f"{name}'s inspector", recorder)
 
     def _again_soon(self) -> None:
         self._world.after(self._rng.uniform(1.0, 15.0), self._begin)
@@ -67,7 +71,7 @@ class BackupClient:
         self._blobs = []
         machine = self._cluster.machines[self._cluster.any_member()]
         self._world.log(self._name, "streams from", machine.id)
-        self._looking = Looking(self._recorder, machine, "backup")
+        self._inspection = PendingInspection(self._recorder, machine, "backup")
         stream = StreamRequest(
             self._wire,
             machine,
@@ -83,10 +87,10 @@ class BackupClient:
     def ended(self, status: Status) -> None:
         is_whole = status.code is Code.OK
         self._world.log(self._name, "ended:", status.text or "whole")
-        self._cluster.oracle.note("backup taken" if is_whole else "backup cut short")
+        self._cluster.oracle.record("backup taken" if is_whole else "backup cut short")
         if is_whole:
             self._backups.newest = backup = b"".join(self._blobs)
-            self._looking.has_shown(backup_revision(backup))
+            self._inspection.complete(backup_revision(backup))
         self._again_soon()
 
 
@@ -102,8 +106,8 @@ class _Restored:
         )
         network = SimNetwork(world, delay_s=calm.delay_s)
         self._machines = [
-            Machine(member, world, network, self._oracle, calm, _FOUNDERS)
-            for member in sorted(_FOUNDERS.voters)
+            Machine(member, world, network, self._oracle, calm, _INITIAL_MEMBERS)
+            for member in sorted(_INITIAL_MEMBERS.voters)
         ]
         for machine in self._machines:
             network.attach(machine.id, machine)
@@ -111,7 +115,7 @@ class _Restored:
             machine.start()
         network.connect_all()
 
-    def judge(self) -> None:
+    def verify(self) -> None:
         revision = self._machines[0].node.member.machine.store.revision
         if revision > self._former.last_revision:
             self._former.fail("backup_is_one_revision", f"it is of revision {revision}")
@@ -133,24 +137,24 @@ class _Restored:
                     "or with other values",
                 )
         self._serve(revision)
-        self._former.note("cluster restored")
+        self._former.record("cluster restored")
 
     def _serve(self, revision: int) -> None:
         """Check that a put continues the history after the backup's revision."""
-        world, answers = self._world, list[Answer]()
+        world, results = self._world, list[CallResult]()
         put = rpc_pb2.PutRequest(key=b"restored").SerializeToString()
-        until = world.now + _PATIENCE_S
+        until = world.now + _TIMEOUT_S
         while world.now < until:
             wire = Wire(world, self._calm.client_delay_s)
             path = "/etcdserverpb.KV/Put"
-            UnaryRequest(wire, self._machines[0], path, put, answers.append, timeout_s=9.0)
-            before = len(answers)
-            while len(answers) == before:
+            UnaryRequest(wire, self._machines[0], path, put, results.append, timeout_s=9.0)
+            before = len(results)
+            while len(results) == before:
                 world.run(world.now + _STEP_S)
-            answer = answers[-1]
-            if isinstance(answer, bytes):
-                written = rpc_pb2.PutResponse.FromString(answer).header.revision
+            result = results[-1]
+            if isinstance(result, bytes):
+                written = rpc_pb2.PutResponse.FromString(result).header.revision
                 if written <= revision:
                     self._former.fail("backup_is_one_revision", f"continues at {written}")
                 return
-        self._former.fail("convergence", f"a restored cluster returns {answers[-1]}")
+        self._former.fail("convergence", f"a restored cluster returns {results[-1]}")

@@ -44,7 +44,7 @@ class Wire:
         self.world.after(self.world.rng.uniform(*self._delay_s), action, *arguments)
 
 
-Answer = bytes | Status
+CallResult = bytes | Status
 
 
 class UnaryRequest:
@@ -56,7 +56,7 @@ class UnaryRequest:
         machine: Machine,
         path: str,
         message: bytes,
-        done: Callable[[Answer], None],
+        done: Callable[[CallResult], None],
         *,
         timeout_s: float,
         token: str = "",
@@ -73,13 +73,13 @@ class UnaryRequest:
     # --- the server's side (kvstore.rpc UnaryCall)
 
     def reply(self, message: bytes) -> None:
-        self._answer(message)
+        self._respond(message)
 
     def begin(self, message_bytes: int, events: BodyEvents) -> Body:
         return WholeReply(self.reply)
 
     def fail(self, code: int, text: str) -> None:
-        self._answer(Status(Code(code), text))
+        self._respond(Status(Code(code), text))
 
     # --- internals
 
@@ -95,19 +95,19 @@ class UnaryRequest:
         machine.connections[self] = self._lost
         machine.post(0.0, method.handle, self, message)
 
-    def _answer(self, answer: Answer) -> None:
+    def _respond(self, result: CallResult) -> None:
         self._machine.connections.pop(self, None)
-        self._wire.later(self._finish, answer)
+        self._wire.later(self._finish, result)
 
     def _lost(self) -> None:
         lost = Status(Code.UNAVAILABLE, LOST_CONNECTION)
         self._wire.world.after(_DETECTION_S, self._finish, lost)
 
-    def _finish(self, answer: Answer) -> None:
+    def _finish(self, result: CallResult) -> None:
         if self.is_open:
             self.is_open = False
             self._machine.connections.pop(self, None)
-            self._done(answer)
+            self._done(result)
 
 
 class StreamReader(Protocol):

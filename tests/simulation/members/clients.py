@@ -9,7 +9,7 @@ from google.protobuf.message import Message
 from kvstore.base.ids import MemberId
 from kvstore.base.key_range import prefix_end
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status, UnaryRequest, Wire
+from tests.simulation.members.calls import CallResult, Status, UnaryRequest, Wire
 from tests.simulation.members.machine import Machine
 from tests.simulation.members.records import Fate, Operation, Records, Request, Response
 from tests.simulation.outcome import is_ahead
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from tests.simulation.members.cluster import Cluster
 
 _TIMEOUT_S = 9.0
-_AT_EASE = 4.0
+_SLOWDOWN = 4.0
 _PREFIX = b"k/"
 _LAST_READABLE = 0.4
 """The probability that a historical read targets the oldest readable revision."""
@@ -50,7 +50,7 @@ class Recorder:
         client: str,
         path: str,
         request: Message,
-        answered: Callable[[Answer], None],
+        on_result: Callable[[CallResult], None],
         *,
         member: MemberId | None = None,
         token: str = "",
@@ -59,10 +59,12 @@ class Recorder:
         machine = self.cluster.machines[member or self.cluster.any_member()]
         self.world.log(client, "calls", machine.id, type(request).__name__)
         message = request.SerializeToString()
-        UnaryRequest(self.wire, machine, path, message, answered, timeout_s=_TIMEOUT_S, token=token)
+        UnaryRequest(
+            self.wire, machine, path, message, on_result, timeout_s=_TIMEOUT_S, token=token
+        )
         return machine
 
-    def ask(
+    def submit(
         self,
         client: str,
         request: Request,
@@ -72,24 +74,24 @@ class Recorder:
         token: str = "",
     ) -> None:
         """Send a request and record its outcome. `done` is called once."""
-        world, note = self.world, self.cluster.oracle.note
+        world, record = self.world, self.cluster.oracle.record
         path, parse = _METHODS[type(request)]
 
-        def answered(answer: Answer) -> None:
+        def on_result(result: CallResult) -> None:
             operation.returned = world.now
-            if isinstance(answer, Status):
-                operation.why = answer.text
-                operation.fate = Fate.UNKNOWN if answer.is_ambiguous else Fate.REFUSED
-                note(f"refused: {answer.text}")
+            if isinstance(result, Status):
+                operation.why = result.text
+                operation.fate = Fate.UNKNOWN if result.is_ambiguous else Fate.REFUSED
+                record(f"refused: {result.text}")
             else:
                 operation.fate = Fate.OK
-                operation.response = parse(answer)
-                note("operation ok")
+                operation.response = parse(result)
+                record("operation ok")
             world.log(operation)
             done(operation)
 
         path = f"/etcdserverpb.{path}"
-        machine = self.send(client, path, request, answered, member=member, token=token)
+        machine = self.send(client, path, request, on_result, member=member, token=token)
         operation = Operation(client, machine.id, request, world.now)
         self.records.operations.append(operation)
 
@@ -122,31 +124,31 @@ class Client:
             (3, self._compact),
         )
         self._weights = [weight for weight, _ in self._kinds]
-        self._world.after(self._pause_s(), self._go_on)
+        self._world.after(self._pause_s(), self._next)
 
     def _pause_s(self) -> float:
         think_s, wave_s = self._profile.think_s, self._profile.waves_s
         if is_ahead(self._recorder.cluster):
-            think_s *= _AT_EASE
+            think_s *= _SLOWDOWN
         pause_s = self._rng.expovariate(1 / think_s)
         if not wave_s:
             return pause_s
         now = self._world.now
         return ceil((now + pause_s) / wave_s) * wave_s - now
 
-    def _go_on(self) -> None:
+    def _next(self) -> None:
         if self._recorder.cluster.is_quiet:
             return
         self._number += 1
         _, make = self._rng.choices(self._kinds, self._weights)[0]
-        self._recorder.ask(self._name, make(), self._done)
+        self._recorder.submit(self._name, make(), self._done)
 
     def _done(self, operation: Operation) -> None:
         if operation.response is not None:
             self._learn(operation.response)
             if isinstance(operation.request, rpc_pb2.CompactionRequest):
                 self._compacted = operation.request.revision
-        self._world.after(self._pause_s(), self._go_on)
+        self._world.after(self._pause_s(), self._next)
 
     def _learn(self, response: Response) -> None:
         self._revision = max(self._revision, response.header.revision)
@@ -165,8 +167,8 @@ class Client:
         return b"%s.%d%s%s" % (self._name.encode(), self._number, suffix, padding)
 
     def _put(self) -> Request:
-        is_asking = self._rng.random() < 0.3
-        return rpc_pb2.PutRequest(key=self._key(), value=self._value(), prev_kv=is_asking)
+        wants_prev_kv = self._rng.random() < 0.3
+        return rpc_pb2.PutRequest(key=self._key(), value=self._value(), prev_kv=wants_prev_kv)
 
     def _get(self) -> Request:
         return rpc_pb2.RangeRequest(key=self._key())

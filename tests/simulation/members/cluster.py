@@ -19,8 +19,7 @@ from tests.simulation.members.backups import BackupClient, Backups
 from tests.simulation.members.calls import Wire
 from tests.simulation.members.clients import Client, Recorder
 from tests.simulation.members.hung_disks import HungDisks
-from tests.simulation.members.judgement import judge
-from tests.simulation.members.late_answers import LateAnswers
+from tests.simulation.members.late_responses import LateResponses
 from tests.simulation.members.lease_clients import LeaseClient
 from tests.simulation.members.lock_clients import LockClient, LockRecords
 from tests.simulation.members.machine import Machine
@@ -29,6 +28,7 @@ from tests.simulation.members.oracle import Oracle
 from tests.simulation.members.profile import Profile
 from tests.simulation.members.records import Fate, Operation, Records
 from tests.simulation.members.slow_links import SlowLinks
+from tests.simulation.members.verification import verify
 from tests.simulation.members.watchers import WatchClient
 from tests.simulation.outcome import Outcome, Violation, run
 from tests.support.sim_network import SimNetwork
@@ -78,11 +78,11 @@ class Cluster:
         self.is_quiet = False
         self._network = SimNetwork(self.world, delay_s=profile.delay_s, leftovers=profile.leftovers)
         voters = frozenset(MemberId(n + 1) for n in range(profile.voters))
-        founders = Membership(
+        initial = Membership(
             voters=voters, peer_urls={member: (address_of(member),) for member in voters}
         )
         self.machines = {
-            member_id: Machine(member_id, self.world, self._network, self.oracle, profile, founders)
+            member_id: Machine(member_id, self.world, self._network, self.oracle, profile, initial)
             for member_id in sorted(voters)
         }
         for member_id, machine in self.machines.items():
@@ -109,21 +109,21 @@ class Cluster:
             "old_leader": self._leave_with_old_leader,
             "stalled_leader": self._stall_and_depose,
             "sleeping_leader": self._put_to_sleep,
-            "late_answers": self._answer_late,
+            "late_responses": self._respond_late,
             "slow_disk": self._slow_disk,
             "held_disk": self._held_disk,
             "failing_sync": self._failing_sync,
             "full_disk": self._full_disk,
             "transfer": self._transfer,
             "defragment": self._defragment,
-            "bit_rot": self._turn_a_bit,
+            "bit_rot": self._flip_a_bit,
             "address": self._addresses.change,
         }
         self._fault_bag = [name for name, weight in profile.weights.items() for _ in range(weight)]
         if profile.drift:
-            self.oracle.note("fault: drift")
+            self.oracle.record("fault: drift")
         if profile.message_loss:
-            self.oracle.note("fault: message_loss")
+            self.oracle.record("fault: message_loss")
         self._watchers: list[WatchClient] = []
         self._lists = AppendRecords()
         self._locks = LockRecords()
@@ -146,22 +146,22 @@ class Cluster:
         try:
             self._heal_and_settle()
         except Violation:
-            self._judge()  # a violation that clients observed is the more precise diagnosis
+            self._verify()  # a violation that clients observed is the more precise diagnosis
             raise
-        self._judge()
+        self._verify()
 
-    def _judge(self) -> None:
-        judge(self.records, self.oracle, drift=self.profile.drift)
+    def _verify(self) -> None:
+        verify(self.records, self.oracle, drift=self.profile.drift)
         history = ListHistory()
         for revision in range(2, self.oracle.last_revision + 1):
             history.log.append((revision, self.oracle.history[revision].events))
         for watcher in self._watchers:
-            watcher.judge(history)
-        self._lists.judge(self.oracle)
-        self._locks.judge(self.oracle)
-        self._permission.judge(self.oracle)
-        self._alarms.judge()
-        self._backups.judge(self.oracle, self.profile)
+            watcher.verify(history)
+        self._lists.verify(self.oracle)
+        self._locks.verify(self.oracle)
+        self._permission.verify(self.oracle)
+        self._alarms.verify()
+        self._backups.verify(self.oracle, self.profile)
 
     def any_member(self) -> MemberId:
         """Pick the member for a client's next request."""
@@ -175,7 +175,7 @@ class Cluster:
         self.machines[member_id] = machine
         self._network.attach(member_id, machine)
         machine.start()
-        self.oracle.note("member joined")
+        self.oracle.record("member joined")
 
     # --- background activity
 
@@ -204,15 +204,15 @@ class Cluster:
     def _connect(self) -> None:
         self._network.connect_all()
         if self.profile.has_operator:
-            self._tell_removed()
+            self._stop_removed()
         self.world.after(0.25, self._connect)
 
-    def _tell_removed(self) -> None:
+    def _stop_removed(self) -> None:
         """Stop each removed member that is connected to a peer that knows of its removal."""
         for machine in self._alive:
             for other in self._alive:
                 if other.refuses(machine.id) and self._network.is_up(machine.id, other.id):
-                    machine.post(0.0, machine.hear_of_removal)
+                    machine.post(0.0, machine.stop_as_removed)
                     break
 
     # --- faults
@@ -238,7 +238,7 @@ class Cluster:
         if not self._alive or (len(self._present) < 2 and kind in _FAULTS_BETWEEN):
             return
         self.world.log("fault:", kind)
-        self.oracle.note(f"fault: {kind}")
+        self.oracle.record(f"fault: {kind}")
         self._faults[kind]()
 
     def _victim(self) -> Machine:
@@ -311,10 +311,10 @@ class Cluster:
     def _stall_and_depose(self) -> None:
         """Stall the leader's disk while it keeps leading, then partition it (etcd #15247)."""
         for leader in self._leaders[:1]:
-            held_s, believes_s = self._span_s(4.0), self._span_s(1.0, 2.0)
+            held_s, leads_s = self._span_s(4.0), self._span_s(1.0, 2.0)
             for machine in self._alive:  # with fast peers it would resign
-                machine.hold_disk(held_s if machine is leader else believes_s)
-            self.world.after(believes_s, self._isolate, leader)
+                machine.hold_disk(held_s if machine is leader else leads_s)
+            self.world.after(leads_s, self._isolate, leader)
 
     def _put_to_sleep(self) -> None:
         """Suspend the leader's host: its clients wait, and messages from its peers are lost."""
@@ -323,10 +323,10 @@ class Cluster:
             leader.pause(span_s)
             self._cut([leader.id], 1.0, for_s=span_s + self.world.rng.random())
 
-    def _answer_late(self) -> None:
+    def _respond_late(self) -> None:
         for leader in self._leaders[:1]:
             if others := [machine for machine in self._alive if machine is not leader]:
-                LateAnswers(self._recorder, leader, self.world.rng.choice(others)).begin()
+                LateResponses(self._recorder, leader, self.world.rng.choice(others)).begin()
 
     def _isolate(self, machine: Machine) -> None:
         if not self.is_quiet:
@@ -336,27 +336,27 @@ class Cluster:
         for leader in self._leaders:
             consensus = leader.node.member.consensus
             target = self.world.rng.choice([None, *sorted(consensus.membership.voters)])
-            leader.post(0.0, self._hand_over, leader, target)
+            leader.post(0.0, self._transfer_leadership, leader, target)
 
-    def _hand_over(self, leader: Machine, target: MemberId | None) -> None:
+    def _transfer_leadership(self, leader: Machine, target: MemberId | None) -> None:
         member = leader.node.member
         if member.is_leader and len(self._present) > 1:
             try:
                 member.consensus.transfer_leadership(target)
             except RpcError as refusal:
-                self.oracle.note(f"transfer refused: {refusal.message}")
+                self.oracle.record(f"transfer refused: {refusal.message}")
             member.schedule_turn()
 
     def _defragment(self) -> None:
         victim = self._victim()
         victim.post(0.0, victim.defragment)
 
-    def _turn_a_bit(self) -> None:
+    def _flip_a_bit(self) -> None:
         """Kill a member and corrupt its WAL. The next start detects that, and it is repaired."""
         victim = self._victim()
         victim.kill()
-        if victim.turn_a_bit():
-            self.oracle.note("bit turned")
+        if victim.flip_a_bit():
+            self.oracle.record("bit flipped")
         self.world.after(self._span_s(0.01, 0.5), victim.restart)
 
     # --- convergence
@@ -381,10 +381,10 @@ class Cluster:
         self._wait_until_quiet(end)
         self._slow_links.check_large_writes(self._leaders[0])
         self._wait_until_quiet(self.world.now + _CONVERGENCE_S)
-        self._hung_disks.check_writes_go_on(self._leaders[0])
+        self._hung_disks.check_writes_continue(self._leaders[0])
         self._wait_until_quiet(self.world.now + _CONVERGENCE_S)
         self._check_equality()
-        self.oracle.note("converged")
+        self.oracle.record("converged")
 
     def _wait_until_quiet(self, end: float) -> None:
         while not (self._is_calm() and self._no_lease_is_left() and self._all_is_watched()):
@@ -420,14 +420,14 @@ class Cluster:
         voters = leader.node.member.roster.applied.voters
         pending = {(member, key) for member in voters for key in _FINAL_KEYS}
 
-        def ask(member: MemberId, key: bytes, attempt: int) -> None:
+        def submit(member: MemberId, key: bytes, attempt: int) -> None:
             def written(operation: Operation) -> None:
                 if operation.fate is Fate.OK:
                     get = rpc_pb2.RangeRequest(key=key)
-                    self._recorder.ask("final", get, read, member=member)
+                    self._recorder.submit("final", get, read, member=member)
                 elif attempt < _LAST_ATTEMPTS:
                     # Installing a snapshot fails a member's pending requests.
-                    self.world.after(_LAST_PAUSE_S, ask, member, key, attempt + 1)
+                    self.world.after(_LAST_PAUSE_S, submit, member, key, attempt + 1)
 
             def read(operation: Operation) -> None:
                 if operation.fate is Fate.OK:
@@ -436,10 +436,10 @@ class Cluster:
 
             value = b"final.%d.%d.%s" % (member, attempt, key)
             put = rpc_pb2.PutRequest(key=key, value=value)
-            self._recorder.ask("final", put, written, member=member)
+            self._recorder.submit("final", put, written, member=member)
 
         for member, key in sorted(pending):
-            ask(member, key, 1)
+            submit(member, key, 1)
         self._await_last(pending)
         if self._last_write > self.oracle.last_revision:
             self.oracle.fail("acknowledged_write_survives", f"revision {self._last_write}")
@@ -507,7 +507,7 @@ _FAULTS_BETWEEN = {
     "old_leader",
     "stalled_leader",
     "sleeping_leader",
-    "late_answers",
+    "late_responses",
     "transfer",
     "address",
 }

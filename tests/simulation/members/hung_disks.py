@@ -33,7 +33,7 @@ class HungDisks:
         if self._is_enabled:
             self._schedule_fault()
 
-    def check_writes_go_on(self, leader: Machine) -> None:
+    def check_writes_continue(self, leader: Machine) -> None:
         """Hang the leader's disk in a healthy cluster; check that it resigns and writes resume."""
         voters = sorted(leader.node.member.consensus.membership.voters)
         if not self._is_enabled or len(voters) < _VOTERS_MIN:
@@ -46,18 +46,18 @@ class HungDisks:
         done: list[Operation] = []
         while not any(put.fate is Fate.OK for put in done):
             if world.now >= end:
-                oracle.fail("writes_go_on", f"no put since the disk of leader {leader.id} hangs")
+                oracle.fail("writes_continue", f"no put since the disk of leader {leader.id} hangs")
             if world.now > began + _RESIGNS_ELECTIONS * election_s and leader.leads:
-                oracle.fail("writes_go_on", f"{leader.id} still leads, and its disk hangs")
+                oracle.fail("writes_continue", f"{leader.id} still leads, and its disk hangs")
             self._put(self._random.choice(others), done)
             world.run(world.now + election_s / 2)
-        oracle.note("write beside a hung leader")
+        oracle.record("write beside a hung leader")
         world.run(end)
 
     def _put(self, member: MemberId, done: list[Operation]) -> None:
         self._puts += 1
         put = rpc_pb2.PutRequest(key=b"hung", value=b"hung.%d" % self._puts)
-        self._recorder.ask("hung", put, done.append, member=member)
+        self._recorder.submit("hung", put, done.append, member=member)
 
     def _schedule_fault(self) -> None:
         self._world.after(self._random.expovariate(1 / _MEAN_PAUSE_S), self._hang)
@@ -71,5 +71,5 @@ class HungDisks:
         if alive:
             victim = self._random.choice(self._random.choice((alive, leaders or alive)))
             self._world.log("fault: hung_disk", victim.id)
-            self._cluster.oracle.note("fault: hung_disk")
+            self._cluster.oracle.record("fault: hung_disk")
             victim.hang_disk(self._random.uniform(5.0, 20.0))

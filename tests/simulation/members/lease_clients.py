@@ -29,7 +29,7 @@ class LeaseClient:
             return
         self._number += 1
         lease = self._rng.getrandbits(40) + 1
-        asked = self.world.now
+        sent_at = self.world.now
         request = rpc_pb2.LeaseGrantRequest(ID=lease, TTL=self._rng.choice((1, 3, 5)))
 
         def granted(operation: Operation) -> None:
@@ -37,18 +37,18 @@ class LeaseClient:
             if not isinstance(response, rpc_pb2.LeaseGrantResponse):
                 self._next_lease_soon()
                 return
-            record = LeaseRecord(lease, response.TTL, asked)
+            record = LeaseRecord(lease, response.TTL, sent_at)
             self._recorder.records.leases[lease] = record
             self._renewals_left = self._rng.choice((0, 1, 4, 10))
             self._put(record)
 
-        self._recorder.ask(self._name, request, granted)
+        self._recorder.submit(self._name, request, granted)
 
     def _put(self, record: LeaseRecord) -> None:
         key = b"l/%s" % self._name.encode()
         value = b"%s.%d" % (self._name.encode(), self._number)
         request = rpc_pb2.PutRequest(key=key, value=value, lease=record.lease)
-        self._recorder.ask(
+        self._recorder.submit(
             self._name,
             request,
             lambda _: self._hold_on(record),
@@ -62,7 +62,7 @@ class LeaseClient:
         elif self._rng.random() < 0.2:
             record.may_be_revoked = True
             request = rpc_pb2.LeaseRevokeRequest(ID=record.lease)
-            self._recorder.ask(self._name, request, self._revoked)
+            self._recorder.submit(self._name, request, self._revoked)
         else:
             self._next_lease_soon()
 
@@ -71,7 +71,7 @@ class LeaseClient:
 
     def _revoked(self, operation: Operation) -> None:
         if operation.fate is Fate.OK:
-            self._cluster.oracle.note("lease revoked")
+            self._cluster.oracle.record("lease revoked")
         self._next_lease_soon()
 
     def renew_with(self, renewal: "_Renewal") -> StreamRequest:
@@ -85,16 +85,16 @@ class LeaseClient:
             message_s=0.0001,
         )
 
-    def renewed(self, record: LeaseRecord, asked: float, ttl_s: int) -> None:
+    def renewed(self, record: LeaseRecord, sent_at: float, ttl_s: int) -> None:
         """Check and record a keep-alive response."""
         now, oracle = self.world.now, self._cluster.oracle
-        self.world.log(self._name, "renewed", record.lease, "sent", asked, "ttl", ttl_s)
+        self.world.log(self._name, "renewed", record.lease, "sent", sent_at, "ttl", ttl_s)
         if ttl_s > 0:
-            oracle.note("lease renewed")
-            record.renewals.append((asked, now))
+            oracle.record("lease renewed")
+            record.renewals.append((sent_at, now))
             self._hold_on(record)
             return
-        oracle.note("lease found expired")
+        oracle.record("lease found expired")
         promised = record.promised_until(now, drift=self._cluster.profile.drift)
         if not record.may_be_revoked and now < promised:
             oracle.fail("lease_never_shortened", f"lease {record.lease} is gone too early")
@@ -111,7 +111,7 @@ class _Renewal:
     def __init__(self, client: LeaseClient, record: LeaseRecord) -> None:
         self._client = client
         self._record = record
-        self._asked = client.world.now
+        self._sent_at = client.world.now
         self._is_over = False
         self._stream = client.renew_with(self)
         request = rpc_pb2.LeaseKeepAliveRequest(ID=record.lease)
@@ -123,7 +123,7 @@ class _Renewal:
             self._is_over = True
             self._stream.cancel()
             response = rpc_pb2.LeaseKeepAliveResponse.FromString(message)
-            self._client.renewed(self._record, self._asked, response.TTL)
+            self._client.renewed(self._record, self._sent_at, response.TTL)
 
     def ended(self, status: Status) -> None:
         if not self._is_over:

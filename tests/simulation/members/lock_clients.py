@@ -2,12 +2,12 @@
 
 from kvstore.base.errors import Code
 from kvstore.check import History, Outcome
-from kvstore.check import Operation as Noted
+from kvstore.check import Operation as CheckedOperation
 from kvstore.check.json_value import Fields
 from kvstore.check.locks import check_locks
 from kvstore.check.verdict import Verdict
 from kvstore.wire.pb import rpc_pb2, v3lock_pb2
-from tests.simulation.members.calls import REFUSED_CONNECTION, Answer, Status
+from tests.simulation.members.calls import REFUSED_CONNECTION, CallResult, Status
 from tests.simulation.members.clients import Recorder
 from tests.simulation.members.oracle import Oracle
 
@@ -19,9 +19,9 @@ class LockRecords:
     """The operations of all lock clients, in the checker's format."""
 
     def __init__(self) -> None:
-        self._operations: list[Noted] = []
+        self._operations: list[CheckedOperation] = []
 
-    def note(  # noqa: PLR0913
+    def record(  # noqa: PLR0913
         self,
         client: str,
         kind: str,
@@ -29,17 +29,17 @@ class LockRecords:
         *,
         invoked: float,
         returned: float,
-        answer: Answer,
+        reply: CallResult,
         result: Fields,
     ) -> None:
         """Record one operation. `result` is used only if it succeeded."""
         outcome = Outcome.OK
-        if isinstance(answer, Status):
+        if isinstance(reply, Status):
             # Like etcd's, the service reports a failure partway through with code Unknown.
-            is_refused = answer.text == REFUSED_CONNECTION
+            is_refused = reply.text == REFUSED_CONNECTION
             outcome = Outcome.REFUSED if is_refused else Outcome.UNKNOWN
         self._operations.append(
-            Noted(
+            CheckedOperation(
                 index=len(self._operations),
                 client=client,
                 kind=kind,
@@ -51,7 +51,7 @@ class LockRecords:
             )
         )
 
-    def judge(self, oracle: Oracle) -> None:
+    def verify(self, oracle: Oracle) -> None:
         """Fail if two clients held the lock concurrently, or a fencing token decreased."""
         finding = check_locks(History(operations=tuple(self._operations)))
         if finding.verdict is not Verdict.HOLDS:
@@ -81,14 +81,14 @@ class LockClient:
         request = rpc_pb2.LeaseGrantRequest(ID=self._lease, TTL=self._rng.choice((2, 5)))
         invoked = self._world.now
 
-        def granted(answer: Answer) -> None:
+        def granted(reply: CallResult) -> None:
             ttl = 0.0
-            if not isinstance(answer, Status):
+            if not isinstance(reply, Status):
                 # The member's clock may run fast.
                 drift = self._cluster.profile.drift
-                ttl = rpc_pb2.LeaseGrantResponse.FromString(answer).TTL / (1 + drift)
-            self._note("grant", {"id": self._lease}, invoked, answer, {"ttl": ttl})
-            if isinstance(answer, Status):
+                ttl = rpc_pb2.LeaseGrantResponse.FromString(reply).TTL / (1 + drift)
+            self._record("grant", {"id": self._lease}, invoked, reply, {"ttl": ttl})
+            if isinstance(reply, Status):
                 self._again_soon()
             else:
                 self._lock()
@@ -100,18 +100,18 @@ class LockClient:
         arguments = {"name": _NAME.decode(), "lease": self._lease}
         invoked = self._world.now
 
-        def locked(answer: Answer) -> None:
-            if isinstance(answer, Status):
-                is_over = answer.code is Code.UNKNOWN  # the lease expired during the wait
-                self._note("lock", arguments, invoked, answer, {})
-                self._cluster.oracle.note("lock not taken" if is_over else "lock outcome unknown")
+        def locked(reply: CallResult) -> None:
+            if isinstance(reply, Status):
+                is_over = reply.code is Code.UNKNOWN  # the lease expired during the wait
+                self._record("lock", arguments, invoked, reply, {})
+                self._cluster.oracle.record("lock not taken" if is_over else "lock outcome unknown")
                 self._again_soon()
                 return
-            response = v3lock_pb2.LockResponse.FromString(answer)
+            response = v3lock_pb2.LockResponse.FromString(reply)
             key = response.key.decode()
             result = {"key": key, "revision": response.header.revision}
-            self._note("lock", arguments, invoked, answer, result)
-            self._cluster.oracle.note("lock taken")
+            self._record("lock", arguments, invoked, reply, result)
+            self._cluster.oracle.record("lock taken")
             self._world.after(self._rng.choice((0.0, 0.5, 4.0)), self._let_go, key)
 
         self._recorder.send(self._name, "/v3lockpb.Lock/Lock", request, locked)
@@ -122,22 +122,22 @@ class LockClient:
             return
         invoked = self._world.now
 
-        def unlocked(answer: Answer) -> None:
-            self._note("unlock", {"key": key}, invoked, answer, {})
+        def unlocked(reply: CallResult) -> None:
+            self._record("unlock", {"key": key}, invoked, reply, {})
             self._again_soon()
 
         request = v3lock_pb2.UnlockRequest(key=key.encode())
         self._recorder.send(self._name, "/v3lockpb.Lock/Unlock", request, unlocked)
 
-    def _note(
-        self, kind: str, arguments: Fields, invoked: float, answer: Answer, result: Fields
+    def _record(
+        self, kind: str, arguments: Fields, invoked: float, reply: CallResult, result: Fields
     ) -> None:
-        self._records.note(
+        self._records.record(
             self._name,
             kind,
             arguments,
             invoked=invoked,
             returned=self._world.now,
-            answer=answer,
+            reply=reply,
             result=result,
         )

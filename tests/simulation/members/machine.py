@@ -37,7 +37,7 @@ from tests.support.world import DriftingClock, SeededEntropy, World
 
 CLUSTER = ClusterId(0xC1)
 _WAL = Path("/member/wal")
-_PLAIN_MEMBER = 1
+_SLOW_PATH_MEMBER = 1
 _RESTART_S = 0.3
 _FULL_DISK_BYTES = 6000
 """The space left on a full disk: a record or two may still fit."""
@@ -77,7 +77,7 @@ class _ObservedHost:
         self._host.leader_changed(leader, term)
 
     def snapshot_wanted(self, member: MemberId) -> None:
-        self._oracle.note("snapshot wanted")
+        self._oracle.record("snapshot wanted")
         self._host.snapshot_wanted(member)
 
 
@@ -106,11 +106,11 @@ class Machine:
         self._network = network
         self._oracle = oracle
         self._profile = profile
-        self._founders = founders
+        self._initial_members = founders
         self._disk = SimDisk()
         self.keyspaces = keyspaces or SimKeyspaces()
         self._rate = 1.0 + world.rng.uniform(-profile.drift, profile.drift)
-        self._life = 0
+        self._incarnation = 0
         self._paused_until = 0.0
         self._hangs_until = 0.0
         self._held_up: deque[_Action] = deque()
@@ -125,7 +125,7 @@ class Machine:
 
     def start(self) -> None:
         """Start the member's process; the power may be cut while it starts."""
-        self._life += 1
+        self._incarnation += 1
         rng, profile = self._world.rng, self._profile
         entropy = SeededEntropy(Random(rng.getrandbits(64)))
         if not self._is_healed and rng.random() < profile.start_cuts:
@@ -138,7 +138,7 @@ class Machine:
         try:
             self._open(entropy)
         except PowerCut:
-            self._oracle.note("power cut while starting")
+            self._oracle.record("power cut while starting")
             self._disk.crash(entropy)
             self.keyspaces.crash()
             self._restart_later()
@@ -146,7 +146,7 @@ class Machine:
         except CorruptWal:
             if self._rot is None:
                 raise
-            self._oracle.note("bit rot found")
+            self._oracle.record("bit rot found")
             self._repair()
             self._restart_later()
             return
@@ -163,7 +163,9 @@ class Machine:
 
     def restore(self, backup: Path) -> None:
         """Restore a backup onto the empty disk, as an initial member of a new cluster."""
-        plan = Plan(data_dir=_WAL.parent, wal_dir=None, founders=self._founders, member_id=self.id)
+        plan = Plan(
+            data_dir=_WAL.parent, wal_dir=None, founders=self._initial_members, member_id=self.id
+        )
         backend = self.keyspaces.open(GENERATION)
         head, _ = fill_keyspace(backup, plan, backend, lambda _: None)
         wal, _ = WriteAheadLog.open(
@@ -208,7 +210,7 @@ class Machine:
         payload = attributes_operation(self.id, name)
         self.node.member.propose(OperationKind.MEMBER_ATTRIBUTES, payload, done)
 
-    def hear_of_removal(self) -> None:
+    def stop_as_removed(self) -> None:
         """Stop the member, because a peer has refused it as removed."""
         if not self.is_removed:
             self._stopped(MemberRemoved("refused by a peer"))
@@ -219,14 +221,16 @@ class Machine:
 
     def post(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
         """Run `action` after `delay_s` or the current pause, unless the process exits first."""
-        self._world.after(delay_s, self._act, self._life, self._held_up, action, arguments)
+        self._world.after(delay_s, self._act, self._incarnation, self._held_up, action, arguments)
 
     def set_timer(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
         """Like `post`, but after a pause run `action` after all posted actions.
 
         A resumed event loop reads its sockets before it runs timers.
         """
-        self._world.after(delay_s, self._act, self._life, self._late_timers, action, arguments)
+        self._world.after(
+            delay_s, self._act, self._incarnation, self._late_timers, action, arguments
+        )
 
     # --- faults
 
@@ -278,12 +282,12 @@ class Machine:
         """Start a defragmentation, unless one is running."""
 
         def done(error: RpcError | None) -> None:
-            self._oracle.note("defragmented" if error is None else f"refused: {error.message}")
+            self._oracle.record("defragmented" if error is None else f"refused: {error.message}")
 
         if not self.node.defragmentation.is_running:
             self.node.defragmentation.start(done)
 
-    def turn_a_bit(self) -> bool:
+    def flip_a_bit(self) -> bool:
         """Flip a bit in the durable part of the closed WAL; return False if that is empty."""
         assert not self.is_alive
         names = self._disk.names(_WAL)
@@ -320,7 +324,7 @@ class Machine:
 
     def deliver(self, sender: MemberId, message: bytes, *, is_stale: bool) -> None:
         if not is_stale:  # the transport discards a closed link's messages
-            self._act(self._life, self._held_up, self._receive, (sender, message))
+            self._act(self._incarnation, self._held_up, self._receive, (sender, message))
 
     # --- internals
 
@@ -331,13 +335,13 @@ class Machine:
             self.keyspaces,
             _WAL,
             disk=self._disk,
-            founders=self._founders,
+            founders=self._initial_members,
             limits=profile.limits,
             entropy=entropy,
         )
         self._machine = opened.machine
         # One member runs without fast paths, and must end up with the same state as the others.
-        self._machine.has_fast_paths = fast_paths.ARE_ON and member_id != _PLAIN_MEMBER
+        self._machine.has_fast_paths = fast_paths.ARE_ON and member_id != _SLOW_PATH_MEMBER
         self.journal = opened.journal
         clock = DriftingClock(world, rate=self._rate)
         duration = partial(world.rng.uniform, *profile.disk_s)
@@ -389,9 +393,9 @@ class Machine:
         self.methods = dict(self._services.methods)
 
     def _publish(self, changes: Iterable[Changes]) -> None:
-        turn = list(changes)
-        self._oracle.revisions_applied(self.id, turn)
-        self.node.hub.publish(turn)
+        applied = list(changes)
+        self._oracle.revisions_applied(self.id, applied)
+        self.node.hub.publish(applied)
         self._world.now += self.fan_out_s
 
     def _tick(self) -> None:
@@ -399,40 +403,40 @@ class Machine:
         self._services.tick()
         if self.node.member.machine is not self._machine:
             self._machine = self.node.member.machine
-            self._oracle.note("snapshot installed")
+            self._oracle.record("snapshot installed")
             if not self._is_healed and self._world.rng.random() < self._profile.switch_cuts:
-                self._oracle.note("fault: power_cut_after_snapshot")
+                self._oracle.record("fault: power_cut_after_snapshot")
                 self.post(self._world.rng.uniform(0.0, 0.3), self._cut_power_by_chance)
         interval = self._profile.timing.heartbeat_s / self._profile.ticks
         self.set_timer(interval / self._rate, self._tick)
 
     def _act(
         self,
-        life: int,
+        incarnation: int,
         held_up: deque[_Action],
         action: Callable[..., None],
         arguments: tuple[object, ...],
     ) -> None:
         """Run `action`, or queue it in `held_up` during a pause."""
         if (
-            life != self._life or not self.is_alive
+            incarnation != self._incarnation or not self.is_alive
         ):  # a client may write to a process that just exited
             return
         if self._held_up or self._late_timers or self.is_paused:
             if not (self._held_up or self._late_timers):
-                self._world.at(self._paused_until, self._go_on, life)
+                self._world.at(self._paused_until, self._resume, incarnation)
             held_up.append((action, arguments))
             return
         action(*arguments)
 
-    def _go_on(self, life: int) -> None:
+    def _resume(self, incarnation: int) -> None:
         """Run the actions queued during a pause in order, unless the pause was extended."""
-        if life != self._life:
+        if incarnation != self._incarnation:
             return
         if self.is_paused:
-            self._world.at(self._paused_until, self._go_on, life)
+            self._world.at(self._paused_until, self._resume, incarnation)
             return
-        while life == self._life and (waiting := self._held_up or self._late_timers):
+        while incarnation == self._incarnation and (waiting := self._held_up or self._late_timers):
             action, arguments = waiting.popleft()
             action(*arguments)
 
@@ -450,7 +454,7 @@ class Machine:
 
     def _stopped(self, failure: BaseException) -> None:
         if isinstance(failure, MemberRemoved):
-            self._oracle.note("member removed")
+            self._oracle.record("member removed")
             self._world.log(self.id, "is removed")
             self.is_removed = True
             self.post(0.0, self.kill)
@@ -459,7 +463,7 @@ class Machine:
             # Raise from the world's loop: inside this step it would stop the member again.
             self._world.after(0.0, _raise, failure)
             return
-        self._oracle.note("member stopped by its disk")
+        self._oracle.record("member stopped by its disk")
         self._world.log(self.id, "stops:", failure)
         # The process exits cleanly after the current step.
         self.post(0.0, self._exit)
@@ -483,7 +487,7 @@ class Machine:
         self._world.after(_RESTART_S * (1 + self._world.rng.random()), self.restart)
 
     def _end(self) -> None:
-        self._life += 1
+        self._incarnation += 1
         self.is_alive = False
         self._paused_until = self._hangs_until = 0.0
         self._held_up.clear()
@@ -497,7 +501,7 @@ class Machine:
         if (
             operation == "sync" and self._world.now < self._hangs_until
         ):  # so this sync is on the event loop
-            self._oracle.note("loop blocked by a hung disk")
+            self._oracle.record("loop blocked by a hung disk")
             self.pause(self._hangs_until - self._world.now)
         if self._start_cut_after is not None:
             self._start_cut_after -= 1

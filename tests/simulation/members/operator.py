@@ -6,11 +6,11 @@ from google.protobuf.message import Message
 
 from kvstore.base.ids import MemberId
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status
+from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.clients import Recorder
 from tests.simulation.members.machine import Machine
 
-_PATIENCE_S = (0.5, 3.0)
+_PAUSE_S = (0.5, 3.0)
 _MORE_MAX = 2
 """The most members beyond the cluster's initial size."""
 _NAMES = {
@@ -31,37 +31,37 @@ class Operator:
         self._rng = recorder.world.rng
         self._addresses = 0
         self._usual = len(self._cluster.machines)
-        self._look_soon()
+        self._list_members_soon()
 
-    def _look_soon(self) -> None:
-        self._world.after(self._rng.uniform(*_PATIENCE_S), self._look)
+    def _list_members_soon(self) -> None:
+        self._world.after(self._rng.uniform(*_PAUSE_S), self._list_members)
 
-    def _look(self) -> None:
+    def _list_members(self) -> None:
         if self._cluster.is_quiet:
             return
         request = rpc_pb2.MemberListRequest(linearizable=True)
 
-        def listed(answer: Answer) -> None:
+        def listed(result: CallResult) -> None:
             if self._cluster.is_quiet:
                 return
-            if isinstance(answer, Status):
-                self._look_soon()
+            if isinstance(result, Status):
+                self._list_members_soon()
                 return
-            members = rpc_pb2.MemberListResponse.FromString(answer).members
+            members = rpc_pb2.MemberListResponse.FromString(result).members
             present = {MemberId(member.ID): member for member in members}
-            self._start_those_added(present, asked)
+            self._start_those_added(present, queried)
             self._change(self._wanted(present))
 
         path = "/etcdserverpb.Cluster/MemberList"
-        asked = self._recorder.send(self._name, path, request, listed)
+        queried = self._recorder.send(self._name, path, request, listed)
 
     def _start_those_added(
-        self, present: Mapping[MemberId, rpc_pb2.Member], asked: Machine
+        self, present: Mapping[MemberId, rpc_pb2.Member], queried: Machine
     ) -> None:
         """Start the added members that are not running yet, with the queried member's view."""
-        if not asked.is_alive:
+        if not queried.is_alive:
             return
-        membership = asked.node.member.roster.applied
+        membership = queried.node.member.roster.applied
         for member in present:
             if member in membership.members and member not in self._cluster.machines:
                 self._cluster.join(member, membership)
@@ -71,8 +71,8 @@ class Operator:
         learners = [member for member in present if present[member].isLearner]
         if learners and rng.random() < 0.7:
             return rpc_pb2.MemberPromoteRequest(ID=learners[0])
-        has_room = len(present) < self._usual + _MORE_MAX
-        if len(present) < self._usual or (has_room and rng.random() < 0.5):
+        can_grow = len(present) < self._usual + _MORE_MAX
+        if len(present) < self._usual or (can_grow and rng.random() < 0.5):
             self._addresses += 1
             url = f"http://added-{self._addresses}:2380"
             return rpc_pb2.MemberAddRequest(peerURLs=[url], isLearner=rng.random() < 0.5)
@@ -81,9 +81,9 @@ class Operator:
     def _change(self, request: Message) -> None:
         name = _NAMES[type(request)]
 
-        def changed(answer: Answer) -> None:
-            note = self._cluster.oracle.note
-            note(f"refused: {answer.text}" if isinstance(answer, Status) else f"done: {name}")
-            self._look_soon()
+        def changed(result: CallResult) -> None:
+            record = self._cluster.oracle.record
+            record(f"refused: {result.text}" if isinstance(result, Status) else f"done: {name}")
+            self._list_members_soon()
 
         self._recorder.send(self._name, f"/etcdserverpb.Cluster/{name}", request, changed)

@@ -37,7 +37,7 @@ class Oracle:
     def fail(self, guarantee: str, detail: str) -> NoReturn:
         raise Violation(guarantee, f"{detail} (at {self._world.now - START:.4f} s)")
 
-    def note(self, what: str, count: int = 1) -> None:
+    def record(self, what: str, count: int = 1) -> None:
         """Count an event that should occur in some seeds."""
         self.counts[what] += count
 
@@ -62,9 +62,9 @@ class Oracle:
                 if index != entry.index:
                     self.fail("applied_once", f"batch {batch.id} at {index} and {entry.index}")
 
-    def revisions_applied(self, member: MemberId, turn: Sequence[Changes]) -> None:
+    def revisions_applied(self, member: MemberId, applied: Sequence[Changes]) -> None:
         """Check that a revision has the same events on all members, also when replayed."""
-        for revision, events in with_previous(turn):
+        for revision, events in with_previous(applied):
             known = self.history.get(revision)
             if known is None:
                 self.history[revision] = Revision(events, self._world.now)
@@ -79,4 +79,4 @@ class Oracle:
         known = self._leaders.setdefault(term, member)
         if known != member:
             self.fail("one_leader_a_term", f"{known} and {member} lead term {term}")
-        self.note("election")
+        self.record("election")

@@ -91,7 +91,7 @@ class Profile:
                 "old_leader": rng.choice((0, 1)),
                 "stalled_leader": rng.choice((0, 1, 2)),
                 "sleeping_leader": rng.choice((0, 0, 1)),
-                "late_answers": rng.choice((0, 0, 1)),
+                "late_responses": rng.choice((0, 0, 1)),
                 "slow_disk": rng.choice((0, 1)),
                 "held_disk": rng.choice((0, 1)),
                 "failing_sync": rng.choice((0, 1)),

@@ -80,12 +80,12 @@ class LeaseRecord:
 
     def promised_until(self, instant: float, *, drift: float) -> float:
         """Return the earliest expiry that the responses up to `instant` allow."""
-        begun = [asked for asked, answered in self.renewals if answered <= instant]
+        begun = [sent_at for sent_at, responded in self.renewals if responded <= instant]
         return max([self.granted, *begun]) + self.ttl_s / (1 + drift)
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Inspection:
     """A completed backup, hash or streamed list of one member."""
 
     what: str
@@ -102,5 +102,5 @@ class Records:
     operations: list[Operation] = field(default_factory=list)
     seen: list[tuple[float, int]] = field(default_factory=list)
     """(time, revision) for each watch response that a client received."""
-    looks: list[Look] = field(default_factory=list)
+    inspections: list[Inspection] = field(default_factory=list)
     leases: dict[int, LeaseRecord] = field(default_factory=dict)

@@ -47,10 +47,10 @@ class SlowLinks:
         transfer_s = _TRANSFER_ELECTIONS * election_s
         for each in self._cluster.machines:
             self._network.limit_bandwidth(each, _VALUE_BYTES / transfer_s)
-        puts = self._ask(leader.id, _large_put(leader.id))
-        self._ask(followers[0], _large_put(followers[0]))
+        puts = self._submit(leader.id, _large_put(leader.id))
+        self._submit(followers[0], _large_put(followers[0]))
         self._world.run(self._world.now + transfer_s / 10)
-        reads = self._ask(leader.id, rpc_pb2.RangeRequest(key=b"k/0"))
+        reads = self._submit(leader.id, rpc_pb2.RangeRequest(key=b"k/0"))
         self._world.run(self._world.now + 2 * transfer_s + 2 * election_s)
         self._network.heal()
 
@@ -60,12 +60,12 @@ class SlowLinks:
             oracle.fail("slow_link_serves", "; ".join(map(str, (*puts, *reads))) or "no response")
         if reads[0].returned >= puts[0].invoked + transfer_s:
             oracle.fail("slow_link_serves", "a read has waited for a large put")
-        oracle.note("large put over a slow link")
+        oracle.record("large put over a slow link")
 
-    def _ask(self, member: MemberId, request: Request) -> list[Operation]:
+    def _submit(self, member: MemberId, request: Request) -> list[Operation]:
         """Send a request. Its operation is appended to the returned list on completion."""
         ended: list[Operation] = []
-        self._recorder.ask("large", request, ended.append, member=member)
+        self._recorder.submit("large", request, ended.append, member=member)
         return ended
 
     def _schedule_fault(self) -> None:
@@ -77,7 +77,7 @@ class SlowLinks:
         self._schedule_fault()
         victim = self._random.choice(sorted(self._cluster.machines))
         self._world.log("fault: slow_link of", victim)
-        self._cluster.oracle.note("fault: slow_link")
+        self._cluster.oracle.record("fault: slow_link")
         self._network.limit_bandwidth(victim, self._random.choice((1, 4, 16)) * KIB)
         self._world.after(self._random.uniform(1.0, 8.0), self._end_fault, victim)
 

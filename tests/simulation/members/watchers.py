@@ -50,7 +50,7 @@ class WatchClient:
             state=lambda: _compact_revision(machine),
         )
         self._world.log(self._name, "watches at", machine.id, "from", self._next_revision)
-        self._cluster.oracle.note("watch opened")
+        self._cluster.oracle.record("watch opened")
         self._watch(self._next_revision)
         if self._has_second:
             ahead = self._rng.choice((0, 0, 3))
@@ -107,18 +107,18 @@ class WatchClient:
         except AssertionError as broken:
             raise Violation("watch_stream", f"{self._name}: {broken!r} {response}") from broken
         if response.canceled and response.compact_revision:
-            self._cluster.oracle.note("watch compacted")
+            self._cluster.oracle.record("watch compacted")
             self._next_revision = max(self._next_revision, response.compact_revision)
             if self._stream is not None:
                 self._stream.cancel()
                 self._begin_again()
             return
         if not response.events and not response.created:
-            self._cluster.oracle.note("watch progress")
-        told = max((event.kv.mod_revision for event in response.events), default=0)
-        if told:
-            self._cluster.oracle.note("watch response")
-            self._records.seen.append((self._world.now, told))
+            self._cluster.oracle.record("watch progress")
+        received = max((event.kv.mod_revision for event in response.events), default=0)
+        if received:
+            self._cluster.oracle.record("watch response")
+            self._records.seen.append((self._world.now, received))
         self._advance()
 
     def ended(self, status: Status) -> None:
@@ -129,8 +129,10 @@ class WatchClient:
         """Move the resume point past what the stream's first watch has received."""
         if self._reader.all_watches:
             record = self._reader.all_watches[0]
-            told = max([record.first_revision - 1, *(_told(seen) for seen in record.seen[-1:])])
-            self._next_revision = max(self._next_revision, told + 1)
+            received = max(
+                [record.first_revision - 1, *(_complete_up_to(seen) for seen in record.seen[-1:])]
+            )
+            self._next_revision = max(self._next_revision, received + 1)
 
     # --- verification
 
@@ -143,7 +145,7 @@ class WatchClient:
             for record in self._reader.watches.values()
         )
 
-    def judge(self, history: ListHistory) -> None:
+    def verify(self, history: ListHistory) -> None:
         """Verify all watches, open or closed, against the history."""
         for record in self.finished + self._reader.all_watches:
             for name, check in VALIDATORS.items():
@@ -167,7 +169,7 @@ def _last_wanted(record: WatchRecord, history: Mapping[int, Revision]) -> int:
     return 0
 
 
-def _told(seen: Seen) -> int:
+def _complete_up_to(seen: Seen) -> int:
     """Return the revision up to which a response is complete."""
     return seen.events[-1].kv.mod_revision if seen.events else seen.header_revision
 

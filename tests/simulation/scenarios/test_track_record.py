@@ -10,7 +10,7 @@ from kvstore.member.maintenance.snapshots import _NUMBERED
 from kvstore.mvcc import RangeQuery
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2, v3lock_pb2
-from tests.simulation.members.calls import Answer, Status, UnaryRequest
+from tests.simulation.members.calls import CallResult, Status, UnaryRequest
 from tests.simulation.members.machine import Machine
 from tests.support.keyspace import EVERYTHING
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
@@ -38,11 +38,11 @@ def test_13766_a_crash_under_load_keeps_the_applied_index_and_data_consistent(
 ) -> None:
     lab = MemberLab(3, SMALL)
     for round_ in range(4):
-        answers: list[Answer] = []
+        results: list[CallResult] = []
         for number in range(30):
             key = b"k%d" % (number % 7)
             request = rpc_pb2.PutRequest(key=key, value=b"%d.%d" % (round_, number))
-            lab.ask(lab.leader(), "KV/Put", request, answers)
+            lab.submit(lab.leader(), "KV/Put", request, results)
             lab.elapse(0.0005)
         for machine in lab.machines:
             if is_power_cut:
@@ -62,12 +62,12 @@ def test_13766_a_crash_under_load_keeps_the_applied_index_and_data_consistent(
 def test_14370_a_single_member_acknowledges_no_write_that_a_crash_loses() -> None:
     lab = MemberLab(1)
     alone = lab.leader()
-    answers: list[Answer] = []
+    results: list[CallResult] = []
     for number in range(20):
         request = rpc_pb2.PutRequest(key=b"%d" % number, value=b"v")
-        lab.ask(alone, "KV/Put", request, answers)
+        lab.submit(alone, "KV/Put", request, results)
         lab.elapse(0.0004)
-    acknowledged = [answer for answer in answers if isinstance(answer, bytes)]
+    acknowledged = [result for result in results if isinstance(result, bytes)]
     assert 0 < len(acknowledged) < 20, "the cut comes in the middle"
     last = max(rpc_pb2.PutResponse.FromString(each).header.revision for each in acknowledged)
     alone.cut_power()
@@ -87,7 +87,7 @@ def test_17780_a_crash_during_compaction_does_not_lower_the_revision() -> None:
     delete = rpc_pb2.DeleteRangeRequest(key=b"k", range_end=b"l")
     lab.call(alone, "KV/DeleteRange", delete, rpc_pb2.DeleteRangeResponse)
     revision = alone.node.member.machine.store.revision
-    lab.ask(alone, "KV/Compact", rpc_pb2.CompactionRequest(revision=revision), [])
+    lab.submit(alone, "KV/Compact", rpc_pb2.CompactionRequest(revision=revision), [])
     while alone.node.member.machine.store.compact_revision < 0:
         lab.elapse(0.00002)
     assert alone.node.member.machine.store.removal() is not None, "it is in the middle"
@@ -127,22 +127,22 @@ def test_20418_a_paused_leader_serves_no_stale_read() -> None:
     former = lab.leader()
     lab.put(former, b"k", b"old")
     lab.elapse(1.0)
-    answers: list[Answer] = []
-    lab.ask(former, "KV/Range", rpc_pb2.RangeRequest(key=b"k"), answers)
+    results: list[CallResult] = []
+    lab.submit(former, "KV/Range", rpc_pb2.RangeRequest(key=b"k"), results)
     lab.elapse(0.0006)
-    assert not answers, "its round is under way"
+    assert not results, "its round is under way"
     former.pause(6 * ELECTION_S)
     lab.elapse(5 * ELECTION_S)
     successor = next(each for each in lab.machines if each is not former and each.leads)
     lab.put(successor, b"k", b"new")
-    later: list[Answer] = []
-    lab.ask(former, "KV/Range", rpc_pb2.RangeRequest(key=b"k"), later)
+    later: list[CallResult] = []
+    lab.submit(former, "KV/Range", rpc_pb2.RangeRequest(key=b"k"), later)
     lab.elapse(10.0)
-    for answer in later:
-        if isinstance(answer, bytes):
-            assert rpc_pb2.RangeResponse.FromString(answer).kvs[0].value == b"new"
+    for result in later:
+        if isinstance(result, bytes):
+            assert rpc_pb2.RangeResponse.FromString(result).kvs[0].value == b"new"
     assert len(later) == 1
-    (first,) = answers  # either result is valid: the read started before the write
+    (first,) = results  # either result is valid: the read started before the write
     assert isinstance(first, bytes | Status)
 
 
@@ -151,26 +151,26 @@ def test_jepsen_2014_a_leader_without_a_quorum_serves_no_linearizable_read() -> 
     former = lab.leader()
     lab.put(former, b"k", b"old")
     lab.isolate(former)
-    answers: list[Answer] = []
-    lab.ask(former, "KV/Range", rpc_pb2.RangeRequest(key=b"k"), answers)
+    results: list[CallResult] = []
+    lab.submit(former, "KV/Range", rpc_pb2.RangeRequest(key=b"k"), results)
     lab.elapse(ELECTION_S / 2)
     assert former.leads, "it has not stepped down yet"
-    assert not answers
-    stale: list[Answer] = []
+    assert not results
+    stale: list[CallResult] = []
     serializable = rpc_pb2.RangeRequest(key=b"k", serializable=True)
-    lab.ask(former, "KV/Range", serializable, stale)
+    lab.submit(former, "KV/Range", serializable, stale)
     lab.elapse(0.1)
     assert len(stale) == 1, "serializable reads are still served"
 
 
-def lock(lab: MemberLab, lease: int, answers: list[Answer]) -> None:
+def lock(lab: MemberLab, lease: int, results: list[CallResult]) -> None:
     request = v3lock_pb2.LockRequest(name=b"lock", lease=lease)
     UnaryRequest(
         lab._wire,
         lab.leader(),
         "/v3lockpb.Lock/Lock",
         request.SerializeToString(),
-        answers.append,
+        results.append,
         timeout_s=60.0,
     )
 
@@ -180,17 +180,17 @@ def test_jepsen_2020_a_waiter_whose_lease_expires_does_not_get_the_lock() -> Non
     leader = lab.leader()
     lab.grant(leader, 1, 60)
     lab.grant(leader, 2, 3)
-    first: list[Answer] = []
+    first: list[CallResult] = []
     lock(lab, 1, first)
     lab.elapse(0.5)
     assert isinstance(first[0], bytes)
-    waiter: list[Answer] = []
+    waiter: list[CallResult] = []
     lock(lab, 2, waiter)
     lab.elapse(5.0)  # the waiter's lease expires, which deletes its key
     revoke = rpc_pb2.LeaseRevokeRequest(ID=1)
     lab.call(leader, "Lease/LeaseRevoke", revoke, rpc_pb2.LeaseRevokeResponse)
     lab.elapse(2.0)
-    assert not any(isinstance(answer, bytes) for answer in waiter), "granted to a dead lease"
+    assert not any(isinstance(result, bytes) for result in waiter), "granted to a dead lease"
 
 
 def test_jepsen_2020_a_watch_from_revision_0_starts_at_the_current_revision() -> None:

@@ -133,7 +133,7 @@ def test_only_a_full_disk_transfers_leadership_and_not_on_every_refusal(store: S
     assert store.transfers == 1
 
 
-def put_plainly(store: Store, payloads: list[bytes]) -> DoneEach | None:
+def admit_simple_puts(store: Store, payloads: list[bytes]) -> DoneEach | None:
     try:
         return store.admission.admit(
             store.backend, OperationKind.PLAIN_PUT, payloads, None, lambda *_: None
@@ -146,14 +146,14 @@ def test_small_puts_that_fit_one_by_one_are_not_all_admitted(store: Store) -> No
     """They may share an entry, whose transaction then copies a leaf page for each."""
     store.leave(4 * MIB)
     puts = [PUT.SerializeToString()] * 10
-    admitted = sum(10 for _ in range(500) if put_plainly(store, puts))
+    admitted = sum(10 for _ in range(500) if admit_simple_puts(store, puts))
     assert 100 < admitted * 4096 <= 4 * MIB
 
 
 def test_ignore_value_may_keep_the_value_of_an_unapplied_put(store: Store) -> None:
     store.leave(100 * MIB)
     keeps = rpc_pb2.PutRequest(key=b"k/00000", ignore_value=True)
-    done = put_plainly(
+    done = admit_simple_puts(
         store, [rpc_pb2.PutRequest(key=keeps.key, value=bytes(MIB)).SerializeToString()]
     )
     assert done is not None

@@ -24,7 +24,7 @@ from tests.support.sim_member import PowerCut, SimKeyspaces
 from tests.support.world import SeededEntropy
 
 IDENTITY = Identity(cluster_id=ClusterId(0xC1), member_id=MemberId(0xA1), birth=7)
-FOUNDERS = Membership(voters=frozenset({MemberId(0xA1), MemberId(0xA2)}))
+INITIAL_MEMBERS = Membership(voters=frozenset({MemberId(0xA1), MemberId(0xA2)}))
 STRANGERS = Membership(voters=frozenset({MemberId(0xB1)}))
 WAL = Path("/wal")
 
@@ -37,7 +37,11 @@ class Bench:
     keyspaces: SimKeyspaces = field(default_factory=SimKeyspaces)
 
     def open(
-        self, founders: Membership = FOUNDERS, *, identity: Identity = IDENTITY, **limits: int
+        self,
+        founders: Membership = INITIAL_MEMBERS,
+        *,
+        identity: Identity = IDENTITY,
+        **limits: int,
     ) -> OpenedMember:
         return open_member(
             identity,
@@ -53,7 +57,7 @@ class Bench:
         """Set the keyspace's applied index."""
         backend = self.keyspaces.open(generation)
         txn = backend.begin_write()
-        meta.set_membership(txn, encode_membership(FOUNDERS))
+        meta.set_membership(txn, encode_membership(INITIAL_MEMBERS))
         meta.set_applied(txn, meta.Applied(LogIndex(index), Term(1)))
         txn.commit()
         backend.save()
@@ -115,8 +119,8 @@ def test_a_directory_of_another_format_is_refused(tmp_path: Path) -> None:
 
 def test_a_new_member_starts_with_the_initial_members_and_nothing_applied(bench: Bench) -> None:
     opened = bench.open()
-    assert opened.journal.membership == FOUNDERS
-    assert (opened.applied.index, opened.applied.membership) == (1, FOUNDERS)
+    assert opened.journal.membership == INITIAL_MEMBERS
+    assert (opened.applied.index, opened.applied.membership) == (1, INITIAL_MEMBERS)
     assert opened.journal.last_index == 1
 
 
@@ -130,7 +134,7 @@ def test_startup_keeps_only_the_log_tail_that_peers_may_need(bench: Bench) -> No
 def test_the_stored_membership_overrides_the_initial_cluster(bench: Bench) -> None:
     bench.open().wal.close()
     opened = bench.open(STRANGERS)
-    assert opened.journal.membership == opened.applied.membership == FOUNDERS
+    assert opened.journal.membership == opened.applied.membership == INITIAL_MEMBERS
 
 
 def test_a_member_starts_after_a_power_cut_at_any_step_of_its_bootstrap() -> None:
@@ -151,7 +155,7 @@ def test_a_member_starts_after_a_power_cut_at_any_step_of_its_bootstrap() -> Non
             bench.disk.fault = None
             bench.disk.crash(SeededEntropy(Random(steps)))
             bench.keyspaces.crash()
-            assert bench.open().applied.membership == FOUNDERS
+            assert bench.open().applied.membership == INITIAL_MEMBERS
             continue
         assert steps > 5
         return
@@ -174,7 +178,7 @@ def test_a_keyspace_ahead_of_its_log_is_refused(bench: Bench) -> None:
 
 def test_only_the_generation_that_the_log_names_is_kept(bench: Bench) -> None:
     opened = bench.open()
-    opened.journal.reset(LogIndex(9), Term(1), FOUNDERS, generation=2)
+    opened.journal.reset(LogIndex(9), Term(1), INITIAL_MEMBERS, generation=2)
     bench.apply_up_to(9, generation=2)
     bench.keyspaces.open(3)
     again = bench.open()
@@ -198,5 +202,5 @@ def test_a_recorded_sync_failure_is_logged_once(
     note_failure(bench.disk, WAL, "a sync failed")
     bench.open()
     bench.open()
-    told = [record.message for record in caplog.records]
-    assert told == ["an earlier run ended with a failed sync"]
+    logged = [record.message for record in caplog.records]
+    assert logged == ["an earlier run ended with a failed sync"]

@@ -90,44 +90,47 @@ def test_each_compacted_revision_is_compared_once() -> None:
 
 def test_the_initial_check_compares_a_member_with_its_peers() -> None:
     lab = lab_with(CorruptionConfig())
-    told: list[bool] = []
+    received: list[bool] = []
     follower = lab.follower()
-    follower.node.corruption.check_itself(told.append)
+    follower.node.corruption.check_itself(received.append)
     lab.elapse(1.0)
     flip_a_stored_byte(follower)
-    follower.node.corruption.check_itself(told.append)
+    follower.node.corruption.check_itself(received.append)
     lab.elapse(1.0)
-    assert told == [True, False]
+    assert received == [True, False]
 
 
 def test_the_initial_check_passes_if_no_peer_responds() -> None:
     lab = lab_with(CorruptionConfig())
     follower = lab.follower()
     lab.isolate(follower)
-    told: list[bool] = []
-    follower.node.corruption.check_itself(told.append)
+    received: list[bool] = []
+    follower.node.corruption.check_itself(received.append)
     lab.elapse(30.0)
-    assert told == [True]
+    assert received == [True]
 
 
-def answer(crc: int | None, compacted: int = -1, revision: int = 9) -> HashResponse:
+def hash_response(crc: int | None, compacted: int = -1, revision: int = 9) -> HashResponse:
     found = None if crc is None else HashResult(crc, compacted, revision)
     return HashResponse(found, revision, compacted)
 
 
 @pytest.mark.parametrize(
-    ("answers", "expected"),
+    ("hashes", "expected"),
     [
-        ({ONE: answer(1), TWO: answer(1), THREE: answer(1)}, set()),
-        ({ONE: answer(1), TWO: answer(2), THREE: answer(1)}, {TWO}),
-        ({ONE: answer(1), TWO: answer(2), THREE: answer(3)}, {NO_MEMBER}),
-        ({ONE: answer(1), TWO: answer(2)}, {NO_MEMBER}),
-        ({ONE: answer(1), TWO: answer(2, compacted=5), THREE: answer(1)}, set()),
-        ({ONE: answer(1), TWO: answer(None), THREE: answer(1)}, set()),
-        ({ONE: answer(None), TWO: answer(2), THREE: answer(3)}, set()),
+        ({ONE: hash_response(1), TWO: hash_response(1), THREE: hash_response(1)}, set()),
+        ({ONE: hash_response(1), TWO: hash_response(2), THREE: hash_response(1)}, {TWO}),
+        ({ONE: hash_response(1), TWO: hash_response(2), THREE: hash_response(3)}, {NO_MEMBER}),
+        ({ONE: hash_response(1), TWO: hash_response(2)}, {NO_MEMBER}),
+        (
+            {ONE: hash_response(1), TWO: hash_response(2, compacted=5), THREE: hash_response(1)},
+            set(),
+        ),
+        ({ONE: hash_response(1), TWO: hash_response(None), THREE: hash_response(1)}, set()),
+        ({ONE: hash_response(None), TWO: hash_response(2), THREE: hash_response(3)}, set()),
     ],
 )
 def test_only_comparable_hashes_count(
-    answers: dict[MemberId, HashResponse], expected: set[MemberId]
+    hashes: dict[MemberId, HashResponse], expected: set[MemberId]
 ) -> None:
-    assert contradicted(ONE, 3, answers) == expected
+    assert contradicted(ONE, 3, hashes) == expected

@@ -4,25 +4,25 @@ import pytest
 
 from kvstore.base.errors import StorageFull
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status
+from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 PATH = "Maintenance/Defragment"
 
 
-def defragment(lab: MemberLab, machine: Machine) -> list[Answer]:
-    answers: list[Answer] = []
-    lab.ask(machine, PATH, rpc_pb2.DefragmentRequest(), answers)
-    return answers
+def defragment(lab: MemberLab, machine: Machine) -> list[CallResult]:
+    results: list[CallResult] = []
+    lab.submit(machine, PATH, rpc_pb2.DefragmentRequest(), results)
+    return results
 
 
 def hash_of(lab: MemberLab, machine: Machine) -> tuple[int, int]:
-    answer = lab.call(
+    result = lab.call(
         machine, "Maintenance/HashKV", rpc_pb2.HashKVRequest(), rpc_pb2.HashKVResponse
     )
-    assert isinstance(answer, rpc_pb2.HashKVResponse), answer
-    return answer.hash, answer.hash_revision
+    assert isinstance(result, rpc_pb2.HashKVResponse), result
+    return result.hash, result.hash_revision
 
 
 def test_concurrent_writes_reach_the_copy() -> None:
@@ -30,12 +30,12 @@ def test_concurrent_writes_reach_the_copy() -> None:
     leader = lab.leader()
     lab.put(leader, b"before", b"1")
     former = leader.node.member.machine.backend
-    answers = defragment(lab, leader)
+    results = defragment(lab, leader)
     number = 0
-    while not answers:
+    while not results:
         number += 1
         lab.put(leader, b"k%d" % number, b"v")
-    assert isinstance(answers[0], bytes), answers
+    assert isinstance(results[0], bytes), results
     assert number > 0
     assert leader.node.member.machine.backend is not former
     assert lab.value(leader, b"before") == b"1"
@@ -50,9 +50,9 @@ def test_a_lease_keeps_its_deadline_through_a_defragmentation_of_the_leader() ->
     lab.grant(leader, 7, 10)
     lab.put(leader, b"k", b"v", lease=7)
     lab.elapse(6.0)
-    answers = defragment(lab, leader)
+    results = defragment(lab, leader)
     lab.elapse(1.0)
-    assert isinstance(answers[0], bytes)
+    assert isinstance(results[0], bytes)
     lab.elapse(5.0)
     assert lab.value(leader, b"k") is None
 
@@ -94,10 +94,10 @@ def test_a_full_disk_refuses_and_changes_nothing() -> None:
     machine = lab.leader()
     lab.put(machine, b"k", b"1")
     machine.fill_disk()
-    answers = defragment(lab, machine)
+    results = defragment(lab, machine)
     lab.elapse(1.0)
-    assert isinstance(answers[0], Status)
-    assert "space exceeded" in answers[0].text
+    assert isinstance(results[0], Status)
+    assert "space exceeded" in results[0].text
     machine.free_disk()
     lab.put(machine, b"k", b"2")
 
@@ -117,8 +117,8 @@ def test_defragmentation_aborts_for_a_transaction_that_needs_its_space(
     errors: list[object] = []
     monkeypatch.setattr(backend, "reserve", lambda *_, **__: None)
     monkeypatch.setattr(backend, "reserve_written", reserve_written)
-    deleted: list[Answer] = []
-    lab.ask(
+    deleted: list[CallResult] = []
+    lab.submit(
         machine, "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=b"a", range_end=b"z"), deleted
     )
     lab.elapse(0.5)
@@ -151,12 +151,12 @@ def test_downgrades_are_validated_with_etcds_errors() -> None:
     lab = MemberLab(1)
     actions = rpc_pb2.DowngradeRequest
 
-    def ask(version: str, action: int = actions.VALIDATE) -> str:
+    def downgrade(version: str, action: int = actions.VALIDATE) -> str:
         request = rpc_pb2.DowngradeRequest(action=action, version=version)  # type: ignore[arg-type]
-        answer = lab.call(lab.leader(), "Maintenance/Downgrade", request, rpc_pb2.DowngradeResponse)
-        return answer.text if isinstance(answer, Status) else answer.version
+        result = lab.call(lab.leader(), "Maintenance/Downgrade", request, rpc_pb2.DowngradeResponse)
+        return result.text if isinstance(result, Status) else result.version
 
-    assert ask("3.6") == ask("3.6.0") == "3.7"
-    assert ask("x") == "etcdserver: wrong downgrade target version format"
-    assert ask("3.5") == "etcdserver: invalid downgrade target version"
-    assert ask("", actions.CANCEL) == "3.7"
+    assert downgrade("3.6") == downgrade("3.6.0") == "3.7"
+    assert downgrade("x") == "etcdserver: wrong downgrade target version format"
+    assert downgrade("3.5") == "etcdserver: invalid downgrade target version"
+    assert downgrade("", actions.CANCEL) == "3.7"

@@ -3,7 +3,7 @@
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, UnaryRequest, Wire
+from tests.simulation.members.calls import CallResult, UnaryRequest, Wire
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
@@ -17,16 +17,16 @@ SETUP: tuple[tuple[str, Message], ...] = (
 
 def call(lab: MemberLab, machine: Machine, path: str, request: Message, token: str = "") -> bytes:
     """Send a request that must succeed, and return as soon as its response arrives."""
-    answers: list[Answer] = []
+    results: list[CallResult] = []
     wire, path, raw = Wire(lab.world, (0.0001, 0.0002)), f"/etcdserverpb.{path}", request
     UnaryRequest(
-        wire, machine, path, raw.SerializeToString(), answers.append, timeout_s=9.0, token=token
+        wire, machine, path, raw.SerializeToString(), results.append, timeout_s=9.0, token=token
     )
-    while not answers:
+    while not results:
         lab.elapse(0.0001)
-    (answer,) = answers
-    assert isinstance(answer, bytes), answer
-    return answer
+    (result,) = results
+    assert isinstance(result, bytes), result
+    return result
 
 
 def test_a_token_is_valid_on_a_member_that_has_not_yet_applied_auth_enable() -> None:
@@ -38,8 +38,8 @@ def test_a_token_is_valid_on_a_member_that_has_not_yet_applied_auth_enable() -> 
 
     for number in range(ROUNDS):
         call(lab, leader, "Auth/AuthEnable", rpc_pb2.AuthEnableRequest())
-        answer = call(lab, leader, "Auth/Authenticate", login)
-        token = rpc_pb2.AuthenticateResponse.FromString(answer).token
+        result = call(lab, leader, "Auth/Authenticate", login)
+        token = rpc_pb2.AuthenticateResponse.FromString(result).token
         put = rpc_pb2.PutRequest(key=b"k", value=b"%d" % number)
         call(lab, follower, "KV/Put", put, token)
         call(lab, leader, "Auth/AuthDisable", rpc_pb2.AuthDisableRequest(), token)

@@ -11,42 +11,42 @@ from kvstore.base.limits import Limits
 from kvstore.raft import messages as wire
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status
+from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"v")
 
 
-def forwarded() -> tuple[MemberLab, Machine, Machine, list[Answer]]:
+def forwarded() -> tuple[MemberLab, Machine, Machine, list[CallResult]]:
     """Return a cluster in which a follower's put has reached the leader, but cannot commit."""
     lab = MemberLab(3)
     leader, follower = lab.leader(), lab.follower()
     for machine in lab.machines:
         if machine is not leader:
             machine.hold_disk(2.0)
-    answers: list[Answer] = []
-    lab.ask(follower, "KV/Put", PUT, answers)
+    results: list[CallResult] = []
+    lab.submit(follower, "KV/Put", PUT, results)
     lab.elapse(0.1)
-    assert not answers
-    return lab, leader, follower, answers
+    assert not results
+    return lab, leader, follower, results
 
 
 def test_a_broken_link_fails_forwarded_requests_as_unknown_immediately() -> None:
-    lab, leader, follower, answers = forwarded()
+    lab, leader, follower, results = forwarded()
     lab.network.cut(leader.id, follower.id)
     lab.elapse(0.05)
-    assert answers == [Status(Code.UNAVAILABLE, ProposalConnectionLost.message)]
+    assert results == [Status(Code.UNAVAILABLE, ProposalConnectionLost.message)]
 
 
 def test_a_new_term_fails_forwarded_requests_as_unknown() -> None:
-    lab, leader, _follower, answers = forwarded()
+    lab, leader, _follower, results = forwarded()
     for machine in lab.machines:
         if machine is not leader:
             lab.network.stall(leader.id, machine.id, lab.world.now + 60.0)
     lab.elapse(6 * ELECTION_S)
     assert lab.leader() is not leader
-    assert answers == [Status(Code.UNAVAILABLE, ProposalLeaderLost.message)]
+    assert results == [Status(Code.UNAVAILABLE, ProposalLeaderLost.message)]
 
 
 def test_a_forwarded_write_succeeds_if_its_follower_briefly_loses_the_leader() -> None:
@@ -54,14 +54,14 @@ def test_a_forwarded_write_succeeds_if_its_follower_briefly_loses_the_leader() -
     leader, follower = lab.leader(), lab.follower()
     lab.put(follower, b"k", b"first")
     lab.network.stall(leader.id, follower.id, lab.world.now + 4 * ELECTION_S)
-    answers: list[Answer] = []
-    lab.ask(follower, "KV/Put", PUT, answers)
+    results: list[CallResult] = []
+    lab.submit(follower, "KV/Put", PUT, results)
     lab.elapse(3 * ELECTION_S)
     assert follower.node.member.consensus.leader is None
 
     lab.elapse(2 * ELECTION_S)
 
-    assert [type(answer) for answer in answers] == [bytes]
+    assert [type(result) for result in results] == [bytes]
 
 
 def test_a_former_leader_that_refuses_a_batch_is_not_retried_immediately() -> None:
@@ -69,14 +69,14 @@ def test_a_former_leader_that_refuses_a_batch_is_not_retried_immediately() -> No
     former, follower = lab.leader(), lab.follower()
     higher = wire.StaleTerm(Term(former.node.member.consensus.term + 1))
     former.node.member.receive(follower.id, Channel.RAFT, wire.encode(higher))
-    assert follower.node.member.consensus.leader == former.id, "it has heard of nothing"
-    answers: list[Answer] = []
-    lab.ask(follower, "KV/Put", PUT, answers)
+    assert follower.node.member.consensus.leader == former.id, "it still follows the former leader"
+    results: list[CallResult] = []
+    lab.submit(follower, "KV/Put", PUT, results)
     before = lab.network.messages_sent
     lab.elapse(0.1)
-    assert lab.network.messages_sent - before < 20, "a question a tick, beside what goes on anyway"
+    assert lab.network.messages_sent - before < 20, "one retry per tick, plus the usual traffic"
     lab.elapse(6 * ELECTION_S)
-    assert [type(answer) for answer in answers] == [bytes]
+    assert [type(result) for result in results] == [bytes]
 
 
 def test_with_too_many_entries_unapplied_requests_are_refused() -> None:
@@ -85,9 +85,9 @@ def test_with_too_many_entries_unapplied_requests_are_refused() -> None:
     follower.fill_disk()
     for number in range(6):
         lab.put(leader, b"%d" % number, b"v")
-    answer = lab.call(follower, "KV/Put", PUT, rpc_pb2.PutResponse)
-    assert isinstance(answer, Status)
-    assert answer.text == TooManyRequests.message
+    result = lab.call(follower, "KV/Put", PUT, rpc_pb2.PutResponse)
+    assert isinstance(result, Status)
+    assert result.text == TooManyRequests.message
     follower.free_disk()
     lab.elapse(1.0)
     lab.put(follower, b"k", b"v")

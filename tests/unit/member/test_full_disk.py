@@ -35,9 +35,9 @@ def test_a_full_leader_refuses_writes_and_transfers_leadership() -> None:
     leader = lab.leader()
     leader.fill_disk()
     request = rpc_pb2.PutRequest(key=b"k", value=b"v")
-    answer = lab.call(leader, "KV/Put", request, rpc_pb2.PutResponse)
-    assert isinstance(answer, Status)
-    assert answer.text == SpaceExceeded.message
+    result = lab.call(leader, "KV/Put", request, rpc_pb2.PutResponse)
+    assert isinstance(result, Status)
+    assert result.text == SpaceExceeded.message
     lab.elapse(1.0)
     successor = lab.leader()
     assert successor is not leader
@@ -59,10 +59,10 @@ def put_until_refused(lab: MemberLab, machine: Machine) -> Status:
     """Fill the WAL, and return the first refusal."""
     request = rpc_pb2.PutRequest(key=b"k", value=b"v" * 1000)
     for _ in range(200):
-        answer = lab.call(machine, "KV/Put", request, rpc_pb2.PutResponse)
-        if isinstance(answer, Status):
-            return answer
-    raise AssertionError("there is no room for the log, and puts go on")
+        result = lab.call(machine, "KV/Put", request, rpc_pb2.PutResponse)
+        if isinstance(result, Status):
+            return result
+    raise AssertionError("the WAL is full, yet puts still succeed")
 
 
 def test_a_member_with_a_full_wal_refuses_writes_until_there_is_space() -> None:
@@ -87,9 +87,9 @@ def test_a_follower_with_a_full_wal_resumes_once_there_is_space() -> None:
     lab.elapse(3.0)
     assert follower.is_alive
     request = rpc_pb2.PutRequest(key=b"k", value=b"w")
-    answer = lab.call(follower, "KV/Put", request, rpc_pb2.PutResponse)
-    assert isinstance(answer, Status)
-    assert answer.text == SpaceExceeded.message
+    result = lab.call(follower, "KV/Put", request, rpc_pb2.PutResponse)
+    assert isinstance(result, Status)
+    assert result.text == SpaceExceeded.message
     follower.free_disk()
     lab.put(leader, b"k", b"last")
     lab.elapse(3.0)
@@ -124,7 +124,7 @@ def test_a_leader_with_a_full_wal_steps_down_for_a_higher_term() -> None:
     leader.fill_log_disk()
     request = rpc_pb2.PutRequest(key=b"k", value=b"v" * 1000)
     for _ in range(60):
-        lab.ask(leader, "KV/Put", request, [])
+        lab.submit(leader, "KV/Put", request, [])
     lab.elapse(10.0)
     assert leader.is_alive
     successor = lab.leader()
@@ -158,13 +158,13 @@ def test_a_leader_accepts_only_entries_that_fit_with_all_unapplied_ones(
     lab = MemberLab(3)
     leader = lab.leader()
     lab.elapse(1.0)
-    asked: list[tuple[int, int]] = []
+    requested: list[tuple[int, int]] = []
 
     def reserve(
         backend: SimBackend, upcoming_bytes: int, changes: int, *, is_promised: bool = False
     ) -> None:
         if not is_promised:
-            asked.append((upcoming_bytes, changes))
+            requested.append((upcoming_bytes, changes))
 
     monkeypatch.setattr(SimBackend, "reserve", reserve)
     for machine in lab.machines:
@@ -172,17 +172,17 @@ def test_a_leader_accepts_only_entries_that_fit_with_all_unapplied_ones(
             machine.hold_disk(1.0)
     value = b"v" * 1000
     for _ in range(3):
-        lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), [])
+        lab.submit(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), [])
         lab.elapse(0.1)
-    first, second, third = asked
+    first, second, third = requested
     assert second[0] - first[0] > len(value)
     assert third[0] - second[0] > len(value)
     assert third[1] - first[1] == 2
     lab.elapse(2.0)
-    asked.clear()
-    lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), [])
+    requested.clear()
+    lab.submit(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), [])
     lab.elapse(0.1)
-    assert asked[0] == first, "what was applied needs no room any more"
+    assert requested[0] == first, "applied entries need no reservation"
 
 
 def test_a_lease_that_cannot_expire_for_lack_of_space_is_logged_and_expires_later(

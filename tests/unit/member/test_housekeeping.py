@@ -2,7 +2,7 @@ import pytest
 
 from kvstore.base.limits import Limits
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer
+from tests.simulation.members.calls import CallResult
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
@@ -175,20 +175,20 @@ def test_a_failed_checkpoint_stops_the_member_which_recovers_from_the_previous_o
     assert lab.value(machine, b"k0") == b"%d" % (PUTS - 5)
 
 
-def compact(lab: MemberLab, machine: Machine) -> list[Answer]:
+def compact(lab: MemberLab, machine: Machine) -> list[CallResult]:
     """Request a physical compaction, which responds once the old versions are removed."""
-    answers: list[Answer] = []
+    results: list[CallResult] = []
     request = rpc_pb2.CompactionRequest(revision=PUTS, physical=True)
-    lab.ask(machine, "KV/Compact", request, answers)
-    return answers
+    lab.submit(machine, "KV/Compact", request, results)
+    return results
 
 
 def test_a_physical_compaction_responds_once_everything_is_removed() -> None:
     lab, machine = lab_of_one(compaction_batch=1)
     put_many(lab, machine)
     before = machine.node.member.machine.backend.live_bytes
-    answers = compact(lab, machine)
-    while not answers:
+    results = compact(lab, machine)
+    while not results:
         lab.elapse(0.0005)
     assert machine.node.member.machine.store.removal() is None
     assert machine.node.member.machine.backend.live_bytes < before
@@ -197,15 +197,15 @@ def test_a_physical_compaction_responds_once_everything_is_removed() -> None:
 def test_removal_waits_for_disk_space() -> None:
     lab, machine = lab_of_one(compaction_batch=1)
     put_many(lab, machine)
-    answers = compact(lab, machine)
+    results = compact(lab, machine)
     while machine.node.member.machine.store.compact_revision < 0:
         lab.elapse(0.00005)
     machine.fill_disk()
     lab.elapse(2.0)
-    assert not answers
+    assert not results
     machine.free_disk()
     lab.elapse(2.0)
-    assert answers
+    assert results
 
 
 def test_removal_resumes_after_a_restart() -> None:

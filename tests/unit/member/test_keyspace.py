@@ -10,13 +10,13 @@ from google.protobuf.message import Message
 import kvstore
 from kvstore.server.restore.backup import summary
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status, StreamRequest, Wire
+from tests.simulation.members.calls import CallResult, Status, StreamRequest, Wire
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
 PACKAGE = Path(kvstore.__file__).parent
 ROUNDS = 20
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 
 
 class Collected:
@@ -39,22 +39,22 @@ def stream(lab: MemberLab, machine: Machine, path: str, request: Message) -> lis
     wire = Wire(lab.world, (0.0001, 0.0002))
     call = StreamRequest(wire, machine, f"/etcdserverpb.{path}", collected, message_s=0.0001)
     call.request(request.SerializeToString())
-    end = lab.world.now + PATIENCE_S
+    end = lab.world.now + TIMEOUT_S
     while collected.status is None and lab.world.now < end:
         lab.elapse(0.01)
     assert collected.status == Status(0, "")  # type: ignore[arg-type]
     return collected.messages
 
 
-def put_and_go_on(lab: MemberLab, leader: Machine, value: bytes) -> int:
+def put_and_return(lab: MemberLab, leader: Machine, value: bytes) -> int:
     """Put a key, and return its revision as soon as the response arrives."""
-    answers: list[Answer] = []
-    lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), answers)
-    while not answers:
+    results: list[CallResult] = []
+    lab.submit(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), results)
+    while not results:
         lab.elapse(0.00005)
-    (answer,) = answers
-    assert isinstance(answer, bytes), answer
-    return rpc_pb2.PutResponse.FromString(answer).header.revision
+    (result,) = results
+    assert isinstance(result, bytes), result
+    return rpc_pb2.PutResponse.FromString(result).header.revision
 
 
 def backup_revision(lab: MemberLab, machine: Machine, place: Path) -> int:
@@ -78,26 +78,26 @@ def streamed_revision(lab: MemberLab, machine: Machine, _: Path) -> int:
 def hashed_revision(lab: MemberLab, machine: Machine, _: Path) -> int:
     """Hash a member's keyspace, and return the revision that was hashed."""
     request = rpc_pb2.HashKVRequest()
-    answer = lab.call(machine, "Maintenance/HashKV", request, rpc_pb2.HashKVResponse)
-    assert isinstance(answer, rpc_pb2.HashKVResponse), answer
-    return answer.hash_revision
+    result = lab.call(machine, "Maintenance/HashKV", request, rpc_pb2.HashKVResponse)
+    assert isinstance(result, rpc_pb2.HashKVResponse), result
+    return result.hash_revision
 
 
-Look = Callable[[MemberLab, Machine, Path], int]
+RevisionReader = Callable[[MemberLab, Machine, Path], int]
 
 
-@pytest.mark.parametrize("look", [backup_revision, streamed_revision, hashed_revision])
+@pytest.mark.parametrize("revision_seen", [backup_revision, streamed_revision, hashed_revision])
 @pytest.mark.parametrize("members", [1, 3])
 def test_a_read_after_an_acknowledged_put_includes_it_on_every_member(
-    look: Look, members: int, tmp_path: Path
+    revision_seen: RevisionReader, members: int, tmp_path: Path
 ) -> None:
     lab = MemberLab(members)
     leader = lab.leader()
 
     for number in range(ROUNDS):
         for machine in lab.machines:
-            revision = put_and_go_on(lab, leader, b"%d" % number)
-            assert look(lab, machine, tmp_path) >= revision, machine.id
+            revision = put_and_return(lab, leader, b"%d" % number)
+            assert revision_seen(lab, machine, tmp_path) >= revision, machine.id
 
 
 def test_a_member_without_a_quorum_still_serves_backups_and_hashes(tmp_path: Path) -> None:
@@ -122,4 +122,4 @@ def test_no_higher_layer_bypasses_the_keyspace() -> None:
     ]
 
     assert sources
-    assert reached == [], "ask member.keyspace instead"
+    assert reached == [], "use member.keyspace instead"

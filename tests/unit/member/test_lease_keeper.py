@@ -63,11 +63,11 @@ def test_a_leader_without_followers_renews_nothing() -> None:
     lab = lab_with_lease()
     former = lab.leader()
     lab.isolate(former)
-    told: list[object] = []
-    former.node.keeper.renew(LeaseId(LEASE), told.append)
+    received: list[object] = []
+    former.node.keeper.renew(LeaseId(LEASE), received.append)
     lab.elapse(ELECTION_S / 2)
     assert former.leads, "it has not noticed yet"
-    assert told == []
+    assert received == []
 
 
 def test_an_isolated_leader_neither_renews_nor_revokes() -> None:
@@ -114,7 +114,7 @@ def test_a_former_leader_does_not_forward_its_revokes() -> None:
     lab.elapse(TTL_S - 0.1)
     for machine in lab.machines:  # it would resign too early if only its own disk blocked
         machine.hold_disk(60.0 if machine is former else 0.8)
-    lab.ask(former, "KV/Put", _put(), [])
+    lab.submit(former, "KV/Put", _put(), [])
     lab.elapse(0.8)  # expired and confirmed; the revoke is queued behind the sync
     lab.isolate(former)
     lab.elapse(3 * ELECTION_S)

@@ -24,7 +24,7 @@ from kvstore.base.limits import Limits
 from kvstore.member.loop.proposals import Proposals
 
 ME, LEADER = MemberId(1), MemberId(2)
-ROOM = 1 << 20
+CAPACITY = 1 << 20
 
 
 class Callers:
@@ -32,12 +32,12 @@ class Callers:
 
     def __init__(self, proposals: Proposals) -> None:
         self._proposals = proposals
-        self.told: dict[str, Outcome] = {}
+        self.outcomes: dict[str, Outcome] = {}
 
-    def ask(self, name: str, *, deadline: float = 10.0, size: int = 1) -> None:
+    def submit(self, name: str, *, deadline: float = 10.0, size: int = 1) -> None:
         def done(outcome: Outcome) -> None:
-            assert name not in self.told, f"{name} is told twice"
-            self.told[name] = outcome
+            assert name not in self.outcomes, f"{name} completed twice"
+            self.outcomes[name] = outcome
 
         self._proposals.add(
             1, [name.encode() * size], lambda _, outcomes: done(outcomes[0]), deadline=deadline
@@ -51,22 +51,22 @@ def proposals_and_callers(limits: Limits | None = None) -> tuple[Proposals, Call
 
 def test_queued_requests_form_one_batch_and_get_their_responses_in_order() -> None:
     proposals, callers = proposals_and_callers()
-    callers.ask("a")
-    callers.ask("b")
+    callers.submit("a")
+    callers.submit("b")
 
-    encoded = proposals.take_batch(LEADER, capacity=ROOM)
+    encoded = proposals.take_batch(LEADER, capacity=CAPACITY)
 
     assert encoded is not None
     (batch,) = decode_entry(encode_entry([encoded]))
     assert batch == (BatchId(ME, 5, 1), [(1, [b"a", b"b"])])
     proposals.applied(batch.id, [[Reply(2, b""), Reply(3, b"")]])
-    assert callers.told == {"a": Reply(2, b""), "b": Reply(3, b"")}
+    assert callers.outcomes == {"a": Reply(2, b""), "b": Reply(3, b"")}
 
 
 def test_a_batch_takes_the_requests_that_fit_but_at_least_one() -> None:
     proposals, callers = proposals_and_callers()
     for name in "abc":
-        callers.ask(name, size=1000)
+        callers.submit(name, size=1000)
 
     sizes = []
     while (encoded := proposals.take_batch(LEADER, capacity=100)) is not None:
@@ -77,25 +77,25 @@ def test_a_batch_takes_the_requests_that_fit_but_at_least_one() -> None:
 
 def test_a_batch_of_another_member_or_incarnation_completes_no_request() -> None:
     proposals, callers = proposals_and_callers()
-    callers.ask("a")
-    encoded = proposals.take_batch(LEADER, capacity=ROOM)
+    callers.submit("a")
+    encoded = proposals.take_batch(LEADER, capacity=CAPACITY)
     assert encoded is not None
 
     proposals.applied(BatchId(LEADER, 5, 1), [[Reply(2, b"")]])
     proposals.applied(BatchId(ME, 4, 1), [[Reply(2, b"")]])
 
-    assert callers.told == {}
+    assert callers.outcomes == {}
 
 
 def test_a_refused_batch_is_resent_first_with_a_new_sequence() -> None:
     proposals, callers = proposals_and_callers()
-    callers.ask("a")
-    first = proposals.take_batch(LEADER, capacity=ROOM)
-    callers.ask("b")
+    callers.submit("a")
+    first = proposals.take_batch(LEADER, capacity=CAPACITY)
+    callers.submit("b")
     assert first is not None
 
     proposals.refused(batch_id_of(first).sequence)
-    second = proposals.take_batch(LEADER, capacity=ROOM)
+    second = proposals.take_batch(LEADER, capacity=CAPACITY)
 
     assert second is not None
     (batch,) = decode_entry(encode_entry([second]))
@@ -104,10 +104,13 @@ def test_a_refused_batch_is_resent_first_with_a_new_sequence() -> None:
 
 def test_a_refusal_for_an_earlier_incarnation_causes_no_resend() -> None:
     former, next_ = (Proposals(ME, incarnation, Limits()) for incarnation in (7 << 40, 9 << 40))
-    Callers(former).ask("a")
+    Callers(former).submit("a")
     callers = Callers(next_)
-    callers.ask("b")
-    lost, sent = former.take_batch(LEADER, capacity=ROOM), next_.take_batch(LEADER, capacity=ROOM)
+    callers.submit("b")
+    lost, sent = (
+        former.take_batch(LEADER, capacity=CAPACITY),
+        next_.take_batch(LEADER, capacity=CAPACITY),
+    )
     assert lost is not None
     assert sent is not None
 
@@ -115,45 +118,45 @@ def test_a_refusal_for_an_earlier_incarnation_causes_no_resend() -> None:
 
     assert not next_.has_waiting
     next_.applied(batch_id_of(sent), [[Reply(2, b"")]])
-    assert callers.told == {"b": Reply(2, b"")}
+    assert callers.outcomes == {"b": Reply(2, b"")}
 
 
 def test_a_lost_batch_has_an_unknown_outcome_and_is_never_resent() -> None:
     proposals, callers = proposals_and_callers()
-    callers.ask("a")
-    encoded = proposals.take_batch(LEADER, capacity=ROOM)
+    callers.submit("a")
+    encoded = proposals.take_batch(LEADER, capacity=CAPACITY)
     assert encoded is not None
 
     proposals.lose(ProposalLeaderLost)
     proposals.applied(batch_id_of(encoded), [[Reply(2, b"")]])
 
-    assert isinstance(callers.told["a"], OutcomeUnknown)
-    assert proposals.take_batch(LEADER, capacity=ROOM) is None
+    assert isinstance(callers.outcomes["a"], OutcomeUnknown)
+    assert proposals.take_batch(LEADER, capacity=CAPACITY) is None
 
 
 def test_losing_one_peer_keeps_the_batches_sent_to_others() -> None:
     proposals, callers = proposals_and_callers()
-    callers.ask("a")
-    proposals.take_batch(LEADER, capacity=ROOM)
-    callers.ask("b")
-    proposals.take_batch(ME, capacity=ROOM)
+    callers.submit("a")
+    proposals.take_batch(LEADER, capacity=CAPACITY)
+    callers.submit("b")
+    proposals.take_batch(ME, capacity=CAPACITY)
 
     proposals.lose(ProposalLeaderLost, sent_to=LEADER)
 
-    assert list(callers.told) == ["a"]
+    assert list(callers.outcomes) == ["a"]
 
 
 def test_deadlines_hold_before_and_after_a_request_was_sent() -> None:
     proposals, callers = proposals_and_callers()
-    callers.ask("sent", deadline=5.0)
-    proposals.take_batch(LEADER, capacity=ROOM)
-    callers.ask("waiting", deadline=6.0)
+    callers.submit("sent", deadline=5.0)
+    proposals.take_batch(LEADER, capacity=CAPACITY)
+    callers.submit("waiting", deadline=6.0)
 
     proposals.expire(4.9)
-    assert callers.told == {}
+    assert callers.outcomes == {}
     proposals.expire(6.0)
 
-    assert {name: type(outcome) for name, outcome in callers.told.items()} == {
+    assert {name: type(outcome) for name, outcome in callers.outcomes.items()} == {
         "sent": ProposalTimedOut,
         "waiting": ProposalTimedOut,
     }
@@ -161,42 +164,46 @@ def test_deadlines_hold_before_and_after_a_request_was_sent() -> None:
 
 def test_too_many_waiting_bytes_are_refused() -> None:
     proposals, callers = proposals_and_callers(Limits(forwarded_bytes_max=10))
-    callers.ask("a", size=11)
+    callers.submit("a", size=11)
 
     with pytest.raises(TooManyRequests):
-        callers.ask("b")
+        callers.submit("b")
 
-    proposals.take_batch(LEADER, capacity=ROOM)
-    callers.ask("c")
+    proposals.take_batch(LEADER, capacity=CAPACITY)
+    callers.submit("c")
     assert proposals.has_waiting
 
 
 def test_a_stop_fails_all_requests() -> None:
     proposals, callers = proposals_and_callers()
-    callers.ask("sent")
-    proposals.take_batch(LEADER, capacity=ROOM)
-    callers.ask("waiting")
+    callers.submit("sent")
+    proposals.take_batch(LEADER, capacity=CAPACITY)
+    callers.submit("waiting")
 
     proposals.fail_all(Stopped())
 
-    assert {type(outcome) for outcome in callers.told.values()} == {Stopped}
-    assert len(callers.told) == 2
+    assert {type(outcome) for outcome in callers.outcomes.values()} == {Stopped}
+    assert len(callers.outcomes) == 2
 
 
 def test_leader_only_requests_are_not_forwarded_to_the_next_leader() -> None:
     proposals, callers = proposals_and_callers()
-    callers.ask("a")
-    told: list[Outcome] = []
+    callers.submit("a")
+    received: list[Outcome] = []
     proposals.add(
-        1, [b"revoke"], lambda _, outcomes: told.extend(outcomes), deadline=10.0, leader_only=True
+        1,
+        [b"revoke"],
+        lambda _, outcomes: received.extend(outcomes),
+        deadline=10.0,
+        leader_only=True,
     )
-    callers.ask("b")
+    callers.submit("b")
 
     proposals.withdraw()
 
-    (refusal,) = told
+    (refusal,) = received
     assert isinstance(refusal, NotLeader)
-    encoded = proposals.take_batch(LEADER, capacity=ROOM)
+    encoded = proposals.take_batch(LEADER, capacity=CAPACITY)
     assert encoded is not None
     (batch,) = decode_entry(encode_entry([encoded]))
     assert batch.operations == [(1, [b"a", b"b"])]
@@ -204,18 +211,22 @@ def test_leader_only_requests_are_not_forwarded_to_the_next_leader() -> None:
 
 @pytest.mark.parametrize(
     ("capacity", "operations_max", "sizes"),
-    [(ROOM, 4096, [5]), (ROOM, 2, [2, 2, 1]), (BATCH_OVERHEAD_BYTES + 3 * 15, 4096, [3, 2])],
+    [
+        (CAPACITY, 4096, [5]),
+        (CAPACITY, 2, [2, 2, 1]),
+        (BATCH_OVERHEAD_BYTES + 3 * 15, 4096, [3, 2]),
+    ],
 )
 def test_requests_split_across_batches_each_get_one_response(
     capacity: int, operations_max: int, sizes: list[int]
 ) -> None:
     proposals = Proposals(ME, 5, Limits(entry_operations_max=operations_max))
-    told: dict[int, Outcome] = {}
+    received: dict[int, Outcome] = {}
 
     def done(first: int, outcomes: Sequence[Outcome]) -> None:
         for number, outcome in enumerate(outcomes, first):
-            assert number not in told
-            told[number] = outcome
+            assert number not in received
+            received[number] = outcome
 
     proposals.add(1, [b"%d" % number * 10 for number in range(5)], done, deadline=10.0)
 
@@ -232,25 +243,25 @@ def test_requests_split_across_batches_each_get_one_response(
     assert [len(batch.operations[0][1]) for batch in batches] == sizes
     payloads = [payload for batch in batches for payload in batch.operations[0][1]]
     assert payloads == [b"%d" % number * 10 for number in range(5)]
-    assert told == {number: Reply(2 + number, b"") for number in range(5)}
+    assert received == {number: Reply(2 + number, b"") for number in range(5)}
 
 
 def test_the_queued_part_of_split_requests_keeps_its_deadline() -> None:
     proposals = Proposals(ME, 5, Limits(entry_operations_max=2))
-    told: list[tuple[int, type[Outcome]]] = []
+    received: list[tuple[int, type[Outcome]]] = []
     proposals.add(
         1,
         [b"a", b"b", b"c"],
-        lambda first, outcomes: told.extend(
+        lambda first, outcomes: received.extend(
             (number, type(outcome)) for number, outcome in enumerate(outcomes, first)
         ),
         deadline=5.0,
     )
-    encoded = proposals.take_batch(LEADER, capacity=ROOM)
+    encoded = proposals.take_batch(LEADER, capacity=CAPACITY)
     assert encoded is not None
 
     proposals.applied(batch_id_of(encoded), [[Reply(2, b""), Reply(3, b"")]])
     proposals.expire(5.0)
 
-    assert told == [(0, Reply), (1, Reply), (2, ProposalTimedOut)]
+    assert received == [(0, Reply), (1, Reply), (2, ProposalTimedOut)]
     assert not proposals.has_waiting

@@ -12,7 +12,7 @@ from kvstore.base.ids import MemberId
 from kvstore.base.limits import KIB, MIB
 from kvstore.member.loop.quorum_space import QuorumSpace, _writable_bytes
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status
+from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.machine import Machine
 from tests.support.manual_clock import ManualClock
 from tests.support.sim_member import SimBackend, SimLinks
@@ -45,9 +45,9 @@ class Cluster:
         self.lab.elapse(wait_s)
 
     def refuses(self, machine: Machine, request: rpc_pb2.PutRequest = PUT) -> bool:
-        answer = self.lab.call(machine, "KV/Put", request, rpc_pb2.PutResponse)
-        assert not isinstance(answer, Status) or answer.text == SpaceExceeded.message, answer
-        return isinstance(answer, Status)
+        result = self.lab.call(machine, "KV/Put", request, rpc_pb2.PutResponse)
+        assert not isinstance(result, Status) or result.text == SpaceExceeded.message, result
+        return isinstance(result, Status)
 
 
 @pytest.fixture
@@ -83,14 +83,14 @@ def test_puts_count_before_the_followers_have_applied_them(cluster: Cluster) -> 
     cluster.leave(65 * KIB, *cluster.followers)
     for follower in cluster.followers:
         follower.hold_disk(0.6)
-    answers: list[Answer] = []
+    results: list[CallResult] = []
     for _ in range(5):
         put = rpc_pb2.PutRequest(key=b"k", value=bytes(20 * KIB))
-        cluster.lab.ask(cluster.leader, "KV/Put", put, answers)
+        cluster.lab.submit(cluster.leader, "KV/Put", put, results)
         cluster.lab.elapse(0.1)
     cluster.lab.elapse(1.0)
-    refusals = [one.text for one in answers if isinstance(one, Status)]
-    assert (len(answers), refusals) == (5, [SpaceExceeded.message] * 2)
+    refusals = [one.text for one in results if isinstance(one, Status)]
+    assert (len(results), refusals) == (5, [SpaceExceeded.message] * 2)
 
 
 def test_a_forwarded_put_is_refused_and_the_delete_in_its_batch_is_not(

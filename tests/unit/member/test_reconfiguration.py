@@ -23,39 +23,39 @@ def add(
     lab: MemberLab, at: Machine, url: str = "http://new:1", *, is_learner: bool = False
 ) -> MemberId:
     request = rpc_pb2.MemberAddRequest(peerURLs=[url], isLearner=is_learner)
-    answer = lab.call(at, "Cluster/MemberAdd", request, rpc_pb2.MemberAddResponse)
-    assert isinstance(answer, rpc_pb2.MemberAddResponse), answer
-    return MemberId(answer.member.ID)
+    result = lab.call(at, "Cluster/MemberAdd", request, rpc_pb2.MemberAddResponse)
+    assert isinstance(result, rpc_pb2.MemberAddResponse), result
+    return MemberId(result.member.ID)
 
 
 def remove(lab: MemberLab, at: Machine, member: MemberId) -> list[int] | Status:
     request = rpc_pb2.MemberRemoveRequest(ID=member)
-    answer = lab.call(at, "Cluster/MemberRemove", request, rpc_pb2.MemberRemoveResponse)
-    return answer if isinstance(answer, Status) else [each.ID for each in answer.members]
+    result = lab.call(at, "Cluster/MemberRemove", request, rpc_pb2.MemberRemoveResponse)
+    return result if isinstance(result, Status) else [each.ID for each in result.members]
 
 
 def promote(lab: MemberLab, at: Machine, member: MemberId) -> Status | None:
     request = rpc_pb2.MemberPromoteRequest(ID=member)
-    answer = lab.call(at, "Cluster/MemberPromote", request, rpc_pb2.MemberPromoteResponse)
-    return answer if isinstance(answer, Status) else None
+    result = lab.call(at, "Cluster/MemberPromote", request, rpc_pb2.MemberPromoteResponse)
+    return result if isinstance(result, Status) else None
 
 
 def listed(lab: MemberLab, at: Machine) -> dict[int, bool]:
     """Return each member's ID, and whether it is a learner."""
     request = rpc_pb2.MemberListRequest(linearizable=True)
-    answer = lab.call(at, "Cluster/MemberList", request, rpc_pb2.MemberListResponse)
-    assert isinstance(answer, rpc_pb2.MemberListResponse), answer
-    return {member.ID: member.isLearner for member in answer.members}
+    result = lab.call(at, "Cluster/MemberList", request, rpc_pb2.MemberListResponse)
+    assert isinstance(result, rpc_pb2.MemberListResponse), result
+    return {member.ID: member.isLearner for member in result.members}
 
 
 def voters(machine: Machine) -> frozenset[MemberId]:
     return machine.node.member.consensus.membership.voters
 
 
-@pytest.mark.parametrize("asks_leader", [True, False])
-def test_a_joining_member_becomes_a_voter_automatically(*, asks_leader: bool) -> None:
+@pytest.mark.parametrize("via_leader", [True, False])
+def test_a_joining_member_becomes_a_voter_automatically(*, via_leader: bool) -> None:
     lab = lab_of(3)
-    at = lab.leader() if asks_leader else lab.follower()
+    at = lab.leader() if via_leader else lab.follower()
     lab.put(at, b"k", b"v")
     new = add(lab, at)
     assert listed(lab, at)[new] is False
@@ -136,18 +136,18 @@ def test_the_last_member_and_a_needed_one_cannot_be_removed() -> None:
 
 def test_concurrent_changes_are_applied_one_at_a_time() -> None:
     lab = lab_of(3)
-    answers: list[bytes | Status] = []
+    results: list[bytes | Status] = []
     for number in range(4):
         request = rpc_pb2.MemberAddRequest(peerURLs=[f"http://new{number}:1"])
-        lab.ask(lab.machines[number % 3], "Cluster/MemberAdd", request, answers)
+        lab.submit(lab.machines[number % 3], "Cluster/MemberAdd", request, results)
     lab.elapse(8.0)
     # Voters that have not started may cause refusals, but no change is lost or applied twice.
     added = [
-        rpc_pb2.MemberAddResponse.FromString(answer).member.ID
-        for answer in answers
-        if isinstance(answer, bytes)
+        rpc_pb2.MemberAddResponse.FromString(result).member.ID
+        for result in results
+        if isinstance(result, bytes)
     ]
-    assert len(answers) == 4
+    assert len(results) == 4
     assert set(added) == set(listed(lab, lab.leader())) - {1, 2, 3}
 
 
@@ -155,15 +155,15 @@ def test_a_change_accepted_by_a_deposed_leader_succeeds_or_has_an_unknown_outcom
     lab = lab_of(3)
     deposed = lab.leader()
     lab.isolate(deposed)
-    answers: list[bytes | Status] = []
+    results: list[bytes | Status] = []
     request = rpc_pb2.MemberAddRequest(peerURLs=["http://new:1"])
-    lab.ask(deposed, "Cluster/MemberAdd", request, answers)
+    lab.submit(deposed, "Cluster/MemberAdd", request, results)
     lab.elapse(2 * ELECTION_S + 6.0)
     lab.heal()
     lab.elapse(10.0)
-    (answer,) = answers
-    assert isinstance(answer, Status)
-    assert answer.text.startswith(("etcdserver: request timed out", "etcdserver: unhealthy"))
+    (result,) = results
+    assert isinstance(result, Status)
+    assert result.text.startswith(("etcdserver: request timed out", "etcdserver: unhealthy"))
     assert set(listed(lab, lab.leader())) == {1, 2, 3}
 
 

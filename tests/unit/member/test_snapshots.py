@@ -4,7 +4,7 @@ from kvstore.apply.command import OperationKind
 from kvstore.base.errors import Code, ProposalConnectionLost
 from kvstore.base.limits import Limits
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status
+from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member import SimBackend
 from tests.support.sim_member_lab import MemberLab
@@ -92,7 +92,7 @@ def test_the_log_is_kept_for_a_member_that_is_receiving_a_snapshot() -> None:
     assert lab.world.now - started > 0.4, "checkpoints were made meanwhile: they trim the log"
     lab.elapse(1.0)
     assert follower.journal.last_index == lab.leader().journal.last_index
-    assert snapshots_of(lab) == 1, "it went on from the log"
+    assert snapshots_of(lab) == 1, "it continued from the log"
 
 
 @pytest.mark.parametrize("is_power_cut", [False, True], ids=["killed", "power cut"])
@@ -162,16 +162,16 @@ def test_requests_from_before_a_switch_end_as_unknown_never_as_refused() -> None
     lab, follower = lab_with_one_left_behind(frame_bytes=1000)
     lab.network.heal()
     lab.elapse(0.03)
-    answers: list[Answer] = []
-    lab.ask(follower, "KV/Put", rpc_pb2.PutRequest(key=b"asked", value=b"1"), answers)
+    results: list[CallResult] = []
+    lab.submit(follower, "KV/Put", rpc_pb2.PutRequest(key=b"asked", value=b"1"), results)
     while not snapshots_of(lab):
         lab.elapse(0.01)
     lab.elapse(0.5)
-    (answer,) = answers
+    (result,) = results
     assert lab.value(lab.leader(), b"asked") == b"1"
-    if isinstance(answer, Status):
-        assert answer.code is Code.UNAVAILABLE
-        assert "possibly due to" in answer.text
+    if isinstance(result, Status):
+        assert result.code is Code.UNAVAILABLE
+        assert "possibly due to" in result.text
 
 
 def test_forwarded_requests_end_as_unknown_at_the_switch() -> None:
@@ -181,14 +181,14 @@ def test_forwarded_requests_end_as_unknown_at_the_switch() -> None:
         if machine is not leader:
             machine.hold_disk(60.0)
     member = lab.follower().node.member
-    answers: list[Answer] = []
-    lab.ask(lab.follower(), "KV/Put", rpc_pb2.PutRequest(key=b"k", value=b"1"), answers)
+    results: list[CallResult] = []
+    lab.submit(lab.follower(), "KV/Put", rpc_pb2.PutRequest(key=b"k", value=b"1"), results)
     lab.elapse(0.5)
-    assert not answers
+    assert not results
     # The member cannot know whether the snapshot includes the request.
     member.replace_machine(member.machine, member.roster.applied)
     lab.elapse(0.01)
-    assert answers == [Status(Code.UNAVAILABLE, ProposalConnectionLost.message)]
+    assert results == [Status(Code.UNAVAILABLE, ProposalConnectionLost.message)]
 
 
 def test_a_replaced_keyspace_stays_open_for_its_readers_and_is_deleted_after_a_minute(

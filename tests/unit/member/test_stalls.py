@@ -9,7 +9,7 @@ from kvstore.base.limits import MIB
 from kvstore.raft.consensus import EntryKind
 from kvstore.rpc.http.health_checks import HealthChecks
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer
+from tests.simulation.members.calls import CallResult
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import ELECTION_S, MemberLab
 
@@ -24,12 +24,12 @@ def settled(members: int = 3) -> MemberLab:
     return lab
 
 
-def hang(lab: MemberLab, leader: Machine) -> list[Answer]:
+def hang(lab: MemberLab, leader: Machine) -> list[CallResult]:
     """Hang the leader's next sync; return the list that gets the response to its put."""
-    answers: list[Answer] = []
+    results: list[CallResult] = []
     leader.hold_disk(HANGS_S)
-    lab.ask(leader, "KV/Put", PUT, answers)
-    return answers
+    lab.submit(leader, "KV/Put", PUT, results)
+    return results
 
 
 def readiness(lab: MemberLab, machine: Machine) -> list[str]:
@@ -120,12 +120,12 @@ def test_disks_that_are_all_slow_cause_no_election_and_no_extra_entry(members: i
     for _ in range(5):
         for machine in lab.machines:
             machine.hold_disk((3 if machine is leader else 2.2) * ELECTION_S)
-        answers: list[Answer] = []
-        lab.ask(leader, "KV/Put", PUT, answers)
+        results: list[CallResult] = []
+        lab.submit(leader, "KV/Put", PUT, results)
         lab.elapse(2.5 * ELECTION_S)
         assert readiness(lab, leader) == []
         lab.elapse(ELECTION_S)
-        assert [type(answer) for answer in answers] == [bytes]
+        assert [type(result) for result in results] == [bytes]
 
     assert consensus.term == term
     if members > 1:  # a single member has trimmed these entries, and has no peers to probe

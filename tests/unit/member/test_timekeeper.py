@@ -7,7 +7,7 @@ from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
-NOTE_S = 1.2
+SETTLE_S = 1.2
 """Without faults, a write's time is recorded and applied everywhere after this long."""
 
 
@@ -32,17 +32,17 @@ def check(machine: Machine, made: list[tuple[int, int]]) -> None:
     """Assert that each time maps to a revision that was current at most a second earlier."""
     moments = [moment for moment, _ in made]
     for wanted in range(moments[0] + 1200, moments[-1], 333):
-        (note,) = machine.node.timekeeper.at([wanted])
-        assert note is not None
+        (sample,) = machine.node.timekeeper.at([wanted])
+        assert sample is not None
         earliest = made[bisect_right(moments, wanted - 1100) - 1][1]
         latest = made[bisect_right(moments, wanted) - 1][1]
-        assert earliest <= note.revision <= latest
+        assert earliest <= sample.revision <= latest
 
 
 def test_every_member_reports_which_revision_was_current() -> None:
     lab, made = MemberLab(), list[tuple[int, int]]()
     write_for(lab, 10, made)
-    lab.elapse(NOTE_S)
+    lab.elapse(SETTLE_S)
     for machine in lab.machines:
         check(machine, made)
 
@@ -51,13 +51,13 @@ def test_times_survive_failovers_and_restarts() -> None:
     lab, made = MemberLab(), list[tuple[int, int]]()
     for _ in range(3):
         write_for(lab, 4, made)
-        lab.elapse(NOTE_S)
+        lab.elapse(SETTLE_S)
         leader = lab.leader()
         leader.cut_power()
         lab.leader()
         write_for(lab, 4, made)
         leader.restart()
-    lab.elapse(NOTE_S)
+    lab.elapse(SETTLE_S)
     for machine in lab.machines:
         check(machine, made)
 
@@ -72,10 +72,10 @@ def test_the_next_leader_records_the_last_writes_of_its_predecessor() -> None:
     leader.cut_power()
     successor = lab.leader()
     elected_ms = now_ms(successor)
-    lab.elapse(NOTE_S)
-    (note,) = successor.node.timekeeper.created_at([revision])
-    assert note is not None
-    assert written_ms <= note.unix_ms <= elected_ms + 100
+    lab.elapse(SETTLE_S)
+    (sample,) = successor.node.timekeeper.created_at([revision])
+    assert sample is not None
+    assert written_ms <= sample.unix_ms <= elected_ms + 100
 
 
 def test_a_snapshot_includes_earlier_times() -> None:
@@ -107,7 +107,7 @@ def test_a_compaction_keeps_the_times_of_readable_revisions() -> None:
         rpc_pb2.CompactionRequest(revision=revision, physical=True),
         rpc_pb2.CompactionResponse,
     )
-    lab.elapse(NOTE_S)
+    lab.elapse(SETTLE_S)
     check(lab.follower(), made)
     oldest = lab.follower().node.timekeeper.oldest(revision)
     assert oldest is not None
@@ -128,8 +128,8 @@ def test_nothing_is_recorded_without_writes() -> None:
 def test_the_time_of_a_revision_is_known_to_the_second() -> None:
     lab, made = MemberLab(), list[tuple[int, int]]()
     write_for(lab, 10, made)
-    lab.elapse(NOTE_S)
-    notes = lab.follower().node.timekeeper.created_at([revision for _, revision in made])
-    for (moment, _), note in zip(made, notes, strict=True):
-        assert note is not None
-        assert moment - 100 <= note.unix_ms <= moment + 1100
+    lab.elapse(SETTLE_S)
+    samples = lab.follower().node.timekeeper.created_at([revision for _, revision in made])
+    for (moment, _), sample in zip(made, samples, strict=True):
+        assert sample is not None
+        assert moment - 100 <= sample.unix_ms <= moment + 1100

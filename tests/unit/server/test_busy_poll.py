@@ -9,8 +9,8 @@ import pytest
 from kvstore.server.busy_poll import ROUNDS_IN_A_ROW, BusyPoller, has_processor_to_spare
 from tests.support.manual_clock import ManualClock
 
-AWAKE_S = 0.0005
-LOOK_S = 0.00001
+DURATION_S = 0.0005
+POLL_S = 0.00001
 
 
 class Machine(ManualClock):
@@ -21,7 +21,7 @@ class Machine(ManualClock):
         self.others_take_s = 0.0
         """How long other processes keep the CPU when it is yielded."""
         self.due: list[Callable[[], None]] = []
-        self.awake = BusyPoller(AWAKE_S, clock=self, scheduler=self, yield_cpu=self._offer)
+        self.poller = BusyPoller(DURATION_S, clock=self, scheduler=self, yield_cpu=self._offer)
 
     def soon(self, action: Callable[[], None]) -> None:
         self.due.append(action)
@@ -31,17 +31,17 @@ class Machine(ManualClock):
 
     def rounds(self, count: int, *, apart_s: float) -> float:
         """Confirm rounds with a pause after each; return the time spent polling."""
-        awake_s = 0.0
+        polled_s = 0.0
         for _ in range(count):
-            self.awake.round_confirmed()
+            self.poller.round_confirmed()
             end = self.now + apart_s
             while self.due and self.now < end:
                 assert len(self.due) == 1
                 self.due.pop()()
-                self.now += LOOK_S
-                awake_s += LOOK_S
+                self.now += POLL_S
+                polled_s += POLL_S
             self.now = max(self.now, end)
-        return awake_s
+        return polled_s
 
     def _offer(self) -> None:
         self.now += self.others_take_s
@@ -56,7 +56,7 @@ def test_the_loop_polls_between_consecutive_rounds() -> None:
 def test_polling_stops_soon_after_the_last_round() -> None:
     machine = Machine()
     machine.rounds(100, apart_s=0.0002)
-    assert machine.rounds(1, apart_s=1.0) == pytest.approx(AWAKE_S, rel=0.1)
+    assert machine.rounds(1, apart_s=1.0) == pytest.approx(DURATION_S, rel=0.1)
     assert not machine.due
 
 

@@ -35,7 +35,7 @@ class InlineWorker:
 
 
 def fail(*_: object) -> None:
-    raise ValueError("unforeseen")
+    raise ValueError("unexpected")
 
 
 def test_a_step_that_fails_stops_its_member() -> None:

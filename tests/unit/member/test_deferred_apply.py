@@ -2,7 +2,7 @@
 
 from kvstore.apply.command import OperationKind
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer
+from tests.simulation.members.calls import CallResult
 from tests.simulation.members.machine import Machine
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member_lab import MemberLab
@@ -71,10 +71,10 @@ def test_a_serializable_read_sees_deferred_entries() -> None:
     last = put_until_unapplied(lab, follower)
 
     request = rpc_pb2.RangeRequest(key=b"k", serializable=True)
-    answer = lab.call(follower, "KV/Range", request, rpc_pb2.RangeResponse)
+    result = lab.call(follower, "KV/Range", request, rpc_pb2.RangeResponse)
 
-    assert isinstance(answer, rpc_pb2.RangeResponse)
-    assert answer.kvs[0].value == last
+    assert isinstance(result, rpc_pb2.RangeResponse)
+    assert result.kvs[0].value == last
 
 
 @needs_fast_paths
@@ -86,11 +86,11 @@ def test_deferred_entries_are_applied_while_a_read_waits_for_its_round() -> None
     member.iterate()
     assert unapplied(follower)
 
-    answers: list[object] = []
-    member.read(answers.append)
+    results: list[object] = []
+    member.read(results.append)
     member.iterate()
 
-    assert (unapplied(follower), answers) == (0, [])
+    assert (unapplied(follower), results) == (0, [])
 
 
 @needs_fast_paths
@@ -122,14 +122,14 @@ def test_a_slow_fan_out_publishes_several_entries_together_without_much_delay() 
     leader = lab.leader()
     watched = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
     leader.fan_out_s = 0.002
-    answers: list[object] = []
+    results: list[object] = []
     for number in range(40):
         request = rpc_pb2.PutRequest(key=b"k", value=b"%d" % number)
-        lab.ask(leader, "KV/Put", request, answers)  # type: ignore[arg-type]
+        lab.submit(leader, "KV/Put", request, results)  # type: ignore[arg-type]
         lab.elapse(0.001)
     lab.elapse(0.02)
 
-    assert len(answers) == 40
+    assert len(results) == 40
     assert watched.values == [b"%d" % number for number in range(40)]
     assert len(watched.responses) < 25
 
@@ -140,11 +140,11 @@ def test_the_pause_after_a_slow_fan_out_ends_by_itself() -> None:
     leader = lab.leader()
     watched = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
     leader.fan_out_s = 0.004
-    answers: list[object] = []
+    results: list[object] = []
     for number in range(12):
         lab.elapse(0.1 + number * 0.0037)  # a different offset from the tick each time
         for value in (b"a%d" % number, b"b%d" % number):
-            lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), answers)  # type: ignore[arg-type]
+            lab.submit(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), results)  # type: ignore[arg-type]
             lab.elapse(0.03)
             assert watched.values[-1] == value
 
@@ -155,9 +155,9 @@ def test_a_watch_created_during_a_pause_gets_no_earlier_event() -> None:
     first = lab.watch(leader, rpc_pb2.WatchCreateRequest(key=b"k"))
     leader.fan_out_s = 0.004
     for value in (b"starts the pause", b"buffered"):
-        answers: list[Answer] = []
-        lab.ask(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), answers)
-        while not answers:
+        results: list[CallResult] = []
+        lab.submit(leader, "KV/Put", rpc_pb2.PutRequest(key=b"k", value=value), results)
+        while not results:
             lab.elapse(0.0001)
     assert b"buffered" not in first.values
 

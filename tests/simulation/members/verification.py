@@ -78,7 +78,7 @@ class _Replay:
                 case "request_delete_range":
                     into.response_delete_range.CopyFrom(self.delete(operation.request_delete_range))
                 case other:
-                    raise AssertionError(f"no client asks for {other}")
+                    raise AssertionError(f"no client sends {other}")
         return response
 
     def _holds(self, compare: rpc_pb2.Compare) -> bool:
@@ -104,7 +104,7 @@ class _Replay:
                 raise AssertionError(f"cannot replay {other}")
 
 
-def judge(records: Records, oracle: Oracle, *, drift: float) -> None:
+def verify(records: Records, oracle: Oracle, *, drift: float) -> None:
     """Fail on the first violated guarantee."""
     _linearizable(records, oracle)
     _real_time(records, oracle)
@@ -139,11 +139,11 @@ def _linearizable(records: Records, oracle: Oracle) -> None:
                 after.pop(event.key, None)
             else:
                 after[event.key] = event.key_value
-        _judge_revision(at.get(revision, []), (state, after), revision, oracle)
+        _verify_revision(at.get(revision, []), (state, after), revision, oracle)
         state = after
 
 
-def _judge_revision(
+def _verify_revision(
     operations: list[Operation], states: tuple[State, State], revision: int, oracle: Oracle
 ) -> None:
     """Verify the operations at `revision`: its writer, and those that read the result."""
@@ -204,9 +204,11 @@ def _real_time(records: Records, oracle: Oracle) -> None:
         position = bisect_left(instants, instant)
         return highest[position - 1] if position else 0
 
-    for look in records.looks:
-        if look.revision < (least := known_at(look.invoked)):
-            oracle.fail("answered_writes_are_seen", f"{look}, but {least} was known before")
+    for inspection in records.inspections:
+        if inspection.revision < (least := known_at(inspection.invoked)):
+            oracle.fail(
+                "acknowledged_writes_are_seen", f"{inspection}, but {least} was known before"
+            )
     for operation in records.operations:
         if operation.response is None or not operation.is_linearizable:
             continue
@@ -265,7 +267,7 @@ def _explained(records: Records, oracle: Oracle) -> None:
             if seen.setdefault(value, revision) != revision:
                 oracle.fail("applied_once", f"{operation} at {seen[value]} and {revision}")
             if operation.fate is Fate.UNKNOWN:
-                oracle.note("unknown outcome that happened")
+                oracle.record("unknown outcome that happened")
 
 
 def _compactions(records: Records, oracle: Oracle) -> None:
@@ -282,7 +284,7 @@ def _compactions(records: Records, oracle: Oracle) -> None:
             continue
         newer = [each for each in compactions if _revision_of(each) > request.revision]
         if operation.why == _COMPACTED:
-            oracle.note("read of a compacted revision")
+            oracle.record("read of a compacted revision")
             if all(each.invoked > operation.returned for each in newer):
                 oracle.fail("compaction", f"{operation}, but nothing compacted it")
         elif operation.response is not None and any(
@@ -307,12 +309,12 @@ def _leases(records: Records, oracle: Oracle, drift: float) -> None:
         }
         for lease in sorted(leases & records.leases.keys()):
             record = records.leases[lease]
-            oracle.note("lease ended")
+            oracle.record("lease ended")
             early_s = record.promised_until(entry.applied_at, drift=drift) - entry.applied_at
             if not record.may_be_revoked and early_s > 0:
                 oracle.fail(
                     "lease_never_shortened",
                     f"lease {lease} ends at revision {revision}, {early_s:.3f} s too early",
                 )
-            if any(asked > entry.applied_at for asked, _ in record.renewals):
+            if any(sent_at > entry.applied_at for sent_at, _ in record.renewals):
                 oracle.fail("lease_stays_ended", f"{lease} is renewed after revision {revision}")

@@ -9,7 +9,7 @@ from kvstore.base.errors import SpaceExceeded, UserNameEmpty
 from kvstore.base.limits import Limits
 from kvstore.rpc.call import UnaryMethod
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status
+from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.machine import Machine
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member_lab import MemberLab
@@ -69,11 +69,11 @@ def run_until(lab: MemberLab, is_done: Callable[[], object]) -> None:
 
 def succeed(lab: MemberLab, path: str, request: Message) -> bytes:
     """Call the leader, and return as soon as the response arrives."""
-    answers: list[Answer] = []
-    lab.ask(lab.leader(), path, request, answers)
-    run_until(lab, lambda: answers)
-    assert isinstance(answers[0], bytes), answers
-    return answers[0]
+    results: list[CallResult] = []
+    lab.submit(lab.leader(), path, request, results)
+    run_until(lab, lambda: results)
+    assert isinstance(results[0], bytes), results
+    return results[0]
 
 
 def add_root(lab: MemberLab) -> None:
@@ -90,17 +90,17 @@ def put_many(lab: MemberLab) -> None:
         lab.call(lab.leader(), "KV/Txn", request, rpc_pb2.TxnResponse)
 
 
-def commit_together(lab: MemberLab, *requests: tuple[str, Message]) -> list[list[Answer]]:
+def commit_together(lab: MemberLab, *requests: tuple[str, Message]) -> list[list[CallResult]]:
     """Give each request its own entry, and commit them all with one acknowledgment."""
     leader = lab.leader()
     for machine in lab.machines:
         if machine is not leader:
             machine.pause(0.1)
-    answers: list[list[Answer]] = [[] for _ in requests]
-    for (path, request), answer in zip(requests, answers, strict=True):
-        lab.ask(leader, path, request, answer)
+    results: list[list[CallResult]] = [[] for _ in requests]
+    for (path, request), result in zip(requests, results, strict=True):
+        lab.submit(leader, path, request, result)
         lab.elapse(0.01)
-    return answers
+    return results
 
 
 def alarm(action: "rpc_pb2.AlarmRequest.AlarmAction") -> rpc_pb2.AlarmRequest:

@@ -5,7 +5,7 @@ from typing import TypeVar
 
 from kvstore.base.limits import KIB, Limits
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer
+from tests.simulation.members.calls import CallResult
 from tests.simulation.members.machine import Machine
 from tests.support.sim_member_lab import MemberLab
 
@@ -21,8 +21,8 @@ def write(lab: MemberLab, value_bytes: int) -> None:
     request.success.add().request_put.CopyFrom(
         rpc_pb2.PutRequest(key=b"k", value=bytes(value_bytes))
     )
-    answers: list[Answer] = []
-    lab.ask(lab.leader(), "KV/Txn", request, answers)
+    results: list[CallResult] = []
+    lab.submit(lab.leader(), "KV/Txn", request, results)
 
 
 def settled_lab() -> MemberLab:
@@ -32,10 +32,10 @@ def settled_lab() -> MemberLab:
     return lab
 
 
-def at_each_step(machine: Machine, look: Callable[[], _Seen]) -> list[_Seen]:
+def at_each_step(machine: Machine, probe: Callable[[], _Seen]) -> list[_Seen]:
     """Return a list that collects the result of `probe` after each apply transaction."""
     seen: list[_Seen] = []
-    machine.node.member.register(on_applied=lambda: seen.append(look()))
+    machine.node.member.register(on_applied=lambda: seen.append(probe()))
     return seen
 
 

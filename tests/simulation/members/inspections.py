@@ -11,15 +11,15 @@ from kvstore.base.errors import Code
 from kvstore.member.node import Node
 from kvstore.server.restore.backup import summary
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status, StreamRequest
+from tests.simulation.members.calls import CallResult, Status, StreamRequest
 from tests.simulation.members.clients import Recorder
 from tests.simulation.members.machine import Machine
-from tests.simulation.members.records import Look
+from tests.simulation.members.records import Inspection
 
 _KEYS = rpc_pb2.RangeRequest(key=b"k/", range_end=b"k0")
 
 
-class Looking:
+class PendingInspection:
     """An inspection in progress."""
 
     def __init__(self, recorder: Recorder, machine: Machine, what: str) -> None:
@@ -27,14 +27,14 @@ class Looking:
         self._machine = machine
         self._what = what
         self._invoked = recorder.world.now
-        self._node, self._lonely = self._majority()
+        self._node, self._unconfirmed = self._majority()
 
-    def has_shown(self, revision: int) -> None:
+    def complete(self, revision: int) -> None:
         """Record the revision that was returned, unless the member lacked a quorum."""
-        if self._majority() == (self._node, self._lonely):
-            look = Look(self._what, self._machine.id, self._invoked, revision)
-            self._recorder.records.looks.append(look)
-            self._recorder.cluster.oracle.note(f"looked: {self._what}")
+        if self._majority() == (self._node, self._unconfirmed):
+            inspection = Inspection(self._what, self._machine.id, self._invoked, revision)
+            self._recorder.records.inspections.append(inspection)
+            self._recorder.cluster.oracle.record(f"inspected: {self._what}")
 
     def _majority(self) -> tuple[Node | None, int]:
         if not self._machine.is_alive:
@@ -50,7 +50,7 @@ def backup_revision(backup: bytes) -> int:
         return summary(path, lambda _: None).revision
 
 
-class LookClient:
+class InspectionClient:
     """An operator who requests hashes and streamed lists from random members."""
 
     def __init__(self, name: str, recorder: Recorder) -> None:
@@ -58,12 +58,12 @@ class LookClient:
         self._recorder = recorder
         self._world = recorder.world
         self._rng = recorder.world.rng
-        self._go_on()
+        self._next()
 
-    def _go_on(self) -> None:
-        self._world.after(self._rng.uniform(0.1, 2.0), self._look)
+    def _next(self) -> None:
+        self._world.after(self._rng.uniform(0.1, 2.0), self._inspect)
 
-    def _look(self) -> None:
+    def _inspect(self) -> None:
         cluster = self._recorder.cluster
         if cluster.is_quiet:
             return
@@ -71,25 +71,25 @@ class LookClient:
         if self._rng.random() < 0.5:
             self._hash(machine)
         else:
-            _Streamed(self._recorder, machine, self._go_on)
+            _Streamed(self._recorder, machine, self._next)
 
     def _hash(self, machine: Machine) -> None:
-        looking = Looking(self._recorder, machine, "hash")
+        pending = PendingInspection(self._recorder, machine, "hash")
 
-        def answered(answer: Answer) -> None:
-            if not isinstance(answer, Status):
-                looking.has_shown(rpc_pb2.HashKVResponse.FromString(answer).hash_revision)
-            self._go_on()
+        def on_result(result: CallResult) -> None:
+            if not isinstance(result, Status):
+                pending.complete(rpc_pb2.HashKVResponse.FromString(result).hash_revision)
+            self._next()
 
         path, request = "/etcdserverpb.Maintenance/HashKV", rpc_pb2.HashKVRequest()
-        self._recorder.send(self._name, path, request, answered, member=machine.id)
+        self._recorder.send(self._name, path, request, on_result, member=machine.id)
 
 
 class _Streamed:
     """Reads one list as a stream."""
 
     def __init__(self, recorder: Recorder, machine: Machine, done: Callable[[], None]) -> None:
-        self._looking = Looking(recorder, machine, "streamed list")
+        self._inspection = PendingInspection(recorder, machine, "streamed list")
         self._done = done
         self._whole = rpc_pb2.RangeStreamResponse()
         path = "/etcdserverpb.KV/RangeStream"
@@ -101,5 +101,5 @@ class _Streamed:
 
     def ended(self, status: Status) -> None:
         if status.code is Code.OK:
-            self._looking.has_shown(self._whole.range_response.header.revision)
+            self._inspection.complete(self._whole.range_response.header.revision)
         self._done()

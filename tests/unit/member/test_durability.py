@@ -8,7 +8,7 @@ from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import KEYS
 from kvstore.base.errors import MemberFailed
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer, Status
+from tests.simulation.members.calls import CallResult, Status
 from tests.simulation.members.machine import Machine
 from tests.support.fast_paths import needs_fast_paths
 from tests.support.sim_member_lab import MemberLab
@@ -17,12 +17,12 @@ HELD_S = 3.0
 PUT = rpc_pb2.PutRequest(key=b"k", value=b"new")
 
 
-def look(lab: MemberLab, machine: Machine) -> bytes | None:
+def local_value(lab: MemberLab, machine: Machine) -> bytes | None:
     """Return this member's local value, by a serializable read."""
     request = rpc_pb2.RangeRequest(key=b"k", serializable=True)
-    answer = lab.call(machine, "KV/Range", request, rpc_pb2.RangeResponse)
-    assert isinstance(answer, rpc_pb2.RangeResponse)
-    return answer.kvs[0].value if answer.kvs else None
+    result = lab.call(machine, "KV/Range", request, rpc_pb2.RangeResponse)
+    assert isinstance(result, rpc_pb2.RangeResponse)
+    return result.kvs[0].value if result.kvs else None
 
 
 def test_a_single_member_neither_acknowledges_nor_shows_a_write_before_it_is_durable() -> None:
@@ -32,14 +32,14 @@ def test_a_single_member_neither_acknowledges_nor_shows_a_write_before_it_is_dur
     watched = lab.watch(alone, rpc_pb2.WatchCreateRequest(key=b"k"))
     lab.put(alone, b"other", b"1")
     alone.hold_disk(HELD_S)
-    answers: list[Answer] = []
-    lab.ask(alone, "KV/Put", PUT, answers)
+    results: list[CallResult] = []
+    lab.submit(alone, "KV/Put", PUT, results)
     lab.elapse(HELD_S - 0.5)
-    assert (answers, watched.values) == ([], [])
-    assert look(lab, alone) == b"old"
+    assert (results, watched.values) == ([], [])
+    assert local_value(lab, alone) == b"old"
     assert lab.value(alone, b"k") == b"old"
     lab.elapse(1.0)
-    assert len(answers) == 1
+    assert len(results) == 1
     assert watched.values == [b"new"]
 
 
@@ -52,9 +52,9 @@ def test_a_follower_shows_no_write_before_it_is_durable_locally() -> None:
     follower.hold_disk(HELD_S)
     lab.put(leader, b"k", b"new")
     lab.elapse(HELD_S - 1.0)
-    assert look(lab, leader) == b"new", "the others continue"
+    assert local_value(lab, leader) == b"new", "the others continue"
     assert watched.values == []
-    assert look(lab, follower) == b"old"
+    assert local_value(lab, follower) == b"old"
     lab.elapse(2.0)
     assert watched.values == [b"new"]
 
@@ -64,13 +64,13 @@ def test_a_failed_sync_stops_the_member_and_acknowledges_no_write() -> None:
     alone = lab.leader()
     lab.put(alone, b"k", b"old")
     alone.fail_syncs()
-    answers: list[Answer] = []
-    lab.ask(alone, "KV/Put", PUT, answers)
+    results: list[CallResult] = []
+    lab.submit(alone, "KV/Put", PUT, results)
     lab.elapse(0.1)
     assert alone.node.member.failure is not None
     assert lab.oracle.counts["member stopped by its disk"] == 1
-    (answer,) = answers
-    assert isinstance(answer, Status)
+    (result,) = results
+    assert isinstance(result, Status)
 
 
 @needs_fast_paths
@@ -86,7 +86,7 @@ def test_an_exception_in_apply_stops_the_member_and_discards_the_entrys_changes(
         raise ZeroDivisionError
 
     monkeypatch.setattr(Turn, "commit", fail)
-    lab.ask(alone, "KV/Put", PUT, [])
+    lab.submit(alone, "KV/Put", PUT, [])
     with pytest.raises(ZeroDivisionError):  # a machine re-raises unexpected errors
         lab.elapse(0.1)
     assert isinstance(alone.node.member.failure, ZeroDivisionError)
@@ -107,12 +107,12 @@ def test_requests_that_arrive_during_a_sync_share_one_entry() -> None:
     lab.elapse(1.5)  # until the put's timestamp is recorded
     before = alone.node.member.consensus.last_index
     alone.hold_disk(HELD_S)
-    answers: list[Answer] = []
+    results: list[CallResult] = []
     for _ in range(3):
-        lab.ask(alone, "KV/Put", PUT, answers)
+        lab.submit(alone, "KV/Put", PUT, results)
         lab.elapse(0.1)
     assert alone.node.member.consensus.last_index == before + 1
-    while len(answers) < 3:
+    while len(results) < 3:
         lab.elapse(0.001)
     assert alone.node.member.consensus.last_index == before + 2
 
@@ -124,4 +124,4 @@ def test_a_follower_with_a_blocked_disk_serves_its_earlier_durable_state() -> No
     follower.hold_disk(HELD_S)
     lab.put(leader, b"k", b"new")
     lab.elapse(0.2)
-    assert look(lab, follower) == b"old"
+    assert local_value(lab, follower) == b"old"

@@ -6,7 +6,7 @@ from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.transport.session import Channel
 from kvstore.wire.pb import rpc_pb2
-from tests.simulation.members.calls import Answer
+from tests.simulation.members.calls import CallResult
 from tests.support.sim_member import SimLinks
 from tests.support.sim_member_lab import MemberLab
 
@@ -31,27 +31,27 @@ def test_a_long_delete_is_one_transaction_while_heartbeats_and_reads_continue() 
     leader = lab.leader()
     member = leader.node.member
     revision, term = member.machine.store.revision, member.consensus.term
-    deleted: list[Answer] = []
+    deleted: list[CallResult] = []
     request = rpc_pb2.DeleteRangeRequest(key=b"many/", range_end=b"many0")
-    lab.ask(leader, "KV/DeleteRange", request, deleted)
+    lab.submit(leader, "KV/DeleteRange", request, deleted)
     while not member.is_applying:
         assert not deleted, "it was applied without a pause"
         lab.elapse(0.00002)
-    read: list[Answer] = []
+    read: list[CallResult] = []
     look = rpc_pb2.RangeRequest(key=b"many/", range_end=b"many0", count_only=True)
     look.serializable = True
-    lab.ask(leader, "KV/Range", look, read)
+    lab.submit(leader, "KV/Range", look, read)
     slices = 0
     while member.is_applying:
         slices += 1
         lab.elapse(0.00005)
     assert slices > KEYS // 600
     lab.elapse(1.0)
-    (before,), (answer,) = read, deleted
+    (before,), (result,) = read, deleted
     assert isinstance(before, bytes)
     assert rpc_pb2.RangeResponse.FromString(before).count == KEYS, "as before the delete"
-    assert isinstance(answer, bytes)
-    response = rpc_pb2.DeleteRangeResponse.FromString(answer)
+    assert isinstance(result, bytes)
+    response = rpc_pb2.DeleteRangeResponse.FromString(result)
     assert (response.deleted, response.header.revision) == (KEYS, revision + 1)
     assert member.consensus.term == term
 
@@ -61,9 +61,9 @@ def test_a_long_delete_waits_for_space_if_the_disk_fills_up_meanwhile() -> None:
     put_many(lab)
     leader = lab.leader()
     member = leader.node.member
-    deleted: list[Answer] = []
+    deleted: list[CallResult] = []
     request = rpc_pb2.DeleteRangeRequest(key=b"many/", range_end=b"many0")
-    lab.ask(leader, "KV/DeleteRange", request, deleted)
+    lab.submit(leader, "KV/DeleteRange", request, deleted)
     while not member.is_applying:
         lab.elapse(0.00002)
     leader.fill_disk()
@@ -77,9 +77,9 @@ def test_a_long_delete_waits_for_space_if_the_disk_fills_up_meanwhile() -> None:
     assert not member.is_applying
     look = rpc_pb2.RangeRequest(key=b"many/", range_end=b"many0", count_only=True)
     look.serializable = True
-    answer = lab.call(leader, "KV/Range", look, rpc_pb2.RangeResponse)
-    assert isinstance(answer, rpc_pb2.RangeResponse)
-    assert answer.count == 0
+    result = lab.call(leader, "KV/Range", look, rpc_pb2.RangeResponse)
+    assert isinstance(result, rpc_pb2.RangeResponse)
+    assert result.count == 0
 
 
 def test_compaction_removes_in_slices_and_requests_are_served_in_between() -> None:
@@ -88,16 +88,16 @@ def test_compaction_removes_in_slices_and_requests_are_served_in_between() -> No
     put_many(lab)
     alone = lab.leader()
     store = alone.node.member.machine.store
-    removed: list[Answer] = []
+    removed: list[CallResult] = []
     request = rpc_pb2.CompactionRequest(revision=store.revision, physical=True)
-    lab.ask(alone, "KV/Compact", request, removed)
+    lab.submit(alone, "KV/Compact", request, removed)
     while store.removal() is None:
         lab.elapse(0.00005)
-    put: list[Answer] = []
-    lab.ask(alone, "KV/Put", rpc_pb2.PutRequest(key=b"k"), put)
+    put: list[CallResult] = []
+    lab.submit(alone, "KV/Put", rpc_pb2.PutRequest(key=b"k"), put)
     while not put:
         lab.elapse(0.00005)
-        assert not removed, "the removal held everybody up"
+        assert not removed, "the removal blocked all requests"
     lab.elapse(2.0)
     assert removed
     assert store.removal() is None

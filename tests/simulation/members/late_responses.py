@@ -13,14 +13,14 @@ from collections.abc import Callable
 from tests.simulation.members.clients import Recorder
 from tests.simulation.members.machine import Machine
 
-_LOOK_S = 0.05
+_POLL_S = 0.05
 _STEP_S_MAX = 8.0
 """Other faults continue meanwhile, so give up if a step stays impossible for this long."""
-_ASKING_S = 1.0
+_REQUEST_WINDOW_S = 1.0
 """The time that clients get to reach each incarnation of the follower."""
 
 
-class LateAnswers:
+class LateResponses:
     """One instance of the fault."""
 
     def __init__(self, recorder: Recorder, leader: Machine, follower: Machine) -> None:
@@ -35,22 +35,22 @@ class LateAnswers:
         self._once(self._follows_old_leader, self._pause_leader)
 
     def _pause_leader(self) -> None:
-        self._leader.pause(_ASKING_S)
-        self._world.after(_ASKING_S / 2, self._begin_next_life)
+        self._leader.pause(_REQUEST_WINDOW_S)
+        self._world.after(_REQUEST_WINDOW_S / 2, self._restart_again)
 
-    def _begin_next_life(self) -> None:
+    def _restart_again(self) -> None:
         self._restart_follower()
         self._once(self._follows_new_leader, self._stall_disks, meanwhile=self._keep_paused)
 
     def _stall_disks(self) -> None:
-        self._leader.pause(_ASKING_S)
+        self._leader.pause(_REQUEST_WINDOW_S)
         for machine in self._cluster.machines.values():
             if machine.is_alive and machine is not self._leader:
-                machine.hold_disk(2 * _ASKING_S)
-        self._cluster.oracle.note("old leader woke beside a follower's next life")
+                machine.hold_disk(2 * _REQUEST_WINDOW_S)
+        self._cluster.oracle.record("old leader resumed after a follower restart")
 
     def _keep_paused(self) -> None:
-        self._leader.pause(2 * _LOOK_S)
+        self._leader.pause(2 * _POLL_S)
 
     def _restart_follower(self) -> None:
         if self._follower.is_alive and not self._cluster.is_quiet:
@@ -72,13 +72,13 @@ class LateAnswers:
     ) -> None:
         deadline = self._world.now + _STEP_S_MAX
 
-        def look() -> None:
+        def poll() -> None:
             if self._cluster.is_quiet or self._world.now > deadline or not self._leader.is_alive:
                 return
             if self._follower.is_alive and is_ready():
                 step()
             else:
                 meanwhile()
-                self._world.after(_LOOK_S, look)
+                self._world.after(_POLL_S, poll)
 
-        look()
+        poll()
