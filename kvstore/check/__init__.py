@@ -1,23 +1,24 @@
-"""The consistency checker: can a correct store have produced what clients saw?
+"""The consistency checker: could a correct store have produced what the clients observed?
 
-It works on histories of any store, and imports only `kvstore.base` and the standard library. Pure:
-a history goes in, a report comes out. The caller reads files and gives the budget its clock.
+It works on histories of any store, and imports only `kvstore.base` and the standard library. It is
+pure: a history goes in, a report comes out. The caller reads the files and supplies the clock for
+the search budget.
 
-Reading order: `history` (the values, and their JSON lines), `verdict`, then a check each:
+Start with `history` (the data types and their JSON lines) and `verdict`. The checks are:
 
-* `linearizability`: the search, over `models` (register, list-append, mutex) or `etcd_model` with
-  its state, the `keyspace`; `shrink` finds the smallest failing part.
-* `revisions`: the linear-time check of a store that tells its revisions. It uses `real_time`,
-  `store_evidence` and `silence`; `watches` and `leases` use its replay.
-* `transactions`: cycles among them; `versions` orders what they wrote, `graph` finds the cycles.
+* `linearizability`: a search over one of the `models` (register, list-append, mutex), or over
+  `etcd_model` and its state, `keyspace`. `shrink` minimizes a failing history.
+* `revisions`: a linear-time check for stores that report revisions. It uses `real_time`,
+  `store_evidence` and `lookahead`. `watches` and `leases` build on its replay.
+* `transactions`: Elle-style cycle detection. `versions` orders the writes, `graph` finds cycles.
 * `locks`: mutual exclusion and fencing tokens.
 
-`report` chooses the checks and writes the text, `timeline` draws, `recorder` records histories,
-`jepsen` reads Jepsen's.
+`report` selects and runs the checks, `timeline` renders HTML, `recorder` records histories, and
+`jepsen` (with `edn`) imports Jepsen's.
 
 Invariants: a violation is reported only if no correct store could have produced the history,
-whether or not the operations of unknown outcome happened. If that cannot be decided, the verdict is
-`unknown` with the reason, never `holds`.
+whether or not the operations of unknown outcome took effect. If that cannot be decided, the verdict
+is `unknown` with a reason, never `holds`.
 """
 
 from kvstore.check.history import (

@@ -1,4 +1,4 @@
-"""Groups things that share names: the connected components of a graph."""
+"""Groups items that share names into connected components (union-find)."""
 
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
@@ -9,9 +9,9 @@ Item = TypeVar("Item")
 def components(
     things: Sequence[Item], names_of: Callable[[Item], Iterable[str]]
 ) -> list[tuple[str, list[Item]]]:
-    """Group `things`: two that share a name, directly or through others, are in one group.
+    """Group items that share a name, directly or transitively.
 
-    Each group comes with its first name; groups and their things keep their order.
+    Each group is returned with its first name. Groups and their items keep their order.
     """
     parent: dict[str, str] = {}
 

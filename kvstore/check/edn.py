@@ -1,7 +1,7 @@
-"""A small reader of EDN, the notation of Clojure, as far as histories use it.
+"""A minimal parser for EDN, the Clojure data notation that Jepsen histories use.
 
-nil, booleans, numbers, strings, characters, keywords, symbols, lists, vectors, maps, sets; comments
-and discards are skipped, tags are dropped. Depth is bounded; the text is in memory already.
+It supports nil, booleans, numbers, strings, characters, keywords, symbols, lists, vectors, maps and
+sets. Comments and discards are skipped, and tags are dropped. Nesting depth is bounded.
 """
 
 import re
@@ -16,7 +16,7 @@ _DEPTH_MAX = 64
 
 @dataclass(frozen=True, slots=True)
 class Keyword:
-    """A keyword, without its colon, or a symbol."""
+    """A keyword (without its colon) or a symbol."""
 
     name: str
 
@@ -24,7 +24,7 @@ class Keyword:
 Edn: TypeAlias = "bool | int | float | str | Keyword | tuple[Edn, ...] | dict[Edn, Edn] | None"
 
 _TOKEN = re.compile(
-    r"""[\s,]+ | ;[^\n]*                           # what separates
+    r"""[\s,]+ | ;[^\n]*                           # whitespace, comments
     | (?P<string> "(?:[^"\\]|\\.)*" )
     | (?P<open> \#?\{ | \( | \[ )
     | (?P<close> [)\]}] )
@@ -42,10 +42,10 @@ _ESCAPES = {"n": "\n", "t": "\t", "r": "\r"}
 
 
 def read_edn(text: str) -> Iterator[Edn]:
-    """Yield each value in `text`.
+    """Yield each top-level value in `text`.
 
     Raises:
-        MalformedHistory: this is no EDN that we read; the message says where.
+        MalformedHistory: the text is not supported EDN; the message gives the line.
     """
     reader = _Reader(text)
     while (token := reader.next_token()) is not None:
@@ -61,7 +61,7 @@ class _Reader:
         self._position = 0
 
     def next_token(self) -> tuple[str, str] | None:
-        """Return kind and text of the next token; None at the end."""
+        """Return the kind and text of the next token, or None at the end of the input."""
         while self._position < len(self._text):
             match = _TOKEN.match(self._text, self._position)
             if match is None:
@@ -72,14 +72,14 @@ class _Reader:
         return None
 
     def needed_token(self) -> tuple[str, str]:
-        """Return the next token, which must be there."""
+        """Return the next token; the end of the input is an error."""
         token = self.next_token()
         if token is None:
             raise self._malformed("ends inside a value")
         return token
 
     def value(self, token: tuple[str, str], depth: int) -> Edn:
-        """Return the value that begins with `token`."""
+        """Parse the value that starts with `token`."""
         kind, text = token
         if depth > _DEPTH_MAX:
             raise self._malformed(f"is nested deeper than {_DEPTH_MAX}")
@@ -105,7 +105,7 @@ class _Reader:
             kind, text = self.needed_token()
             if kind == "close":
                 if text != _CLOSERS[opener]:
-                    raise self._malformed(f"closes {opener!r} by {text!r}")
+                    raise self._malformed(f"closes {opener!r} with {text!r}")
                 break
             if kind == "discard":
                 self.value(self.needed_token(), depth + 1)

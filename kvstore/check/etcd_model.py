@@ -1,7 +1,7 @@
-"""The store as a model for the search.
+"""The etcd API as a model for the linearizability search.
 
-Used where `kvstore.check.revisions` cannot decide: if results have no revisions, or if several
-operations of unknown outcome may have made one.
+Used when `kvstore.check.revisions` cannot decide: the results have no revisions, or several
+operations of unknown outcome could have created the same revision.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -36,7 +36,7 @@ class EtcdModel:
         self._last_revision = max((sighting.revision for sighting in sightings(history)), default=0)
 
     def parts(self, operations: Sequence[Operation]) -> list[Part[Keyspace]]:
-        """Cut by key if nothing in the history ties keys together: no revision, range or lease."""
+        """Partition by key, unless revisions, ranges or leases tie the keys together."""
         replayed = [operation for operation in operations if is_replayed(operation)]
         initial = Keyspace(revision=self._start_revision)
         if all(_is_about_values_only(operation) for operation in replayed):
@@ -47,7 +47,7 @@ class EtcdModel:
         return [Part("the keyspace", initial, tuple(self._calls(replayed)))] if replayed else []
 
     def describe(self, state: Keyspace) -> str:
-        """Return revision and keys."""
+        """Describe the revision and the keys."""
         keys = (
             f"{key}={value.value!r}@{value.mod_revision}"
             for key, value in sorted(state.keys.items())
@@ -61,7 +61,7 @@ class EtcdModel:
             for operation in operations
             if operation.kind == "put" and (revision := revision_of(operation)) is not None
         )
-        # After the last known revision, nobody sees whether unknown operations took effect.
+        # Beyond the last observed revision, no client can tell whether an operation took effect.
         last = self._last_revision if None not in known else None
         for operation in operations:
             if operation.outcome is Outcome.OK:
@@ -80,7 +80,7 @@ class EtcdModel:
     def _unknown_step(
         self, kind: str, arguments: Fields, taken: frozenset[int], last: int | None
     ) -> Callable[[Keyspace], Keyspace | None]:
-        """Return a step of unknown outcome; it cannot make a revision that has a known writer."""
+        """Return a step of unknown outcome, which cannot create a revision with a known writer."""
 
         def step(state: Keyspace) -> Keyspace | None:
             applied = apply(state, kind, arguments)
@@ -98,7 +98,7 @@ class EtcdModel:
 
 
 def explains(applied: Applied, seen: Mapping[str, Sequence[Seen]]) -> bool:
-    """Whether the effects include everything that was seen of their revision."""
+    """Whether the effects include everything that clients observed at their revision."""
     after = {effect.key: effect.after and effect.after.value for effect in applied.effects}
     return all(
         key in after and all(sight.value == after[key] for sight in sights)
@@ -126,7 +126,7 @@ def _required(operation: Operation) -> Call[Keyspace]:
 
 
 def _is_read_only(kind: object, arguments: Fields, result: Fields) -> bool:
-    """Whether the request and its recorded result rule out that it changed anything."""
+    """Whether the request and its recorded result prove that nothing was changed."""
     if kind == "delete":
         return result.get("deleted") == 0
     if kind != "txn":
@@ -163,7 +163,7 @@ def _is_about_values_only(operation: Operation) -> bool:
 
 
 def keys_of(operation: Operation) -> Iterable[str]:
-    """Return the keys that a put, get, delete or txn on single keys names."""
+    """Return the keys used by a put, get, delete or txn on single keys."""
     if operation.kind != "txn":
         return [text(operation.arguments, "key")]
     return _keys_of_txn(operation.arguments)

@@ -1,4 +1,4 @@
-"""Directed graphs with several kinds of edges, and short cycles of given kinds."""
+"""Directed graphs with typed edges, and the search for short cycles of given edge types."""
 
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -8,12 +8,12 @@ from typing import NamedTuple
 Node = int
 
 _TRIES_MAX = 500
-"""A search for the shortest cycle tries at most this many edges as the first one."""
+"""The search for the shortest cycle tries at most this many starting edges."""
 _LENGTH_MIN = 2
 
 
 class Edge(NamedTuple):
-    """Why `target` comes after `source`."""
+    """A dependency: `target` comes after `source`, for the reason in `why`."""
 
     source: Node
     kind: str
@@ -23,12 +23,12 @@ class Edge(NamedTuple):
 
 @dataclass(slots=True)
 class Graph:
-    """Edges by their source; of equal ones, the first is kept."""
+    """Edges indexed by source; of duplicate edges, the first is kept."""
 
     _edges: dict[Node, dict[tuple[str, Node], Edge]] = field(default_factory=dict)
 
     def add(self, edge: Edge) -> None:
-        """Add an edge, unless it leads from a node to itself."""
+        """Add an edge, unless it is a self-loop."""
         if edge.source != edge.target:
             self._edges.setdefault(edge.source, {}).setdefault((edge.kind, edge.target), edge)
             self._edges.setdefault(edge.target, {})
@@ -38,7 +38,7 @@ class Graph:
         return (edge for edge in self._edges.get(node, {}).values() if edge.kind in kinds)
 
     def knots(self, kinds: Collection[str]) -> list[frozenset[Node]]:
-        """Return the strongly connected components that hold a cycle of these kinds (Tarjan)."""
+        """Return the strongly connected components that have a cycle of these kinds (Tarjan)."""
         walk = _Walk(lambda node: self.edges_from(node, kinds))
         for start in self._edges:
             walk.visit(start)
@@ -47,7 +47,7 @@ class Graph:
     def shortest_path(
         self, start: Node, goal: Node, kinds: Collection[str], inside: Collection[Node]
     ) -> list[Edge] | None:
-        """Return the fewest edges of these kinds from `start` to `goal` that stay `inside`."""
+        """Return a shortest path that uses only these edge kinds and the nodes in `inside`."""
         if start == goal:
             return []
         came_by: dict[Node, Edge] = {}
@@ -67,8 +67,8 @@ class Graph:
     def short_cycle(self, first: Collection[str], rest: Collection[str]) -> list[Edge] | None:
         """Return a cycle with one edge of a kind in `first` and all others of kinds in `rest`.
 
-        In a very tangled graph it may not be the shortest, and where `rest` lacks kinds of `first`
-        it may be missed.
+        The search is bounded: in a dense graph the cycle may not be the shortest, and it may be
+        missed if `rest` does not include the kinds in `first`.
         """
         best: list[Edge] | None = None
         tries = _TRIES_MAX
@@ -99,7 +99,7 @@ def _way_back(came_by: dict[Node, Edge], start: Node, goal: Node) -> list[Edge]:
 
 
 class _Walk:
-    """Tarjan's walk, without recursion: a long cycle would be too deep for it."""
+    """Tarjan's algorithm, iterative because a long cycle would exceed the recursion limit."""
 
     def __init__(self, edges_from: Callable[[Node], Iterator[Edge]]) -> None:
         self.knots: list[frozenset[Node]] = []
@@ -107,11 +107,11 @@ class _Walk:
         self._index: dict[Node, int] = {}
         self._low: dict[Node, int] = {}
         self._waiting: dict[Node, None] = {}
-        """Tarjan's stack. A dict keeps the order of arrival, and finds members quickly."""
+        """Tarjan's stack, as a dict for insertion order and fast membership tests."""
         self._path: list[tuple[Node, Iterator[Edge]]] = []
 
     def visit(self, start: Node) -> None:
-        """Walk all that can be reached from `start` and was not visited yet."""
+        """Visit all unvisited nodes that are reachable from `start`."""
         if start not in self._index:
             self._enter(start)
         while self._path:

@@ -1,7 +1,7 @@
-"""Histories of what clients saw: the values that all checks read, and their form as JSON lines.
+"""Histories of client operations: the data types that all checks read, and their JSON lines.
 
-docs/formats/history.md describes the format. An instant is in seconds on one clock; only the order
-of instants and, for leases, their distance matter.
+docs/formats/history.md describes the format. Timestamps are seconds on a single clock; only their
+order matters and, for leases, their differences.
 """
 
 import json
@@ -37,7 +37,7 @@ _FIELDS = {
     "watch_response": "watch kind time revision events fragment compact_revision endpoint",
 }
 _ALIKE = 0.8
-"""Names at least this similar (difflib's ratio) are taken for one with a typing error."""
+"""An unknown field name at least this similar to a known one (difflib's ratio) is a typo."""
 _KNOWN = {kind: frozenset(("type", *fields.split())) for kind, fields in _FIELDS.items()}
 
 
@@ -45,11 +45,11 @@ class Outcome(StrEnum):
     """What a client knows about its operation when it stops waiting."""
 
     OK = "ok"
-    """It took effect once, between invocation and return, with this result."""
+    """The operation took effect once, between invocation and return, with the recorded result."""
     REFUSED = "refused"
-    """It did not take effect, and never will."""
+    """The operation did not take effect, and never will."""
     UNKNOWN = "unknown"
-    """It may take effect once, at any instant after its invocation, or never."""
+    """The operation may take effect once, at any time after its invocation, or never."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,33 +57,33 @@ class Operation:
     """One call of one client."""
 
     index: int
-    """Its place in the history, from 0; reports call it by this number."""
+    """The zero-based position in the history, by which reports refer to the operation."""
     client: str
     kind: str
     arguments: Fields = field(default_factory=dict)
     invoked: float
     returned: float
-    """When the client stopped waiting; `FOREVER` if the history ends before."""
+    """When the client stopped waiting; `FOREVER` if it was still waiting at the end."""
     outcome: Outcome
     result: Json = None
     error: str = ""
     endpoint: str = ""
-    """The member that was asked, if the client knows it."""
+    """The member that received the request, if known."""
 
     @property
     def completed(self) -> float:
-        """The latest instant at which it can have taken effect."""
+        """The latest time at which the operation can have taken effect."""
         return self.returned if self.outcome is Outcome.OK else FOREVER
 
     @property
     def fields(self) -> Fields:
-        """The result's fields; empty if it is no object."""
+        """The fields of the result; empty if the result is not a JSON object."""
         return self.result if isinstance(self.result, Mapping) else NOTHING
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Band:
-    """A span of time in the history: a fault, or a member's time as leader."""
+    """A time interval in the history: a fault, or a leader's term."""
 
     kind: str
     """`fault` or `term`."""
@@ -95,7 +95,7 @@ class Band:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """One change, as a watch shows it."""
+    """One change, as reported by a watch."""
 
     key: str
     revision: int
@@ -103,11 +103,11 @@ class Event:
     is_delete: bool = False
     value: str = ""
     create_revision: int = 0
-    """0 if it was not recorded; the same holds for `version`."""
+    """0 if it was not recorded; likewise `version`."""
     version: int = 0
     lease: int = 0
     previous: Fields | None = None
-    """`{"value": ..., "mod_revision": ...}` of the key before; None if it was not sent."""
+    """The key's previous `{"value": ..., "mod_revision": ...}`; None if it was not sent."""
 
 
 class ResponseKind(StrEnum):
@@ -121,7 +121,7 @@ class ResponseKind(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatchResponse:
-    """One response of a watch, as it came."""
+    """One response of a watch, as received."""
 
     kind: ResponseKind
     time: float
@@ -129,7 +129,7 @@ class WatchResponse:
     """The header's revision."""
     events: tuple[Event, ...] = ()
     is_fragment: bool = False
-    """Whether the next response continues this one."""
+    """Whether this is a fragment that the next response continues."""
     compact_revision: int = 0
     endpoint: str = ""
 
@@ -150,7 +150,7 @@ class Watch:
 
     @property
     def created_revision(self) -> int | None:
-        """The store's revision when the watch was created; None if no response told it."""
+        """The store's revision when the watch was created; None without a `created` response."""
         created = (r.revision for r in self.responses if r.kind is ResponseKind.CREATED)
         return next(created, None)
 
@@ -162,32 +162,32 @@ class Watch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class History:
-    """Everything that was recorded of one run."""
+    """Everything that was recorded in one run."""
 
     operations: tuple[Operation, ...] = ()
     watches: tuple[Watch, ...] = ()
     bands: tuple[Band, ...] = ()
     is_complete: bool = True
-    """Whether nobody else wrote to the store: then each revision has its writer in this history."""
+    """Whether the history includes all writes to the store, so that every revision has a writer."""
     start_revision: int = 1
-    """The store's revision when the history began; the keyspace was empty then."""
+    """The store's revision at the start of the history, when the keyspace was empty."""
 
     def __post_init__(self) -> None:
         for index, operation in enumerate(self.operations):
             if operation.index != index:
-                raise MalformedHistory(f"operation {index} calls itself {operation.index}")
-            # `not (a <= b)` also refuses NaN, with which no later comparison would be right.
+                raise MalformedHistory(f"operation {index} has the index {operation.index}")
+            # `not (a <= b)` also rejects NaN, which would break all later comparisons.
             if not (operation.invoked <= operation.returned):
                 raise MalformedHistory(f"operation {index} returns before it is invoked")
 
     @property
     def end(self) -> float:
-        """The last instant that the history knows."""
+        """The latest timestamp in the history."""
         return max(self._instants(), default=0.0)
 
     @property
     def start(self) -> float:
-        """The first instant that the history knows."""
+        """The earliest timestamp in the history."""
         return min(self._instants(), default=0.0)
 
     def _instants(self) -> Iterator[float]:
@@ -207,14 +207,14 @@ def read_history(lines: Iterable[str]) -> History:
     """Read a history from JSON lines; empty lines are skipped.
 
     Raises:
-        MalformedHistory: a line is no record of this format; its number is in the text.
+        MalformedHistory: a line is not a valid record; the message gives its number.
     """
     reader = _Reader()
     for line_number, line in enumerate(lines, start=1):
         if line.strip():
             try:
                 reader.add(mapping(json.loads(line), "a line"))
-            except json.JSONDecodeError as problem:  # its text gives a line number within this line
+            except json.JSONDecodeError as problem:  # its own line number is always 1
                 where = f"line {line_number}, column {problem.colno}"
                 raise MalformedHistory(f"{where}: {problem.msg}") from problem
             except (MalformedHistory, ValueError, RecursionError) as problem:
@@ -244,12 +244,12 @@ class _Reader:
             case "watch":
                 watch = _watch(record)
                 if watch.name in self._watches:
-                    raise MalformedHistory(f"watch {watch.name!r} is named twice")
+                    raise MalformedHistory(f"watch {watch.name!r} is defined twice")
                 self._watches[watch.name] = (watch, [])
             case "watch_response":
                 name = text(record, "watch")
                 if name not in self._watches:
-                    raise MalformedHistory(f"a response for {name!r}, which is no watch yet")
+                    raise MalformedHistory(f"a response for the undefined watch {name!r}")
                 self._watches[name][1].append(_response(record))
             case other:
                 raise MalformedHistory(f"unknown type {other!r}")
@@ -267,17 +267,17 @@ class _Reader:
 
 
 def _refuse_mistyped(record: Fields, known: Set[str]) -> None:
-    """Refuse a field that looks like a mistyped one: the right field would count as null.
+    """Reject a field name that looks like a typo, since the intended field would count as null.
 
-    Other unknown fields are allowed, and ignored.
+    Other unknown fields are ignored.
     """
     for name in record.keys() - known:
         if meant := get_close_matches(name.lower(), known - record.keys(), 1, _ALIKE):
-            raise MalformedHistory(f"there is no field {name!r}; {meant[0]!r} was meant, perhaps")
+            raise MalformedHistory(f"unknown field {name!r}; did you mean {meant[0]!r}?")
 
 
 def write_history(history: History) -> Iterator[str]:
-    """Yield the lines (each ends with a newline) that `read_history` reads back as `history`."""
+    """Yield newline-terminated lines that `read_history` parses back into `history`."""
     header: dict[str, Json] = {"type": "history", "format": FORMAT, "version": VERSION}
     if not history.is_complete:
         header["complete"] = False
@@ -301,7 +301,7 @@ def _line(record: Fields) -> str:
 def _checked_header(record: Fields) -> Fields:
     if record.get("format") != FORMAT or record.get("version") != VERSION:
         raise MalformedHistory(
-            f"this reads {FORMAT} version {VERSION}, "
+            f"expected {FORMAT} version {VERSION}, "
             f"not {record.get('format')!r} version {record.get('version')!r}"
         )
     return record
@@ -312,7 +312,7 @@ def _operation(record: Fields, index: int) -> Operation:
     if outcome not in set(Outcome):
         raise MalformedHistory(f"outcome must be ok, refused or unknown, not {outcome!r}")
     if outcome == Outcome.OK and record.get("return") is None:
-        raise MalformedHistory("an operation that is ok has returned: 'return' is missing")
+        raise MalformedHistory("the outcome is ok, but 'return' is missing")
     return Operation(
         index=index,
         client=text(record, "client"),
@@ -399,7 +399,7 @@ def _watch_record(watch: Watch) -> Fields:
 def _response(record: Fields) -> WatchResponse:
     kind = text(record, "kind")
     if kind not in set(ResponseKind):
-        raise MalformedHistory(f"a watch response is no {kind!r}")
+        raise MalformedHistory(f"unknown kind of watch response {kind!r}")
     return WatchResponse(
         kind=ResponseKind(kind),
         time=number(record, "time"),

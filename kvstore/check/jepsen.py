@@ -1,8 +1,8 @@
-"""Reads Jepsen's `history.edn` as one of our histories.
+"""Converts Jepsen's `history.edn` into a `History`.
 
-It reads `:read :write :cas` on registers, also those of `jepsen.independent`; `:acquire` and
-`:release`; `:txn` of `:r :w :append`. `:fail` becomes refused, `:info` unknown. A fault of the
-nemesis lasts from its `start...` to the `stop...` with the same ending.
+Supported operations are `:read :write :cas` on registers (including `jepsen.independent`),
+`:acquire` and `:release`, and `:txn` with `:r :w :append`. `:fail` maps to refused, and `:info` to
+unknown. A nemesis fault lasts from its `start...` to the `stop...` with the same suffix.
 """
 
 from collections.abc import Iterable, Iterator
@@ -17,10 +17,10 @@ _NANOSECONDS = 1e9
 
 
 def read_jepsen(text: str) -> History:
-    """Read a history: operations in a vector, or one after the other.
+    """Parse a history, given as a vector of operations or as consecutive operations.
 
     Raises:
-        MalformedHistory: this is no such history.
+        MalformedHistory: the text is not such a history.
     """
     operations: list[Operation] = []
     open_of: dict[Edn, int] = {}
@@ -36,7 +36,7 @@ def read_jepsen(text: str) -> History:
             nemesis.append((function, now))
         elif kind == "invoke":
             if process in open_of:
-                raise MalformedHistory(f"process {process} invokes twice without an answer")
+                raise MalformedHistory(f"process {process} invokes twice without a completion")
             open_of[process] = len(operations)
             key, value = _split(value, is_keyed=is_keyed)
             operations.append(
@@ -61,7 +61,7 @@ def read_jepsen(text: str) -> History:
                 error=str(_json(record.get(Keyword("error"))) or ""),
             )
         else:
-            raise MalformedHistory(f"process {process} ends by {kind!r} what it did not invoke")
+            raise MalformedHistory(f"process {process} has {kind!r} without an invocation")
     return History(operations=tuple(operations), bands=tuple(_bands(nemesis)))
 
 
@@ -72,7 +72,7 @@ def _records(values: Iterable[Edn]) -> Iterator[dict[Edn, Edn]]:
         elif isinstance(value, dict):
             yield value
         else:
-            raise MalformedHistory(f"{value!r} is no operation")
+            raise MalformedHistory(f"{value!r} is not an operation")
 
 
 def _name(record: dict[Edn, Edn], field: str) -> str:
@@ -93,7 +93,7 @@ def _json(value: Edn) -> Json:
 
 
 def _is_keyed(records: Iterable[dict[Edn, Edn]]) -> bool:
-    """Whether values are pairs of key and value; a read is then invoked with a key and null."""
+    """Whether values are (key, value) pairs, in which case reads are invoked with (key, nil)."""
     reads = [
         record.get(Keyword("value"))
         for record in records

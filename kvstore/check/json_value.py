@@ -1,4 +1,4 @@
-"""A type for JSON values, and functions that read fields; their errors name the field."""
+"""The type of JSON values, and typed field accessors whose errors name the field."""
 
 from collections.abc import Mapping, Sequence
 from math import isnan
@@ -11,7 +11,7 @@ Fields: TypeAlias = Mapping[str, Json]
 
 
 class MalformedHistory(KvstoreError):
-    """The history cannot be read: nothing was judged. The text says where and why."""
+    """The history cannot be read, so nothing was checked. The message says where and why."""
 
 
 def number(fields: Fields, name: str) -> float:
@@ -23,7 +23,7 @@ def number(fields: Fields, name: str) -> float:
 
 
 def integer(fields: Fields, name: str, default: int | None = None) -> int:
-    """Return the integer in `fields[name]`, or `default` where it is absent."""
+    """Return the integer in `fields[name]`, or `default` if it is absent."""
     value = fields.get(name, default)
     if isinstance(value, bool) or not isinstance(value, int):
         raise MalformedHistory(f"{name!r} must be an integer, not {value!r}")
@@ -31,7 +31,7 @@ def integer(fields: Fields, name: str, default: int | None = None) -> int:
 
 
 def text(fields: Fields, name: str, default: str | None = None) -> str:
-    """Return the string in `fields[name]`, or `default` where it is absent."""
+    """Return the string in `fields[name]`, or `default` if it is absent."""
     value = fields.get(name, default)
     if not isinstance(value, str):
         raise MalformedHistory(f"{name!r} must be a string, not {value!r}")
@@ -39,7 +39,7 @@ def text(fields: Fields, name: str, default: str | None = None) -> str:
 
 
 def flag(fields: Fields, name: str) -> bool:
-    """Return the boolean in `fields[name]`; absent is false."""
+    """Return the boolean in `fields[name]`, or False if it is absent."""
     value = fields.get(name, False)
     if not isinstance(value, bool):
         raise MalformedHistory(f"{name!r} must be true or false, not {value!r}")
@@ -47,7 +47,7 @@ def flag(fields: Fields, name: str) -> bool:
 
 
 def items(fields: Fields, name: str) -> Sequence[Json]:
-    """Return the array in `fields[name]`; absent is empty."""
+    """Return the array in `fields[name]`, or an empty one if it is absent."""
     value = fields.get(name, ())
     if isinstance(value, str) or not isinstance(value, Sequence):
         raise MalformedHistory(f"{name!r} must be an array, not {value!r}")
@@ -62,9 +62,9 @@ def mapping(value: Json, what: str) -> Fields:
 
 
 def frozen(value: Json) -> object:
-    """Return an equal, hashable form of `value`: tuples for arrays, sorted pairs for objects.
+    """Return a hashable form of `value`: tuples for arrays, sorted pairs for objects.
 
-    True and 1 stay different, though Python calls them equal.
+    True and 1 stay distinct, although they are equal in Python.
     """
     if isinstance(value, Mapping):
         return ("object", tuple(sorted((name, frozen(item)) for name, item in value.items())))

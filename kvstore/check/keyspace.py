@@ -1,6 +1,7 @@
-"""The store in its simplest form: a map, a revision, a set of leases.
+"""The reference model of the store: a map, a revision and a set of leases.
 
-Requests are those of docs/formats/history.md. A keyspace never changes; `apply` returns another.
+Requests have the form described in docs/formats/history.md. A keyspace is immutable; `apply`
+returns a new one.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,7 +23,7 @@ from kvstore.check.persistent_map import PersistentMap
 
 
 class KeyValue(NamedTuple):
-    """A key's newest version (kv.proto KeyValue)."""
+    """A key's latest version (KeyValue in kv.proto)."""
 
     value: str
     create_revision: int
@@ -32,7 +33,7 @@ class KeyValue(NamedTuple):
 
 
 class Effect(NamedTuple):
-    """One change of one key: `after` is None for a delete, `before` for a create."""
+    """A change of one key: `after` is None for a delete, and `before` is None for a create."""
 
     key: str
     before: KeyValue | None
@@ -50,7 +51,7 @@ def _bytes(key: str) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Keyspace:
-    """The whole state. Hashable."""
+    """The complete, hashable state of the store."""
 
     revision: int = 1
     compact_revision: int = -1
@@ -58,7 +59,7 @@ class Keyspace:
     leases: frozenset[int] = frozenset()
 
     def select(self, keys: KeyRange) -> list[tuple[str, KeyValue]]:
-        """Return the keys of the range and their values, in the order of the keys' bytes."""
+        """Return the keys in the range with their values, in byte order."""
         if keys.is_single:
             key = keys.start.decode("utf-8", "surrogateescape")
             found = self.keys.get(key)
@@ -68,7 +69,7 @@ class Keyspace:
 
 
 class Applied(NamedTuple):
-    """The effects, the result and the new state of a request."""
+    """The new state, the response and the effects of a request."""
 
     keyspace: Keyspace
     response: Fields
@@ -76,10 +77,10 @@ class Applied(NamedTuple):
 
 
 def apply(keyspace: Keyspace, kind: str, arguments: Fields) -> Applied | None:
-    """Carry out a request; None if a correct store would refuse it in this state.
+    """Execute a request; return None if a correct store would reject it in this state.
 
     Raises:
-        MalformedHistory: there is no such request.
+        MalformedHistory: the kind of request is unknown.
     """
     match kind:
         case "compact":
@@ -117,7 +118,7 @@ def _revoke(keyspace: Keyspace, lease: int) -> Applied | None:
 
 
 class _Turn:
-    """One request being carried out. Its writes share one revision, and its reads see them."""
+    """The execution of one request. Its writes share one revision, and its reads see them."""
 
     def __init__(self, keyspace: Keyspace) -> None:
         self._keyspace = keyspace
@@ -145,7 +146,7 @@ class _Turn:
             case "txn":
                 return self._txn(arguments)
             case other:
-                raise MalformedHistory(f"the store has no {other!r}")
+                raise MalformedHistory(f"unknown kind of request {other!r}")
 
     def delete(self, key: str) -> None:
         before = self._keyspace.keys.get(key)
@@ -169,7 +170,7 @@ class _Turn:
         return {"prev_kv": _record(key, before) if before else None}
 
     def _get(self, arguments: Fields) -> dict[str, Json]:
-        """Read the present; of a read of the past, this state does not know the content."""
+        """Read the current state. Past revisions are not modeled, so their response is empty."""
         if integer(arguments, "revision", 0) > 0:
             return {}
         found = self._keyspace.select(key_range(arguments))
@@ -197,7 +198,7 @@ class _Turn:
     def _holds(self, compare: Fields) -> bool:
         found = self._keyspace.select(key_range(compare))
         if not found and not text(compare, "range_end", ""):
-            # etcd compares an absent key as zeros, but holds no value equal to one (apply_txn.go).
+            # etcd compares an absent key as zeros, but a value comparison fails (apply_txn.go).
             if text(compare, "target") == "value":
                 return False
             found = [(text(compare, "key"), KeyValue("", 0, 0, 0, 0))]
@@ -219,7 +220,7 @@ def _compares(compare: Fields, found: KeyValue) -> bool:
         case "lease":
             actual = found.lease
         case other:
-            raise MalformedHistory(f"a compare has no target {other!r}")
+            raise MalformedHistory(f"unknown compare target {other!r}")
     return _stands(actual, text(compare, "operator", "="), wanted)
 
 
@@ -235,7 +236,7 @@ def _stands(actual: int | str, operator: str, wanted: Json) -> bool:
     else:
         raise MalformedHistory(f"{actual!r} {operator} {wanted!r} cannot be compared")
     if operator not in {"<", ">"}:
-        raise MalformedHistory(f"a compare has no operator {operator!r}")
+        raise MalformedHistory(f"unknown compare operator {operator!r}")
     return less if operator == "<" else greater
 
 
@@ -251,7 +252,7 @@ def _record(key: str, value: KeyValue, *, keys_only: bool = False) -> Fields:
 
 
 def agrees(recorded: Json, computed: Json) -> bool:
-    """Whether all recorded fields have the computed values; fields may be missing."""
+    """Whether every field that is both recorded and computed has the same value."""
     if isinstance(recorded, Mapping):
         return isinstance(computed, Mapping) and all(
             name not in computed or agrees(value, computed[name])

@@ -1,8 +1,8 @@
-"""Lease safety: a lease lives as long as was promised, and an ended lease stays ended.
+"""Lease safety: a lease lasts at least its TTL, and an expired or revoked lease stays gone.
 
-A renewal takes effect after its invocation, so the lease lives at least for its time to live from
-then on. If a client is told earlier that the lease has ended, and nobody revoked it, the store has
-cut it short. Clocks of client and store may drift apart by `drift_s`.
+A renewal takes effect after its invocation, so the lease lasts at least its TTL from then on. If a
+client observes the lease as gone before that, and no client revoked it, the store expired it early.
+The clocks of client and store may drift apart by `drift_s`.
 """
 
 from collections import defaultdict
@@ -21,17 +21,17 @@ GUARANTEE = "lease safety"
 @dataclass(slots=True)
 class _Lease:
     renewals: list[tuple[Operation, float]] = field(default_factory=list)
-    """Each renewal, with its time to live in seconds."""
+    """Each renewal, with its TTL in seconds."""
     revoked: float = float("inf")
-    """The earliest instant at which a client's revoke can have taken effect."""
+    """The earliest time at which a client's revoke can have taken effect."""
     deaths: list[tuple[float, Operation | None, str]] = field(default_factory=list)
-    """Each time that somebody learned of its end: when, by which operation, and how."""
+    """Each observation that the lease is gone: the time, the operation, and a description."""
     uses: list[Operation] = field(default_factory=list)
-    """Operations that take effect only while it lives."""
+    """Operations that succeed only while the lease exists."""
 
 
 def check_leases(history: History, replay: Replay | None, *, drift_s: float = 0.0) -> Finding:
-    """Judge all leases; `replay` adds the deaths that show as deleted keys."""
+    """Check all leases; `replay` adds the expiries that are visible as deleted keys."""
     leases = _leases(history)
     if replay is not None:
         _add_deleted_keys(leases, history, replay)
@@ -69,18 +69,18 @@ def _told(lease: _Lease, operation: Operation) -> None:
         return
     if operation.kind == "time_to_live":
         if ttl < 0:
-            lease.deaths.append((operation.returned, operation, "its time to live was negative"))
+            lease.deaths.append((operation.returned, operation, "its TTL was negative"))
         else:
             lease.uses.append(operation)
     elif ttl > 0:
         lease.renewals.append((operation, ttl))
         lease.uses.append(operation)
     else:
-        lease.deaths.append((operation.returned, operation, "a keep-alive found it dead"))
+        lease.deaths.append((operation.returned, operation, "a keep-alive found it expired"))
 
 
 def _add_deleted_keys(leases: dict[int, _Lease], history: History, replay: Replay) -> None:
-    """Note the revisions that deleted a lease's keys without a client's request."""
+    """Record as expiries the revisions that deleted a lease's keys without a client request."""
     by_clients = {o.fields.get("revision") for o in history.operations if o.kind != "get"}
     told: dict[int, tuple[float, str]] = {}
     for watch in history.watches:
@@ -111,10 +111,10 @@ def _cut_short(number: int, lease: _Lease, drift_s: float) -> Finding | None:
             continue
         for renewal, ttl in lease.renewals:
             promised = renewal.invoked + ttl - drift_s
-            # An id may have been granted anew since: only renewals before the end count.
+            # The id may have been granted again, so only earlier renewals count.
             if renewal.invoked < time < promised:
                 return _violation(
-                    f"lease {number} was promised until {promised:.6f} s, and dead at {time:.6f} s",
+                    f"lease {number} was valid until {promised:.6f} s, but gone at {time:.6f} s",
                     [renewal, witness],
                     how,
                 )
@@ -126,14 +126,14 @@ def _risen(number: int, lease: _Lease) -> Finding | None:
         return None
     time, witness, how = min(lease.deaths, key=lambda death: death[0])
     for use in lease.uses:
-        # An id may be granted anew once the lease is gone.
+        # An id may be granted again once the lease is gone.
         if use.kind == "grant" or any(
             renewal.kind == "grant" and time < renewal.returned for renewal, _ in lease.renewals
         ):
             continue
         if use.invoked > time:
             return _violation(
-                f"lease {number} was dead at {time:.6f} s, and alive again for #{use.index}",
+                f"lease {number} was gone at {time:.6f} s, but exists again for #{use.index}",
                 [witness, use],
                 how,
             )

@@ -1,18 +1,19 @@
-"""Linearizability, by search: is there an order of the operations that explains what was seen?
+"""Linearizability by search: is there an order of the operations that explains their results?
 
 The algorithm is Wing and Gong's, with Lowe's cache of configurations ("Testing for
 linearizability", 2017) and Horn and Kroening's P-compositionality ("Faster linearizability
-checking", 2015): a model says into which parts a history may be cut, and each is searched alone.
+checking", 2015): a model partitions the history, and each part is searched separately.
 
-A configuration is the set of operations placed so far, and the state they lead to. The next one can
-be any operation that was invoked before the first of the unplaced ones returned. Three rules keep
-the search small without missing an order:
+A configuration is the set of operations linearized ("placed") so far, and the resulting state. The
+next operation can be any that was invoked before the first unplaced one returned. Three rules prune
+the search without losing an order:
 
-* A read-only operation whose result fits is placed at once: every order that has it later would
-  also work with it now. A write of the current value is not read-only: later it may change it.
-* Operations of unknown outcome never have to be placed: as few as possible come before a known one.
-* A configuration is not entered if one with the same state, the same known operations and a subset
-  of the unknown ones was entered before: that one could do all that this one can.
+* A read-only operation whose result matches is placed immediately: any order that places it later
+  also works with it here. A write of the current value is not read-only, since it could change the
+  state later.
+* Operations of unknown outcome are optional: as few as possible are placed before a known one.
+* A configuration is skipped if an earlier one had the same state, the same known operations and a
+  subset of the unknown ones, because that one subsumes it.
 """
 
 from collections import deque
@@ -32,22 +33,24 @@ class Call(Generic[State]):
     """An operation as the search sees it."""
 
     index: int | None
-    """The operation's index; None for something that the store does by itself."""
+    """The operation's index; None for an action of the store itself, such as a lease expiry."""
     invoked: float
     completed: float
-    """`FOREVER`: the outcome is unknown, so it need not be placed."""
+    """`FOREVER` if the outcome is unknown, which makes the call optional."""
     step: Callable[[State], State | None]
-    """The state after it, or None if it cannot have had its result in this state. Returns the
-    state it was given, or an equal one, if it changes nothing."""
+    """Returns the next state, or None if the call cannot have had its result in the given state.
+
+    If nothing changes, it returns an equal state.
+    """
     text: str = ""
-    """Describes something that the store does by itself; empty for an operation."""
+    """Describes an action of the store itself; empty for an operation."""
     is_read_only: bool = False
-    """It changes none of the states in which it can have had its result."""
+    """Whether the call leaves unchanged every state in which it can have had its result."""
 
 
 @dataclass(frozen=True, slots=True)
 class Part(Generic[State]):
-    """Operations that are independent of all others, and the state they begin with."""
+    """Operations that are independent of all others, with their initial state."""
 
     name: str
     initial: State
@@ -55,20 +58,20 @@ class Part(Generic[State]):
 
 
 class Model(Protocol[State]):
-    """How the store answers one request at a time. States are immutable and hashable."""
+    """The sequential specification of a store. States are immutable and hashable."""
 
     name: str
 
     def parts(self, operations: Sequence[Operation]) -> list[Part[State]]:
-        """Cut the operations (none refused) into independent parts.
+        """Partition the operations (none of them refused) into independent parts.
 
         Raises:
-            MalformedHistory: an operation is none of this model's.
+            MalformedHistory: the model does not support an operation.
         """
         ...
 
     def describe(self, state: State) -> str:
-        """Return the state in words, for reports."""
+        """Describe a state for a report."""
         ...
 
 
@@ -79,7 +82,7 @@ class _Node(NamedTuple, Generic[State]):
     window: int
     """A bit for each required call from `base` on."""
     taken: int
-    """The optional calls placed, a bit each."""
+    """A bit for each optional call that is placed."""
     state: State
 
 
@@ -93,15 +96,15 @@ class Placed(Generic[State]):
 
     verdict: Verdict
     order: tuple[Call[State], ...]
-    """An order that explains everything, or else the longest beginning of one that was found."""
+    """A complete linearization, or else the longest partial one that was found."""
     state: State
-    """After `order`."""
+    """The state after `order`."""
     stuck: tuple[Call[State], ...]
     """One of these calls would have to come next, but none can."""
 
 
 class Search(Generic[State]):
-    """One part's search; `run` once."""
+    """The search for one part. Call `run` only once."""
 
     def __init__(self, part: Part[State], budget: Budget) -> None:
         calls = sorted(part.calls, key=lambda call: call.invoked)
@@ -115,7 +118,7 @@ class Search(Generic[State]):
         self._entered: dict[tuple[int, int, State], list[int]] = {}
 
     def run(self) -> Placed[State]:
-        """Search until an order is found, none is left to try, or the budget is spent."""
+        """Search until an order is found, all are ruled out, or the budget is spent."""
         count = len(self._required)
         node = _Node(0, 0, 0, self._initial)
         path: list[tuple[Call[State], ...]] = []
@@ -149,9 +152,9 @@ class Search(Generic[State]):
         return Placed(verdict, order, node.state, tuple(self._required[i] for i in places))
 
     def _moves(self, node: _Node[State]) -> Iterator[_Move[State]]:
-        """Yield each next required call, after none, one, two ... optional calls that lead to it.
+        """Yield each possible next required call, preceded by zero, one, two ... optional calls.
 
-        Ends early when the budget does.
+        Stops early if the budget is spent.
         """
         places, bound = self._next_required(node)
         queue: deque[_Move[State]] = deque([((), node)])
@@ -191,7 +194,7 @@ class Search(Generic[State]):
                     yield (*calls, call), child
 
     def _next_required(self, node: _Node[State]) -> tuple[list[int], float]:
-        """Return the required calls that no other unplaced one precedes, and their first return."""
+        """Return the unplaced required calls that can come next, and their earliest return."""
         invoked, completed = self._invoked, self._completed
         pending, bound, found = ~node.window, FOREVER, []
         while True:
@@ -221,10 +224,10 @@ class Search(Generic[State]):
 def linearizable(
     operations: Sequence[Operation], model: Model[State], budget: Budget
 ) -> tuple[Finding, Part[State] | None]:
-    """Judge the operations; with a violation comes the part that shows it.
+    """Check the operations; for a violation, also return the failing part.
 
     Raises:
-        MalformedHistory: an operation is none of the model's.
+        MalformedHistory: the model does not support an operation.
     """
     guarantee = f"linearizable ({model.name})"
     parts = model.parts([o for o in operations if o.outcome is not Outcome.REFUSED])
@@ -261,9 +264,9 @@ def _violation(
         summary=f"no order of the operations on {part.name} explains their results",
         operations=tuple(dict.fromkeys(indexes)),
         steps=(
-            f"at best {len(placed.order)} of {len(part.calls)} operations can be placed, "
-            f"and lead to: {model.describe(placed.state)}",
-            "one of these would have to come next, and none fits: "
+            f"at best {len(placed.order)} of {len(part.calls)} operations linearize, "
+            f"and result in: {model.describe(placed.state)}",
+            "one of these would have to come next, but none can: "
             + ", ".join(f"#{call.index}" for call in placed.stuck),
         ),
     )

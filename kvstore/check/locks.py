@@ -1,8 +1,8 @@
-"""Lock safety: two clients never hold one lock at once, and its tokens only grow.
+"""Lock safety: two clients never hold a lock at the same time, and fencing tokens increase.
 
-A client certainly holds a lock from the return of `lock` until it invokes `unlock`, or until the
-time promised for its lease has passed, whichever is first. Later it may still believe that it holds
-the lock. That is not the store's fault: the token (the lock's revision) protects against it.
+A client certainly holds a lock from the return of `lock` until it invokes `unlock` or its lease's
+TTL has passed, whichever is first. It may still believe that it holds the lock after that. This is
+not a fault of the store; the fencing token (the lock's revision) guards against it.
 """
 
 from bisect import bisect_left
@@ -23,13 +23,13 @@ GUARANTEE = "lock safety"
 class _Hold:
     lock: Operation
     until: float
-    """It is certainly held before this instant."""
+    """The lock is certainly held until this time."""
     token: int | None
     key: str
 
 
 def check_locks(history: History) -> Finding:
-    """Judge all locks by `lock` and `unlock`."""
+    """Check all `lock` and `unlock` operations."""
     taken = [o for o in history.operations if o.kind == "lock" and o.outcome is Outcome.OK]
     lets_go = _Releases(history)
     groups = components(taken, lambda o: (text(o.arguments, "name"),))
@@ -46,7 +46,7 @@ def check_locks(history: History) -> Finding:
 
 
 class _Releases:
-    """The operations that end the holding of locks."""
+    """Indexes the operations that release locks: unlocks, revokes and lease expiry."""
 
     def __init__(self, history: History) -> None:
         self._unlocked: dict[tuple[str, ...], list[float]] = defaultdict(list)
@@ -64,7 +64,7 @@ class _Releases:
                 case "grant" | "keep_alive" if operation.outcome is Outcome.OK:
                     lease = integer(operation.arguments, "id")
                     ttl = operation.fields.get("ttl", operation.arguments.get("ttl"))
-                    # A keep-alive returns 0 if the lease has ended.
+                    # A keep-alive returns 0 if the lease has expired.
                     if isinstance(ttl, int | float) and ttl > 0:
                         end = operation.invoked + ttl
                         self._promised[lease] = max(end, self._promised.get(lease, 0.0))
@@ -72,7 +72,7 @@ class _Releases:
                     pass
 
     def hold(self, lock: Operation) -> _Hold:
-        """Return until when a lock is held for certain."""
+        """Return the interval in which a lock is certainly held."""
         key, token = lock.fields.get("key"), lock.fields.get("revision")
         name = text(lock.arguments, "name")
         until = FOREVER
@@ -93,7 +93,7 @@ class _Releases:
 
 
 def _lock_of(unlock: Operation) -> tuple[str, ...]:
-    """Return which lock an `unlock` releases: by the lock's key, or by client and name."""
+    """Identify the lock that an `unlock` releases: by its key, or by client and name."""
     if "key" in unlock.arguments:
         return (text(unlock.arguments, "key"),)
     return (unlock.client, text(unlock.arguments, "name"))
@@ -107,7 +107,7 @@ def _overlap(name: str, holds: Sequence[_Hold]) -> Finding | None:
         for one in held:
             if other.until > now and not _is_same(one, other):
                 return _violation(
-                    f"lock {name!r} is held by {one.lock.client} and {other.lock.client} at once, "
+                    f"lock {name!r} is held by both {one.lock.client} and {other.lock.client} "
                     f"from {now:.6f} s",
                     one,
                     other,
@@ -118,7 +118,7 @@ def _overlap(name: str, holds: Sequence[_Hold]) -> Finding | None:
 
 
 def _token(name: str, holds: Sequence[_Hold]) -> Finding | None:
-    """Check that a lock acquired after another was given up has the higher token."""
+    """Check that a lock acquired after another acquisition returned has a higher token."""
     with_token = [(hold, hold.token) for hold in holds if hold.token is not None]
     returned = sorted(with_token, key=lambda pair: pair[0].lock.returned)
     highest: tuple[_Hold, int] | None = None
@@ -133,13 +133,13 @@ def _token(name: str, holds: Sequence[_Hold]) -> Finding | None:
                 f"lock {name!r} was given the token {token} after the token {highest[1]}",
                 highest[0],
                 hold,
-                "a token must be higher than all before it, or it fences nobody off",
+                "a fencing token must be higher than all earlier ones",
             )
     return None
 
 
 def _is_same(one: _Hold, other: _Hold) -> bool:
-    """Whether both are one holding of the lock, reported twice."""
+    """Whether both are the same acquisition, reported twice."""
     return bool(one.key) and one.key == other.key and one.lock.client == other.lock.client
 
 

@@ -1,6 +1,6 @@
-"""Guesses which of several operations of unknown outcome made a revision, by what was seen later.
+"""Guesses which operation of unknown outcome created a revision, from later observations.
 
-A replay that succeeds with a guess is still an explanation. One that fails with it proves nothing.
+A replay that succeeds with a guess is a valid explanation. One that fails with it proves nothing.
 """
 
 from bisect import bisect_left, bisect_right
@@ -15,7 +15,7 @@ from kvstore.check.store_evidence import key_values, revision_of
 
 
 class _Seen(NamedTuple):
-    """A version of a key that somebody saw."""
+    """A version of a key that a client observed."""
 
     mod_revision: int
     create_revision: int
@@ -23,7 +23,7 @@ class _Seen(NamedTuple):
 
 
 class Lookahead:
-    """All versions of each key that clients saw, in the order of revisions."""
+    """All observed versions of each key, in revision order."""
 
     def __init__(self, history: History, has_written: Callable[[Operation], bool | None]) -> None:
         seen: dict[str, set[_Seen]] = defaultdict(set)
@@ -52,7 +52,7 @@ class Lookahead:
                 (self._put if kind == "put" else self._deleted)[key].append(revision)
 
     def _note_absent(self, history: History, names: set[str]) -> None:
-        """Note the keys that a read of the present covered, and did not show."""
+        """Record the keys that a read of the current revision covered but did not return."""
         for operation in history.operations:
             revision = revision_of(operation)
             is_whole = not operation.fields.get("more") and "kvs" in operation.fields
@@ -68,12 +68,12 @@ class Lookahead:
                     self._absent[name].append(revision)
 
     def rank(self, revision: int, effects: Iterable[Effect]) -> tuple[bool, float]:
-        """Return a sort key: first the writer whose effects would be missed soonest."""
+        """Return a sort key that prefers the writer whose effects are needed soonest."""
         wanted = [self._wanted(revision, effect) for effect in effects]
         return None in wanted, min((by for by in wanted if by is not None), default=FOREVER)
 
     def _wanted(self, revision: int, effect: Effect) -> float | None:
-        """Return the revision at which its absence would be noticed; None if it never would."""
+        """Return the revision by which the effect is needed; None if observations contradict it."""
         key = effect.key
         seen = self._seen.get(key, [])
         place = bisect_left(seen, (revision,))
@@ -104,7 +104,7 @@ def _note(seen: Mapping[str, set[_Seen]], fields: Fields) -> None:
 
 
 def _writes(kind: str, arguments: Fields, result: Fields) -> Iterator[tuple[str, str]]:
-    """Yield kind and key of each write to one key."""
+    """Yield the kind and key of each single-key write."""
     if kind == "txn":
         branch = "success" if result.get("succeeded") else "failure"
         for item in items(arguments, branch):

@@ -1,4 +1,4 @@
-"""The parts of a transaction on lists or registers: Jepsen's micro-operations, `[f, k, v]`."""
+"""Jepsen's micro-operations, `[f, k, v]`: the steps of a transaction on lists or registers."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -8,7 +8,7 @@ from kvstore.check.json_value import Json, MalformedHistory, frozen, items
 
 
 class MicroOperation(NamedTuple):
-    """A read of a key, with what was read, or a write or append of a value."""
+    """A read of a key with its result, or a write or append of a value."""
 
     function: str
     """`r`, `w` or `append`."""
@@ -18,19 +18,18 @@ class MicroOperation(NamedTuple):
 
     @property
     def is_read(self) -> bool:
-        """Whether it changes nothing."""
         return self.function == "r"
 
 
 def micro_operations(operation: Operation) -> tuple[MicroOperation, ...]:
-    """Return the parts of a `transaction`, from its result where it is known.
+    """Return the steps of a `transaction`, with the values read if its result is known.
 
     Raises:
-        MalformedHistory: it is no such transaction.
+        MalformedHistory: the operation is not such a transaction.
     """
     if operation.kind != "transaction":
         raise MalformedHistory(
-            f"operation {operation.index}: {operation.kind!r} is no transaction of micro-operations"
+            f"operation {operation.index}: {operation.kind!r} is not a transaction"
         )
     fields = operation.fields if operation.outcome is Outcome.OK else operation.arguments
     try:

@@ -1,4 +1,4 @@
-"""Models of small objects: registers, lists, locks. `etcd_model` has the store's own."""
+"""Models of simple objects: registers, lists and mutexes. `etcd_model` models the store."""
 
 from collections.abc import Callable, Sequence
 from typing import TypeAlias, TypeVar
@@ -11,7 +11,7 @@ from kvstore.check.micro_operations import MicroOperation, micro_operations
 from kvstore.check.persistent_map import PersistentMap
 
 Boxed: TypeAlias = tuple[object]
-"""A register's value, boxed: a register that holds null has a state, too."""
+"""A register's value in a 1-tuple, because a state of None would mean an impossible step."""
 Lists: TypeAlias = PersistentMap[tuple[object, ...]]
 Holder: TypeAlias = str
 """The client that holds a mutex; empty when it is free."""
@@ -26,24 +26,24 @@ def key_of(operation: Operation) -> str:
 
 
 class RegisterModel:
-    """Registers with `read`, `write` and `cas`, one per key; each begins as null."""
+    """Registers with `read`, `write` and `cas`, one per key; each is initially null."""
 
     name = "register"
 
     def parts(self, operations: Sequence[Operation]) -> list[Part[Boxed]]:
-        """Cut by key."""
+        """Partition by key."""
         return [
             Part(_named("register", key), (None,), tuple(map(_register_call, group)))
             for key, group in components(operations, lambda o: (key_of(o),))
         ]
 
     def describe(self, state: Boxed) -> str:
-        """Return the value."""
+        """Describe the value."""
         return f"value {state[0]!r}"
 
 
 def _argument(operation: Operation, name: str) -> object:
-    """Return an argument that an operation must have, if only as null."""
+    """Return a required argument, which may be null."""
     if name not in operation.arguments:
         raise MalformedHistory(f"operation {operation.index}: a {operation.kind} needs {name!r}")
     return frozen(operation.arguments[name])
@@ -80,12 +80,12 @@ def _register_step(operation: Operation) -> Callable[[Boxed], Boxed | None]:
 
 
 class ListAppendModel:
-    """Transactions that append to and read lists, all at one instant (`transaction`)."""
+    """Atomic transactions that append to lists and read them (`transaction`)."""
 
     name = "list-append"
 
     def parts(self, operations: Sequence[Operation]) -> list[Part[Lists]]:
-        """Cut into sets of keys that no transaction connects."""
+        """Partition into sets of keys that no transaction connects."""
         micro = {operation.index: micro_operations(operation) for operation in operations}
         groups = components(operations, lambda o: [m.key for m in micro[o.index]])
         return [
@@ -98,7 +98,7 @@ class ListAppendModel:
         ]
 
     def describe(self, state: Lists) -> str:
-        """Return the lists."""
+        """Describe the lists."""
         return ", ".join(f"{key}: {list(values)}" for key, values in sorted(state.items()))
 
 
@@ -119,24 +119,24 @@ def _lists_call(operation: Operation, micro: Sequence[MicroOperation]) -> Call[L
 
 
 class MutexModel:
-    """Locks with `acquire` and `release`, one per key; the holder cannot acquire it again."""
+    """Non-reentrant locks with `acquire` and `release`, one per key."""
 
     name = "mutex"
 
     def parts(self, operations: Sequence[Operation]) -> list[Part[Holder]]:
-        """Cut by key."""
+        """Partition by key."""
         return [
             Part(_named("lock", key), "", tuple(_call(o, _mutex_step(o)) for o in group))
             for key, group in components(operations, lambda o: (key_of(o),))
         ]
 
     def describe(self, state: Holder) -> str:
-        """Return who holds it."""
+        """Describe the holder."""
         return f"held by {state}" if state else "free"
 
 
 def _mutex_step(operation: Operation) -> Callable[[Holder], Holder | None]:
-    # The box of a client's name: the free state, "", is no client.
+    # The prefix keeps a client with an empty name distinct from the free state, "".
     client = f"client {operation.client}"
     match operation.kind:
         case "acquire":

@@ -1,6 +1,6 @@
-"""An immutable map: a changed one shares all other items with the old one.
+"""A persistent (immutable) map whose modified copies share most of their structure.
 
-A search keeps a state for each configuration, and memory would not hold so many whole copies.
+A search keeps one state per configuration; full copies would not fit in memory.
 """
 
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ class PersistentMap(Generic[Value]):
         self, buckets: tuple[dict[str, Value], ...] = ({},) * _BUCKETS, digest: int = 0
     ) -> None:
         self._buckets = buckets
-        # The xor of the items' hashes: independent of order, and cheap to update by one item.
+        # The XOR of the items' hashes: independent of order, and cheap to update.
         self._hash = digest
 
     def get(self, key: str) -> Value | None:
@@ -28,12 +28,12 @@ class PersistentMap(Generic[Value]):
         return self._buckets[hash(key) % _BUCKETS].get(key)
 
     def items(self) -> Iterator[tuple[str, Value]]:
-        """Yield all items, in no order."""
+        """Yield all items, in arbitrary order."""
         for bucket in self._buckets:
             yield from bucket.items()
 
     def with_item(self, key: str, value: Value) -> "PersistentMap[Value]":
-        """Return this map with `key` set."""
+        """Return a copy with `key` set."""
         place = hash(key) % _BUCKETS
         bucket = dict(self._buckets[place])
         digest = self._hash ^ hash((key, value))
@@ -43,7 +43,7 @@ class PersistentMap(Generic[Value]):
         return self._replaced(place, bucket, digest)
 
     def without(self, key: str) -> "PersistentMap[Value]":
-        """Return this map without `key`, which it must have."""
+        """Return a copy without `key`, which must be present."""
         place = hash(key) % _BUCKETS
         bucket = dict(self._buckets[place])
         digest = self._hash ^ hash((key, bucket.pop(key)))
@@ -60,7 +60,7 @@ class PersistentMap(Generic[Value]):
         return self._hash
 
     def __eq__(self, other: object) -> bool:
-        """Compare items, except in shared buckets."""
+        """Compare the items; shared buckets are skipped by identity."""
         return self is other or (
             isinstance(other, PersistentMap)
             and self._hash == other._hash

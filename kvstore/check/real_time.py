@@ -1,4 +1,4 @@
-"""Compares revisions with real time: no answer may be older than one that was given before."""
+"""Checks revisions against real time: no response may be older than one that preceded it."""
 
 from bisect import bisect_left
 from collections.abc import Sequence
@@ -9,7 +9,7 @@ from kvstore.check.store_evidence import REPLAYED, Sighting, is_serializable, re
 
 
 class Broken(Exception):
-    """A guarantee does not hold; carries what the finding will say."""
+    """A guarantee is violated; carries the content of the finding."""
 
     def __init__(self, summary: str, operations: Sequence[int | None], *steps: str) -> None:
         super().__init__(summary)
@@ -20,14 +20,14 @@ class Broken(Exception):
 
 
 class Floor(NamedTuple):
-    """The highest revision that anybody had been told at some instant."""
+    """The highest revision that any client had observed at a given time."""
 
     revision: int
     sighting: Sighting | None
 
 
 class Knowledge:
-    """When each revision was first told to a client."""
+    """An index of when each revision was first observed by a client."""
 
     def __init__(self, history: History) -> None:
         self._sightings = sightings(history)
@@ -40,20 +40,20 @@ class Knowledge:
 
     @property
     def last_revision(self) -> int:
-        """The highest revision that anybody was told; 0 if none."""
+        """The highest revision that any client observed; 0 if none."""
         return self._revisions[-1] if self._revisions else 0
 
     def floor(self, operation: Operation) -> Floor:
-        """Return the highest revision told to anybody before the operation was invoked."""
+        """Return the highest revision observed by any client before the operation was invoked."""
         return self._floors[operation.index]
 
     def first_seen(self, revision: int) -> float:
-        """Return when somebody was first told this revision or a higher one."""
+        """Return when a client first observed this revision or a higher one."""
         place = bisect_left(self._revisions, revision)
         return self._first_times[place] if place < len(self._first_times) else FOREVER
 
     def witness(self, revision: int) -> Sighting | None:
-        """Return the first sighting of this revision, or of the lowest one above it."""
+        """Return the first observation of this revision, or of the next higher one."""
         place = bisect_left(self._revisions, revision)
         return self._by_revision[place] if place < len(self._by_revision) else None
 
@@ -71,39 +71,39 @@ class Knowledge:
 
 
 def check_floors(history: History, knowledge: Knowledge) -> None:
-    """Check that no answer is older than a revision told before its request.
+    """Check that no response is older than a revision observed before its request.
 
     Raises:
-        Broken: an answer is older.
+        Violation: a response is stale.
     """
     for operation in history.operations:
         revision = revision_of(operation)
-        # A lock's revision is that of its key, not the store's: it may be told again much later.
+        # A lock reports its key's revision, not the store's, and may do so much later.
         if revision is None or operation.kind not in REPLAYED or is_serializable(operation):
             continue
         floor = knowledge.floor(operation)
         if revision < floor.revision:
-            raise stale(operation, floor, f"answers from revision {revision}")
+            raise stale(operation, floor, f"returned revision {revision}")
 
 
 def stale(operation: Operation, floor: Floor, what: str) -> Broken:
-    """Return the finding that an operation did `what` though `floor` was known before it."""
+    """Return the violation for an operation that did `what` after `floor` was observed."""
     known = floor.sighting
-    assert known is not None, "revision 0 is below every answer"
+    assert known is not None, "revision 0 is below every response"
     return Broken(
-        f"#{operation.index} ({operation.kind}) {what}, but {known.by} was told revision "
+        f"#{operation.index} ({operation.kind}) {what}, but {known.by} observed revision "
         f"{floor.revision} before it was invoked",
         [known.operation, operation.index],
-        f"{known.by} was told revision {floor.revision} at {known.time:.6f} s",
+        f"{known.by} observed revision {floor.revision} at {known.time:.6f} s",
         f"#{operation.index} was invoked at {operation.invoked:.6f} s, which is later",
     )
 
 
 def check_members(history: History) -> None:
-    """Check that the serializable reads of one member never go back.
+    """Check that the revisions of each member's serializable reads are monotonic.
 
     Raises:
-        Broken: those of one member do.
+        Violation: a member's revision decreased.
     """
     by_member: dict[str, list[Operation]] = {}
     for operation in history.operations:

@@ -1,4 +1,4 @@
-"""Records a history: a client notes its calls and their results as they happen."""
+"""Records a history as clients invoke their operations and receive the results."""
 
 from dataclasses import dataclass, replace
 
@@ -18,15 +18,15 @@ from kvstore.check.json_value import Fields, Json
 
 @dataclass(slots=True)
 class OpenBand:
-    """A fault or a term that goes on."""
+    """A handle for a fault or a term that has not ended yet."""
 
     place: int
 
 
 class Call:
-    """One invocation; exactly one of `ok`, `refused` and `unknown` ends it.
+    """A pending invocation; exactly one of `ok`, `refused` and `unknown` completes it.
 
-    One that is never ended counts as unknown and open.
+    A call that is never completed has an unknown outcome and no return time.
     """
 
     __slots__ = ("_operation", "_recorder")
@@ -36,15 +36,15 @@ class Call:
         self._operation = operation
 
     def ok(self, result: Json = None) -> None:
-        """It took effect, with this result."""
+        """Record that the operation took effect, with this result."""
         self._end(Outcome.OK, result=result)
 
     def refused(self, error: str = "") -> None:
-        """It did not take effect, and never will."""
+        """Record that the operation did not take effect, and never will."""
         self._end(Outcome.REFUSED, error=error)
 
     def unknown(self, error: str = "") -> None:
-        """It may have taken effect, may do so later, or never."""
+        """Record that the operation may have taken effect, or may still do so."""
         self._end(Outcome.UNKNOWN, error=error)
 
     def _end(self, outcome: Outcome, *, result: Json = None, error: str = "") -> None:
@@ -54,7 +54,7 @@ class Call:
 
 
 class Recorder:
-    """Collects one history. Not for several threads at once: give each its own, on one clock."""
+    """Collects one history. Not thread-safe: give each thread its own, with a shared clock."""
 
     def __init__(self, clock: Clock, *, start_revision: int = 1, is_complete: bool = True) -> None:
         self._clock = clock
@@ -65,13 +65,13 @@ class Recorder:
         self._watches: dict[str, tuple[Watch, list[WatchResponse]]] = {}
 
     def now(self) -> float:
-        """Return the instant that the next record gets."""
+        """Return the current time on the history's clock."""
         return self._clock.monotonic()
 
     def invoke(
         self, client: str, kind: str, arguments: Fields = NOTHING, *, endpoint: str = ""
     ) -> Call:
-        """Note a call before it is made."""
+        """Record an invocation, before the request is sent."""
         operation = Operation(
             index=len(self._operations),
             client=client,
@@ -86,27 +86,27 @@ class Recorder:
         return Call(self, operation)
 
     def finish(self, ended: Operation) -> None:
-        """Replace the open operation by how it ended; `Call` does this."""
+        """Replace a pending operation with its completed form; called by `Call`."""
         assert self._operations[ended.index].returned == FOREVER, "an operation ends once"
         self._operations[ended.index] = ended
 
     def begin(self, kind: str, name: str, target: str = "") -> OpenBand:
-        """Note that a fault or a leader's term began."""
+        """Record the start of a fault or of a leader's term."""
         band = Band(kind=kind, name=name, start=self.now(), end=FOREVER, target=target)
         self._bands.append(band)
         return OpenBand(len(self._bands) - 1)
 
     def end(self, band: OpenBand) -> None:
-        """Note that it ended."""
+        """Record the end of a fault or term."""
         self._bands[band.place] = replace(self._bands[band.place], end=self.now())
 
     def watch(self, watch: Watch) -> None:
-        """Note a watch before it is asked for; its name must be new."""
+        """Register a watch before it is requested; its name must be unique."""
         assert watch.name not in self._watches
         self._watches[watch.name] = (watch, list(watch.responses))
 
     def told(self, watch: str, response: WatchResponse) -> None:
-        """Note a response, in the order of arrival."""
+        """Record a watch response, in the order of arrival."""
         self._watches[watch][1].append(response)
 
     def history(self) -> History:

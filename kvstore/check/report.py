@@ -1,4 +1,4 @@
-"""Judges a history: chooses the checks, runs them, and writes their findings as text."""
+"""Checks a history: selects the checks, runs them, and formats their findings."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -21,7 +21,7 @@ from kvstore.check.wording import operation_text, printable
 State = TypeVar("State")
 
 _SHOWN_MAX = 20
-"""Operations of a failing part that the text lists."""
+"""The maximum number of operations that the report lists for a failing part."""
 _LEASE_KINDS = frozenset({"grant", "revoke", "keep_alive", "time_to_live"})
 
 
@@ -34,7 +34,7 @@ class Report:
 
     @property
     def verdict(self) -> Verdict:
-        """`violated` if anything is; else `unknown` if anything was not decided."""
+        """`violated` if any finding is; otherwise `unknown` if any is undecided, else `holds`."""
         found = {finding.verdict for finding in self.findings}
         for verdict in (Verdict.VIOLATED, Verdict.UNKNOWN):
             if verdict in found:
@@ -49,7 +49,7 @@ class Report:
 
     @property
     def text(self) -> str:
-        """The findings, and the operations that show the violations."""
+        """The report as text: the findings, and the operations that show each violation."""
         return printable("\n".join(self._lines()) + "\n")
 
     def _lines(self) -> Iterator[str]:
@@ -69,11 +69,11 @@ class Report:
 
 
 def check(history: History, *, models: Sequence[str] = (), budget: Budget | None = None) -> Report:
-    """Judge a history by the checks of `models`, or by all that its operations call for.
+    """Check a history with the checks named in `models`, or with all that apply to it.
 
     Raises:
         MalformedHistory: a check cannot interpret an operation.
-        KeyError: there is no check of such a name.
+        KeyError: a name in `models` is unknown.
     """
     budget = budget or Budget()
     kinds = {operation.kind for operation in history.operations}
@@ -87,7 +87,7 @@ def check(history: History, *, models: Sequence[str] = (), budget: Budget | None
             Finding(
                 guarantee="all operations",
                 verdict=Verdict.UNKNOWN,
-                summary=f"no check was made of operations of the kinds {', '.join(unjudged)}",
+                summary=f"no check covers operations of the kinds {', '.join(unjudged)}",
             )
         )
     return Report(history, tuple(findings))
@@ -95,10 +95,10 @@ def check(history: History, *, models: Sequence[str] = (), budget: Budget | None
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A check by the name that users give."""
+    """A check that users can select by name."""
 
     kinds: frozenset[str]
-    """The operations that it judges."""
+    """The kinds of operations that it covers."""
     run: Callable[[History, Budget], Sequence[Finding]]
     is_automatic: bool = True
 
@@ -119,7 +119,7 @@ def _searched(
 def _explained(
     history: History, operations: Sequence[Operation], model: Model[State], budget: Budget
 ) -> Finding:
-    """Search, and give a violation its shortest failing part."""
+    """Search for a linearization, and minimize the failing part of a violation."""
     finding, part = linearizable(operations, model, budget)
     if part is None:
         return finding
@@ -133,7 +133,7 @@ def _explained(
         operations=needed,
         steps=(
             *finding.steps,
-            "these are enough to show it, whenever the others took effect:",
+            "these operations suffice to show it, whenever the others took effect:",
             *shown,
             *([f"and {more} more"] if more else []),
         ),
@@ -179,4 +179,4 @@ CHECKS: dict[str, Check] = {
         lambda history, _budget: [check_locks(history)],
     ),
 }
-"""The checks by name. `list-append` searches where `transactions` looks for cycles."""
+"""The checks by name. `list-append` searches for an order; `transactions` looks for cycles."""

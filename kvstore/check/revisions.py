@@ -1,13 +1,13 @@
-"""Strict serializability in linear time, where the store tells its revisions.
+"""Checks strict serializability in linear time, for stores that report their revisions.
 
-Every change has its own revision, so the order of writes is known, and need not be searched for.
-The check proves three things: revisions agree with real time; replaying the writes in their order
-gives every result; each read shows the state at its revision. Then the order "by revision, a write
-before the reads of its revision" is a linearization.
+Every change has its own revision, so the order of writes is known and needs no search. The check
+proves three things: revisions agree with real time, replaying the writes in revision order
+reproduces every result, and each read shows the state at its revision. Then ordering by revision,
+with each write before the reads of its revision, is a linearization.
 
-If a revision has no known writer, an operation of unknown outcome must have made it. If several
-could have, the check guesses the likeliest. If everything else fits, that is an explanation.
-Otherwise the guess may be wrong, and the next is tried; after some tries the search has to decide.
+A revision without a known writer must come from an operation of unknown outcome. If there are
+several candidates, the check guesses the likeliest. If the replay then succeeds, the history is
+valid. Otherwise it backtracks to another guess, and after too many falls back to the search.
 """
 
 from collections.abc import Container
@@ -37,14 +37,14 @@ from kvstore.check.wording import call_text, short
 
 GUARANTEE = "strictly serializable (revisions)"
 _GUESSES_MAX = 30
-"""Wrong guesses, each followed by a new replay, before the search has to decide."""
+"""The number of wrong guesses, each followed by a new replay, before falling back to the search."""
 _ORDER_AT_ONE_REVISION = ("grant", "get", "txn", "delete", "put", "compact", "revoke")
-"""The order in which operations that make no revision are replayed: a grant before its uses."""
+"""The replay order of operations that create no revision: a grant comes before its uses."""
 
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """The store's changes as the replay found them."""
+    """The store's changes, as reconstructed by the replay."""
 
     effects: dict[int, tuple[Effect, ...]] = field(default_factory=dict)
     """The effects of each revision, up to `last` without gaps."""
@@ -53,20 +53,20 @@ class Replay:
 
 
 class _Undecided(Exception):
-    """Revisions alone cannot decide."""
+    """Revisions alone cannot decide whether the history is valid."""
 
 
 class _Misguided(_Undecided):
-    """Something does not fit, perhaps because of a wrong guess."""
+    """The replay found a mismatch that a wrong guess may have caused."""
 
     def __init__(self, why: str, key: str | None) -> None:
-        super().__init__(f"a guess may be why {why}")
+        super().__init__(f"possibly due to a wrong guess: {why}")
         self.key = key
-        """The key that does not fit; None if it is no single key."""
+        """The mismatched key; None if the mismatch is not about a single key."""
 
 
 class _Guess(NamedTuple):
-    """The writer that was chosen for a revision among several possible ones."""
+    """The writer that was chosen for a revision among several candidates."""
 
     revision: int
     taken: str
@@ -75,7 +75,7 @@ class _Guess(NamedTuple):
 
 
 def check_revisions(history: History) -> tuple[Finding, Replay]:
-    """Judge the operations on the store, and return the changes as far as they could be replayed.
+    """Check the store operations; also return the changes as far as they could be replayed.
 
     Raises:
         MalformedHistory: an operation cannot be interpreted.
@@ -94,7 +94,7 @@ def check_revisions(history: History) -> tuple[Finding, Replay]:
             finding = Finding(
                 guarantee=GUARANTEE,
                 verdict=Verdict.UNKNOWN,
-                summary=f"revisions do not decide: {end}",
+                summary=f"revisions are inconclusive: {end}",
             )
         case _:
             finding = Finding(
@@ -108,7 +108,7 @@ def check_revisions(history: History) -> tuple[Finding, Replay]:
 
 
 def _judged(history: History) -> tuple["_Check", Broken | _Undecided | None]:
-    """Return the last replay and what ended it; None if all fits."""
+    """Replay with backtracking; return the last replay and its error, or None on success."""
     banned: set[tuple[int, str]] = set()
     tries = _GUESSES_MAX
     while True:
@@ -133,7 +133,7 @@ _Candidates: TypeAlias = "list[tuple[Operation | Expiry, Applied]]"
 
 class _Check:
     def __init__(self, history: History, banned: Container[tuple[int, str]]) -> None:
-        """`banned`: guesses (revision, writer) that did not fit before."""
+        """`banned` holds the guesses (revision, writer) that failed in earlier replays."""
         self._history = history
         self._banned = banned
         self._guesses: list[_Guess] = []
@@ -145,10 +145,10 @@ class _Check:
         ]
         self._expiries = expiries(self._replayed)
         self._at: dict[int, list[Operation]] = {}
-        """Operations on the present state, by the revision of their answer."""
+        """Operations on the current state, by the revision in their response."""
         self._about: dict[int, list[Operation]] = {}
-        """Reads of past states, by the revision asked for."""
-        # If a grant's outcome is unknown, assume the lease from the start: no result can differ.
+        """Historical reads, by the requested revision."""
+        # Assume that a grant of unknown outcome took effect at the start; no result depends on it.
         maybe = (o for o in self._replayed if o.kind == "grant" and o.outcome is Outcome.UNKNOWN)
         self.state = Keyspace(
             revision=history.start_revision,
@@ -163,10 +163,10 @@ class _Check:
         self._touched = _touched_by(self._unknown, self._expiries)
 
     def run(self) -> None:
-        """Check everything.
+        """Replay the whole history.
 
         Raises:
-            Broken: something does not hold.
+            Violation: the history is invalid.
             _Undecided: a search is needed.
         """
         self._check_contents()
@@ -176,12 +176,12 @@ class _Check:
         for revision, at in sorted(self._at.items()):
             _check_one_writer(revision, at)
         if not self._history.is_complete:
-            raise _Undecided("others wrote to the store, and their writes are not recorded")
+            raise _Undecided("the history does not include all writes to the store")
         silent = [
             o.index for o in self._replayed if o.outcome is Outcome.OK and revision_of(o) is None
         ]
         if silent:
-            raise _Undecided(f"{len(silent)} results name no revision, the first #{silent[0]}")
+            raise _Undecided(f"{len(silent)} results have no revision, first #{silent[0]}")
         self._read_at_this_revision()
         last = max((self._knowledge.last_revision, *self._contents))
         for revision in range(self.state.revision + 1, last + 1):
@@ -210,8 +210,7 @@ class _Check:
             past = integer(operation.arguments, "revision", 0) if operation.kind == "get" else 0
             if past > revision:
                 raise Broken(
-                    f"#{operation.index} was shown revision {past}, when the store was at "
-                    f"{revision}",
+                    f"#{operation.index} read revision {past} when the store was at {revision}",
                     [operation.index],
                 )
             group = self._about if past > 0 else self._at
@@ -220,7 +219,7 @@ class _Check:
     # --- the writer of a revision
 
     def _write(self, revision: int) -> Applied:
-        """Return what the writer of `revision` did to the state before."""
+        """Apply the writer of `revision` to the preceding state."""
         at = self._at.get(revision, [])
         writers = [o for o in at if has_written(o)]
         if not writers:
@@ -254,10 +253,10 @@ class _Check:
         return applied
 
     def _unknown_writer(self, revision: int, at: list[Operation]) -> Applied:
-        """Return the effect of the one operation, or expiry, that can be the writer.
+        """Find the writer of a revision that has no known one, and return its effects.
 
-        Candidates are the operations in `at` whose result leaves open whether they wrote, and those
-        of unknown outcome.
+        Candidates are lease expiries, operations of unknown outcome, and the operations in `at`
+        whose result does not show whether they wrote.
         """
         limit = self._knowledge.first_seen(revision)
         seen = self._contents.get(revision, {})
@@ -275,9 +274,9 @@ class _Check:
         if not found:
             witness = self._knowledge.witness(revision)
             raise Broken(
-                f"revision {revision} has no writer: no operation that can have made it is left",
+                f"revision {revision} has no writer: no remaining operation can have created it",
                 [witness.operation if witness is not None else None],
-                *([f"{witness.by} was told revision {witness.revision}"] if witness else []),
+                *([f"{witness.by} observed revision {witness.revision}"] if witness else []),
                 *(f"{sights[0].by} saw it change {key!r}" for key, sights in sorted(seen.items())),
             )
         found = self._undenied(revision, found)
@@ -301,10 +300,10 @@ class _Check:
         return applied
 
     def _undenied(self, revision: int, found: _Candidates) -> _Candidates:
-        """Return the candidates that no watch contradicts; a single one is kept.
+        """Return the candidates that no watch contradicts; a sole candidate is always kept.
 
         Raises:
-            Broken: a watch contradicts each of them.
+            Violation: every candidate is contradicted by a watch.
         """
         if len(found) == 1:
             return found
@@ -315,7 +314,7 @@ class _Check:
         if self.guessed_from != FOREVER:
             return found
         raise Broken(
-            f"watch {denials[0]} was not told of revision {revision}, whoever made it",
+            f"watch {denials[0]} missed revision {revision}, whichever operation created it",
             [],
             *(
                 f"{_name(candidate)} would have changed {effect.key!r}: watch {denial}"
@@ -325,7 +324,7 @@ class _Check:
         )
 
     def _as_writer(self, candidate: Operation | Expiry, revision: int) -> Applied | None:
-        """Return what the candidate would have done; None if it cannot have made `revision`."""
+        """Return the candidate's effects; None if it cannot have created `revision`."""
         if isinstance(candidate, Expiry):
             applied = apply(self.state, "revoke", {"id": candidate.lease})
             return applied if applied is not None and applied.effects else None
@@ -336,7 +335,7 @@ class _Check:
             return None
         return applied if agrees(candidate.fields, applied.response) else None
 
-    # --- what leaves the revision alone
+    # --- operations that create no revision
 
     def _read_at_this_revision(self) -> None:
         at = self._at.get(self.state.revision, [])
@@ -351,7 +350,7 @@ class _Check:
                 continue
             if operation.kind in {"grant", "revoke"}:
                 if applied is None or applied.effects:
-                    why = f"#{operation.index} depends on a lease that may have run out"
+                    why = f"#{operation.index} depends on a lease that may have expired"
                     raise _Misguided(why, None) if self._guesses else _Undecided(why)
                 self.state = applied.keyspace
                 continue
@@ -368,16 +367,16 @@ class _Check:
         elif operation.kind in WRITES and not applied.effects and has_written(operation):
             why = "there was nothing for it to change then"
         else:
-            why = f"a correct store would have answered {short(applied.response)}"
+            why = f"a correct store would have returned {short(applied.response)}"
         return Broken(
-            f"the result of #{operation.index} ({operation.kind}) does not fit revision {revision}",
+            f"the result of #{operation.index} ({operation.kind}) does not match revision {revision}",
             [*self._last_writers(operation), operation.index],
             f"#{operation.index}: {call_text(operation)} -> {short(operation.result)}",
             why,
         )
 
     def _unless_guessed(self, operation: Operation, broken: Broken) -> Exception:
-        """Return the error for a misfit: undecided if a wrong guess may be the reason."""
+        """Return the error for a mismatch, which is undecided if a wrong guess may be the cause."""
         key = operation.arguments.get("key")
         is_certain = self.guessed_from == FOREVER or (
             operation.kind in {"get", "put"}
@@ -390,7 +389,7 @@ class _Check:
         return _Misguided(broken.summary, key if isinstance(key, str) else None)
 
     def culprit(self, key: str | None) -> _Guess:
-        """Return the latest guess that may be the reason why `key` does not fit."""
+        """Return the latest guess that may have caused the mismatch on `key`."""
         about = (guess for guess in reversed(self._guesses) if key in guess.keys)
         return next(about, self._guesses[-1])
 
@@ -412,7 +411,7 @@ class _Check:
 
 
 def has_written(operation: Operation) -> bool | None:
-    """Whether a successful operation made a revision; None if its result does not tell."""
+    """Whether a successful operation created a revision; None if its result does not show it."""
     match operation.kind:
         case "put":
             return True
@@ -464,7 +463,7 @@ def _check_one_writer(revision: int, operations: list[Operation]) -> None:
 
 
 def _touched_by(unknown: list[Operation], expiries: list[Expiry]) -> set[str] | None:
-    """Return the keys that operations of unknown outcome may change; None if they may be any."""
+    """Return the keys that operations of unknown outcome may change; None for any key."""
     if expiries or any(
         o.kind == "revoke" or mentions(o.arguments, frozenset({"range_end"})) for o in unknown
     ):

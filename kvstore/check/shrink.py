@@ -1,8 +1,8 @@
-"""The smallest part of a failing history that still fails, for people to read.
+"""Minimizes a failing history for the report.
 
-Operations that are not needed are not removed, but *relaxed*: they may take effect at any time
-after their invocation, or never. An order that explains the whole history also explains the relaxed
-one. So if the relaxed one has no explanation, the violation is proved.
+Irrelevant operations are not removed but *relaxed*: they may take effect at any time after their
+invocation, or never. Any linearization of the full history is also one of the relaxed history, so
+if the relaxed history has none, the violation is proved.
 """
 
 from collections.abc import Callable, Sequence
@@ -20,9 +20,9 @@ _TRIES_MAX = 400
 
 
 def shrunk(part: Part[State], budget: Budget) -> tuple[int, ...]:
-    """Return the indexes of the operations that the violation needs, in the order of invocation.
+    """Return the indexes of the operations that the violation needs, in invocation order.
 
-    `part` has no explanation. Cost: some tens of searches, each of a bounded number of steps.
+    `part` must not be linearizable. This costs some dozens of searches, each with a step limit.
     """
 
     def fails(calls: Sequence[Call[State]]) -> bool:
@@ -48,7 +48,7 @@ def _relaxed(call: Call[State]) -> Call[State]:
 def _first_failing_beginning(
     calls: Sequence[Call[State]], fails: Callable[[Sequence[Call[State]]], bool]
 ) -> Sequence[Call[State]]:
-    """Return the shortest beginning of the history that has no explanation."""
+    """Return the shortest prefix of the history that is not linearizable."""
 
     def until(instant: float) -> list[Call[State]]:
         begun = [call for call in calls if call.invoked <= instant]
@@ -69,7 +69,7 @@ def _first_failing_beginning(
 def _without_the_needless(
     calls: Sequence[Call[State]], fails: Callable[[Sequence[Call[State]]], bool]
 ) -> Sequence[Call[State]]:
-    """Relax all operations that the failure does not need: halves first, then smaller pieces."""
+    """Relax all operations that the failure does not need: halves first, then smaller chunks."""
     tries = _TRIES_MAX
     size = max(len(calls) // 2, 1)
     while True:

@@ -1,7 +1,7 @@
-"""Uses what watches did not report.
+"""Draws conclusions from the events that watches did not report.
 
-If a watch covers a key and a revision, and reported no event there, then that revision did not
-change the key. This rules out some of the operations that may have made the revision.
+If a watch covers a key and a revision but reported no event for them, that revision did not change
+the key. This rules out some of the operations that could have created the revision.
 """
 
 from collections.abc import Iterable
@@ -30,7 +30,7 @@ class _Cover:
 
 
 class Silence:
-    """Answers, from all watches of a history, what cannot have happened."""
+    """Finds effects that are ruled out by the watches of a history."""
 
     def __init__(self, history: History) -> None:
         covers = (_cover(watch) for watch in history.watches)
@@ -53,7 +53,7 @@ def _cover(watch: Watch) -> _Cover | None:
     last = 0
     for response in watch.responses:
         events += response.events
-        # Progress responses would reach further, but a faulty store may send wrong ones.
+        # Progress responses would extend the range, but a faulty store may send wrong ones.
         if response.kind is ResponseKind.EVENTS and not response.is_fragment:
             last = max((last, *(event.revision for event in response.events)))
     keys = key_range({"key": watch.key, "range_end": watch.range_end})

@@ -1,4 +1,4 @@
-"""Collects the revisions that clients saw in a history, with their content."""
+"""Collects the revisions that clients observed in a history, with their contents."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -8,32 +8,32 @@ from kvstore.check.history import History, Operation, Outcome
 from kvstore.check.json_value import Fields, Json, flag, integer
 
 REPLAYED = frozenset({"put", "get", "delete", "txn", "compact", "grant", "revoke"})
-"""The kinds of operations that `keyspace` can carry out."""
+"""The kinds of operations that `keyspace` can execute."""
 WRITES = frozenset({"put", "delete", "txn", "revoke"})
 _TELL_REVISIONS = REPLAYED | {"lock"}
 
 
 class Seen(NamedTuple):
-    """What one observer saw that a revision did to a key."""
+    """One observation of what a revision did to a key."""
 
     value: str | None
-    """None: it was deleted."""
+    """None if the key was deleted."""
     by: str
     """Describes the observer."""
     operation: int | None
-    """The observing operation, if it was one."""
+    """The index of the observing operation; None for a watch."""
 
 
 @dataclass(frozen=True, slots=True)
 class Expiry:
-    """A revoke by the store itself, possible at any time after the grant was invoked."""
+    """A lease expiry, which is possible at any time after the grant was invoked."""
 
     lease: int
     invoked: float
 
 
 class Sighting(NamedTuple):
-    """A client was told a revision."""
+    """A client's observation of a revision."""
 
     time: float
     revision: int
@@ -42,12 +42,12 @@ class Sighting(NamedTuple):
 
 
 def is_serializable(operation: Operation) -> bool:
-    """Whether it is a serializable read, which may show a past state."""
+    """Whether the operation is a serializable read, which may be stale."""
     return operation.kind == "get" and flag(operation.arguments, "serializable")
 
 
 def is_replayed(operation: Operation) -> bool:
-    """Whether it may have changed the keyspace, or tells its present state."""
+    """Whether the operation may have changed the keyspace, or reports its current state."""
     return (
         operation.kind in REPLAYED
         and operation.outcome is not Outcome.REFUSED
@@ -62,7 +62,7 @@ def revision_of(operation: Operation) -> int | None:
 
 
 def sightings(history: History) -> list[Sighting]:
-    """Return each revision that a client was told, with client and time, in order of time."""
+    """Return every observation of a revision, in time order."""
     found = [
         Sighting(operation.returned, revision, operation.index, f"operation #{operation.index}")
         for operation in history.operations
@@ -70,7 +70,7 @@ def sightings(history: History) -> list[Sighting]:
     ]
     for watch in history.watches:
         for response in watch.responses:
-            # A cancel for compaction carries no revision of the store.
+            # A cancellation due to compaction carries no store revision.
             if response.revision > 0:
                 by = f"watch {watch.name}"
                 found.append(Sighting(response.time, response.revision, None, by))
@@ -78,7 +78,7 @@ def sightings(history: History) -> list[Sighting]:
 
 
 def expiries(operations: Iterable[Operation]) -> list[Expiry]:
-    """Return the revokes that the store may make because a lease ran out."""
+    """Return the lease expiries that may have happened."""
     return [
         Expiry(integer(operation.arguments, "id"), operation.invoked)
         for operation in operations
@@ -87,7 +87,7 @@ def expiries(operations: Iterable[Operation]) -> list[Expiry]:
 
 
 def contents(history: History) -> dict[int, dict[str, list[Seen]]]:
-    """Return what was seen of each revision: by watches, and by reads of keys it wrote."""
+    """Return what watches and reads observed of each revision, by key."""
     found: dict[int, dict[str, list[Seen]]] = {}
 
     def note(revision: int, key: str, seen: Seen) -> None:
@@ -112,7 +112,7 @@ def contents(history: History) -> dict[int, dict[str, list[Seen]]]:
 
 
 def key_values(fields: Fields) -> Iterator[Fields]:
-    """Yield the key-values in a response, those in the responses of a txn included."""
+    """Yield the key-values in a response, including those nested in a txn."""
     for name in ("kvs", "prev_kvs"):
         value = fields.get(name)
         if isinstance(value, Sequence) and not isinstance(value, str):
@@ -131,7 +131,7 @@ _VALUELESS = frozenset({"keys_only"})
 
 
 def mentions(value: Json, names: frozenset[str]) -> bool:
-    """Whether an object somewhere in `value` has a field of one of these names."""
+    """Whether any object nested in `value` has a field with one of these names."""
     if isinstance(value, Mapping):
         return any(name in names or mentions(item, names) for name, item in value.items())
     if isinstance(value, Sequence) and not isinstance(value, str):

@@ -1,7 +1,7 @@
-"""The history as one self-contained HTML page: clients are rows, operations are bars.
+"""Renders a history as a self-contained HTML page, with clients as rows and operations as bars.
 
-The picture is inline SVG, and complete without the script, which adds details and zoom. The page
-loads nothing: its own security policy forbids it.
+The chart is inline SVG and works without the script, which adds details and zoom. The page's
+content security policy forbids loading any other resource.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -20,18 +20,18 @@ _HEAD = 44
 """The height of the axis and the terms above the first row."""
 _WIDTH_MIN, _WIDTH_MAX = 1200, 24_000
 _BAR_WIDTH = 16
-"""Pixels that each operation of the busiest row gets on average."""
+"""The average width in pixels per operation of the busiest row."""
 _LABELLED_MIN = 60
-"""A narrower bar has no text inside."""
+"""Narrower bars have no label."""
 _TITLE_MAX = 180
 _EVENT_TITLES_MAX = 2000
-"""Watch responses beyond this many are drawn without hover text, to bound the size of the page."""
+"""With more watch responses than this, their tooltips are omitted to bound the page size."""
 _CLASSES = {Outcome.OK: "o", Outcome.REFUSED: "r", Outcome.UNKNOWN: "u"}
 _MARKS = {Verdict.HOLDS: "✓", Verdict.VIOLATED: "✗", Verdict.UNKNOWN: "?"}
 
 
 def timeline(report: Report) -> str:
-    """Return the page. Its size grows by about 300 bytes an operation."""
+    """Return the HTML page, which takes about 300 bytes per operation."""
     history = report.history
     failing = frozenset(
         index
@@ -93,7 +93,7 @@ class _Picture:
         self._has_event_titles = told <= _EVENT_TITLES_MAX
 
     def labels(self) -> str:
-        """Return the column of names, which does not scroll."""
+        """Return the fixed column of row labels."""
         names = "".join(
             f"<text x=4 y={_HEAD + _ROW * place + 12}{self._mark(row)}>{escape(row.label)}</text>"
             for place, row in enumerate(self._rows)
@@ -106,7 +106,7 @@ class _Picture:
         return " class=f" if is_failing else ""
 
     def chart(self) -> str:
-        """Return the drawing."""
+        """Return the chart as SVG."""
         parts = [*self._axis(), *self._bands()]
         for place, row in enumerate(self._rows):
             y = _HEAD + _ROW * place
@@ -191,7 +191,7 @@ class _Picture:
 
 
 def _client_rows(history: History) -> Iterator[_Row]:
-    """Yield a row per client, and more where its operations overlap."""
+    """Yield one row per client, plus extra rows where its operations overlap."""
     by_client: dict[str, list[Operation]] = {}
     for operation in sorted(history.operations, key=lambda o: (o.invoked, o.index)):
         by_client.setdefault(operation.client, []).append(operation)
@@ -209,7 +209,7 @@ def _client_rows(history: History) -> Iterator[_Row]:
 
 
 def _watch_rows(history: History) -> Iterator[_Row]:
-    """Yield a row per client, and more where its watches overlap."""
+    """Yield one row per client, plus extra rows where its watches overlap."""
     by_client: dict[str, list[Watch]] = {}
     for watch in history.watches:
         if watch.responses:
@@ -231,12 +231,12 @@ def _watch_rows(history: History) -> Iterator[_Row]:
 
 
 def _watch_id(name: str) -> str:
-    """Return the name as an identity that needs no quotes in markup."""
+    """Return an element id for a watch that needs no quoting in markup."""
     return "w" + "".join(c if c.isascii() and c.isalnum() else f"-{ord(c):x}-" for c in name)
 
 
 def _natural(name: str) -> tuple[int, str]:
-    """Order c2 before c10."""
+    """Return a sort key that puts c2 before c10."""
     return (len(name), name)
 
 
@@ -253,7 +253,7 @@ def _cut(text: str, length: int = _TITLE_MAX) -> str:
 
 
 def _failing_part(report: Report) -> str:
-    """Return the first violation's operations alone, in the order of their instants."""
+    """Render only the operations of the first violation, in time order."""
     violation = report.violation
     if violation is None or not violation.operations:
         return ""
@@ -278,7 +278,7 @@ def _failing_part(report: Report) -> str:
         )
     height = 10 + 40 * len(operations)
     return (
-        f"<h2>The failing part</h2><p>{escape(violation.summary)}. Instants are in their order, "
+        f"<h2>The failing part</h2><p>{escape(violation.summary)}. Times are in order, but "
         f"not to scale.</p><div class=scroll><svg id=failing width=1500 height={height}>"
         f"{''.join(parts)}</svg></div>"
     )

@@ -1,4 +1,4 @@
-"""The page around the picture: its style and its script."""
+"""The HTML template of the timeline, with its style and script."""
 
 from string import Template
 

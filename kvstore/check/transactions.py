@@ -1,9 +1,10 @@
-"""Transactional anomalies: cycles among transactions on lists or registers.
+"""Finds transactional anomalies: dependency cycles among transactions on lists or registers.
 
-The names are Adya's ("Weak consistency", 1999); the method is that of Elle (Kingsbury and Alvaro,
-2020): find in which order each key's versions were made, draw which transaction depends on which,
-and look for cycles. For lists the longest read tells the order of the appends. For registers the
-store's revisions do, where the results name them; else what a transaction read before it wrote.
+The anomaly names are Adya's ("Weak consistency", 1999), and the method is Elle's (Kingsbury and
+Alvaro, 2020): infer each key's version order, build the dependency graph, and look for cycles. For
+lists, the longest read gives the order of the appends. For registers, the order comes from the
+store's revisions if the results have them, and otherwise from what a transaction read before it
+wrote.
 
 | edge | |
 |---|---|
@@ -31,19 +32,19 @@ from kvstore.check.wording import operation_text
 GUARANTEE = "strictly serializable (transactions)"
 
 _CYCLES = (
-    ("G0: a cycle of writes", {"ww"}, {"ww"}),
-    ("G1c: a cycle of writes and reads of them", {"wr"}, {"ww", "wr"}),
-    ("G-single: a cycle with one read of the past", {"rw"}, {"ww", "wr"}),
-    ("G2: a cycle with several reads of the past", {"rw"}, {"ww", "wr", "rw"}),
+    ("G0: write cycle", {"ww"}, {"ww"}),
+    ("G1c: circular information flow", {"wr"}, {"ww", "wr"}),
+    ("G-single: cycle with one anti-dependency", {"rw"}, {"ww", "wr"}),
+    ("G2: cycle with several anti-dependencies", {"rw"}, {"ww", "wr", "rw"}),
 )
-_REAL_TIME = ("real-time cycle: an order exists, but not in real time", {"rt"})
+_REAL_TIME = ("real-time cycle: serializable, but not strictly", {"rt"})
 
 
 def check_transactions(history: History) -> list[Finding]:
-    """Judge all operations of kind `transaction`: a finding per anomaly, or one if all is well.
+    """Check all `transaction` operations; return one finding per anomaly, or one if all hold.
 
     Raises:
-        MalformedHistory: one of them is no transaction on lists or registers.
+        MalformedHistory: an operation is not a transaction on lists or registers.
     """
     operations = [o for o in history.operations if o.kind == "transaction"]
     transactions = [Transaction(o, micro_operations(o)) for o in operations]
@@ -69,7 +70,7 @@ def check_transactions(history: History) -> list[Finding]:
     ]
 
 
-# --- anomalies of one read
+# --- anomalies of a single read
 
 
 def _impossible_reads(
@@ -86,7 +87,7 @@ def _impossible_reads(
                 writer = versions.writer.get((key, value))
                 if writer is None:
                     yield _anomaly(
-                        "garbage read", f"nobody wrote {value!r} to {key!r}", transaction
+                        "garbage read", f"no transaction wrote {value!r} to {key!r}", transaction
                     )
                 elif writer.operation.outcome is Outcome.REFUSED:
                     yield _anomaly(
@@ -115,7 +116,7 @@ def _intermediate(
 
 
 def _not_its_own(transaction: Transaction, *, is_list: bool) -> Iterator[Finding]:
-    """Check what a transaction reads of keys that it has read or written before."""
+    """Check that a transaction's reads agree with its own earlier reads and writes."""
     is_own = _sees_its_lists if is_list else _sees_its_registers
     for key in dict.fromkeys(part.key for part in transaction.micro):
         if not is_own([part for part in transaction.micro if part.key == key]):
@@ -134,7 +135,7 @@ def _sees_its_registers(micro: Sequence[MicroOperation]) -> bool:
 
 
 def _sees_its_lists(micro: Sequence[MicroOperation]) -> bool:
-    known: tuple[object, ...] | None = None  # until a read tells how the list began
+    known: tuple[object, ...] | None = None  # None until the first read of the list
     own: tuple[object, ...] = ()
     for part in micro:
         if not part.is_read:
@@ -205,8 +206,8 @@ def _dependencies(transactions: Sequence[Transaction], versions: Versions) -> Gr
 
 
 def _real_time(operations: Sequence[Operation]) -> Iterator[Edge]:
-    """Yield the edges from each operation to those that it immediately precedes; others follow."""
-    # At one instant, invocations come first: operations that touch are concurrent.
+    """Yield the real-time edges to each operation's immediate successors; the rest are implied."""
+    # On a tie, invocations come first, so that operations that touch are concurrent.
     instants = sorted(
         [(o.invoked, 0, o.index) for o in operations]
         + [(o.completed, 1, o.index) for o in operations if o.completed != FOREVER]

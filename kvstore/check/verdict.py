@@ -7,17 +7,17 @@ from kvstore.base.clock import Clock
 
 
 class Verdict(StrEnum):
-    """The answer to "can a correct store have produced this history?"."""
+    """Whether a correct store could have produced the history."""
 
     HOLDS = "holds"
     VIOLATED = "violated"
     UNKNOWN = "unknown"
-    """Not decided; the summary says why."""
+    """Undecided; the summary gives the reason."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One guarantee, judged."""
+    """The result of checking one guarantee."""
 
     guarantee: str
     verdict: Verdict
@@ -28,17 +28,17 @@ class Finding:
     watch: str = ""
     """The watch that shows the violation."""
     steps: tuple[str, ...] = ()
-    """The reasons, a line each."""
+    """The explanation, one line per step."""
 
 
 class Budget:
-    """How long a search may go on: at most `steps`, and until `seconds` have passed on `clock`.
+    """Limits a search to `steps` steps, and optionally to `seconds` on `clock`.
 
-    Checks that share a budget use it one after the other.
+    Checks that share a budget consume it in sequence.
     """
 
     _CLOCK_STRIDE = 1024
-    """Steps between two looks at the clock; a step costs microseconds."""
+    """The number of steps between clock reads; a step takes microseconds."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class Budget:
 
     @property
     def is_spent(self) -> bool:
-        """Whether nothing is left."""
+        """Whether the steps or the time have run out."""
         if self.steps_left <= 0:
             return True
         return (
@@ -64,14 +64,14 @@ class Budget:
         )
 
     def spend(self) -> bool:
-        """Take one step; return whether it may be taken."""
+        """Consume one step; return False if the budget is spent."""
         self.steps_left -= 1
         if self.steps_left <= 0:
             return False
         return self.steps_left % self._CLOCK_STRIDE != 0 or not self.is_spent
 
     def part(self, steps: int) -> "Budget":
-        """Return a budget of at most `steps` that ends with this one; it is not deducted here."""
+        """Return a budget of at most `steps` with the same deadline; nothing is deducted here."""
         part = Budget(min(steps, self.steps_left))
         part._clock, part._deadline = self._clock, self._deadline
         return part

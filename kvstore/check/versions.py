@@ -1,4 +1,4 @@
-"""Finds the order of each key's versions, as far as its transactions show it."""
+"""Infers the version order of each key, as far as the transactions reveal it."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -28,12 +28,12 @@ class Transaction:
 
     @property
     def is_committed(self) -> bool:
-        """Whether it certainly took effect."""
+        """Whether the transaction certainly took effect."""
         return self.operation.outcome is Outcome.OK
 
     @cached_property
     def writes(self) -> dict[str, list[Value]]:
-        """The values that it wrote or appended to each key, in order."""
+        """The values written or appended to each key, in order."""
         found: dict[str, list[Value]] = {}
         for part in self.micro:
             if not part.is_read:
@@ -42,7 +42,7 @@ class Transaction:
 
     @cached_property
     def reads(self) -> dict[str, Value]:
-        """What it read of each key before it wrote there; empty if its outcome is unknown."""
+        """The value read from each key before any own write; empty if the outcome is unknown."""
         found: dict[str, Value] = {}
         written: set[str] = set()
         for part in self.micro if self.is_committed else ():
@@ -54,7 +54,7 @@ class Transaction:
 
     @property
     def lists_read(self) -> Iterator[tuple[str, tuple[Value, ...]]]:
-        """Yield each list it read, its own appends included; none if its outcome is unknown."""
+        """Each list that was read, including own appends; none if the outcome is unknown."""
         for part in self.micro if self.is_committed else ():
             if part.is_read:
                 yield part.key, part.value if isinstance(part.value, tuple) else ()
@@ -66,21 +66,21 @@ class Versions:
 
     writer: dict[tuple[str, Value], Transaction] = field(default_factory=dict)
     readers: dict[tuple[str, Value], list[Transaction]] = field(default_factory=dict)
-    """The readers of each version; null is the version before the first."""
+    """The readers of each version; None is the initial version."""
     successors: dict[tuple[str, Value], list[Value]] = field(default_factory=dict)
-    """The versions known to come after each version; only the next one if it is known."""
+    """The versions known to follow each version; only the immediate successor if that is known."""
     observed: set[tuple[str, Value]] = field(default_factory=set)
     """Versions that were read, so their writers certainly took effect."""
     problems: list[Finding] = field(default_factory=list)
 
     def follow(self, key: str, version: Value, successor: Value) -> None:
-        """Note that `successor` comes after `version`."""
+        """Record that `successor` comes after `version`."""
         known = self.successors.setdefault((key, version), [])
         if successor not in known:
             known.append(successor)
 
     def problem(self, anomaly: str, summary: str, *transactions: Transaction | None) -> None:
-        """Note an anomaly that is wrong even without a cycle."""
+        """Record an anomaly that does not need a cycle."""
         indexes = sorted({t.index for t in transactions if t is not None})
         self.problems.append(
             Finding(
@@ -104,7 +104,7 @@ def _written(transactions: Sequence[Transaction]) -> Versions:
                             guarantee="unique values",
                             verdict=Verdict.UNKNOWN,
                             summary=f"{value!r} is written to {key!r} twice: anomalies of this key "
-                            f"cannot be told",
+                            f"cannot be detected",
                             operations=tuple(sorted({other.index, transaction.index})),
                         )
                     )
@@ -115,7 +115,7 @@ def _written(transactions: Sequence[Transaction]) -> Versions:
 
 
 def list_versions(transactions: Sequence[Transaction]) -> Versions:
-    """Return the versions of lists; each is named by the value appended last."""
+    """Return the versions of lists, each identified by its last element."""
     versions = _written(transactions)
     longest = _longest_reads(transactions, versions)
     for key, values in longest.items():
@@ -140,7 +140,7 @@ def list_versions(transactions: Sequence[Transaction]) -> Versions:
 def _longest_reads(
     transactions: Sequence[Transaction], versions: Versions
 ) -> dict[str, tuple[Value, ...]]:
-    """Return the longest read of each key, and note the reads that do not begin it."""
+    """Return the longest read of each key, and report reads that are not a prefix of it."""
     longest: dict[str, tuple[tuple[Value, ...], Transaction]] = {}
     reads = [(t, key, values) for t in transactions for key, values in t.lists_read]
     for transaction, key, values in reads:
@@ -156,7 +156,7 @@ def _longest_reads(
             versions.problem(
                 "incompatible order",
                 f"{key!r} was read as {list(values)} and as {list(known)}: "
-                f"neither begins the other",
+                f"neither is a prefix of the other",
                 transaction,
                 other,
             )
@@ -167,7 +167,7 @@ def _longest_reads(
 
 
 def register_versions(transactions: Sequence[Transaction]) -> Versions:
-    """Return the versions of registers; each is named by its value, all different."""
+    """Return the versions of registers, each identified by its unique value."""
     versions = _written(transactions)
     writers: dict[str, list[Transaction]] = {}
     for transaction in transactions:

@@ -1,8 +1,8 @@
-"""Checks the guarantees of watches, named as in docs/guarantees.md, against the replayed history.
+"""Checks the watch guarantees of docs/guarantees.md against the replayed history.
 
-Where the replay stopped, watches are compared with each other: a change that one reported, all
-others on that key must report, too. Up to there the replay is certain, since each step was the only
-one possible.
+The replay is certain as far as it goes, since each of its steps was the only one possible. Beyond
+its end, watches are compared with each other: a change that one reported must be reported by all
+others on that key.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -17,7 +17,7 @@ from kvstore.check.revisions import Replay
 from kvstore.check.verdict import Finding, Verdict
 
 Problem: TypeAlias = tuple[str, ...]
-"""The problem, followed by its reasons, a line each."""
+"""A summary, followed by lines of explanation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,13 +29,15 @@ class Truth:
     revisions: tuple[int, ...]
     """The revisions in `events`, ascending."""
     replayed_until: int
-    """Up to here (inclusive) it comes from the operations: nothing is missing, and the order and
-    previous versions are known. What is later comes from the watches themselves."""
+    """Up to this revision (inclusive) the events come from the replay: none is missing, and their order and previous versions are known.
+
+    Later events come from the watches themselves.
+    """
     is_compacted: bool
-    """Whether previous versions may be gone."""
+    """Whether previous versions may have been compacted."""
 
     def replayed(self, event: Event) -> Event | None:
-        """Return the event as the replay has it; None if the replay does not have it."""
+        """Return the replay's version of the event, or None if the replay has none."""
         if event.revision > self.replayed_until:
             return None
         return self.events.get(event.revision, {}).get(event.key)
@@ -43,12 +45,12 @@ class Truth:
 
 @dataclass(frozen=True, slots=True)
 class _Told:
-    """A watch, with its responses joined from their fragments."""
+    """A watch and the responses it received, with fragments reassembled."""
 
     watch: Watch
     keys: KeyRange
     first: int
-    """The first revision that it may report."""
+    """The first revision that the watch may report."""
     responses: tuple[WatchResponse, ...]
 
     @property
@@ -63,7 +65,7 @@ class _Told:
         )
 
     def missing(self, truth: Truth, first: int, last: int) -> Event | None:
-        """Return an event from `first` to `last` that it should have reported but did not."""
+        """Return an event in revisions `first` to `last` that the watch should have reported."""
         seen = {(event.revision, event.key) for event in self.events}
         for revision in truth.revisions:
             if first <= revision <= last:
@@ -74,9 +76,9 @@ class _Told:
 
 
 def check_watches(history: History, replay: Replay | None) -> list[Finding]:
-    """Judge every guarantee over all watches: one finding each, on the first watch that breaks it.
+    """Return one finding per guarantee, which names the first watch that violates it.
 
-    `replay` is None where the operations do not tell what happened.
+    `replay` is None if the changes cannot be reconstructed from the operations.
     """
     truth = _truth(history, replay)
     told = [_joined(watch) for watch in history.watches]
@@ -119,7 +121,7 @@ def _joined(watch: Watch) -> _Told:
     return _Told(watch, keys, first, tuple(joined))
 
 
-# --- what happened
+# --- the actual changes
 
 
 def _truth(history: History, replay: Replay | None) -> Truth:
@@ -168,8 +170,8 @@ def _filter(told: _Told, _truth: Truth) -> Problem | None:
     for event in told.events:
         if not told.wants(event):
             return (
-                f"was told of {_name(event)}, which it did not ask for",
-                f"it asked for keys from {told.watch.key!r} to {told.watch.range_end!r} "
+                f"received {_name(event)}, which it did not request",
+                f"it requested keys from {told.watch.key!r} to {told.watch.range_end!r} "
                 f"from revision {told.first} on",
             )
     return None
@@ -179,14 +181,14 @@ def _ordered(told: _Told, truth: Truth) -> Problem | None:
     before: Event | None = None
     for event in told.events:
         if before is not None and event.revision < before.revision:
-            return (f"was told of {_name(event)} after {_name(before)}",)
+            return (f"received {_name(event)} after {_name(before)}",)
         if before is not None and before.revision == event.revision <= truth.replayed_until:
             order = list(truth.events.get(event.revision, {}))
             if {event.key, before.key} <= set(order) and order.index(event.key) < order.index(
                 before.key
             ):
                 return (
-                    f"was told of {_name(event)} after {_name(before)}",
+                    f"received {_name(event)} after {_name(before)}",
                     f"the request changed them in the order {order}",
                 )
         before = event
@@ -197,7 +199,7 @@ def _unique(told: _Told, _truth: Truth) -> Problem | None:
     seen = set()
     for event in told.events:
         if (event.revision, event.key) in seen:
-            return (f"was told twice of {_name(event)}",)
+            return (f"received {_name(event)} twice",)
         seen.add((event.revision, event.key))
     return None
 
@@ -207,7 +209,7 @@ def _atomic(told: _Told, _truth: Truth) -> Problem | None:
     for place, response in enumerate(told.responses):
         for event in response.events:
             if place_of.setdefault(event.revision, place) != place:
-                return (f"was told of revision {event.revision} in two responses",)
+                return (f"received revision {event.revision} in two responses",)
     return None
 
 
@@ -219,17 +221,17 @@ def _reliable(told: _Told, truth: Truth) -> Problem | None:
     missed = told.missing(truth, first, last)
     if missed is not None:
         return (
-            f"was not told of {_name(missed)}",
-            f"it was told of revisions {first} to {last}",
+            f"missed {_name(missed)}",
+            f"it received revisions {first} to {last}",
         )
     for event in events:
         true = truth.events.get(event.revision, {}).get(event.key)
         if true is None:
-            return (f"was told of {_name(event)}, which did not happen",)
+            return (f"received {_name(event)}, which did not happen",)
         if (event.is_delete, event.value) != (true.is_delete, true.value):
             return (
-                f"was told of {_name(event)} with {_content(event)}",
-                f"what happened is {_content(true)}",
+                f"received {_name(event)} with {_content(event)}",
+                f"the actual change is {_content(true)}",
             )
     return None
 
@@ -242,7 +244,7 @@ def _resumable(told: _Told, truth: Truth) -> Problem | None:
     if missed is None:
         return None
     return (
-        f"began with revision {first}, and was not told of {_name(missed)}",
+        f"began with revision {first}, and missed {_name(missed)}",
         f"it starts at revision {told.first}",
     )
 
@@ -252,21 +254,19 @@ def _bookmarkable(told: _Told, truth: Truth) -> Problem | None:
     for response in told.responses:
         for event in response.events:
             if event.revision <= progress:
-                return (f"was told of {_name(event)} after progress at revision {progress}",)
+                return (f"received {_name(event)} after progress at revision {progress}",)
             highest = max(highest, event.revision)
         if response.events and response.revision < highest:
-            return (
-                f"was told of revision {highest} under a header of revision {response.revision}",
-            )
+            return (f"received revision {highest} under a header of revision {response.revision}",)
         if response.kind is ResponseKind.PROGRESS:
             if response.revision < progress:
-                return (f"was told progress {response.revision} after progress {progress}",)
+                return (f"received progress {response.revision} after progress {progress}",)
             progress = response.revision
             if progress < told.first - 1:
-                return (f"was told progress {progress} before its start at {told.first}",)
+                return (f"received progress {progress} before its start at {told.first}",)
     missed = told.missing(truth, told.first, progress) if told.first else None
     if missed is not None:
-        return (f"was told progress {progress}, and never of {_name(missed)}",)
+        return (f"received progress {progress} but missed {_name(missed)}",)
     return None
 
 
@@ -277,7 +277,7 @@ def _is_create(told: _Told, truth: Truth) -> Problem | None:
             continue
         if event.create_revision != true.create_revision:
             return (
-                f"was told of {_name(event)} with create revision {event.create_revision}",
+                f"received {_name(event)} with create revision {event.create_revision}",
                 f"the key was created at revision {true.create_revision}",
             )
     return None
@@ -295,8 +295,8 @@ def _prev_kv(told: _Told, truth: Truth) -> Problem | None:
         )
         if not fits:
             return (
-                f"was told of {_name(event)} with previous {event.previous}",
-                f"what was there before is {true.previous}",
+                f"received {_name(event)} with previous {event.previous}",
+                f"the actual previous value is {true.previous}",
             )
     return None
 

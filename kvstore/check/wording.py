@@ -1,4 +1,4 @@
-"""Describes operations in the same words in every report."""
+"""Formats operations consistently for all reports."""
 
 import json
 
@@ -9,23 +9,23 @@ _LENGTH_MAX = 120
 
 
 def short(value: Json) -> str:
-    """Return `value` as JSON, cut to one readable length."""
+    """Return `value` as JSON, truncated to a readable length."""
     text = json.dumps(value, default=dict, ensure_ascii=False)
     return text if len(text) <= _LENGTH_MAX else text[: _LENGTH_MAX - 1] + "…"
 
 
 def printable(text: str) -> str:
-    """Return `text` with every byte that is not UTF-8 as an escape."""
+    """Return `text` with bytes that are not valid UTF-8 escaped."""
     return text.encode("utf-8", "backslashreplace").decode("utf-8")
 
 
 def call_text(operation: Operation) -> str:
-    """Return what was asked: `put {"key": "a"}`."""
+    """Format the request, such as `put {"key": "a"}`."""
     return f"{operation.kind} {short(operation.arguments)}"
 
 
 def outcome_text(operation: Operation) -> str:
-    """Return what the client was told."""
+    """Format the result or the error."""
     match operation.outcome:
         case Outcome.OK:
             return short(operation.result)
@@ -36,7 +36,7 @@ def outcome_text(operation: Operation) -> str:
 
 
 def operation_text(operation: Operation) -> str:
-    """Return one line about an operation."""
+    """Format an operation as one line."""
     end = "" if operation.returned == FOREVER else f"{operation.returned:.6f}"
     return (
         f"#{operation.index} [{operation.invoked:.6f} .. {end}] {operation.client}: "

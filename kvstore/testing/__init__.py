@@ -1,4 +1,4 @@
-"""Clusters for tests: real members on this machine, faults, and histories for the checker.
+"""Test clusters: real members on this machine, fault injection, and histories for the checker.
 
     from kvstore.testing import Cluster
 
@@ -7,20 +7,19 @@
         cluster.partition(cluster.leader())
         cluster.heal()
 
-It starts servers by their command line: ours, or a real etcd. The client and the checker are
-imported only when they are used, so that tests without them start sooner. Nothing needs privileges:
-relays cut networks, small disks live in user namespaces, libfaketime changes clocks. If a machine
-cannot have a fault, `FaultUnavailable` says why.
+Servers are started as subprocesses, so they can be kvstore or a real etcd. The client and the
+checker are imported lazily, to keep startup fast. No fault needs privileges: proxies partition the
+network, small disks are mounted in user namespaces, and libfaketime skews clocks. If a machine does
+not support a fault, `FaultUnavailable` says why.
 
-Reading order: `program`, `member` (a process and its faults), `cluster`, then the parts that make
-the faults: `peer_network`, `small_disk`, `slow_disk`, `member_clock`. `recording` and
-`recorded_watch` record histories. pytest loads `plugin`. `stateful`, the base class of property
-tests, needs Hypothesis and is imported by its full name. `chaos` is the long run behind
-`kvstore chaos`.
+Start with `program`, `member` (one process and its faults) and `cluster`. The faults are in
+`peer_network`, `small_disk`, `slow_disk` and `member_clock`. `recording` and `recorded_watch`
+record histories, and `plugin` is the pytest plugin. `stateful`, the base class for property tests,
+needs Hypothesis and must be imported explicitly. `chaos` implements `kvstore chaos`.
 
-Invariants: a member's process, disk and relays end with its cluster, and the cluster ends with the
-process that made it; only a SIGKILL of that process leaves members behind. No two clusters of one
-machine share a port or a directory.
+Invariants: closing a cluster removes its processes, disks and proxies, and a cluster does not
+outlive the process that created it, unless that process is killed with SIGKILL. No two clusters on
+a machine share a port or a directory.
 """
 
 from importlib import import_module

@@ -1,4 +1,4 @@
-"""A cluster of real members on this machine, and its faults."""
+"""A cluster of real members on this machine, with fault injection."""
 
 import asyncio
 import shutil
@@ -20,24 +20,24 @@ if TYPE_CHECKING:
     from kvstore.client import AsyncClient, Client, Timing
 
 QUICK_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
-"""Half of etcd's defaults: a test waits for elections."""
+"""Half of etcd's default timeouts, because tests wait for elections."""
 MEMBERS_MAX = 9
 _LOG_LINES_SHOWN = 40
 
 
 class Cluster:
-    """Members in a temporary directory, with free ports: as many clusters as you like at once.
+    """A cluster in a temporary directory and on free ports; any number can run concurrently.
 
         with Cluster(3) as cluster, cluster.client() as client:
             client.put("k", "v")
             cluster.leader().kill()
             client.get("k")
 
-    `async with` does the same, and lets other tasks run while it waits. The directory is removed at
-    the end, unless an exception leaves the block: then it is kept and its path printed.
+    `async with` works too, and does not block the event loop. The directory is removed on exit. If
+    the block raises an exception, the directory is kept and its path is printed.
     """
 
-    def __init__(  # noqa: PLR0913 - each a keyword, with a default
+    def __init__(  # noqa: PLR0913  # keyword options
         self,
         size: int = 1,
         *,
@@ -51,18 +51,18 @@ class Cluster:
         """Prepare a cluster; `start` or a `with` block starts it.
 
         Args:
-            size: how many members.
+            size: the number of members.
             program: the server to run; `etcd()` is a real etcd.
-            flags: more flags for each.
-            disk_mib: give each member its own disk of this size, which `fill_disk` can fill. It
-                lies in memory. Our members need 256 MiB or more.
-            own_clocks: give each member its own wall clock, which `skew` can change.
-            directory: where the temporary directory is made.
-            user: name and password for `client` and for `leader`. Needed once authentication is on;
-                use root.
+            flags: additional flags for every member.
+            disk_mib: give each member its own in-memory disk of this size, for `fill_disk`. kvstore
+                needs at least 256 MiB.
+            own_clocks: give each member its own wall clock, for `skew`.
+            directory: the parent of the temporary directory.
+            user: name and password for `client` and `leader`. Required once authentication is
+                enabled; use root.
 
         Raises:
-            FaultUnavailable: this machine has no such disks or clocks.
+            FaultUnavailable: this machine does not support such disks or clocks.
         """
         if not 1 <= size <= MEMBERS_MAX:
             raise ValueError(f"a cluster has 1 to {MEMBERS_MAX} members, not {size}")
@@ -101,13 +101,13 @@ class Cluster:
             self.close()
             raise
 
-    # --- its life
+    # --- lifecycle
 
     def start(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Start every member that does not run, and wait until all are healthy.
+        """Start every member that is not running, and wait until all are healthy.
 
         Raises:
-            MemberDidNotStart: one was not healthy in time.
+            MemberDidNotStart: a member exited, or was not ready in time.
         """
         for member in self.members:
             if not member.is_running:
@@ -117,7 +117,7 @@ class Cluster:
         self.wait_until_healthy(timeout_s)
 
     def close(self, *, keep: bool = False) -> None:
-        """Kill the members and remove the directory, unless it is to be kept."""
+        """Kill the members, and remove the directory unless `keep` is set."""
         for member in self.members:
             member.close()
         self._network.close()
@@ -157,10 +157,10 @@ class Cluster:
         if keep:
             print(f"kept for inspection: {self.directory}", file=sys.stderr)  # noqa: T201
 
-    # --- who is in it
+    # --- members and clients
 
     def member(self, name: str) -> Member:
-        """Return the member of that name; they are m1, m2 and so on."""
+        """Return a member by name: m1, m2 and so on."""
         return next(member for member in self.members if member.name == name)
 
     @property
@@ -169,14 +169,14 @@ class Cluster:
         return [member.endpoint for member in self.members]
 
     def client(self, *, timing: "Timing | None" = None) -> "Client":
-        """Return a new blocking client that knows all members."""
+        """Return a new blocking client for all members."""
         from kvstore.client import Client
 
         name, password = self.user
         return Client(self.endpoints, user=name or None, password=password, timing=timing)
 
     def async_client(self, *, timing: "Timing | None" = None) -> "AsyncClient":
-        """Return a new asyncio client that knows all members."""
+        """Return a new asyncio client for all members."""
         from kvstore.client import AsyncClient
 
         name, password = self.user
@@ -185,12 +185,13 @@ class Cluster:
     def leader(
         self, *, other_than: Member | None = None, timeout_s: float = START_TIMEOUT_S
     ) -> Member:
-        """Return the member that a majority calls its leader; waits until there is one.
+        """Wait until a majority agrees on a leader, and return it.
 
-        `other_than`: wait for a successor of this member. It may still believe that it leads.
+        With `other_than`, wait for a successor of that member, which may still consider itself the
+        leader.
 
         Raises:
-            TimeoutError: there was none within `timeout_s`.
+            TimeoutError: there was no such leader within `timeout_s`.
         """
         found: list[Member] = []
 
@@ -203,7 +204,7 @@ class Cluster:
         return found[0]
 
     def leader_now(self) -> Member | None:
-        """Return the member that itself and a majority call the leader; None if there is none."""
+        """Return the leader if it and a majority agree on it now, otherwise None."""
         answers = {
             member: status
             for member in self.members
@@ -219,10 +220,10 @@ class Cluster:
         return None
 
     def wait_until_healthy(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Wait until linearizable reads work on every member that runs and is not paused.
+        """Wait until every running, unpaused member serves linearizable reads.
 
         Raises:
-            TimeoutError: they did not within `timeout_s`.
+            TimeoutError: a member did not within `timeout_s`.
         """
         for member in self.members:
             if member.is_running and not member.is_paused:
@@ -231,20 +232,20 @@ class Cluster:
     # --- faults
 
     def kill(self, *members: Member) -> None:
-        """End members as crashes would; all at once, if none is named. `start` brings them back."""
+        """Kill members with SIGKILL, by default all of them. `start` restarts them."""
         for member in members or self.members:
             member.kill()
 
     def pause(self, *members: Member) -> None:
-        """Stop members where they are; `heal` or `Member.resume` lets them go on."""
+        """Suspend members with SIGSTOP, until `heal` or `Member.resume`."""
         for member in members:
             member.pause()
 
     def partition(self, *groups: Member | Iterable[Member]) -> None:
-        """Cut all connections between the groups. Members in no group form the last one.
+        """Partition the network between the groups. The remaining members form another group.
 
-        `partition(leader)` cuts the leader off. Earlier cuts remain. TCP connections stay open:
-        messages are held, and arrive when the partition heals.
+        `partition(leader)` isolates the leader. Earlier cuts remain. TCP connections stay open:
+        data is held back, and delivered when the partition heals.
         """
         names = [
             [member.name for member in ([group] if isinstance(group, Member) else group)]
@@ -253,31 +254,31 @@ class Cluster:
         self._network.cut(self._network.between(*names))
 
     def cut(self, source: Member, target: Member) -> None:
-        """Hold back what `source` sends to `target`; the other direction works."""
+        """Block the traffic from `source` to `target`; the other direction keeps working."""
         self._network.cut([(source.name, target.name)])
 
     @property
     def cuts(self) -> frozenset[Direction]:
-        """The directions that are cut, as names of sender and receiver."""
+        """The blocked directions, as pairs of sender and receiver names."""
         return self._network.cuts
 
     def skew(self, member: Member, offset_s: float) -> None:
-        """Make a member's wall clock jump; see `Member.skew`."""
+        """Shift a member's wall clock; see `Member.skew`."""
         member.skew(offset_s)
 
     def fill_disk(self, member: Member) -> None:
-        """Leave a member no space; see `Member.fill_disk`."""
+        """Fill a member's disk; see `Member.fill_disk`."""
         member.fill_disk()
 
     def slow_disk(self, member: Member, delay_s: float) -> None:
-        """Make a member's syncs slow; see `Member.slow_disk`."""
+        """Delay a member's fsyncs; see `Member.slow_disk`."""
         member.slow_disk(delay_s)
 
     def heal(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Undo every fault, start members that do not run, and wait until all are healthy.
+        """Revert all faults, restart stopped members, and wait until all are healthy.
 
         Raises:
-            MemberDidNotStart, TimeoutError: they were not within `timeout_s`.
+            MemberDidNotStart, TimeoutError: a member was not healthy within `timeout_s`.
         """
         self._network.heal()
         for member in self.members:
@@ -286,7 +287,7 @@ class Cluster:
             try:
                 member.wait_until_healthy(timeout_s)
             except MemberDidNotStart:
-                # An earlier fault may end it only now: its disk was full a moment ago.
+                # A member may exit only now, because its disk was full a moment ago.
                 if member.is_running:
                     raise
                 member.start()
@@ -294,10 +295,10 @@ class Cluster:
 
     @property
     def is_faulty(self) -> bool:
-        """Whether there is anything for `heal` to do."""
+        """Whether there is a fault for `heal` to revert."""
         return bool(self.cuts) or any(member.is_faulty for member in self.members)
 
-    # --- what it says
+    # --- logs
 
     def logs(self, lines: int = _LOG_LINES_SHOWN) -> str:
         """Return the last lines of every member's log."""

@@ -1,11 +1,11 @@
-"""Errors of the test's surroundings, not of the store that it tests."""
+"""Errors of the test harness, as opposed to errors of the store under test."""
 
 from kvstore.base.errors import KvstoreError
 
 
 class MemberDidNotStart(KvstoreError):
-    """A member was not ready in time, or ended first; the text holds the end of its log."""
+    """A member exited or was not ready in time; the message includes the tail of its log."""
 
 
 class FaultUnavailable(KvstoreError):
-    """This machine, this server or this cluster cannot have the fault; the text says why."""
+    """The machine, the server or the cluster does not support a fault; the message says why."""

@@ -1,4 +1,4 @@
-"""One member of a cluster: its flags never change, its process comes and goes."""
+"""One member of a test cluster: fixed flags, and a process that can be restarted."""
 
 import contextlib
 import os
@@ -28,7 +28,7 @@ START_TIMEOUT_S = 90.0
 STOP_TIMEOUT_S = 15.0
 STATUS_TIMEOUT_S = 2.0
 _LOG_SHOWN = 4000
-"""Characters of a log's end in an error."""
+"""The number of trailing log characters to include in an error."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,11 +43,11 @@ class MemberPlan:
     disk_mib: int | None = None
     has_own_clock: bool = False
     user: tuple[str, str] = ("", "")
-    """Name and password of its clients; without a name, they do not log in."""
+    """Name and password for the member's clients; an empty name disables authentication."""
 
 
 class Member:
-    """A member of a `Cluster`, and its faults."""
+    """A member of a `Cluster`, with fault injection."""
 
     def __init__(self, program: Program, plan: MemberPlan) -> None:
         self.name = plan.name
@@ -55,7 +55,7 @@ class Member:
         """`host:port` for clients."""
         self.log_file = plan.directory / "log"
         self.program = program
-        """The server to run from the next start on. Set it to another version to upgrade."""
+        """The server to run at the next start. Set it to another version to upgrade."""
         self._plan = plan
         self._failpoints = plan.directory / "failpoints"
         self._failpoints.mkdir(parents=True)
@@ -76,47 +76,47 @@ class Member:
 
     @property
     def data_dir(self) -> Path:
-        """The path of its data, as this process sees it."""
+        """The member's data directory, as seen from this process."""
         return self._data_dir if self._disk is None else self._disk.seen_from_outside / "data"
 
     @property
     def is_running(self) -> bool:
-        """Whether its process exists, paused or not."""
+        """Whether the process exists, paused or not."""
         return self._process is not None and self._process.poll() is None
 
     @property
     def is_paused(self) -> bool:
-        """Whether it was paused and not resumed."""
+        """Whether the process is suspended by `pause`."""
         return self._is_paused and self.is_running
 
     @property
     def pid(self) -> int | None:
-        """The id of its process; None while it has none."""
+        """The process id; None if the member is not running."""
         return self._process.pid if self._process is not None and self.is_running else None
 
     @property
     def exit_code(self) -> int | None:
-        """How its last process ended; None while it runs, or before it did."""
+        """The exit code of the last process; None while it runs, or before the first start."""
         return None if self._process is None else self._process.poll()
 
     # --- clients
 
     def client(self, *, timing: "Timing | None" = None) -> "Client":
-        """Return a new blocking client that knows this member only."""
+        """Return a new blocking client for this member only."""
         from kvstore.client import Client
 
         name, password = self._plan.user
         return Client(self.endpoint, user=name or None, password=password, timing=timing)
 
     def async_client(self, *, timing: "Timing | None" = None) -> "AsyncClient":
-        """Return a new asyncio client that knows this member only."""
+        """Return a new asyncio client for this member only."""
         from kvstore.client import AsyncClient
 
         name, password = self._plan.user
         return AsyncClient(self.endpoint, user=name or None, password=password, timing=timing)
 
     def status(self) -> "MemberStatus | None":
-        """Return what the member says of itself; None if it does not answer at once."""
+        """Return the member's status, or None if it does not respond promptly."""
         if not self.is_running or self.is_paused:
             return None
         if self._client is None:
@@ -129,7 +129,7 @@ class Member:
             return None
 
     def is_healthy(self) -> bool:
-        """Whether `GET /health` says that linearizable reads work here."""
+        """Whether `GET /health` reports that the member serves linearizable reads."""
         if not self.is_running or self.is_paused:
             return False
         with contextlib.suppress(urllib.error.URLError, OSError):
@@ -138,16 +138,16 @@ class Member:
                 return b'"health":"true"' in answer.read()
         return False
 
-    # --- its process
+    # --- the process
 
     def start(self) -> None:
-        """Start its process; does not wait until it is ready."""
-        assert not self.is_running, f"{self.name} runs already"
+        """Start the process, without waiting until it is ready."""
+        assert not self.is_running, f"{self.name} is already running"
         self._log_start = self.log_file.stat().st_size if self.log_file.exists() else 0
         command = [*self.program.command, *self._flags()]
         if self._disk is not None:
             command = self._disk.inside(command)
-        # Variables meant for another etcd must not change this member.
+        # Do not inherit settings meant for another etcd.
         inherited = {name: value for name, value in os.environ.items() if name[:5] != "ETCD_"}
         clock = self._clock.environment if self._clock is not None else {}
         self._is_paused = False
@@ -163,41 +163,41 @@ class Member:
                     **self.program.environment,
                     **clock,
                 },
-                # A session of its own: Ctrl-C reaches the test, which ends the members itself.
+                # A separate session: Ctrl-C reaches only the test, which stops the members.
                 start_new_session=True,
             )
 
     def wait_until_ready(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Wait until its log says that it serves clients.
+        """Wait until the member logs that it serves clients.
 
         Raises:
-            MemberDidNotStart: it ended first, or `timeout_s` passed.
+            MemberDidNotStart: the process exited, or `timeout_s` passed.
         """
         deadline = time.monotonic() + timeout_s
         while READY_LINE not in self.log():
             if not self.is_running:
-                raise MemberDidNotStart(self._end_of_log(f"ended with {self.exit_code}"))
+                raise MemberDidNotStart(self._end_of_log(f"exited with {self.exit_code}"))
             if time.monotonic() > deadline:
                 raise MemberDidNotStart(self._end_of_log(f"was not ready in {timeout_s:g} s"))
             time.sleep(0.02)
 
     def wait_until_healthy(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Wait until linearizable reads work here.
+        """Wait until the member serves linearizable reads.
 
         Raises:
-            MemberDidNotStart: its process ended.
-            TimeoutError: they did not within `timeout_s`.
+            MemberDidNotStart: the process exited.
+            TimeoutError: the member was not healthy within `timeout_s`.
         """
 
         def is_healthy() -> bool:
             if not self.is_running:
-                raise MemberDidNotStart(self._end_of_log("was not healthy before it ended"))
+                raise MemberDidNotStart(self._end_of_log("exited before it was healthy"))
             return self.is_healthy()
 
         wait_until(is_healthy, timeout_s=timeout_s, what=f"{self.name} to be healthy")
 
     def log(self) -> str:
-        """Return what its last process has written so far."""
+        """Return the output of the current or last process."""
         if not self.log_file.exists():
             return ""
         with self.log_file.open("rb") as log:
@@ -205,7 +205,7 @@ class Member:
             return log.read().decode(errors="replace")
 
     def stop(self) -> int:
-        """Ask it to end (SIGTERM), wait, and return its exit code."""
+        """Send SIGTERM, wait for the process to exit, and return its exit code."""
         assert self._process is not None, f"{self.name} was never started"
         self.make_disk_quick()
         self.resume()
@@ -219,70 +219,70 @@ class Member:
     # --- faults
 
     def kill(self) -> None:
-        """End it as a crash would (SIGKILL)."""
+        """Simulate a crash with SIGKILL."""
         self.make_disk_quick()
         if self._process is not None and self.is_running:
             self._process.kill()
             self._process.wait()
 
     def pause(self) -> None:
-        """Stop it where it is (SIGSTOP); it does not notice."""
-        assert self.is_running, f"{self.name} does not run"
+        """Suspend the process with SIGSTOP."""
+        assert self.is_running, f"{self.name} is not running"
         assert self._process is not None
         self._process.send_signal(signal.SIGSTOP)
         self._is_paused = True
 
     def resume(self) -> None:
-        """Let it go on after `pause`."""
+        """Resume the process after `pause`."""
         if self._process is not None and self.is_running:
             self._process.send_signal(signal.SIGCONT)
         self._is_paused = False
 
     def skew(self, offset_s: float) -> None:
-        """Make its wall clock jump to `offset_s` seconds ahead of the true time.
+        """Set the member's wall clock `offset_s` seconds ahead of the real time.
 
         Raises:
-            FaultUnavailable: it has no clock of its own.
+            FaultUnavailable: the cluster was created without `own_clocks`.
         """
         if self._clock is None:
-            raise FaultUnavailable("its clock is the machine's: ask for a cluster with own_clocks")
+            raise FaultUnavailable("skewing a clock needs a cluster with own_clocks")
         self._clock.set(offset_s)
 
     def fill_disk(self) -> None:
-        """Leave no space where its data lies.
+        """Use up all free space on the member's disk.
 
         Raises:
-            FaultUnavailable: it has no disk of its own.
+            FaultUnavailable: the cluster was created without `disk_mib`.
         """
         if self._disk is None:
-            raise FaultUnavailable("its disk is the machine's: ask for a cluster with disk_mib")
+            raise FaultUnavailable("filling a disk needs a cluster with disk_mib")
         self._disk.fill()
 
     def free_disk(self) -> None:
-        """Give back what `fill_disk` took."""
+        """Revert `fill_disk`."""
         if self._disk is not None:
             self._disk.free()
 
     def slow_disk(self, delay_s: float) -> None:
-        """Make each sync of its log take about `delay_s` longer.
+        """Delay each fsync of the WAL by about `delay_s`.
 
         Raises:
-            FaultUnavailable: this program cannot be slowed on this machine.
+            FaultUnavailable: this server cannot be slowed down on this machine.
         """
-        assert self.pid is not None, f"{self.name} does not run"
+        assert self.pid is not None, f"{self.name} is not running"
         self.make_disk_quick()
         self._slow = slow_disk(
             self.program, pid=self.pid, failpoints=self._failpoints, delay_s=delay_s
         )
 
     def make_disk_quick(self) -> None:
-        """End `slow_disk`."""
+        """Revert `slow_disk`."""
         slow, self._slow = self._slow, None
         if slow is not None:
             slow.stop()
 
     def heal(self) -> None:
-        """Undo every fault; if its process ended, start it again (without waiting)."""
+        """Revert all faults, and restart the process if it has exited (without waiting)."""
         self.make_disk_quick()
         self.free_disk()
         if self._clock is not None and self._clock.offset_s:
@@ -293,7 +293,7 @@ class Member:
 
     @property
     def faults(self) -> list[str]:
-        """Descriptions of its present faults; a kill is not among them."""
+        """Descriptions of the active faults; being killed is not listed."""
         offset_s = 0.0 if self._clock is None else self._clock.offset_s
         found = {
             "paused": self.is_paused,
@@ -305,11 +305,11 @@ class Member:
 
     @property
     def is_faulty(self) -> bool:
-        """Whether something is wrong with it that `heal` undoes."""
+        """Whether the member is stopped or has a fault for `heal` to revert."""
         return not self.is_running or bool(self.faults)
 
     def close(self) -> None:
-        """Kill its process, and release its disk and ports."""
+        """Kill the process, and release the member's client and disk."""
         self.kill()
         if self._client is not None:
             self._client.close()

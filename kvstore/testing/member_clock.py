@@ -1,4 +1,4 @@
-"""The wall clock that one member sees, by libfaketime; its monotonic clock runs true."""
+"""Skews one member's wall clock with libfaketime; its monotonic clock is unaffected."""
 
 import os
 from collections.abc import Mapping
@@ -13,7 +13,7 @@ _NAMES = ("faketime/libfaketimeMT.so.1", "*/faketime/libfaketimeMT.so.1")
 
 
 def libfaketime() -> Path | None:
-    """Return the library: the one that `KVSTORE_LIBFAKETIME` names, or the system's."""
+    """Return the path of libfaketime: `KVSTORE_LIBFAKETIME`, or the system's copy."""
     if named := os.environ.get(LIBRARY_VARIABLE):
         return Path(named)
     found = (path for place in _PLACES for name in _NAMES for path in Path(place).glob(name))
@@ -21,24 +21,23 @@ def libfaketime() -> Path | None:
 
 
 class MemberClock:
-    """A file with the offset of one member's wall clock; the member's libfaketime reads it."""
+    """A file with the offset of one member's wall clock, which its libfaketime reads."""
 
     def __init__(self, file: Path, program: Program) -> None:
-        """Prepare a clock that is right.
+        """Prepare a clock without an offset.
 
         Raises:
-            FaultUnavailable: there is no libfaketime, or `program` would not notice it.
+            FaultUnavailable: libfaketime is not installed, or has no effect on `program`.
         """
         if not program.asks_libc_for_time:
             raise FaultUnavailable(
-                f"{program.name} asks the kernel for the time, past any library: "
-                "its clock cannot be skewed"
+                f"{program.name} does not read the time through libc, so its clock cannot be skewed"
             )
         library = libfaketime()
         if library is None:
             raise FaultUnavailable(
-                "clocks are skewed by libfaketime, which is not installed "
-                f"(Debian: apt-get install libfaketime; or name it in {LIBRARY_VARIABLE})"
+                "skewing clocks needs libfaketime, which is not installed "
+                f"(Debian: apt-get install libfaketime; or set {LIBRARY_VARIABLE})"
             )
         self._library = library
         self._file = file
@@ -47,19 +46,19 @@ class MemberClock:
 
     @property
     def environment(self) -> Mapping[str, str]:
-        """The variables with which to start the member's process."""
+        """The environment variables for the member's process."""
         return {
             "LD_PRELOAD": str(self._library),
             "FAKETIME_TIMESTAMP_FILE": str(self._file),
             "FAKETIME_NO_CACHE": "1",
             "DONT_FAKE_MONOTONIC": "1",
-            # The library's correction of waits is wrong for this libc: threads wake seconds late.
+            # With this libc, libfaketime's workaround for timed waits wakes threads seconds late.
             "FAKETIME_FORCE_MONOTONIC_FIX": "0",
         }
 
     def set(self, offset_s: float) -> None:
-        """Make the clock jump to `offset_s` seconds ahead of the true time; negative: behind."""
+        """Set the clock `offset_s` seconds ahead of the real time, or behind if negative."""
         staged = self._file.with_suffix(".staged")
         staged.write_text(f"{offset_s:+f}")
-        staged.rename(self._file)  # a reader never sees half an offset
+        staged.rename(self._file)  # atomic, so that a reader never sees a partial offset
         self.offset_s = offset_s

@@ -1,9 +1,8 @@
-"""The network between the members of a cluster, which can be cut without privileges.
+"""The network between the members of a cluster, which can be partitioned without privileges.
 
-Peers reach each member through a relay in this process. The relay finds out which member connects:
-it looks in the kernel's table of sockets for the process at the other end. So each direction
-between two members can be cut alone. Bytes sent into a cut are held, as by TCP, and arrive when it
-heals.
+Peers reach each member through a TCP proxy in this process. The proxy identifies the connecting
+member by looking up the socket's owner in /proc, so each direction between two members can be
+blocked separately. As with TCP, blocked data is held back and delivered after healing.
 """
 
 import asyncio
@@ -25,10 +24,10 @@ Direction = tuple[str, str]
 
 
 class PeerNetwork:
-    """The relays of one cluster; a thread of its own carries the bytes."""
+    """The proxies of one cluster, which run on their own thread."""
 
     def __init__(self, members: Iterable[str], pid_of: Callable[[str], int | None]) -> None:
-        """Listen for every member; `pid_of` returns its pid, or None while it does not run."""
+        """Listen for every member; `pid_of` returns a member's pid, or None if it is stopped."""
         self._names = tuple(members)
         self._pid_of = pid_of
         self._targets: Mapping[str, int] = {}
@@ -44,28 +43,28 @@ class PeerNetwork:
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
 
     def start(self, targets: Mapping[str, int]) -> None:
-        """Relay what is sent to each member to its port in `targets`."""
+        """Start forwarding each member's traffic to its port in `targets`."""
         self._targets = targets
         self._thread.start()
         self._do(self._listen())
 
     def cut(self, directions: Iterable[Direction]) -> None:
-        """Hold back all bytes in these directions, from the moment it returns."""
+        """Block these directions; no data passes after this returns."""
         self._do(self._set(directions, is_open=False))
 
     def heal(self, directions: Iterable[Direction] | None = None) -> None:
-        """Let bytes through again, in these directions or in all."""
+        """Unblock these directions, or all of them."""
         self._do(self._set(self.cuts if directions is None else directions, is_open=True))
 
     @property
     def cuts(self) -> frozenset[Direction]:
-        """The directions that are cut."""
+        """The blocked directions."""
         return frozenset(way for way, is_open in self._open.items() if not is_open.is_set())
 
     def between(self, *groups: Iterable[str]) -> list[Direction]:
-        """Return all directions from a member of one group to one of another.
+        """Return all directions between members of different groups.
 
-        Members in no group form the last one.
+        The remaining members form another group.
         """
         sides = [set(group) for group in groups]
         sides.append(set(self._names).difference(*sides))
@@ -79,7 +78,7 @@ class PeerNetwork:
         ]
 
     def close(self) -> None:
-        """End every connection and the thread."""
+        """Close all connections, and stop the thread."""
         if self._thread.is_alive():
             self._do(self._end())
             self._loop.call_soon_threadsafe(self._loop.stop)
@@ -88,7 +87,7 @@ class PeerNetwork:
             listening.close()
         self._loop.close()
 
-    # --- on the thread
+    # --- on the proxy thread
 
     def _do(self, action: Coroutine[None, None, None]) -> None:
         asyncio.run_coroutine_threadsafe(action, self._loop).result(_TIMEOUT_S)
@@ -117,7 +116,7 @@ class PeerNetwork:
         await asyncio.gather(*cables, return_exceptions=True)
 
     def _accept(self, target: str, listening: socket.socket) -> None:
-        # Not asyncio's server: it leaves a socket open if it ends while it accepts.
+        # Not asyncio's server, which leaks a socket if it is closed during an accept.
         with contextlib.suppress(BlockingIOError, ConnectionAbortedError):
             connection, (_, port) = listening.accept()
             cable = asyncio.ensure_future(self._relay(connection, port, target))
@@ -128,11 +127,11 @@ class PeerNetwork:
     async def _relay(self, connection: socket.socket, port: int, target: str) -> None:
         inode = _socket_inode(port)
         if inode is None:
-            return  # it hung up before we could look
+            return  # the peer has already disconnected
         source = self._owner(inode)
         if source == target:
             return
-        # Members that joined later are unknown here, and never cut off.
+        # Members that joined later are unknown here, and are never blocked.
         there = self._open.get((source, target), self._never_cut)
         back = self._open.get((target, source), self._never_cut)
         await there.wait()
@@ -155,7 +154,7 @@ class PeerNetwork:
                 await asyncio.gather(*pumps, return_exceptions=True)
 
     def _owner(self, inode: str) -> str:
-        """Return the member whose process has the socket; "" if none has."""
+        """Return the member whose process owns the socket, or "" if none does."""
         wanted = f"socket:[{inode}]"
         for name in self._names:
             pid = self._pid_of(name)
@@ -167,7 +166,7 @@ class PeerNetwork:
 async def _pump(
     source: asyncio.StreamReader, target: asyncio.StreamWriter, is_open: asyncio.Event
 ) -> None:
-    """Carry bytes in one direction while it is not cut; return when the source has closed."""
+    """Copy bytes in one direction while it is not blocked, until the source closes."""
     with contextlib.suppress(OSError):
         while True:
             data = await source.read(_CHUNK)
@@ -176,12 +175,12 @@ async def _pump(
                 return
             target.write(data)
             await target.drain()
-    await is_open.wait()  # the end of a connection does not pass a cut, either
+    await is_open.wait()  # a partition also holds back the connection's close
 
 
 @contextlib.asynccontextmanager
 async def _connected(*address: Any, **options: Any) -> AsyncIterator[_Streams]:
-    """Connect. At the end, send what was written, unless the task was cancelled."""
+    """Open a connection; on exit, flush pending data unless the task was canceled."""
     reader, writer = await asyncio.open_connection(*address, **options)
     try:
         yield reader, writer

@@ -1,16 +1,16 @@
-"""The pytest plugin: fixtures that are clusters. pytest finds it by its entry point.
+"""The pytest plugin, which provides clusters as fixtures. pytest loads it by its entry point.
 
-    def test_something(cluster): ...             # one member, new for this test
-    def test_more(cluster_of_3): ...             # three members, new for this test
+    def test_something(cluster): ...             # one member, fresh for this test
+    def test_more(cluster_of_3): ...             # three members, fresh for this test
     def test_quickly(session_cluster): ...       # one member, shared by all tests of the process
     def test_all(session_cluster_of_3): ...      # three members, shared
 
-    @pytest.mark.kvstore(disk_mib=300, own_clocks=True)   # how the test's own cluster is made
+    @pytest.mark.kvstore(disk_mib=300, own_clocks=True)   # options for a fresh cluster
     def test_on_a_small_disk(cluster): ...
 
-A shared cluster is healed between two tests and keeps its data: use `key_prefix` to stay apart.
-`--kvstore-server etcd` runs the same tests on a real etcd. When a test fails, the logs of its
-members are in the report. Nothing of kvstore is imported before a fixture is used.
+A shared cluster is healed between tests but keeps its data; use `key_prefix` to avoid collisions.
+`--kvstore-server etcd` runs the same tests against a real etcd. The report of a failed test
+includes the members' logs. The cluster code is imported only when a fixture is used.
 """
 
 from collections.abc import Generator, Iterator
@@ -26,12 +26,12 @@ _CLUSTERS = ("cluster", "cluster_of_3", "session_cluster", "session_cluster_of_3
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the choice of the server."""
+    """Add the `--kvstore-server` option."""
     parser.getgroup("kvstore").addoption(
         "--kvstore-server",
         default="kvstored",
         metavar="SERVER",
-        help="what clusters in tests consist of: kvstored, etcd, or the path of an etcd",
+        help="server for the cluster fixtures: kvstored (default), etcd, or an etcd binary",
     )
 
 
@@ -56,13 +56,13 @@ def kvstore_program(pytestconfig: pytest.Config) -> "Program":
 
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest, kvstore_program: "Program") -> Iterator["Cluster"]:
-    """A cluster of one member, for this test alone."""
+    """A fresh single-member cluster."""
     yield from _cluster(1, kvstore_program, _options(request))
 
 
 @pytest.fixture
 def cluster_of_3(request: pytest.FixtureRequest, kvstore_program: "Program") -> Iterator["Cluster"]:
-    """A cluster of three members, for this test alone."""
+    """A fresh three-member cluster."""
     yield from _cluster(3, kvstore_program, _options(request))
 
 
@@ -78,19 +78,19 @@ def _session_cluster_of_3(kvstore_program: "Program") -> Iterator["Cluster"]:
 
 @pytest.fixture
 def session_cluster(_session_cluster: "Cluster") -> Iterator["Cluster"]:
-    """A cluster of one member that all tests of this process share."""
+    """A single-member cluster, shared by all tests of this process."""
     yield from _healed(_session_cluster)
 
 
 @pytest.fixture
 def session_cluster_of_3(_session_cluster_of_3: "Cluster") -> Iterator["Cluster"]:
-    """A cluster of three members that all tests of this process share."""
+    """A three-member cluster, shared by all tests of this process."""
     yield from _healed(_session_cluster_of_3)
 
 
 @pytest.fixture
 def key_prefix(request: pytest.FixtureRequest) -> str:
-    """A prefix for keys that no other test of the run has."""
+    """A key prefix that is unique to this test."""
     return f"{request.node.nodeid}/"
 
 
@@ -98,7 +98,7 @@ def key_prefix(request: pytest.FixtureRequest) -> str:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Add the members' logs to the report of a test that failed."""
+    """Add the members' logs to the report of a failed test."""
     report = yield
     if report.failed and call.when == "call":
         for name in _CLUSTERS:
@@ -121,7 +121,7 @@ def _cluster(size: int, program: "Program", options: dict[str, Any]) -> Iterator
 
 
 def _healed(shared: "Cluster") -> Iterator["Cluster"]:
-    if shared.is_faulty:  # the last test did not heal it
+    if shared.is_faulty:  # the previous test left a fault behind
         shared.heal()
     yield shared
     if shared.is_faulty:

@@ -10,20 +10,20 @@ from pathlib import Path
 from typing import IO
 
 _RANGE = range(20_000, 32_000)
-"""Below the ports that kernels choose for outgoing connections."""
+"""Below the kernel's range of ephemeral ports."""
 
 
 class ReservedPorts:
-    """Ports that no other `ReservedPorts` of this user has, in any process, until `release`.
+    """Ports that no other `ReservedPorts` of this user can take, in any process, until `release`.
 
-    The kernel releases them when the process ends, even by a crash.
+    The reservations are file locks, so the kernel releases them even if the process crashes.
     """
 
     def __init__(self, count: int) -> None:
-        """Reserve `count` ports that nobody listens on.
+        """Reserve `count` ports that are not in use.
 
         Raises:
-            OSError: too few are free.
+            OSError: not enough ports are free.
         """
         directory = Path(tempfile.gettempdir()) / f"kvstore-ports-{os.getuid()}"
         directory.mkdir(mode=0o700, exist_ok=True)
@@ -34,10 +34,10 @@ class ReservedPorts:
                 return
             self._try(directory, port)
         self.release()
-        raise OSError(f"no {count} free ports between {_RANGE.start} and {_RANGE.stop}")
+        raise OSError(f"fewer than {count} free ports between {_RANGE.start} and {_RANGE.stop}")
 
     def release(self) -> None:
-        """Let others have them."""
+        """Release the reservations."""
         while self._locks:
             self._locks.pop().close()
         self.ports.clear()

@@ -1,4 +1,4 @@
-"""The servers that a cluster can be made of: ours, and etcd."""
+"""The servers that a test cluster can run: kvstore and etcd."""
 
 import os
 import re
@@ -11,16 +11,16 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Program:
-    """A server that takes etcd's flags."""
+    """A server binary that accepts etcd's flags."""
 
     name: str
     command: tuple[str, ...]
-    """The command line before the flags."""
+    """The command line, without the flags."""
     environment: Mapping[str, str] = field(default_factory=dict)
     has_failpoints: bool = False
-    """Whether it obeys `kvstore.base.failpoint`."""
+    """Whether the server supports `kvstore.base.failpoint`."""
     asks_libc_for_time: bool = False
-    """Whether libfaketime can change its clock. Go programs ask the kernel, not libc."""
+    """Whether libfaketime can change the server's clock. Go binaries bypass libc."""
 
 
 KVSTORED = Program(

@@ -1,6 +1,6 @@
-"""A watch that records every response, and goes on at another member after a break.
+"""A watch that records every response, and resumes on another member after a disconnect.
 
-The checker treats each stream as a watch, and the next one has to begin without a gap.
+The checker treats each stream as a separate watch, and each must resume without a gap.
 """
 
 import queue
@@ -21,13 +21,13 @@ from kvstore.client.watching import PROGRESS_REQUEST, REQUIRE_LEADER, WATCH_METH
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
 _PAUSE_S = 0.2
-"""Before the next member is tried."""
+"""The delay before trying the next member."""
 
 
 class RecordedWatch:
-    """Watches from `start` to `close`, on a thread of its own."""
+    """Watches on its own thread, from `start` until `close`."""
 
-    def __init__(  # noqa: PLR0913 - what it watches, where, and for whom
+    def __init__(  # noqa: PLR0913  # keyword options
         self,
         endpoints: Sequence[str],
         recorder: Recorder,
@@ -39,9 +39,9 @@ class RecordedWatch:
         asks_progress: bool = False,
         user: tuple[str, str] = ("", ""),
     ) -> None:
-        """`asks_progress`: ask each member for the progress as soon as the watch begins.
+        """With `asks_progress`, a progress request is sent at the start of every stream.
 
-        `user` is a name and a password; without a name, the watch does not log in.
+        `user` is a name and a password; an empty name disables authentication.
         """
         self.name = name
         self._endpoints = endpoints
@@ -67,22 +67,22 @@ class RecordedWatch:
 
     @property
     def next_revision(self) -> int:
-        """All events before this revision have been told; 0: it has not begun."""
+        """All events before this revision have been received; 0 before the watch is created."""
         return self._next_revision
 
     def start(self) -> None:
-        """Begin to watch."""
+        """Start watching."""
         self._thread.start()
 
     def request_progress(self) -> None:
-        """Ask the member how far the watch is."""
+        """Send a progress request."""
         self._requests.put(PROGRESS_REQUEST)
 
     def move(self, *, away_s: float = 0.0, back: int = 0) -> None:
-        """Break off, and go on at the next member.
+        """Disconnect, and resume on the next member.
 
-        It waits for `away_s`, and begins again `back` revisions earlier, so that it has to catch up
-        with history.
+        The watch waits for `away_s` and rewinds by `back` revisions, so that it has to catch up
+        from history.
         """
         self._away_s, self._back = away_s, back
         stream = self._stream
@@ -90,7 +90,7 @@ class RecordedWatch:
             stream.cancel()
 
     def close(self) -> None:
-        """End the watch."""
+        """Stop watching."""
         self._is_closed.set()
         self.move()
         self._connection.close()
@@ -104,9 +104,9 @@ class RecordedWatch:
             try:
                 self._watch_once()
             except (grpc.RpcError, AttemptFailed):
-                self._connection.forget_token(self._identity)  # the token may have been refused
+                self._connection.forget_token(self._identity)  # it may have been rejected
                 self._is_closed.wait(_PAUSE_S)
-            except ValueError:  # grpcio's, of a channel that was closed
+            except ValueError:  # grpcio raises this for a closed channel
                 if not self._is_closed.is_set():
                     raise
 
@@ -132,7 +132,7 @@ class RecordedWatch:
         try:
             for number, response in enumerate(stream):
                 if number == 0:
-                    self._recorder.watch(recorded)  # a stream that never began promised nothing
+                    self._recorder.watch(recorded)  # no guarantee applies before the first response
                 self._told(name, endpoint.name, response)
                 if response.canceled:
                     return

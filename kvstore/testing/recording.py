@@ -1,7 +1,7 @@
-"""A client that records its calls and their results for `kvstore.check`.
+"""A client wrapper that records its calls and their results for `kvstore.check`.
 
-A refused call is recorded as `refused`, since it changed nothing; a call without an answer as
-`unknown`. Keys and values are recorded as text, with `surrogateescape` for bytes that are none.
+A rejected call changed nothing and is recorded as `refused`; a call without a response is recorded
+as `unknown`. Keys and values are recorded as text, with `surrogateescape` for invalid UTF-8.
 """
 
 import threading
@@ -41,7 +41,7 @@ Result = TypeVar("Result")
 
 
 class SharedRecorder(Recorder):
-    """A `Recorder` for clients in several threads, all on the machine's monotonic clock."""
+    """A thread-safe `Recorder`, by default on the machine's monotonic clock."""
 
     def __init__(
         self,
@@ -58,32 +58,32 @@ class SharedRecorder(Recorder):
     def invoke(
         self, client: str, kind: str, arguments: Fields = NOTHING, *, endpoint: str = ""
     ) -> Call:
-        """Note a call before it is made."""
+        """Record an invocation, before the request is sent."""
         with self._lock:
             return super().invoke(client, kind, arguments, endpoint=endpoint)
 
     def finish(self, ended: Recorded) -> None:
-        """Replace the open operation by how it ended; `Call` does this."""
+        """Replace a pending operation with its completed form; called by `Call`."""
         with self._lock:
             super().finish(ended)
 
     def begin(self, kind: str, name: str, target: str = "") -> OpenBand:
-        """Note that a fault or a leader's term began."""
+        """Record the start of a fault or of a leader's term."""
         with self._lock:
             return super().begin(kind, name, target)
 
     def end(self, band: OpenBand) -> None:
-        """Note that it ended."""
+        """Record the end of a fault or term."""
         with self._lock:
             super().end(band)
 
     def watch(self, watch: Watch) -> None:
-        """Note a watch before it is asked for; its name must be new."""
+        """Register a watch before it is requested; its name must be unique."""
         with self._lock:
             super().watch(watch)
 
     def told(self, watch: str, response: WatchResponse) -> None:
-        """Note a response, in the order of arrival."""
+        """Record a watch response, in the order of arrival."""
         with self._lock:
             super().told(watch, response)
 
@@ -94,11 +94,11 @@ class SharedRecorder(Recorder):
 
 
 class RecordingClient:
-    """The calls of `kvstore.client.Client`, recorded under one name. For one thread at a time.
+    """Wraps a `kvstore.client.Client`, and records its calls under one name. Not thread-safe.
 
-    Results and errors are those of the client. If others write to the store, too, use
-    `has_revisions=False`: then no revisions are recorded, and the checker judges keys by their
-    values.
+    Results and errors are passed through. If other clients also write to the store, pass
+    `has_revisions=False`: revisions are then not recorded, and the checker verifies keys by their
+    values alone.
     """
 
     def __init__(
@@ -180,7 +180,7 @@ class RecordingClient:
         )
 
     def compact(self, revision: int) -> values.Header:
-        """Forget history, as `Client.compact` does."""
+        """Compact the history, as `Client.compact` does."""
         return self._record(
             "compact",
             {"revision": revision},
@@ -191,7 +191,7 @@ class RecordingClient:
     # --- leases
 
     def grant(self, ttl_s: int, *, lease_id: int) -> values.GrantedLease:
-        """Create a lease, as `Client.grant` does; the history needs to know its id beforehand."""
+        """Grant a lease, as `Client.grant` does; the history needs its id in advance."""
         reply = self._record(
             "grant",
             {"id": lease_id, "ttl": ttl_s},
@@ -201,7 +201,7 @@ class RecordingClient:
         return decoding.granted_lease(reply)
 
     def revoke(self, lease_id: int) -> values.Header:
-        """End a lease, as `Client.revoke` does."""
+        """Revoke a lease, as `Client.revoke` does."""
         return self._record(
             "revoke",
             {"id": lease_id},
@@ -219,7 +219,7 @@ class RecordingClient:
         )
 
     def time_to_live(self, lease_id: int) -> values.LeaseState:
-        """Ask after a lease, as `Client.time_to_live` does."""
+        """Query a lease's remaining TTL, as `Client.time_to_live` does."""
         return self._record(
             "time_to_live",
             {"id": lease_id},
@@ -227,29 +227,29 @@ class RecordingClient:
             lambda state: {"ttl": state.ttl_s},
         )
 
-    # --- locks, however they are made
+    # --- locks, with any implementation
 
     def lock(self, name: str, acquire: Callable[[], int | None], *, lease: int = 0) -> bool:
-        """Record an attempt to take the lock `name`; return whether it is ours now.
+        """Record an attempt to acquire the lock `name`; return whether it succeeded.
 
-        `acquire` returns the lock's fencing token (a revision; 0 if it has none) or, if somebody
-        else has the lock, None. `lease` is the lease that the lock ends with, if any.
+        `acquire` returns the lock's fencing token (a revision, or 0 if it has none), or None if
+        another client holds the lock. `lease` is the lease that the lock is attached to, if any.
         """
         call = self.recorder.invoke(
             self.name, "lock", {"name": name} | _set(lease=lease), endpoint=self._endpoint
         )
         token = _ended_by_errors(call, acquire)
         if token is None:
-            call.refused("somebody else holds it")
+            call.refused("held by another client")
         else:
             call.ok(_set(revision=token))
         return token is not None
 
     def unlock(self, name: str, release: Callable[[], object]) -> None:
-        """Record that the lock `name` is given back, by `release`."""
+        """Call `release`, and record it as the release of the lock `name`."""
         self._record("unlock", {"name": name}, release, lambda _: None)
 
-    # --- anything
+    # --- other operations
 
     def call(
         self,
@@ -258,9 +258,9 @@ class RecordingClient:
         make: Callable[[], Result],
         result: Callable[[Result], Json] = lambda _: None,
     ) -> Result:
-        """Record an operation of another kind (`lock`, `read` …), which `make` carries out.
+        """Call `make`, and record it as an operation of any kind, such as `lock` or `read`.
 
-        `result` turns what `make` returned into what is recorded.
+        `result` converts the return value of `make` into the recorded result.
         """
         return self._record(kind, arguments, make, result)
 
@@ -276,7 +276,7 @@ class RecordingClient:
         call.ok(result(answer))
         return answer
 
-    # --- what is noted
+    # --- recorded results
 
     def _with_revision(self, fields: dict[str, Json], header: values.Header) -> Fields:
         return {**fields, "revision": header.revision} if self._has_revisions else fields
@@ -335,11 +335,11 @@ class RecordingClient:
 
 
 def _ended_by_errors(call: Call, make: Callable[[], Result]) -> Result:
-    """Return what `make` returns; if it raises, record the outcome that the error means."""
+    """Return the result of `make`; if it raises, record the outcome that the error implies."""
     try:
         return make()
     except SpaceExceeded as error:
-        # etcd may return this error after it has applied the write: it checks its quota twice.
+        # etcd checks its quota twice, and may return this error after applying the write.
         call.unknown(str(error))
         raise
     except (RequestRefused, Unavailable) as error:

@@ -1,7 +1,7 @@
-"""Making one member's syncs slow, while it runs.
+"""Delays the fsyncs of a running member.
 
-Our servers have a failpoint before each sync of the log; it is held and released again and again.
-For other servers, strace delays the calls: it has to be installed, and allowed to trace.
+kvstore has a failpoint before each fsync of the WAL, which is repeatedly held and released. For
+other servers, strace injects the delay; it must be installed and permitted to trace.
 """
 
 import shutil
@@ -17,22 +17,22 @@ from kvstore.testing.waiting import wait_until
 
 _SYNC = "wal_before_sync"
 _LET_GO_S = 0.03
-"""Longer than the failpoint's interval between two looks at its file: each waiting sync passes."""
+"""Longer than the failpoint's polling interval, so that every waiting fsync passes."""
 
 
 class SlowDisk(Protocol):
-    """Syncs are slow until `stop`."""
+    """An active fsync delay."""
 
     def stop(self) -> None:
-        """Make them quick again."""
+        """Remove the delay."""
         ...
 
 
 def slow_disk(program: Program, *, pid: int, failpoints: Path, delay_s: float) -> SlowDisk:
-    """Delay each sync of the process `pid` by about `delay_s`.
+    """Delay each fsync of the process `pid` by about `delay_s`.
 
     Raises:
-        FaultUnavailable: this process cannot be slowed.
+        FaultUnavailable: the process cannot be slowed down.
     """
     slowness_is_available(program)
     if program.has_failpoints:
@@ -41,13 +41,13 @@ def slow_disk(program: Program, *, pid: int, failpoints: Path, delay_s: float) -
 
 
 def slowness_is_available(program: Program) -> None:
-    """Return if `slow_disk` has a way to slow `program`.
+    """Check that `slow_disk` supports `program` on this machine.
 
     Raises:
-        FaultUnavailable: it has none.
+        FaultUnavailable: it does not.
     """
     if not program.has_failpoints and shutil.which("strace") is None:
-        raise FaultUnavailable(f"the disk of {program.name} is slowed by strace, which is not here")
+        raise FaultUnavailable(f"a slow disk for {program.name} needs strace, which is missing")
 
 
 class _HeldFailpoint:
@@ -100,10 +100,10 @@ class _Strace:
             assert self._process.stderr is not None
             why = self._process.stderr.read().decode(errors="replace").strip()
             self._process.stderr.close()
-            raise FaultUnavailable(f"strace may not slow the disk of process {pid}: {why}")
+            raise FaultUnavailable(f"strace cannot attach to process {pid}: {why}")
 
     def stop(self) -> None:
-        self._process.send_signal(signal.SIGINT)  # it detaches from all threads and ends
+        self._process.send_signal(signal.SIGINT)  # strace detaches from all threads and exits
         self._process.communicate()
 
 

@@ -1,8 +1,8 @@
-"""A small file system for one member, which can be filled. It needs no privileges.
+"""A small file system for one member, which can be filled without privileges.
 
-It is a tmpfs in its own user and mount namespace, which a helper process keeps. Only processes that
-enter the namespace see it, and it vanishes when the last of them ends. Other processes reach its
-files through `/proc`.
+It is a tmpfs in its own user and mount namespace, which a helper process keeps alive. Only
+processes that enter the namespace see it, and it disappears when the last of them exits. Other
+processes reach its files through `/proc`.
 """
 
 import contextlib
@@ -20,17 +20,17 @@ _BLOCKS = (1 << 20, 1 << 12)
 
 
 class SmallDisk:
-    """One such file system, mounted at `where` for those that enter it."""
+    """A tmpfs that is mounted at `where` inside its namespace."""
 
     def __init__(self, where: Path, *, size_mib: int) -> None:
-        """Mount it.
+        """Mount the file system.
 
         Raises:
             FaultUnavailable: the machine does not allow it.
         """
         for tool in ("unshare", "nsenter"):
             if shutil.which(tool) is None:
-                raise FaultUnavailable(f"a small disk needs {tool} (util-linux), which is not here")
+                raise FaultUnavailable(f"a small disk needs {tool} (util-linux), which is missing")
         where.mkdir(parents=True, exist_ok=True)
         self.where = where
         unshare = ("unshare", "--user", "--map-root-user", "--mount", "--")
@@ -58,7 +58,7 @@ class SmallDisk:
         return Path(f"/proc/{self._holder.pid}/root") / self.where.relative_to("/")
 
     def fill(self) -> None:
-        """Take all space that is left."""
+        """Use up all free space."""
         with (self.seen_from_outside / _BALLAST).open("ab", buffering=0) as ballast:
             for size in _BLOCKS:
                 with contextlib.suppress(OSError):
@@ -66,7 +66,7 @@ class SmallDisk:
                         pass
 
     def free(self) -> None:
-        """Give back what `fill` took."""
+        """Revert `fill`."""
         (self.seen_from_outside / _BALLAST).unlink(missing_ok=True)
 
     @property
@@ -75,6 +75,6 @@ class SmallDisk:
         return (self.seen_from_outside / _BALLAST).exists()
 
     def close(self) -> None:
-        """Let go of it; it vanishes with the last process inside."""
+        """Stop the helper process; the file system disappears with the last process inside."""
         with contextlib.suppress(BrokenPipeError):
             self._holder.communicate()

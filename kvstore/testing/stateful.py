@@ -1,4 +1,4 @@
-"""Property tests of a whole store: Hypothesis draws what clients do, the checker judges it.
+"""Property tests of a whole store: Hypothesis generates client actions, the checker verifies them.
 
     class Registers(ConsistencyTest):
         @rule(worker=st.sampled_from(["ann", "bob"]), value=st.integers())
@@ -8,12 +8,12 @@
     def test_registers(session_cluster_of_3):
         run_consistency_test(Registers, session_cluster_of_3)
 
-Each worker is a thread with its own client, so the operations of two workers overlap. When an
-example ends, its whole history is judged. A violation fails the test with the checker's report,
-which names the files with the history and its timeline. A test in which no call succeeds fails too.
+Each worker is a thread with its own client, so the operations of different workers overlap. The
+history is checked at the end of each example. A violation fails the test with the checker's report
+and the paths of the history and its timeline. A test in which no call succeeds also fails.
 
-Real processes do not behave the same twice, so Hypothesis cannot shrink an example. Instead, the
-report shows the smallest failing part.
+Real processes are not deterministic, so Hypothesis cannot shrink an example. Instead, the report
+shows a minimal failing part of the history.
 """
 
 import tempfile
@@ -47,7 +47,7 @@ from kvstore.testing.waiting import wait_until
 
 Result = TypeVar("Result")
 Target = Cluster | str | Sequence[str]
-"""A cluster that nobody else uses, or endpoints of any etcd, which others may use, too."""
+"""A cluster for exclusive use, or the endpoints of any etcd, which may be shared."""
 
 SETTINGS = settings(
     max_examples=20,
@@ -60,33 +60,33 @@ SETTINGS = settings(
 _WRITES = frozenset({"put", "delete", "txn", "revoke", "grant"})
 _SEARCH_S = 60.0
 _CONNECT_TIMEOUTS = 3
-"""The first contact with endpoints may take this many of a worker's timeouts."""
+"""The initial connection to endpoints may take this multiple of a worker's timeout."""
 
 
 class NotConsistent(AssertionError):
-    """No correct store can have produced the history; the text is the checker's report."""
+    """No correct store could have produced the history; the message is the checker's report."""
 
 
 class ConsistencyTest(RuleBasedStateMachine):
-    """The base class: add rules for what workers do, and for faults of the cluster.
+    """The base class; subclasses add rules for the workers' actions and for cluster faults.
 
-    On a `Cluster` everything is recorded with its revisions, and the store is emptied before each
-    example: `kvstore.check` proves strict serializability, watches, leases and locks. On endpoints
-    (`cluster` is None) other programs may be writing, so keys should begin with `self.prefix`,
-    which is new for each example, and each key is judged by its values alone.
+    On a `Cluster`, the store is emptied before each example and revisions are recorded, so
+    `kvstore.check` verifies strict serializability, watches, leases and locks. On endpoints
+    (`cluster` is None), other clients may be writing too. Keys should then start with
+    `self.prefix`, which is unique to each example, and each key is verified by its values alone.
     """
 
     timeout_s: ClassVar[float] = 3.0
-    """How long a worker waits for an answer before the outcome is unknown."""
+    """The request timeout, after which an operation's outcome is unknown."""
     models: ClassVar[Sequence[str]] = ()
-    """The checks to make, of `kvstore.check.CHECKS`; empty: what the operations call for."""
+    """The names of the checks to run, from `kvstore.check.CHECKS`; by default, all that apply."""
 
     def __init__(self, session: "Session") -> None:
-        """Begin an example; `run_consistency_test` makes the session."""
+        """Begin an example; `run_consistency_test` provides the session."""
         super().__init__()
         self._session = session
         self.cluster = session.cluster
-        """The cluster, to break it; None where only endpoints are known."""
+        """The cluster, for injecting faults; None if the test runs against endpoints."""
         self.recorder = session.new_recorder()
         self.prefix = f"{session.name}/{session.examples}/"
         self._workers: dict[str, _Worker] = {}
@@ -94,29 +94,29 @@ class ConsistencyTest(RuleBasedStateMachine):
     # --- for rules
 
     def begin(self, worker: str, action: Callable[[RecordingClient], Result]) -> Future[Result]:
-        """Give a worker something to do after its earlier tasks; does not wait.
+        """Queue an action for a worker, without waiting for it.
 
-        Errors of calls are outcomes, and part of the history; any other exception fails the test.
+        RPC errors are recorded as outcomes in the history; any other exception fails the test.
         """
         return self._worker(worker).begin(action)
 
     def do(self, worker: str, action: Callable[[RecordingClient], Result]) -> Result | None:
-        """Do the same as `begin`, and wait; None if a call failed."""
+        """Like `begin`, but wait for the result; return None if a call failed."""
         future = self.begin(worker, action)
         return None if isinstance(future.exception(), RpcError) else future.result()
 
     def settle(self) -> None:
-        """Wait until all workers have done what they were told."""
+        """Wait until all workers have finished their queued actions."""
         for worker in self._workers.values():
             worker.settle()
 
     # --- the end of an example
 
     def teardown(self) -> None:
-        """Judge the example; a class that overrides this calls it.
+        """Check the example's history. A subclass that overrides this method must call it.
 
         Raises:
-            NotConsistent: the history is impossible.
+            NotConsistent: the history violates a guarantee.
         """
         try:
             self.settle()
@@ -136,7 +136,7 @@ class ConsistencyTest(RuleBasedStateMachine):
 
 
 class _Worker:
-    """A thread, and the client that it uses."""
+    """A thread with its own client."""
 
     def __init__(self, client: RecordingClient) -> None:
         self._client = client
@@ -145,7 +145,7 @@ class _Worker:
 
     def begin(self, action: Callable[[RecordingClient], Result]) -> Future[Result]:
         future = self._thread.submit(action, self._client)
-        self._begun.append(future)  # type: ignore[arg-type]  # Future is covariant in all but name
+        self._begun.append(future)  # type: ignore[arg-type]  # Future is invariant
         return future
 
     def settle(self) -> None:
@@ -162,7 +162,7 @@ class _Worker:
 
 
 class Session:
-    """What the examples of one test share: the store, and the last example's open operations."""
+    """The state shared by a test's examples: the store, and the last example's pending writes."""
 
     _numbers = count(1)
 
@@ -174,7 +174,7 @@ class Session:
         self.new_client = new_client or (
             target.client if isinstance(target, Cluster) else partial(Client, target)
         )
-        """Returns a worker's client; takes `timing`."""
+        """Creates a worker's client; takes `timing`."""
         self.name = f"{name}-{SystemClock().unix():.0f}-{next(self._numbers)}"
         self.examples = 0
         self._open: tuple[Operation, ...] = ()
@@ -183,57 +183,57 @@ class Session:
         self._last_error = ""
 
     def require_connection(self, timeout_s: float) -> None:
-        """Fail now if no endpoint responds: otherwise each call of each example would time out.
+        """Fail early if no endpoint responds, since every call of every example would time out.
 
         Raises:
-            NothingJudged: none does.
+            NothingJudged: no endpoint responded.
         """
         with self.new_client(timing=Timing(timeout_s=timeout_s)) as client:
             try:
                 client.get(self.name, serializable=True)
             except Unavailable as error:
                 raise NothingJudged(
-                    f"nothing was judged: no response from {self.endpoints}: {error}. "
+                    f"nothing was checked: no response from {self.endpoints}: {error}. "
                     "Check that the store runs there, and pass `tls=` if it uses TLS."
                 ) from error
             except RequestRefused:
-                return  # it responds, and the workers may have rights to other keys
+                return  # it responded, and the workers may have permissions for other keys
 
     def require_evidence(self) -> None:
-        """Fail if no example had a successful call: such histories hold on any store.
+        """Fail if no example had a successful call, since such histories hold on any store.
 
         Raises:
-            NothingJudged: none had.
+            NothingJudged: no call succeeded.
         """
         if self._has_evidence:
             return
         if not self._last_error:
             raise NothingJudged(
-                "nothing was judged: no call was recorded. "
+                "nothing was checked: no call was recorded. "
                 "Rules make their calls with `self.begin` or `self.do`."
             )
         raise NothingJudged(
-            f"nothing was judged: no call succeeded; the last error was: {self._last_error}. "
-            "If the store has users, pass `user=` and `password=` of one who may use these keys."
+            f"nothing was checked: no call succeeded; the last error was: {self._last_error}. "
+            "If authentication is on, pass `user=` and `password=` with access to these keys."
         )
 
     def new_recorder(self) -> SharedRecorder:
-        """Return the recorder of the next example; empties the store if nobody else uses it."""
+        """Return the recorder for the next example; also empties a cluster in exclusive use."""
         self.examples += 1
         if self.cluster is None:
             return SharedRecorder()
         recorder = SharedRecorder(start_revision=self._emptied(self.cluster))
-        # What timed out in the last example may still take effect in this one.
+        # Writes that timed out in the last example may still take effect in this one.
         for operation in self._open:
             recorder.invoke(operation.client, operation.kind, operation.arguments)
         return recorder
 
     def judge(self, history: History, models: Sequence[str]) -> None:
-        """Judge an example.
+        """Check an example's history.
 
         Raises:
-            NotConsistent: it is impossible. Later examples raise it, too, since Hypothesis tries a
-                failed one again.
+            NotConsistent: it violates a guarantee. Later examples raise this too, because
+                Hypothesis reruns a failed example.
         """
         self._has_evidence |= any(watch.responses for watch in history.watches)
         for operation in history.operations:
@@ -277,14 +277,14 @@ class Session:
 
 
 class NotDecided(KvstoreError):
-    """The checker could not tell whether the history is possible; the text is its report."""
+    """The checker could not decide whether the history is valid; the message is its report."""
 
 
 class NothingJudged(NotDecided):
     """No call of the test succeeded, so there was nothing to check."""
 
 
-def run_consistency_test(  # noqa: PLR0913  each a keyword, with a default
+def run_consistency_test(  # noqa: PLR0913  # keyword options
     test: type[ConsistencyTest],
     target: Target,
     *,
@@ -294,14 +294,14 @@ def run_consistency_test(  # noqa: PLR0913  each a keyword, with a default
     password: str = "",
     token: str | None = None,
 ) -> None:
-    """Run a test on a cluster that nobody else uses, or on the endpoints of any etcd.
+    """Run a test on a cluster in exclusive use, or on the endpoints of any etcd.
 
-    Workers connect with `tls`, `user`, `password` and `token` as a `Client` does. Without any of
-    them, they log in as the user of a `Cluster` that has one.
+    Workers connect with `tls`, `user`, `password` and `token` as a `Client` does. Without these,
+    they authenticate as the `Cluster`'s user, if it has one.
 
     Raises:
-        NotConsistent: an example's history is impossible.
-        NotDecided: whether it is could not be told.
+        NotConsistent: an example's history violates a guarantee.
+        NotDecided: the checker could not decide.
         NothingJudged: no call of any example succeeded.
     """
     new_client = None
@@ -312,14 +312,14 @@ def run_consistency_test(  # noqa: PLR0913  each a keyword, with a default
     if session.cluster is None:
         session.require_connection(_CONNECT_TIMEOUTS * test.timeout_s)
     run_state_machine_as_test(
-        lambda: test(session),  # type: ignore[arg-type]  # any factory will do, Hypothesis says
+        lambda: test(session),  # type: ignore[arg-type]  # Hypothesis accepts any factory
         settings=settings,
     )
     session.require_evidence()
 
 
 def _kept(report: Report, name: str) -> str:
-    """Write history and timeline; return the lines that say where."""
+    """Write the history and the timeline; return lines with their paths."""
     directory = Path(tempfile.mkdtemp(prefix=f"kvstore-{name}-"))
     history, page = directory / "history.jsonl", directory / "timeline.html"
     history.write_text("".join(write_history(report.history)), encoding="utf-8")

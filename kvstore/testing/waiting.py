@@ -1,4 +1,4 @@
-"""Waiting for a condition, never for a while."""
+"""Polling helpers, for tests to wait on a condition instead of sleeping."""
 
 import asyncio
 import time
@@ -10,10 +10,10 @@ _POLL_S = 0.02
 def wait_until(
     condition: Callable[[], bool], *, timeout_s: float = 30.0, what: str, poll_s: float = _POLL_S
 ) -> None:
-    """Return as soon as `condition()` is true.
+    """Poll until `condition()` is true.
 
     Raises:
-        TimeoutError: it was not within `timeout_s`; the text names `what` was awaited.
+        TimeoutError: it was not true within `timeout_s`; the message includes `what`.
     """
     deadline = time.monotonic() + timeout_s
     while not condition():
@@ -29,7 +29,7 @@ async def wait_until_async(
     what: str,
     poll_s: float = _POLL_S,
 ) -> None:
-    """Wait like `wait_until`, and let other tasks run; `condition` may be a coroutine function.
+    """Like `wait_until`, without blocking the event loop; `condition` may be async.
 
     Raises:
         TimeoutError: as in `wait_until`.

@@ -1,12 +1,12 @@
-"""A long run of a real cluster under faults, recorded and judged.
+"""Chaos testing: runs a real cluster under faults, and checks the recorded history.
 
-`schedule` is pure: a seed gives the same faults at the same instants. `breaking` carries them out
-on a `kvstore.testing.Cluster`. `clients` send requests, each by its own seed; `leadership` records
-who leads. `load` runs both, and lets `kvstore.check` judge what the clients saw. `run` puts it all
-together. `console` breaks a cluster by hand.
+`schedule` is pure: a seed determines the faults and their times. `injection` applies them to a
+`kvstore.testing.Cluster`. `clients` generate seeded requests. `load` runs the clients, records
+leader changes, and passes the history to `kvstore.check`. `run` ties these together. `console`
+injects faults interactively.
 
-The same seed gives the same faults and requests, but real processes differ in timing, so two runs
-differ, too. Only the simulation in `tests/simulation` replays exactly.
+The same seed gives the same faults and requests, but the timing of real processes varies, so runs
+are not reproducible. Only the simulation in `tests/simulation` is deterministic.
 """
 
 from kvstore.testing.chaos.load import ChaosResult, Load

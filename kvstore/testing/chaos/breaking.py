@@ -1,4 +1,4 @@
-"""Carries out the steps of a schedule on a cluster."""
+"""Injects the faults of a schedule into a cluster."""
 
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -21,7 +21,7 @@ _WANT_A_PROCESS = frozenset({FaultKind.PAUSE, FaultKind.SLOW_DISK})
 
 
 def missing_faults(program: Program) -> Mapping[FaultKind, str]:
-    """Return the kinds of faults that this machine or `program` cannot have, with the reasons."""
+    """Return the kinds of faults that this machine or `program` does not support, with reasons."""
     missing = {}
     with tempfile.TemporaryDirectory() as scratch:
         for kind, attempt in (
@@ -37,16 +37,16 @@ def missing_faults(program: Program) -> Mapping[FaultKind, str]:
 
 
 def afflicted(cluster: Cluster, fault: Fault) -> Member:
-    """Return the member that the fault is for."""
+    """Return the member that the fault targets."""
     if fault.member != LEADER:
         return cluster.members[fault.member - 1]
     return cluster.leader_now() or cluster.members[0]
 
 
 def inflict(cluster: Cluster, fault: Fault, member: Member) -> None:
-    """Break `member` as `fault` says; `Cluster.heal` undoes it."""
+    """Inject `fault` into `member`; `Cluster.heal` reverts it."""
     if not member.is_running and fault.kind in _WANT_A_PROCESS:
-        return  # it ended by an earlier fault of the same step
+        return  # an earlier fault of the same step has killed it
     match fault.kind:
         case FaultKind.KILL:
             member.kill()
@@ -82,11 +82,11 @@ def cut_ways(
 
 
 def words(fault: Fault, member: Member, *, is_leader: bool) -> str:
-    """Describe the fault in a line for people."""
+    """Describe the fault in one line."""
     who = "all" if fault.kind is FaultKind.KILL_ALL else member.name
     role = " (the leader)" if is_leader and fault.kind is not FaultKind.KILL_ALL else ""
     amount = {
         FaultKind.SKEW: f" by {fault.amount:+g} s",
-        FaultKind.SLOW_DISK: f" by {fault.amount:g} s a sync",
+        FaultKind.SLOW_DISK: f" by {fault.amount:g} s per fsync",
     }.get(fault.kind, "")
     return f"{fault.kind.value} {who}{role}{amount}"

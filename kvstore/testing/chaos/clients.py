@@ -1,7 +1,7 @@
-"""The clients of a run: each draws its requests from its own seed.
+"""The clients of a chaos run, each with its own seeded random number generator.
 
-A client sends one request at a time, to any member; every value is written only once. Together they
-use everything that the checker judges: keys, leases and locks. Watches are `RecordedWatch`es.
+A client sends one request at a time to a random member, and never writes the same value twice.
+Together the clients cover keys, leases and locks; `RecordedWatch` covers watches.
 """
 
 import contextlib
@@ -34,7 +34,7 @@ _TTLS_S = (2, 3, 5)
 
 
 class ChaosClient(ABC):
-    """A thread that sends requests until it is told to stop."""
+    """A thread that sends requests until it is stopped."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class ChaosClient(ABC):
         *,
         pause_s: float,
     ) -> None:
-        """`members` are clients by endpoint; `pause_s` is the average pause between requests."""
+        """`members` has a client per endpoint; `pause_s` is the mean pause between requests."""
         self.name = name
         self.rng = random.Random(f"client {name} {seed}")
         self._pause_s = pause_s
@@ -57,27 +57,27 @@ class ChaosClient(ABC):
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._values = 0
         self.failure: BaseException | None = None
-        """The exception that ended it, if there was one."""
+        """The exception that terminated the thread, if any."""
 
     @property
     def client(self) -> RecordingClient:
-        """A client of any member."""
+        """The client of a random member."""
         return self.rng.choice(self._by_member)
 
     def start(self) -> None:
-        """Begin."""
+        """Start the thread."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Ask it to end after its present request."""
+        """Signal the thread to stop after its current request."""
         self._stopping.set()
 
     def join(self) -> None:
-        """Wait until it has ended."""
+        """Wait until the thread has stopped."""
         self._thread.join()
 
     def rest(self, seconds: float | None = None) -> None:
-        """Wait a while, or until it has to stop."""
+        """Sleep, by default for a random time, but wake up when stopped."""
         self._stopping.wait(self.rng.expovariate(1 / self._pause_s) if seconds is None else seconds)
 
     def chance(self, probability: float) -> bool:
@@ -86,18 +86,18 @@ class ChaosClient(ABC):
 
     @property
     def is_stopping(self) -> bool:
-        """Whether it was told to stop."""
+        """Whether `stop` was called."""
         return self._stopping.is_set()
 
     def new_value(self) -> str:
-        """Return a value that nobody has written."""
+        """Return a unique value."""
         self._values += 1
         return f"{self.name}.{self._values}"
 
     def _run(self) -> None:
         try:
             while not self.is_stopping:
-                with contextlib.suppress(RpcError):  # the recorder has noted it
+                with contextlib.suppress(RpcError):  # already recorded
                     self.act()
                 self.rest()
         except BaseException as failure:
@@ -105,11 +105,11 @@ class ChaosClient(ABC):
 
     @abstractmethod
     def act(self) -> None:
-        """Make one request, or a few that belong together."""
+        """Send one request, or a few related ones."""
 
 
 class KeyClient(ChaosClient):
-    """Puts, gets, deletes, transactions and compactions of a few keys."""
+    """Sends puts, gets, deletes, transactions and compactions for a few keys."""
 
     def __init__(
         self,
@@ -122,7 +122,7 @@ class KeyClient(ChaosClient):
     ) -> None:
         super().__init__(name, seed, members, recorder, pause_s=pause_s)
         self._known: dict[str, int] = {}
-        """Mod revision by key, as last read."""
+        """The last mod revision read for each key."""
         self._revision = 1
         self._kinds: Sequence[tuple[int, Callable[[], None]]] = (
             (30, self._put),
@@ -139,7 +139,7 @@ class KeyClient(ChaosClient):
         self._weights = [weight for weight, _ in self._kinds]
 
     def act(self) -> None:
-        """Make one request."""
+        """Send one random request."""
         _, request = self.rng.choices(self._kinds, self._weights)[0]
         request()
 
@@ -181,7 +181,7 @@ class KeyClient(ChaosClient):
                 self._learn(inner.kvs)
 
     def _transfer(self) -> None:
-        """Write two keys, delete a third, and read it, in one transaction."""
+        """Write two keys, delete a third, and read all keys, in one transaction."""
         first, second, third = self.rng.sample(range(_KEY_COUNT), 3)
         operations: list[Operation] = [
             Put(f"k/{first}", self.new_value()),
@@ -202,10 +202,10 @@ class KeyClient(ChaosClient):
 
 
 class LeaseClient(ChaosClient):
-    """Holds a key by a lease, renews it for a while, then lets it run out or revokes it."""
+    """Attaches a key to a lease, renews it for a while, then revokes it or lets it expire."""
 
     def act(self) -> None:
-        """Use one lease from its grant to its end."""
+        """Use one lease from grant to expiry or revocation."""
         lease = self.rng.getrandbits(40) + 1
         ttl_s = self.client.grant(self.rng.choice(_TTLS_S), lease_id=lease).ttl_s
         self.client.put(f"l/{self.name}", self.new_value(), lease=lease)
@@ -221,10 +221,10 @@ class LeaseClient(ChaosClient):
 
 
 class LockClient(ChaosClient):
-    """Takes a lock that ends with a lease: a key that only one transaction can create."""
+    """Competes for a lock: a leased key that only one transaction can create."""
 
     def act(self) -> None:
-        """Try to take a lock, hold it for a while, give it back."""
+        """Try to acquire a lock, hold it for a while, and release it."""
         name = f"lock/{self.rng.randrange(_LOCKS)}"
         lease = self.rng.getrandbits(40) + 1
         mine = self.new_value()

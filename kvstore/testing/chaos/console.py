@@ -1,4 +1,4 @@
-"""Breaks a cluster by hand or by a script: each line is a command."""
+"""Injects faults interactively or from a script, one command per line."""
 
 import time
 from collections.abc import Callable, Sequence
@@ -9,41 +9,41 @@ from kvstore.testing.cluster import Cluster
 from kvstore.testing.member import Member
 
 HELP = """\
-status                         who runs, leads, and is broken how
-kill [MEMBER ...]              SIGKILL; of all, if none is named
-start [MEMBER ...]             start what does not run
-pause MEMBER ...               SIGSTOP
-resume MEMBER ...              SIGCONT
-partition A [B] [| C D]        no group hears of another; who is in none forms the last one
-cut FROM TO                    what FROM sends does not reach TO
-slow-disk MEMBER SECONDS       each sync takes longer
-full-disk MEMBER               no space is left
-skew MEMBER SECONDS            its wall clock jumps; 0: it is right again
-heal                           undo everything, and wait until all are healthy
-wait SECONDS                   for scripts
+status                         show each member's state, role and faults
+kill [MEMBER ...]              send SIGKILL (default: to all members)
+start [MEMBER ...]             start stopped members
+pause MEMBER ...               send SIGSTOP
+resume MEMBER ...              send SIGCONT
+partition A [B] [| C D]        isolate the groups; the remaining members form another group
+cut FROM TO                    block traffic from FROM to TO
+slow-disk MEMBER SECONDS       delay each fsync
+full-disk MEMBER               fill the member's disk
+skew MEMBER SECONDS            shift the member's wall clock; 0 resets it
+heal                           revert all faults, and wait until all members are healthy
+wait SECONDS                   sleep (for scripts)
 quit                           stop the cluster
-MEMBER is m1, m2, ... or `leader`. What follows a # is ignored.
+MEMBER is m1, m2, ... or `leader`. A # starts a comment.
 """
 
 Say = Callable[[str], None]
 
 
 class CommandRefused(KvstoreError):
-    """The line is no command, or cannot be done now; the text says why."""
+    """The command is invalid, or cannot be executed now; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Console:
-    """The commands, on one cluster."""
+    """Executes commands on one cluster."""
 
     cluster: Cluster
     say: Say
 
     def obey(self, line: str) -> bool:
-        """Do what `line` says; return whether to go on.
+        """Execute `line`; return False if it is `quit`.
 
         Raises:
-            CommandRefused: nothing was done.
+            CommandRefused: the command was not executed.
         """
         words = line.partition("#")[0].split()
         if not words:
@@ -53,7 +53,7 @@ class Console:
             return False
         command = _COMMANDS.get(name)
         if command is None:
-            raise CommandRefused(f"no command {name!r}; `help` lists them")
+            raise CommandRefused(f"unknown command {name!r}; `help` lists them")
         try:
             command(self, arguments)
         except CommandRefused:
@@ -69,7 +69,7 @@ class Console:
         self.say(HELP.rstrip())
 
     def status(self, _arguments: Sequence[str]) -> None:
-        """Say how each member is."""
+        """Print the state of each member."""
         leader = self.cluster.leader_now()
         for member in self.cluster.members:
             state = (
@@ -79,7 +79,7 @@ class Console:
                 if member.is_paused
                 else "healthy"
                 if member.is_healthy()
-                else "not answering"
+                else "not responding"
             )
             role = ", leads" if member is leader else ""
             broken = "".join(f", {fault}" for fault in member.faults)
@@ -88,27 +88,27 @@ class Console:
             self.say(f"cut: {source} to {target}")
 
     def kill(self, arguments: Sequence[str]) -> None:
-        """End members as crashes would."""
+        """Kill members with SIGKILL."""
         self.cluster.kill(*self._members(arguments))
 
     def start(self, arguments: Sequence[str]) -> None:
-        """Start what does not run."""
+        """Start members that are not running."""
         members = self._members(arguments) or self.cluster.members
         started = [member for member in members if not member.is_running]
         for member in started:
             member.start()
-        for member in started:  # a member is ready once a majority runs
+        for member in started:  # a member is ready only once a quorum is running
             member.wait_until_ready()
 
     def pause(self, arguments: Sequence[str]) -> None:
-        """Stop members where they are."""
+        """Suspend members with SIGSTOP."""
         for member in self._some_members(arguments):
             if not member.is_running:
-                raise CommandRefused(f"{member.name} does not run")
+                raise CommandRefused(f"{member.name} is not running")
             member.pause()
 
     def resume(self, arguments: Sequence[str]) -> None:
-        """Let them go on."""
+        """Resume paused members."""
         for member in self._some_members(arguments):
             member.resume()
 
@@ -121,37 +121,37 @@ class Console:
         self.cluster.partition(*groups)
 
     def cut(self, arguments: Sequence[str]) -> None:
-        """Cut one direction: hold back all that one member sends to another."""
+        """Block the traffic from one member to another, in that direction only."""
         source, target = self._exactly(arguments, "cut FROM TO")
         one, other = self._member(source), self._member(target)
         if one is other:
-            raise CommandRefused("nobody is cut off from itself")
+            raise CommandRefused("cannot cut a member off from itself")
         self.cluster.cut(one, other)
 
     def slow_disk(self, arguments: Sequence[str]) -> None:
-        """Make a member's syncs slow."""
+        """Delay a member's fsyncs."""
         name, seconds = self._exactly(arguments, "slow-disk MEMBER SECONDS")
         member = self._member(name)
         if not member.is_running:
-            raise CommandRefused(f"{member.name} does not run")
+            raise CommandRefused(f"{member.name} is not running")
         member.slow_disk(_seconds(seconds))
 
     def full_disk(self, arguments: Sequence[str]) -> None:
-        """Leave members no space."""
+        """Fill the disks of members."""
         for member in self._some_members(arguments):
             member.fill_disk()
 
     def skew(self, arguments: Sequence[str]) -> None:
-        """Make a member's clock jump."""
+        """Shift a member's wall clock."""
         name, seconds = self._exactly(arguments, "skew MEMBER SECONDS")
         self._member(name).skew(_seconds(seconds, is_signed=True))
 
     def heal(self, _arguments: Sequence[str]) -> None:
-        """Undo everything."""
+        """Revert all faults."""
         self.cluster.heal()
 
     def wait(self, arguments: Sequence[str]) -> None:
-        """Do nothing for a while."""
+        """Sleep for the given number of seconds."""
         if len(arguments) != 1:
             raise CommandRefused("wait SECONDS")
         time.sleep(_seconds(arguments[0]))
@@ -165,14 +165,14 @@ class Console:
             if member.name == name:
                 return member
         names = ", ".join(member.name for member in self.cluster.members)
-        raise CommandRefused(f"no member {name!r}; there are {names}, and `leader`")
+        raise CommandRefused(f"unknown member {name!r}; choose from {names}, and `leader`")
 
     def _members(self, names: Sequence[str]) -> list[Member]:
         return [self._member(name) for name in names]
 
     def _some_members(self, names: Sequence[str]) -> list[Member]:
         if not names:
-            raise CommandRefused("which member?")
+            raise CommandRefused("a member is required")
         return self._members(names)
 
     def _exactly(self, arguments: Sequence[str], usage: str) -> tuple[str, str]:

@@ -6,11 +6,11 @@ from kvstore.check import Recorder
 from kvstore.check.recorder import OpenBand
 from kvstore.testing.cluster import Cluster
 
-_LOOK_EVERY_S = 0.2
+_LEADER_POLL_S = 0.2
 
 
 class Leadership:
-    """A thread that checks which member leads, from `start` to `stop`."""
+    """A thread that polls for the leader, and records each term as a band of the history."""
 
     def __init__(self, cluster: Cluster, recorder: Recorder) -> None:
         self._cluster = cluster
@@ -20,20 +20,20 @@ class Leadership:
         self._seen: tuple[str, int] | None = None
         self._band: OpenBand | None = None
         self.terms = 0
-        """How many terms were seen."""
+        """The number of terms observed."""
 
     def start(self) -> None:
-        """Begin to look."""
+        """Start polling."""
         self._thread.start()
 
     def stop(self) -> None:
-        """End the last band."""
+        """Stop polling, and end the last band."""
         self._stopping.set()
         self._thread.join()
         self._now_is(None)
 
     def _run(self) -> None:
-        while not self._stopping.wait(_LOOK_EVERY_S):
+        while not self._stopping.wait(_LEADER_POLL_S):
             leader = self._cluster.leader_now()
             status = leader.status() if leader is not None else None
             if leader is None or status is None:

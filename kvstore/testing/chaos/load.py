@@ -1,4 +1,4 @@
-"""Runs clients and watches while a cluster is broken, then judges what they saw."""
+"""Runs clients and watches while faults are injected, then checks the recorded history."""
 
 import random
 from collections.abc import Callable, Mapping, Sequence
@@ -20,14 +20,14 @@ from kvstore.testing.waiting import wait_until
 HISTORY_FILE = "history.jsonl"
 TIMELINE_FILE = "timeline.html"
 HEAL_S = 90.0
-"""After healing, the cluster has this long to be healthy, and watches to see everything."""
+"""The time after healing within which the cluster must be healthy and watches must catch up."""
 _TIMEOUT_S = 3.0
-"""After this time without an answer, a client records an unknown outcome."""
+"""The request timeout, after which a client records an unknown outcome."""
 _AWAY_S = (0.0, 1.0, 3.0)
 _BACK = (0, 0, 30, 300, 3000)
-"""How many revisions a watch goes back when it moves to another member."""
+"""The numbers of revisions by which a watch may rewind when it moves to another member."""
 _OK_PER_SECOND_MIN = 1.0
-"""A run with fewer successful operations a second proves nothing."""
+"""A run with fewer successful operations per second proves nothing."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,9 +36,9 @@ class ChaosResult:
 
     report: Report
     problems: tuple[str, ...]
-    """Problems that the history does not show: a member that stays down, unequal hashes …"""
+    """Problems outside the history, such as a member that stays down or unequal hashes."""
     counts: Mapping[str, int] = field(default_factory=dict)
-    """How often each fault happened, and how many terms were seen."""
+    """The number of faults of each kind, and of terms observed."""
     history_file: Path
     timeline_file: Path
 
@@ -49,7 +49,7 @@ class ChaosResult:
 
 
 class Load:
-    """Clients and watches of one cluster, and the history of what they see."""
+    """The clients and watches of one cluster, and the history that they record."""
 
     def __init__(
         self,
@@ -60,10 +60,10 @@ class Load:
         pause_s: float = 0.1,
         asks_progress: bool = True,
     ) -> None:
-        """Prepare clients of a cluster whose members run."""
+        """Prepare the clients for a running cluster."""
         self.recorder = SharedRecorder()
         self.problems: list[str] = []
-        """Problems that the history does not show."""
+        """Problems outside the history."""
         self._cluster = cluster
         self._asks_progress = asks_progress
         self._began = self.recorder.now()
@@ -96,11 +96,11 @@ class Load:
 
     @property
     def elapsed_s(self) -> float:
-        """Seconds since the clients were made."""
+        """Seconds since the clients were created."""
         return self.recorder.now() - self._began
 
     def run(self, happens: Callable[[], None]) -> None:
-        """Let the clients send requests while `happens` runs; then check the cluster."""
+        """Run the clients during `happens`; then heal the cluster and verify its final state."""
         self._leadership.start()
         for watch in self._watches:
             watch.start()
@@ -122,7 +122,7 @@ class Load:
             member.close()
 
     def move_a_watch(self) -> None:
-        """Move the next watch to another member, and let all watches ask for their progress."""
+        """Move the next watch to another member, and send a progress request on all watches."""
         self._watches[self._moves % len(self._watches)].move(
             away_s=self._rng.choice(_AWAY_S), back=self._rng.choice(_BACK)
         )
@@ -138,7 +138,7 @@ class Load:
             if client.failure is not None:
                 self.problems.append(f"client {client.name} failed: {client.failure!r}")
 
-    # --- the end
+    # --- final state
 
     def _look_at_the_end(self) -> None:
         try:
@@ -156,14 +156,14 @@ class Load:
                     what=f"{watch.name} to see revision {last}",
                 )
         except (MemberDidNotStart, TimeoutError) as problem:
-            self.problems.append(f"when all faults were over: {problem}")
+            self.problems.append(f"after healing: {problem}")
 
     def _compare_hashes(self, revision: int) -> None:
-        """All members have equal content at one revision (etcd's own corruption check)."""
+        """Check that all members have the same hash at `revision`, like etcd's corruption check."""
         found: dict[str, KeyspaceHash] = {}
 
         def are_comparable() -> bool:
-            # A member answers from its applied state, which may be behind what is committed.
+            # A member hashes its applied state, which may lag behind the commit index.
             for endpoint, client in self._members.items():
                 try:
                     found[endpoint] = client.hash_kv(revision)
@@ -175,17 +175,17 @@ class Load:
         if len({hashed.hash for hashed in found.values()}) > 1:
             self.problems.append(f"members differ at revision {revision}: {found}")
 
-    # --- the judgement
+    # --- the verdict
 
     def judged(
         self, directory: Path, *, check_s: float = 600.0, counts: Mapping[str, int] | None = None
     ) -> ChaosResult:
-        """Judge the history, and write it and its picture."""
+        """Check the history, and write it and its timeline to `directory`."""
         history = self.recorder.history()
         budget = Budget(1 << 62, seconds=check_s, clock=SystemClock())
         directory.mkdir(parents=True, exist_ok=True)
         history_file = directory / HISTORY_FILE
-        # Written first: if the checker fails, the evidence has to be there.
+        # Written first, so that the history survives a crash of the checker.
         history_file.write_text("".join(write_history(history)), encoding="utf-8")
         report = check(history, budget=budget)
         timeline_file = directory / TIMELINE_FILE
@@ -203,7 +203,7 @@ class Load:
 
 
 def wait_for_read(client: RecordingClient) -> int:
-    """Read everything, linearizably, as soon as that works; return the revision."""
+    """Retry a linearizable read of all keys until it succeeds; return its revision."""
     revisions: list[int] = []
 
     def is_read() -> bool:
@@ -213,5 +213,5 @@ def wait_for_read(client: RecordingClient) -> int:
             return False
         return True
 
-    wait_until(is_read, timeout_s=HEAL_S, what="a read of everything")
+    wait_until(is_read, timeout_s=HEAL_S, what="a read of all keys")
     return revisions[0]

@@ -1,4 +1,4 @@
-"""The whole run: start, break, record, heal, judge, draw."""
+"""A complete chaos run: start a cluster, inject faults under load, heal, and check."""
 
 import threading
 from collections.abc import Callable, Collection
@@ -28,17 +28,17 @@ class ChaosPlan:
     kinds: Collection[FaultKind] = tuple(FaultKind)
     key_clients: int = 5
     pause_s: float = 0.1
-    """The average pause of a client between two requests."""
+    """A client's mean pause between requests."""
     asks_progress: bool = True
-    """Whether watches keep asking for their progress."""
+    """Whether watches send progress requests."""
     check_s: float = 600.0
-    """How long the checker may search."""
+    """The checker's time limit."""
     directory: Path = Path()
-    """Where history and timeline are written."""
+    """The directory for the history and the timeline."""
 
 
 def run_chaos(plan: ChaosPlan, say: Say = lambda _: None) -> ChaosResult:
-    """Run it all; `say` gets a line for each thing that happens.
+    """Execute the plan; `say` receives one line per event.
 
     Raises:
         MemberDidNotStart: the cluster did not start.
@@ -75,7 +75,7 @@ def run_chaos(plan: ChaosPlan, say: Say = lambda _: None) -> ChaosResult:
 
 
 class _Breaking:
-    """Carries out the schedule while clients use the cluster."""
+    """Executes the fault schedule while clients use the cluster."""
 
     def __init__(
         self,
@@ -93,13 +93,13 @@ class _Breaking:
         self.counts: dict[str, int] = {kind.value: 0 for kind in kinds}
 
     def run(self) -> None:
-        """Inflict one step after the other, and heal each before the next."""
+        """Inject the steps in order, and heal each before the next."""
         resting = threading.Event()
         load = self._load
         for step in self._steps():
             resting.wait(max(0.0, step.starts_s - load.elapsed_s))
             if load.elapsed_s > self._plan.duration_s:
-                break  # the cluster took long to heal, and the time is up
+                break  # healing has used up the remaining time
             self._carry_out(step, resting)
             load.move_a_watch()
         resting.wait(max(0.0, self._plan.duration_s - load.elapsed_s))

@@ -1,4 +1,4 @@
-"""Draws from a seed which faults happen, when, and to which member. Pure."""
+"""Derives a deterministic fault schedule from a seed: which fault, when, and on which member."""
 
 import random
 from collections.abc import Collection, Iterator
@@ -7,30 +7,30 @@ from enum import StrEnum
 from itertools import chain
 
 LEADER = 0
-"""Stands for a member's number: the member that leads when the fault begins."""
+"""In place of a member number: the member that is leader when the fault begins."""
 
 
 class FaultKind(StrEnum):
     """The kinds of faults."""
 
     KILL = "kill"
-    """SIGKILL; it is started again at the end of the step."""
+    """SIGKILL; the member is restarted at the end of the step."""
     KILL_ALL = "kill-all"
-    """SIGKILL of every member at once."""
+    """SIGKILL of all members at the same time."""
     PAUSE = "pause"
     """SIGSTOP."""
     ISOLATE = "isolate"
-    """Cut off from all others."""
+    """The member is partitioned from all others."""
     DEAF = "deaf"
-    """It can send to the others, but receives nothing."""
+    """The member can send, but receives nothing."""
     MUTE = "mute"
-    """It receives, but nothing that it sends arrives."""
+    """The member receives, but nothing that it sends arrives."""
     BRIDGE = "bridge"
-    """Only this member is connected to all others."""
+    """All other members are partitioned from each other, but stay connected to this one."""
     SLOW_DISK = "slow-disk"
     FULL_DISK = "full-disk"
     SKEW = "skew"
-    """Its wall clock jumps."""
+    """The member's wall clock jumps."""
 
 
 _WANTS_SEVERAL = frozenset({FaultKind.ISOLATE, FaultKind.DEAF, FaultKind.MUTE, FaultKind.BRIDGE})
@@ -51,7 +51,7 @@ class Fault:
     member: int
     """The member's number, from 1, or `LEADER`."""
     amount: float = 0.0
-    """By how many seconds a clock jumps, or a sync takes longer."""
+    """The clock offset or the fsync delay, in seconds."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,7 +59,7 @@ class Step:
     """Faults that begin together and are healed together."""
 
     starts_s: float
-    """Since the start of the run."""
+    """Seconds since the start of the run."""
     lasts_s: float
     faults: tuple[Fault, ...]
 
@@ -67,9 +67,9 @@ class Step:
 def schedule(
     seed: int, *, duration_s: float, members: int, kinds: Collection[FaultKind]
 ) -> Iterator[Step]:
-    """Yield the steps of a run, the last one over before `duration_s`.
+    """Yield the steps of a run, all of which end before `duration_s`.
 
-    Every kind comes once before any comes again. No member has two faults at once.
+    Every kind of fault occurs once before any repeats. No member has two faults at the same time.
     """
     possible = [kind for kind in FaultKind if kind in kinds]
     if members == 1:
@@ -96,7 +96,7 @@ def schedule(
 
 
 def _leaves_room(fault: Fault) -> bool:
-    """Whether a second fault fits beside this one, and certainly hits another member."""
+    """Whether a second fault can be added that is certain to hit a different member."""
     return fault.kind is not FaultKind.KILL_ALL and fault.member != LEADER
 
 
