@@ -7,7 +7,7 @@ Item = TypeVar("Item")
 
 
 def components(
-    things: Sequence[Item], names_of: Callable[[Item], Iterable[str]]
+    items: Sequence[Item], names_of: Callable[[Item], Iterable[str]]
 ) -> list[tuple[str, list[Item]]]:
     """Group items that share a name, directly or transitively.
 
@@ -23,12 +23,12 @@ def components(
         return name
 
     firsts = []
-    for thing in things:
-        names = list(names_of(thing)) or [""]
+    for item in items:
+        names = list(names_of(item)) or [""]
         firsts.append(names[0])
         for name in names:
             parent[root(name)] = root(names[0])
     groups: dict[str, tuple[str, list[Item]]] = {}
-    for thing, first in zip(things, firsts, strict=True):
-        groups.setdefault(root(first), (first, []))[1].append(thing)
+    for item, first in zip(items, firsts, strict=True):
+        groups.setdefault(root(first), (first, []))[1].append(item)
     return list(groups.values())

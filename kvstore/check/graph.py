@@ -37,12 +37,12 @@ class Graph:
         """Yield the edges of these kinds that leave `node`."""
         return (edge for edge in self._edges.get(node, {}).values() if edge.kind in kinds)
 
-    def knots(self, kinds: Collection[str]) -> list[frozenset[Node]]:
+    def strong_components(self, kinds: Collection[str]) -> list[frozenset[Node]]:
         """Return the strongly connected components that have a cycle of these kinds (Tarjan)."""
         walk = _Walk(lambda node: self.edges_from(node, kinds))
         for start in self._edges:
             walk.visit(start)
-        return walk.knots
+        return walk.strong_components
 
     def shortest_path(
         self, start: Node, goal: Node, kinds: Collection[str], inside: Collection[Node]
@@ -72,9 +72,9 @@ class Graph:
         """
         best: list[Edge] | None = None
         tries = _TRIES_MAX
-        for knot in self.knots({*first, *rest}):
-            for edge in self._inside(knot, first):
-                path = self.shortest_path(edge.target, edge.source, rest, knot)
+        for component in self.strong_components({*first, *rest}):
+            for edge in self._inside(component, first):
+                path = self.shortest_path(edge.target, edge.source, rest, component)
                 if path is not None and (best is None or len(path) + 1 < len(best)):
                     best = [edge, *path]
                 tries -= 1
@@ -82,10 +82,10 @@ class Graph:
                     return best
         return best
 
-    def _inside(self, knot: frozenset[Node], kinds: Collection[str]) -> Iterable[Edge]:
-        for node in sorted(knot):
+    def _inside(self, component: frozenset[Node], kinds: Collection[str]) -> Iterable[Edge]:
+        for node in sorted(component):
             for edge in self.edges_from(node, kinds):
-                if edge.target in knot:
+                if edge.target in component:
                     yield edge
 
 
@@ -102,7 +102,7 @@ class _Walk:
     """Tarjan's algorithm, iterative because a long cycle would exceed the recursion limit."""
 
     def __init__(self, edges_from: Callable[[Node], Iterator[Edge]]) -> None:
-        self.knots: list[frozenset[Node]] = []
+        self.strong_components: list[frozenset[Node]] = []
         self._edges_from = edges_from
         self._index: dict[Node, int] = {}
         self._low: dict[Node, int] = {}
@@ -136,8 +136,8 @@ class _Walk:
             parent = self._path[-1][0]
             self._low[parent] = min(self._low[parent], self._low[node])
         if self._low[node] == self._index[node]:
-            knot = [self._waiting.popitem()[0]]
-            while knot[-1] != node:
-                knot.append(self._waiting.popitem()[0])
-            if len(knot) > 1:
-                self.knots.append(frozenset(knot))
+            component = [self._waiting.popitem()[0]]
+            while component[-1] != node:
+                component.append(self._waiting.popitem()[0])
+            if len(component) > 1:
+                self.strong_components.append(frozenset(component))

@@ -258,7 +258,8 @@ class _Reader:
         return History(
             operations=tuple(self._operations),
             watches=tuple(
-                replace(watch, responses=tuple(told)) for watch, told in self._watches.values()
+                replace(watch, responses=tuple(received))
+                for watch, received in self._watches.values()
             ),
             bands=tuple(self._bands),
             is_complete="complete" not in self._header or flag(self._header, "complete"),

@@ -98,9 +98,9 @@ def apply(keyspace: Keyspace, kind: str, arguments: Fields) -> Applied | None:
         case "revoke":
             return _revoke(keyspace, integer(arguments, "id"))
         case _:
-            turn = _Turn(keyspace)
-            response = turn.request(kind, arguments)
-            return None if response is None else turn.applied(response)
+            execution = _Execution(keyspace)
+            response = execution.request(kind, arguments)
+            return None if response is None else execution.applied(response)
 
 
 def attached(keyspace: Keyspace, lease: int) -> list[str]:
@@ -111,13 +111,13 @@ def attached(keyspace: Keyspace, lease: int) -> list[str]:
 def _revoke(keyspace: Keyspace, lease: int) -> Applied | None:
     if lease not in keyspace.leases:
         return None
-    turn = _Turn(replace(keyspace, leases=keyspace.leases - {lease}))
+    execution = _Execution(replace(keyspace, leases=keyspace.leases - {lease}))
     for key in attached(keyspace, lease):
-        turn.delete(key)
-    return turn.applied({})
+        execution.delete(key)
+    return execution.applied({})
 
 
-class _Turn:
+class _Execution:
     """The execution of one request. Its writes share one revision, and its reads see them."""
 
     def __init__(self, keyspace: Keyspace) -> None:
@@ -221,10 +221,10 @@ def _compares(compare: Fields, found: KeyValue) -> bool:
             actual = found.lease
         case other:
             raise MalformedHistory(f"unknown compare target {other!r}")
-    return _stands(actual, text(compare, "operator", "="), wanted)
+    return _evaluate(actual, text(compare, "operator", "="), wanted)
 
 
-def _stands(actual: int | str, operator: str, wanted: Json) -> bool:
+def _evaluate(actual: int | str, operator: str, wanted: Json) -> bool:
     if operator == "=":
         return actual == wanted
     if operator == "!=":

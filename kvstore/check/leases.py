@@ -24,7 +24,7 @@ class _Lease:
     """Each renewal, with its TTL in seconds."""
     revoked: float = float("inf")
     """The earliest time at which a client's revoke can have taken effect."""
-    deaths: list[tuple[float, Operation | None, str]] = field(default_factory=list)
+    endings: list[tuple[float, Operation | None, str]] = field(default_factory=list)
     """Each observation that the lease is gone: the time, the operation, and a description."""
     uses: list[Operation] = field(default_factory=list)
     """Operations that succeed only while the lease exists."""
@@ -36,7 +36,7 @@ def check_leases(history: History, replay: Replay | None, *, drift_s: float = 0.
     if replay is not None:
         _add_deleted_keys(leases, history, replay)
     for number, lease in sorted(leases.items()):
-        problem = _cut_short(number, lease, drift_s) or _risen(number, lease)
+        problem = _expired_early(number, lease, drift_s) or _resurrected(number, lease)
         if problem is not None:
             return problem
     return Finding(guarantee=GUARANTEE, verdict=Verdict.HOLDS, summary=f"on {len(leases)} leases")
@@ -52,9 +52,9 @@ def _leases(history: History) -> dict[int, _Lease]:
                 lease = leases[integer(operation.arguments, "id")]
                 lease.revoked = min(lease.revoked, operation.invoked)
                 if operation.outcome is Outcome.OK:
-                    lease.deaths.append((operation.returned, operation, "its revoke returned"))
+                    lease.endings.append((operation.returned, operation, "its revoke returned"))
             case "grant" | "keep_alive" | "time_to_live" if operation.outcome is Outcome.OK:
-                _told(leases[integer(operation.arguments, "id")], operation)
+                _record_ttl(leases[integer(operation.arguments, "id")], operation)
             case "put" if operation.outcome is Outcome.OK:
                 if number := integer(operation.arguments, "lease", 0):
                     leases[number].uses.append(operation)
@@ -63,50 +63,50 @@ def _leases(history: History) -> dict[int, _Lease]:
     return leases
 
 
-def _told(lease: _Lease, operation: Operation) -> None:
+def _record_ttl(lease: _Lease, operation: Operation) -> None:
     ttl = operation.fields.get("ttl", operation.arguments.get("ttl"))
     if not isinstance(ttl, int | float):
         return
     if operation.kind == "time_to_live":
         if ttl < 0:
-            lease.deaths.append((operation.returned, operation, "its TTL was negative"))
+            lease.endings.append((operation.returned, operation, "its TTL was negative"))
         else:
             lease.uses.append(operation)
     elif ttl > 0:
         lease.renewals.append((operation, ttl))
         lease.uses.append(operation)
     else:
-        lease.deaths.append((operation.returned, operation, "a keep-alive found it expired"))
+        lease.endings.append((operation.returned, operation, "a keep-alive found it expired"))
 
 
 def _add_deleted_keys(leases: dict[int, _Lease], history: History, replay: Replay) -> None:
     """Record as expiries the revisions that deleted a lease's keys without a client request."""
     by_clients = {o.fields.get("revision") for o in history.operations if o.kind != "get"}
-    told: dict[int, tuple[float, str]] = {}
+    first_seen: dict[int, tuple[float, str]] = {}
     for watch in history.watches:
         for response in watch.responses:
             for revision in _revisions(response):
                 sighting = (response.time, f"watch {watch.name}")
-                told[revision] = min(told.get(revision, sighting), sighting)
+                first_seen[revision] = min(first_seen.get(revision, sighting), sighting)
     unknown = any(
         o.outcome is Outcome.UNKNOWN and o.kind in {"delete", "txn"} for o in history.operations
     )
     for revision, effects in replay.effects.items():
-        if revision in by_clients or revision not in told or unknown:
+        if revision in by_clients or revision not in first_seen or unknown:
             continue
         for effect in effects:
             if effect.after is None and effect.before is not None and effect.before.lease:
-                time, who = told[revision]
+                time, who = first_seen[revision]
                 how = f"{who} saw its key {effect.key!r} deleted at revision {revision}"
-                leases[effect.before.lease].deaths.append((time, None, how))
+                leases[effect.before.lease].endings.append((time, None, how))
 
 
 def _revisions(response: WatchResponse) -> Iterator[int]:
     return (event.revision for event in response.events)
 
 
-def _cut_short(number: int, lease: _Lease, drift_s: float) -> Finding | None:
-    for time, witness, how in lease.deaths:
+def _expired_early(number: int, lease: _Lease, drift_s: float) -> Finding | None:
+    for time, evidence, how in lease.endings:
         if lease.revoked < time:
             continue
         for renewal, ttl in lease.renewals:
@@ -115,16 +115,16 @@ def _cut_short(number: int, lease: _Lease, drift_s: float) -> Finding | None:
             if renewal.invoked < time < promised:
                 return _violation(
                     f"lease {number} was valid until {promised:.6f} s, but gone at {time:.6f} s",
-                    [renewal, witness],
+                    [renewal, evidence],
                     how,
                 )
     return None
 
 
-def _risen(number: int, lease: _Lease) -> Finding | None:
-    if not lease.deaths:
+def _resurrected(number: int, lease: _Lease) -> Finding | None:
+    if not lease.endings:
         return None
-    time, witness, how = min(lease.deaths, key=lambda death: death[0])
+    time, evidence, how = min(lease.endings, key=lambda ending: ending[0])
     for use in lease.uses:
         # An id may be granted again once the lease is gone.
         if use.kind == "grant" or any(
@@ -134,7 +134,7 @@ def _risen(number: int, lease: _Lease) -> Finding | None:
         if use.invoked > time:
             return _violation(
                 f"lease {number} was gone at {time:.6f} s, but exists again for #{use.index}",
-                [witness, use],
+                [evidence, use],
                 how,
             )
     return None

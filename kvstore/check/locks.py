@@ -31,10 +31,10 @@ class _Hold:
 def check_locks(history: History) -> Finding:
     """Check all `lock` and `unlock` operations."""
     taken = [o for o in history.operations if o.kind == "lock" and o.outcome is Outcome.OK]
-    lets_go = _Releases(history)
+    releases = _Releases(history)
     groups = components(taken, lambda o: (text(o.arguments, "name"),))
     for name, locks in groups:
-        holds = [lets_go.hold(lock) for lock in locks]
+        holds = [releases.hold(lock) for lock in locks]
         for problem in (_overlap(name, holds), _token(name, holds)):
             if problem is not None:
                 return problem

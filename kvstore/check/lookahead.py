@@ -34,24 +34,24 @@ class Lookahead:
             revision = revision_of(operation)
             if revision is not None:
                 for fields in key_values(operation.fields):
-                    _note(seen, fields)
-                self._note_result(operation, revision, is_write=bool(has_written(operation)))
+                    _record(seen, fields)
+                self._record_result(operation, revision, is_write=bool(has_written(operation)))
         for watch in history.watches:
             for event in watch.events:
                 if event.create_revision and event.version:
                     known = _Seen(event.revision, event.create_revision, event.version)
                     seen[event.key].add(known)
-        self._note_absent(history, {*seen, *self._put, *self._deleted})
+        self._record_absent(history, {*seen, *self._put, *self._deleted})
         self._seen = {key: sorted(versions) for key, versions in seen.items()}
         for revisions in (*self._absent.values(), *self._put.values(), *self._deleted.values()):
             revisions.sort()
 
-    def _note_result(self, operation: Operation, revision: int, *, is_write: bool) -> None:
+    def _record_result(self, operation: Operation, revision: int, *, is_write: bool) -> None:
         if is_write:
             for kind, key in _writes(operation.kind, operation.arguments, operation.fields):
                 (self._put if kind == "put" else self._deleted)[key].append(revision)
 
-    def _note_absent(self, history: History, names: set[str]) -> None:
+    def _record_absent(self, history: History, names: set[str]) -> None:
         """Record the keys that a read of the current revision covered but did not return."""
         for operation in history.operations:
             revision = revision_of(operation)
@@ -95,7 +95,7 @@ class Lookahead:
         return None if effect.after.version + known > following.version else ends
 
 
-def _note(seen: Mapping[str, set[_Seen]], fields: Fields) -> None:
+def _record(seen: Mapping[str, set[_Seen]], fields: Fields) -> None:
     key = fields.get("key")
     numbers = [fields.get(name) for name in ("mod_revision", "create_revision", "version")]
     if isinstance(key, str) and all(isinstance(number, int) for number in numbers):

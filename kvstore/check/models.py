@@ -66,11 +66,11 @@ def _register_step(operation: Operation) -> Callable[[Boxed], Boxed | None]:
             return lambda _state: written
         case "cas":
             old, new = (_argument(operation, "old"),), (_argument(operation, "new"),)
-            said = operation.result if is_known else None
+            reported = operation.result if is_known else None
 
             def step(state: Boxed) -> Boxed | None:
                 fits = state == old
-                if isinstance(said, bool) and said is not fits:
+                if isinstance(reported, bool) and reported is not fits:
                     return None
                 return new if fits else state
 

@@ -8,7 +8,7 @@ from kvstore.check.history import FOREVER, History, Operation
 from kvstore.check.store_evidence import REPLAYED, Sighting, is_serializable, revision_of, sightings
 
 
-class Broken(Exception):
+class Violation(Exception):
     """A guarantee is violated; carries the content of the finding."""
 
     def __init__(self, summary: str, operations: Sequence[int | None], *steps: str) -> None:
@@ -26,7 +26,7 @@ class Floor(NamedTuple):
     sighting: Sighting | None
 
 
-class Knowledge:
+class ObservedRevisions:
     """An index of when each revision was first observed by a client."""
 
     def __init__(self, history: History) -> None:
@@ -52,7 +52,7 @@ class Knowledge:
         place = bisect_left(self._revisions, revision)
         return self._first_times[place] if place < len(self._first_times) else FOREVER
 
-    def witness(self, revision: int) -> Sighting | None:
+    def first_sighting(self, revision: int) -> Sighting | None:
         """Return the first observation of this revision, or of the next higher one."""
         place = bisect_left(self._revisions, revision)
         return self._by_revision[place] if place < len(self._by_revision) else None
@@ -70,7 +70,7 @@ class Knowledge:
         return floors
 
 
-def check_floors(history: History, knowledge: Knowledge) -> None:
+def check_floors(history: History, observed: ObservedRevisions) -> None:
     """Check that no response is older than a revision observed before its request.
 
     Raises:
@@ -81,16 +81,16 @@ def check_floors(history: History, knowledge: Knowledge) -> None:
         # A lock reports its key's revision, not the store's, and may do so much later.
         if revision is None or operation.kind not in REPLAYED or is_serializable(operation):
             continue
-        floor = knowledge.floor(operation)
+        floor = observed.floor(operation)
         if revision < floor.revision:
             raise stale(operation, floor, f"returned revision {revision}")
 
 
-def stale(operation: Operation, floor: Floor, what: str) -> Broken:
+def stale(operation: Operation, floor: Floor, what: str) -> Violation:
     """Return the violation for an operation that did `what` after `floor` was observed."""
     known = floor.sighting
     assert known is not None, "revision 0 is below every response"
-    return Broken(
+    return Violation(
         f"#{operation.index} ({operation.kind}) {what}, but {known.by} observed revision "
         f"{floor.revision} before it was invoked",
         [known.operation, operation.index],
@@ -119,7 +119,7 @@ def check_members(history: History) -> None:
                     highest, before = revision, returned[place].index
                 place += 1
             if (revision_of(read) or 0) < highest:
-                raise Broken(
+                raise Violation(
                     f"member {member} went back from revision {highest} to {revision_of(read)} "
                     f"between two serializable reads",
                     [before, read.index],

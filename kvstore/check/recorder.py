@@ -114,7 +114,8 @@ class Recorder:
         return History(
             operations=tuple(self._operations),
             watches=tuple(
-                replace(watch, responses=tuple(told)) for watch, told in self._watches.values()
+                replace(watch, responses=tuple(responses))
+                for watch, responses in self._watches.values()
             ),
             bands=tuple(self._bands),
             is_complete=self._is_complete,

@@ -81,13 +81,13 @@ def check(history: History, *, models: Sequence[str] = (), budget: Budget | None
         applicable for applicable in CHECKS.values() if applicable.applies(history, kinds)
     ]
     findings = [finding for one in chosen for finding in one.run(history, budget)]
-    judged = frozenset().union(*(one.kinds for one in chosen))
-    if unjudged := sorted(kinds - judged):
+    covered = frozenset().union(*(one.kinds for one in chosen))
+    if uncovered := sorted(kinds - covered):
         findings.append(
             Finding(
                 guarantee="all operations",
                 verdict=Verdict.UNKNOWN,
-                summary=f"no check covers operations of the kinds {', '.join(unjudged)}",
+                summary=f"no check covers operations of the kinds {', '.join(uncovered)}",
             )
         )
     return Report(history, tuple(findings))

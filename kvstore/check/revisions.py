@@ -19,12 +19,12 @@ from kvstore.check.history import FOREVER, History, Operation, Outcome
 from kvstore.check.json_value import Fields, Json, integer, items, mapping
 from kvstore.check.keyspace import Applied, Effect, Keyspace, agrees, apply
 from kvstore.check.lookahead import Lookahead
-from kvstore.check.real_time import Broken, Knowledge, check_floors, check_members, stale
-from kvstore.check.silence import Silence
+from kvstore.check.real_time import ObservedRevisions, Violation, check_floors, check_members, stale
 from kvstore.check.store_evidence import (
     REPLAYED,
     WRITES,
     Expiry,
+    Silence,
     contents,
     expiries,
     is_replayed,
@@ -56,7 +56,7 @@ class _Undecided(Exception):
     """Revisions alone cannot decide whether the history is valid."""
 
 
-class _Misguided(_Undecided):
+class _WrongGuess(_Undecided):
     """The replay found a mismatch that a wrong guess may have caused."""
 
     def __init__(self, why: str, key: str | None) -> None:
@@ -80,9 +80,9 @@ def check_revisions(history: History) -> tuple[Finding, Replay]:
     Raises:
         MalformedHistory: an operation cannot be interpreted.
     """
-    check, end = _judged(history)
+    check, end = _replay_with_backtracking(history)
     match end:
-        case Broken():
+        case Violation():
             finding = Finding(
                 guarantee=GUARANTEE,
                 verdict=Verdict.VIOLATED,
@@ -107,7 +107,7 @@ def check_revisions(history: History) -> tuple[Finding, Replay]:
     return finding, Replay(certain, max(certain, default=history.start_revision))
 
 
-def _judged(history: History) -> tuple["_Check", Broken | _Undecided | None]:
+def _replay_with_backtracking(history: History) -> tuple["_Check", Violation | _Undecided | None]:
     """Replay with backtracking; return the last replay and its error, or None on success."""
     banned: set[tuple[int, str]] = set()
     tries = _GUESSES_MAX
@@ -115,13 +115,13 @@ def _judged(history: History) -> tuple["_Check", Broken | _Undecided | None]:
         check = _Check(history, banned)
         try:
             check.run()
-        except _Misguided as misguided:
+        except _WrongGuess as wrong_guess:
             tries -= 1
             if tries == 0:
-                return check, misguided
-            guess = check.culprit(misguided.key)
+                return check, wrong_guess
+            guess = check.culprit(wrong_guess.key)
             banned.add((guess.revision, guess.taken))
-        except (Broken, _Undecided) as end:
+        except (Violation, _Undecided) as end:
             return check, end
         else:
             return check, None
@@ -138,7 +138,7 @@ class _Check:
         self._banned = banned
         self._guesses: list[_Guess] = []
         self._contents = contents(history)
-        self._knowledge = Knowledge(history)
+        self._observed = ObservedRevisions(history)
         self._replayed = [o for o in history.operations if is_replayed(o)]
         self._unknown = [
             o for o in self._replayed if o.outcome is Outcome.UNKNOWN and o.kind in WRITES
@@ -170,7 +170,7 @@ class _Check:
             _Undecided: a search is needed.
         """
         self._check_contents()
-        check_floors(self._history, self._knowledge)
+        check_floors(self._history, self._observed)
         check_members(self._history)
         self._group_by_revision()
         for revision, at in sorted(self._at.items()):
@@ -183,7 +183,7 @@ class _Check:
         if silent:
             raise _Undecided(f"{len(silent)} results have no revision, first #{silent[0]}")
         self._read_at_this_revision()
-        last = max((self._knowledge.last_revision, *self._contents))
+        last = max((self._observed.last_revision, *self._contents))
         for revision in range(self.state.revision + 1, last + 1):
             applied = self._write(revision)
             self.state = applied.keyspace
@@ -195,7 +195,7 @@ class _Check:
             for key, sights in keys.items():
                 if len(sights) > 1:
                     one, other = sights[:2]
-                    raise Broken(
+                    raise Violation(
                         f"revision {revision} of {key!r} was seen with two contents",
                         [one.operation, other.operation],
                         f"{one.value!r} by {one.by}",
@@ -209,7 +209,7 @@ class _Check:
                 continue
             past = integer(operation.arguments, "revision", 0) if operation.kind == "get" else 0
             if past > revision:
-                raise Broken(
+                raise Violation(
                     f"#{operation.index} read revision {past} when the store was at {revision}",
                     [operation.index],
                 )
@@ -225,7 +225,7 @@ class _Check:
         if not writers:
             return self._unknown_writer(revision, at)
         writer = writers[0]
-        floor = self._knowledge.floor(writer)
+        floor = self._observed.floor(writer)
         if floor.revision >= revision:
             raise stale(writer, floor, f"wrote revision {revision}")
         applied = apply(self.state, writer.kind, writer.arguments)
@@ -241,7 +241,7 @@ class _Check:
         )
         if unlike is not None:
             key, sight = unlike
-            raise Broken(
+            raise Violation(
                 f"revision {revision} was written by #{writer.index}, which did not do to {key!r} "
                 f"what {sight.by} saw",
                 [writer.index, sight.operation],
@@ -258,7 +258,7 @@ class _Check:
         Candidates are lease expiries, operations of unknown outcome, and the operations in `at`
         whose result does not show whether they wrote.
         """
-        limit = self._knowledge.first_seen(revision)
+        limit = self._observed.first_seen(revision)
         seen = self._contents.get(revision, {})
         silent = [o for o in at if has_written(o) is None]
         candidates: list[Operation | Expiry] = [*silent, *self._unknown, *self._expiries]
@@ -270,13 +270,13 @@ class _Check:
             and explains(applied, seen)
         ]
         if not found and self.guessed_from != FOREVER:
-            raise _Misguided(f"nothing can have written {revision=}", next(iter(seen), None))
+            raise _WrongGuess(f"nothing can have written {revision=}", next(iter(seen), None))
         if not found:
-            witness = self._knowledge.witness(revision)
-            raise Broken(
+            sighting = self._observed.first_sighting(revision)
+            raise Violation(
                 f"revision {revision} has no writer: no remaining operation can have created it",
-                [witness.operation if witness is not None else None],
-                *([f"{witness.by} observed revision {witness.revision}"] if witness else []),
+                [sighting.operation if sighting is not None else None],
+                *([f"{sighting.by} observed revision {sighting.revision}"] if sighting else []),
                 *(f"{sights[0].by} saw it change {key!r}" for key, sights in sorted(seen.items())),
             )
         found = self._undenied(revision, found)
@@ -313,7 +313,7 @@ class _Check:
             return undenied
         if self.guessed_from != FOREVER:
             return found
-        raise Broken(
+        raise Violation(
             f"watch {denials[0]} missed revision {revision}, whichever operation created it",
             [],
             *(
@@ -328,7 +328,7 @@ class _Check:
         if isinstance(candidate, Expiry):
             applied = apply(self.state, "revoke", {"id": candidate.lease})
             return applied if applied is not None and applied.effects else None
-        if self._knowledge.floor(candidate).revision >= revision:
+        if self._observed.floor(candidate).revision >= revision:
             return None
         applied = apply(self.state, candidate.kind, candidate.arguments)
         if applied is None or not applied.effects:
@@ -351,7 +351,7 @@ class _Check:
             if operation.kind in {"grant", "revoke"}:
                 if applied is None or applied.effects:
                     why = f"#{operation.index} depends on a lease that may have expired"
-                    raise _Misguided(why, None) if self._guesses else _Undecided(why)
+                    raise _WrongGuess(why, None) if self._guesses else _Undecided(why)
                 self.state = applied.keyspace
                 continue
             response = {} if applied is None else {**applied.response}
@@ -360,7 +360,7 @@ class _Check:
             if applied is None or applied.effects or not agrees(operation.fields, response):
                 raise self._unless_guessed(operation, self._disagrees(operation, applied))
 
-    def _disagrees(self, operation: Operation, applied: Applied | None) -> Broken:
+    def _disagrees(self, operation: Operation, applied: Applied | None) -> Violation:
         revision = revision_of(operation)
         if applied is None:
             why = "a correct store would have refused it then"
@@ -368,14 +368,14 @@ class _Check:
             why = "there was nothing for it to change then"
         else:
             why = f"a correct store would have returned {short(applied.response)}"
-        return Broken(
+        return Violation(
             f"the result of #{operation.index} ({operation.kind}) does not match revision {revision}",
             [*self._last_writers(operation), operation.index],
             f"#{operation.index}: {call_text(operation)} -> {short(operation.result)}",
             why,
         )
 
-    def _unless_guessed(self, operation: Operation, broken: Broken) -> Exception:
+    def _unless_guessed(self, operation: Operation, broken: Violation) -> Exception:
         """Return the error for a mismatch, which is undecided if a wrong guess may be the cause."""
         key = operation.arguments.get("key")
         is_certain = self.guessed_from == FOREVER or (
@@ -386,7 +386,7 @@ class _Check:
         )
         if is_certain:
             return broken
-        return _Misguided(broken.summary, key if isinstance(key, str) else None)
+        return _WrongGuess(broken.summary, key if isinstance(key, str) else None)
 
     def culprit(self, key: str | None) -> _Guess:
         """Return the latest guess that may have caused the mismatch on `key`."""
@@ -455,7 +455,7 @@ def _txn_has_written(arguments: Fields, result: Fields) -> bool | None:
 def _check_one_writer(revision: int, operations: list[Operation]) -> None:
     writers = [o for o in operations if has_written(o) and not is_serializable(o)]
     if len(writers) > 1:
-        raise Broken(
+        raise Violation(
             f"revision {revision} was given to {len(writers)} writes",
             [o.index for o in writers],
             *(f"#{o.index}: {call_text(o)}" for o in writers),

@@ -32,7 +32,7 @@ def shrunk(part: Part[State], budget: Budget) -> tuple[int, ...]:
         budget.steps_left -= allowed - max(attempt.steps_left, 0)
         return placed.verdict is Verdict.VIOLATED
 
-    calls = _without_the_needless(_first_failing_beginning(part.calls, fails), fails)
+    calls = _relax_irrelevant(_shortest_failing_prefix(part.calls, fails), fails)
     needed = [call for call in calls if call.completed != FOREVER]
     return tuple(c.index for c in sorted(needed, key=_invocation) if c.index is not None)
 
@@ -45,7 +45,7 @@ def _relaxed(call: Call[State]) -> Call[State]:
     return replace(call, completed=FOREVER)
 
 
-def _first_failing_beginning(
+def _shortest_failing_prefix(
     calls: Sequence[Call[State]], fails: Callable[[Sequence[Call[State]]], bool]
 ) -> Sequence[Call[State]]:
     """Return the shortest prefix of the history that is not linearizable."""
@@ -66,7 +66,7 @@ def _first_failing_beginning(
     return best
 
 
-def _without_the_needless(
+def _relax_irrelevant(
     calls: Sequence[Call[State]], fails: Callable[[Sequence[Call[State]]], bool]
 ) -> Sequence[Call[State]]:
     """Relax all operations that the failure does not need: halves first, then smaller chunks."""

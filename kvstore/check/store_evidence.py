@@ -4,13 +4,15 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from kvstore.check.history import History, Operation, Outcome
+from kvstore.base.key_range import KeyRange
+from kvstore.check.history import Event, History, Operation, Outcome, ResponseKind, Watch
 from kvstore.check.json_value import Fields, Json, flag, integer
+from kvstore.check.keyspace import Effect, key_range
 
 REPLAYED = frozenset({"put", "get", "delete", "txn", "compact", "grant", "revoke"})
 """The kinds of operations that `keyspace` can execute."""
 WRITES = frozenset({"put", "delete", "txn", "revoke"})
-_TELL_REVISIONS = REPLAYED | {"lock"}
+_REPORT_REVISIONS = REPLAYED | {"lock"}
 
 
 class Seen(NamedTuple):
@@ -66,7 +68,7 @@ def sightings(history: History) -> list[Sighting]:
     found = [
         Sighting(operation.returned, revision, operation.index, f"operation #{operation.index}")
         for operation in history.operations
-        if operation.kind in _TELL_REVISIONS and (revision := revision_of(operation)) is not None
+        if operation.kind in _REPORT_REVISIONS and (revision := revision_of(operation)) is not None
     ]
     for watch in history.watches:
         for response in watch.responses:
@@ -90,7 +92,7 @@ def contents(history: History) -> dict[int, dict[str, list[Seen]]]:
     """Return what watches and reads observed of each revision, by key."""
     found: dict[int, dict[str, list[Seen]]] = {}
 
-    def note(revision: int, key: str, seen: Seen) -> None:
+    def record(revision: int, key: str, seen: Seen) -> None:
         known = found.setdefault(revision, {}).setdefault(key, [])
         if all(other.value != seen.value for other in known):
             known.append(seen)
@@ -98,14 +100,14 @@ def contents(history: History) -> dict[int, dict[str, list[Seen]]]:
     for watch in history.watches:
         for event in watch.events:
             content = None if event.is_delete else event.value
-            note(event.revision, event.key, Seen(content, f"watch {watch.name}", None))
+            record(event.revision, event.key, Seen(content, f"watch {watch.name}", None))
     for operation in history.operations:
         if operation.outcome is Outcome.OK and not mentions(operation.arguments, _VALUELESS):
             for key_value in key_values(operation.fields):
                 revision, key = key_value.get("mod_revision"), key_value.get("key")
                 value = key_value.get("value")
                 if isinstance(revision, int) and isinstance(key, str) and isinstance(value, str):
-                    note(
+                    record(
                         revision, key, Seen(value, f"operation #{operation.index}", operation.index)
                     )
     return found
@@ -137,3 +139,56 @@ def mentions(value: Json, names: frozenset[str]) -> bool:
     if isinstance(value, Sequence) and not isinstance(value, str):
         return any(mentions(item, names) for item in value)
     return False
+
+
+@dataclass(frozen=True, slots=True)
+class _Cover:
+    """The revisions and keys for which one watch reported every change."""
+
+    watch: Watch
+    keys: KeyRange
+    first: int
+    last: int
+    received: frozenset[tuple[int, str]]
+
+    def denies(self, revision: int, effect: Effect) -> bool:
+        if not self.first <= revision <= self.last or (revision, effect.key) in self.received:
+            return False
+        is_unwanted = self.watch.no_delete if effect.after is None else self.watch.no_put
+        return not is_unwanted and effect.key.encode("utf-8", "surrogateescape") in self.keys
+
+
+class Silence:
+    """Rules out effects by the events that watches did not report.
+
+    If a watch covers a key and a revision but reported no event for them, that revision did not
+    change the key. This eliminates some of the operations that could have created the revision.
+    """
+
+    def __init__(self, history: History) -> None:
+        covers = (_cover(watch) for watch in history.watches)
+        self._covers = [cover for cover in covers if cover is not None]
+
+    def denies(self, revision: int, effects: Iterable[Effect]) -> str | None:
+        """Return a watch that would have reported these effects but did not, if there is one."""
+        effects = tuple(effects)
+        for cover in self._covers:
+            if any(cover.denies(revision, effect) for effect in effects):
+                return cover.watch.name
+        return None
+
+
+def _cover(watch: Watch) -> _Cover | None:
+    created = watch.created_revision
+    if created is None:
+        return None
+    events: list[Event] = []
+    last = 0
+    for response in watch.responses:
+        events += response.events
+        # Progress responses would extend the range, but a faulty store may send wrong ones.
+        if response.kind is ResponseKind.EVENTS and not response.is_fragment:
+            last = max((last, *(event.revision for event in response.events)))
+    keys = key_range({"key": watch.key, "range_end": watch.range_end})
+    received = frozenset((event.revision, event.key) for event in events)
+    return _Cover(watch, keys, watch.start_revision or created + 1, last, received)

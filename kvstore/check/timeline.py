@@ -7,16 +7,16 @@ content security policy forbids loading any other resource.
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from html import escape
+from string import Template
 
 from kvstore.check.history import FOREVER, Band, History, Operation, Outcome, Watch
 from kvstore.check.report import Report
-from kvstore.check.timeline_page import PAGE
 from kvstore.check.verdict import Finding, Verdict
 from kvstore.check.wording import call_text, operation_text, outcome_text, printable
 
 _ROW = 22
 _BAR = 16
-_HEAD = 44
+_HEADER = 44
 """The height of the axis and the terms above the first row."""
 _WIDTH_MIN, _WIDTH_MAX = 1200, 24_000
 _BAR_WIDTH = 16
@@ -41,7 +41,7 @@ def timeline(report: Report) -> str:
     )
     watches = frozenset(f.watch for f in report.findings if f.verdict is Verdict.VIOLATED)
     picture = _Picture(history, failing, watches)
-    page = PAGE.substitute(
+    page = _PAGE.substitute(
         verdict=report.verdict.value,
         findings="\n".join(_finding(finding) for finding in report.findings),
         failing=_failing_part(report),
@@ -88,14 +88,14 @@ class _Picture:
         self._width = min(max(busiest * _BAR_WIDTH, _WIDTH_MIN), _WIDTH_MAX)
         self._start = history.start
         self._span = (history.end - history.start) or 1.0
-        self._height = _HEAD + _ROW * len(self._rows) + 4
-        told = sum(len(watch.responses) for watch in history.watches)
-        self._has_event_titles = told <= _EVENT_TITLES_MAX
+        self._height = _HEADER + _ROW * len(self._rows) + 4
+        received = sum(len(watch.responses) for watch in history.watches)
+        self._has_event_titles = received <= _EVENT_TITLES_MAX
 
     def labels(self) -> str:
         """Return the fixed column of row labels."""
         names = "".join(
-            f"<text x=4 y={_HEAD + _ROW * place + 12}{self._mark(row)}>{escape(row.label)}</text>"
+            f"<text x=4 y={_HEADER + _ROW * place + 12}{self._mark(row)}>{escape(row.label)}</text>"
             for place, row in enumerate(self._rows)
         )
         leader = "<text x=4 y=36 class=s>leader</text>"
@@ -109,7 +109,7 @@ class _Picture:
         """Return the chart as SVG."""
         parts = [*self._axis(), *self._bands()]
         for place, row in enumerate(self._rows):
-            y = _HEAD + _ROW * place
+            y = _HEADER + _ROW * place
             parts.append(f"<path class=g d='M0 {y + _ROW - 3}H{self._width}'/>")
             parts += [self._bar(operation, y) for operation in row.bars]
             for watch in row.watches:
@@ -268,9 +268,9 @@ def _failing_part(report: Report) -> str:
         x = 120 + round(step * place_of[operation.invoked], 1)
         end = 120 + round(step * place_of.get(operation.returned, len(instants)), 1)
         text = f"#{operation.index} {call_text(operation)} → {outcome_text(operation)}"
-        colour = clients.index(operation.client) % 2
+        color = clients.index(operation.client) % 2
         parts.append(
-            f"<text x=4 y={y + 29} class=k{colour}>{escape(operation.client)}</text>"
+            f"<text x=4 y={y + 29} class=k{color}>{escape(operation.client)}</text>"
             f"<text x={x} y={y + 12}>{escape(_cut(text, 140))}</text>"
             f'<rect class="{_CLASSES[operation.outcome]} f" x={x} y={y + 17} '
             f"width={max(end - x, 2)} height={_BAR}><title>{escape(operation_text(operation))}"
@@ -287,3 +287,92 @@ def _failing_part(report: Report) -> str:
 def _instants(operations: Sequence[Operation]) -> list[float]:
     instants: Iterable[float] = (i for o in operations for i in (o.invoked, o.returned))
     return sorted({instant for instant in instants if instant != FOREVER})
+
+
+_PAGE = Template("""\
+<!DOCTYPE html>
+<html lang="en">
+<head>
+<meta charset="utf-8">
+<meta http-equiv="Content-Security-Policy"
+ content="default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'">
+<title>history: $verdict</title>
+<style>
+body { font: 14px/1.45 system-ui, sans-serif; margin: 16px 16px 72px;
+ color: #1c2126; background: #fff }
+h1 { font-size: 20px; margin: 0 0 8px }
+h2 { font-size: 16px; margin: 20px 0 4px }
+ul.findings { list-style: none; padding: 0 }
+ul.findings ul { font: 12px/1.5 ui-monospace, monospace; color: #444 }
+li.holds > b { color: #1d7a46 } li.violated > b { color: #b3261e } li.unknown > b { color: #8a5a00 }
+.scroll { overflow-x: auto }
+.chart { display: flex; border: 1px solid #d5dade }
+.chart .scroll { flex: 1 }
+svg { display: block; font: 12px system-ui, sans-serif; flex: none }
+.s { font-size: 10px; fill: #59636b }
+.i { font-size: 10px; fill: #fff; pointer-events: none }
+.g { stroke: #e6eaed; fill: none }
+.o, .r { stroke: #fff; stroke-width: .5 }
+.o { fill: #2f7fb8 } .r { fill: #aab2b8 } .u { fill: url(#unknown); stroke: #c98a12 }
+.f { stroke: #b3261e; stroke-width: 3; fill-opacity: .75 }
+.t { fill: #d7e8d4 } .x { fill: #f3b8a8; fill-opacity: .4 }
+.w { fill: #7a4fb5; stroke: #7a4fb5 } .w.f { fill: #b3261e }
+.h { fill: none; stroke: #b3261e; stroke-width: 2 }
+text.f { fill: #b3261e; stroke: none; font-weight: 600 }
+.d { font-size: 10px; pointer-events: none }
+.k0 { font-weight: 600 } .k1 { font-weight: 600; fill: #1d5d86 }
+.zoomed .i, .zoomed .d, .zoomed .s { display: none }
+rect:target { stroke: #000; stroke-width: 4 }
+.key span { display: inline-block; padding: 0 8px; margin-right: 8px; border-radius: 3px }
+#details { position: fixed; left: 0; right: 0; bottom: 0; min-height: 24px; padding: 8px 16px;
+ background: #1c2126; color: #fff; font: 12px/1.5 ui-monospace, monospace; white-space: pre-wrap }
+</style>
+</head>
+<body>
+<svg width="0" height="0" style="position:absolute"><defs>
+<pattern id="unknown" width="6" height="6" patternUnits="userSpaceOnUse">
+<rect width="6" height="6" fill="#f6dfb0"/><path d="M0 6L6 0" stroke="#c98a12"/></pattern>
+</defs></svg>
+<h1>Verdict: $verdict</h1>
+<ul class="findings">
+$findings
+</ul>
+$failing
+<h2>The history</h2>
+<p class="key"><span style="background:#2f7fb8;color:#fff">ok</span><span
+ style="background:#aab2b8">refused</span><span style="background:#f6dfb0">unknown</span><span
+ style="border:2px solid #b3261e">failing part</span><span
+ style="background:#f9dbd3">fault</span><span
+ style="background:#d7e8d4">leader's term</span><span
+ id="zoom" hidden><button>&minus;</button> <button>+</button></span></p>
+<div class="chart">
+$labels
+<div class="scroll" id="scroll">
+$chart
+</div>
+</div>
+<div id="details">Hover over a bar for its details.</div>
+<script>
+"use strict";
+const details = document.getElementById("details"), chart = document.getElementById("chart");
+const scroll = document.getElementById("scroll"), width = chart.viewBox.baseVal.width;
+document.addEventListener("mouseover", event => {
+  const title = event.target.querySelector && event.target.querySelector(":scope > title");
+  if (title && event.target.closest("svg")) details.textContent = title.textContent;
+});
+let zoom = 1;
+function zoomBy(factor) {
+  const middle = (scroll.scrollLeft + scroll.clientWidth / 2) / zoom;
+  zoom = Math.min(64, Math.max(1 / 16, zoom * factor));
+  chart.setAttribute("width", width * zoom);
+  chart.classList.toggle("zoomed", zoom !== 1);
+  scroll.scrollLeft = middle * zoom - scroll.clientWidth / 2;
+}
+const [out, into] = document.querySelectorAll("#zoom button");
+out.onclick = () => zoomBy(1 / 2);
+into.onclick = () => zoomBy(2);
+document.getElementById("zoom").hidden = false;
+</script>
+</body>
+</html>
+""")

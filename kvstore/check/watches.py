@@ -29,10 +29,8 @@ class Truth:
     revisions: tuple[int, ...]
     """The revisions in `events`, ascending."""
     replayed_until: int
-    """Up to this revision (inclusive) the events come from the replay: none is missing, and their order and previous versions are known.
-
-    Later events come from the watches themselves.
-    """
+    """Up to this revision (inclusive) the events come from the replay: none is missing, and their
+    order and previous versions are known. Later events come from the watches themselves."""
     is_compacted: bool
     """Whether previous versions may have been compacted."""
 
@@ -44,7 +42,7 @@ class Truth:
 
 
 @dataclass(frozen=True, slots=True)
-class _Told:
+class _Received:
     """A watch and the responses it received, with fragments reassembled."""
 
     watch: Watch
@@ -81,18 +79,18 @@ def check_watches(history: History, replay: Replay | None) -> list[Finding]:
     `replay` is None if the changes cannot be reconstructed from the operations.
     """
     truth = _truth(history, replay)
-    told = [_joined(watch) for watch in history.watches]
+    received = [_joined(watch) for watch in history.watches]
     findings = []
     for guarantee, check in _CHECKS.items():
         broken = (
             _finding(guarantee, one.watch, problem)
-            for one in told
+            for one in received
             if (problem := check(one, truth)) is not None
         )
         holds = Finding(
             guarantee=f"watch: {guarantee}",
             verdict=Verdict.HOLDS,
-            summary=f"on {len(told)} watches",
+            summary=f"on {len(received)} watches",
         )
         findings.append(next(broken, holds))
     return findings
@@ -108,7 +106,7 @@ def _finding(guarantee: str, watch: Watch, problem: Problem) -> Finding:
     )
 
 
-def _joined(watch: Watch) -> _Told:
+def _joined(watch: Watch) -> _Received:
     created = watch.created_revision
     first = watch.start_revision or (0 if created is None else created + 1)
     keys = key_range({"key": watch.key, "range_end": watch.range_end})
@@ -118,7 +116,7 @@ def _joined(watch: Watch) -> _Told:
             joined[-1] = replace(response, events=joined[-1].events + response.events)
         else:
             joined.append(response)
-    return _Told(watch, keys, first, tuple(joined))
+    return _Received(watch, keys, first, tuple(joined))
 
 
 # --- the actual changes
@@ -166,20 +164,20 @@ def _previous(before: KeyValue) -> Fields:
 # --- the guarantees
 
 
-def _filter(told: _Told, _truth: Truth) -> Problem | None:
-    for event in told.events:
-        if not told.wants(event):
+def _filter(received: _Received, _truth: Truth) -> Problem | None:
+    for event in received.events:
+        if not received.wants(event):
             return (
                 f"received {_name(event)}, which it did not request",
-                f"it requested keys from {told.watch.key!r} to {told.watch.range_end!r} "
-                f"from revision {told.first} on",
+                f"it requested keys from {received.watch.key!r} to {received.watch.range_end!r} "
+                f"from revision {received.first} on",
             )
     return None
 
 
-def _ordered(told: _Told, truth: Truth) -> Problem | None:
+def _ordered(received: _Received, truth: Truth) -> Problem | None:
     before: Event | None = None
-    for event in told.events:
+    for event in received.events:
         if before is not None and event.revision < before.revision:
             return (f"received {_name(event)} after {_name(before)}",)
         if before is not None and before.revision == event.revision <= truth.replayed_until:
@@ -195,30 +193,30 @@ def _ordered(told: _Told, truth: Truth) -> Problem | None:
     return None
 
 
-def _unique(told: _Told, _truth: Truth) -> Problem | None:
+def _unique(received: _Received, _truth: Truth) -> Problem | None:
     seen = set()
-    for event in told.events:
+    for event in received.events:
         if (event.revision, event.key) in seen:
             return (f"received {_name(event)} twice",)
         seen.add((event.revision, event.key))
     return None
 
 
-def _atomic(told: _Told, _truth: Truth) -> Problem | None:
+def _atomic(received: _Received, _truth: Truth) -> Problem | None:
     place_of: dict[int, int] = {}
-    for place, response in enumerate(told.responses):
+    for place, response in enumerate(received.responses):
         for event in response.events:
             if place_of.setdefault(event.revision, place) != place:
                 return (f"received revision {event.revision} in two responses",)
     return None
 
 
-def _reliable(told: _Told, truth: Truth) -> Problem | None:
-    events = list(told.events)
+def _reliable(received: _Received, truth: Truth) -> Problem | None:
+    events = list(received.events)
     if not events:
         return None
     first, last = events[0].revision, max(event.revision for event in events)
-    missed = told.missing(truth, first, last)
+    missed = received.missing(truth, first, last)
     if missed is not None:
         return (
             f"missed {_name(missed)}",
@@ -236,22 +234,22 @@ def _reliable(told: _Told, truth: Truth) -> Problem | None:
     return None
 
 
-def _resumable(told: _Told, truth: Truth) -> Problem | None:
-    first = next((event.revision for event in told.events), None)
-    if first is None or not told.first:
+def _resumable(received: _Received, truth: Truth) -> Problem | None:
+    first = next((event.revision for event in received.events), None)
+    if first is None or not received.first:
         return None
-    missed = told.missing(truth, told.first, first - 1)
+    missed = received.missing(truth, received.first, first - 1)
     if missed is None:
         return None
     return (
         f"began with revision {first}, and missed {_name(missed)}",
-        f"it starts at revision {told.first}",
+        f"it starts at revision {received.first}",
     )
 
 
-def _bookmarkable(told: _Told, truth: Truth) -> Problem | None:
+def _bookmarkable(received: _Received, truth: Truth) -> Problem | None:
     progress, highest = 0, 0
-    for response in told.responses:
+    for response in received.responses:
         for event in response.events:
             if event.revision <= progress:
                 return (f"received {_name(event)} after progress at revision {progress}",)
@@ -262,16 +260,16 @@ def _bookmarkable(told: _Told, truth: Truth) -> Problem | None:
             if response.revision < progress:
                 return (f"received progress {response.revision} after progress {progress}",)
             progress = response.revision
-            if progress < told.first - 1:
-                return (f"received progress {progress} before its start at {told.first}",)
-    missed = told.missing(truth, told.first, progress) if told.first else None
+            if progress < received.first - 1:
+                return (f"received progress {progress} before its start at {received.first}",)
+    missed = received.missing(truth, received.first, progress) if received.first else None
     if missed is not None:
         return (f"received progress {progress} but missed {_name(missed)}",)
     return None
 
 
-def _is_create(told: _Told, truth: Truth) -> Problem | None:
-    for event in told.events:
+def _is_create(received: _Received, truth: Truth) -> Problem | None:
+    for event in received.events:
         true = truth.replayed(event)
         if true is None or event.is_delete or not event.create_revision:
             continue
@@ -283,8 +281,8 @@ def _is_create(told: _Told, truth: Truth) -> Problem | None:
     return None
 
 
-def _prev_kv(told: _Told, truth: Truth) -> Problem | None:
-    for event in told.events if told.watch.wants_previous else ():
+def _prev_kv(received: _Received, truth: Truth) -> Problem | None:
+    for event in received.events if received.watch.wants_previous else ():
         true = truth.replayed(event)
         if true is None or (event.previous is None and truth.is_compacted):
             continue
@@ -301,7 +299,7 @@ def _prev_kv(told: _Told, truth: Truth) -> Problem | None:
     return None
 
 
-_CHECKS: dict[str, Callable[[_Told, Truth], Problem | None]] = {
+_CHECKS: dict[str, Callable[[_Received, Truth], Problem | None]] = {
     "Filter": _filter,
     "Ordered": _ordered,
     "Unique": _unique,

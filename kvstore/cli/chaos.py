@@ -163,7 +163,7 @@ def _run_commands(console: Console) -> None:
             click.echo("chaos> ", nl=False)
         line = sys.stdin.readline()
         try:
-            if not line or not console.obey(line):
+            if not line or not console.execute(line):
                 return
         except CommandRefused as refusal:
             if not is_terminal:

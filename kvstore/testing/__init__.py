@@ -51,7 +51,7 @@ __all__ = [
     "wait_until_async",
 ]
 
-_OVER_THE_CHECKER = {
+_LAZY_IMPORTS = {
     "RecordedWatch": "recorded_watch",
     "RecordingClient": "recording",
     "SharedRecorder": "recording",
@@ -60,8 +60,8 @@ _OVER_THE_CHECKER = {
 
 def __getattr__(name: str) -> object:
     """Import the recording classes when they are first used."""
-    if name not in _OVER_THE_CHECKER:
+    if name not in _LAZY_IMPORTS:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    module = import_module(f"{__name__}.{_OVER_THE_CHECKER[name]}")
+    module = import_module(f"{__name__}.{_LAZY_IMPORTS[name]}")
     found = globals()[name] = getattr(module, name)
     return found

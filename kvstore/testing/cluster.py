@@ -205,15 +205,15 @@ class Cluster:
 
     def leader_now(self) -> Member | None:
         """Return the leader if it and a majority agree on it now, otherwise None."""
-        answers = {
+        statuses = {
             member: status
             for member in self.members
             if (status := member.status()) is not None and status.leader
         }
-        for member, status in answers.items():
+        for member, status in statuses.items():
             votes = sum(
                 other.leader == status.header.member_id and other.raft_term == status.raft_term
-                for other in answers.values()
+                for other in statuses.values()
             )
             if status.leader == status.header.member_id and 2 * votes > len(self.members):
                 return member

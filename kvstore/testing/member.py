@@ -134,8 +134,8 @@ class Member:
             return False
         with contextlib.suppress(urllib.error.URLError, OSError):
             url = f"http://{self.endpoint}/health"
-            with urllib.request.urlopen(url, timeout=STATUS_TIMEOUT_S) as answer:
-                return b'"health":"true"' in answer.read()
+            with urllib.request.urlopen(url, timeout=STATUS_TIMEOUT_S) as response:
+                return b'"health":"true"' in response.read()
         return False
 
     # --- the process
@@ -301,7 +301,7 @@ class Member:
             "full disk": self._disk is not None and self._disk.is_full,
             f"clock off by {offset_s:+g} s": offset_s != 0.0,
         }
-        return [words for words, is_so in found.items() if is_so]
+        return [description for description, is_so in found.items() if is_so]
 
     @property
     def is_faulty(self) -> bool:

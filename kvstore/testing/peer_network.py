@@ -39,7 +39,7 @@ class PeerNetwork:
             name: listening.getsockname()[1] for name, listening in self._sockets.items()
         }
         self._loop = asyncio.new_event_loop()
-        self._cables: set[asyncio.Task[None]] = set()
+        self._relays: set[asyncio.Task[None]] = set()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
 
     def start(self, targets: Mapping[str, int]) -> None:
@@ -110,19 +110,19 @@ class PeerNetwork:
     async def _end(self) -> None:
         for listening in self._sockets.values():
             self._loop.remove_reader(listening)
-        cables = list(self._cables)
-        for cable in cables:
-            cable.cancel()
-        await asyncio.gather(*cables, return_exceptions=True)
+        relays = list(self._relays)
+        for relay in relays:
+            relay.cancel()
+        await asyncio.gather(*relays, return_exceptions=True)
 
     def _accept(self, target: str, listening: socket.socket) -> None:
         # Not asyncio's server, which leaks a socket if it is closed during an accept.
         with contextlib.suppress(BlockingIOError, ConnectionAbortedError):
             connection, (_, port) = listening.accept()
-            cable = asyncio.ensure_future(self._relay(connection, port, target))
-            self._cables.add(cable)
-            cable.add_done_callback(self._cables.discard)
-            cable.add_done_callback(lambda _: connection.close())
+            relay = asyncio.ensure_future(self._relay(connection, port, target))
+            self._relays.add(relay)
+            relay.add_done_callback(self._relays.discard)
+            relay.add_done_callback(lambda _: connection.close())
 
     async def _relay(self, connection: socket.socket, port: int, target: str) -> None:
         inode = _socket_inode(port)

@@ -10,7 +10,7 @@
 
 A shared cluster is healed between tests but keeps its data; use `key_prefix` to avoid collisions.
 `--kvstore-server etcd` runs the same tests against a real etcd. The report of a failed test
-includes the members' logs. The cluster code is imported only when a fixture is used.
+includes the members' logs.
 """
 
 from collections.abc import Generator, Iterator

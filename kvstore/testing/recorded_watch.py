@@ -133,7 +133,7 @@ class RecordedWatch:
             for number, response in enumerate(stream):
                 if number == 0:
                     self._recorder.watch(recorded)  # no guarantee applies before the first response
-                self._told(name, endpoint.name, response)
+                self._record_response(name, endpoint.name, response)
                 if response.canceled:
                     return
         finally:
@@ -162,7 +162,7 @@ class RecordedWatch:
             wants_previous=self._wants_previous,
         )
 
-    def _told(self, name: str, endpoint: str, response: rpc_pb2.WatchResponse) -> None:
+    def _record_response(self, name: str, endpoint: str, response: rpc_pb2.WatchResponse) -> None:
         kind = _kind(response)
         revision = response.header.revision
         self._recorder.told(

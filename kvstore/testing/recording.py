@@ -272,9 +272,9 @@ class RecordingClient:
         result: Callable[[Result], Json],
     ) -> Result:
         call = self.recorder.invoke(self.name, kind, arguments, endpoint=self._endpoint)
-        answer = _ended_by_errors(call, make)
-        call.ok(result(answer))
-        return answer
+        response = _ended_by_errors(call, make)
+        call.ok(result(response))
+        return response
 
     # --- recorded results
 
@@ -315,10 +315,10 @@ class RecordingClient:
                 responses = [
                     self._content(
                         inner,
-                        has_previous=isinstance(asked, Put | Delete) and asked.previous,
-                        branch=_branch(asked, inner),
+                        has_previous=isinstance(request, Put | Delete) and request.previous,
+                        branch=_branch(request, inner),
                     )
-                    for asked, inner in zip(branch, result.results, strict=True)
+                    for request, inner in zip(branch, result.results, strict=True)
                 ]
                 return {"succeeded": result.succeeded, "responses": responses}
 
@@ -350,9 +350,9 @@ def _ended_by_errors(call: Call, make: Callable[[], Result]) -> Result:
         raise
 
 
-def _branch(asked: Operation, result: values.OperationResult) -> Sequence[Operation]:
-    if isinstance(asked, Txn) and isinstance(result, TxnResult):
-        return asked.success if result.succeeded else asked.failure
+def _branch(request: Operation, result: values.OperationResult) -> Sequence[Operation]:
+    if isinstance(request, Txn) and isinstance(result, TxnResult):
+        return request.success if result.succeeded else request.failure
     return ()
 
 

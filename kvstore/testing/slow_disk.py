@@ -16,7 +16,7 @@ from kvstore.testing.program import Program
 from kvstore.testing.waiting import wait_until
 
 _SYNC = "wal_before_sync"
-_LET_GO_S = 0.03
+_RELEASE_S = 0.03
 """Longer than the failpoint's polling interval, so that every waiting fsync passes."""
 
 
@@ -34,13 +34,13 @@ def slow_disk(program: Program, *, pid: int, failpoints: Path, delay_s: float) -
     Raises:
         FaultUnavailable: the process cannot be slowed down.
     """
-    slowness_is_available(program)
+    require_slow_disk(program)
     if program.has_failpoints:
         return _HeldFailpoint(failpoints / _SYNC, delay_s)
     return _Strace(pid, delay_s)
 
 
-def slowness_is_available(program: Program) -> None:
+def require_slow_disk(program: Program) -> None:
     """Check that `slow_disk` supports `program` on this machine.
 
     Raises:
@@ -55,21 +55,21 @@ class _HeldFailpoint:
         self._file = file
         self._delay_s = delay_s
         self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._hold_and_let_go, daemon=True)
+        self._thread = threading.Thread(target=self._hold_and_release, daemon=True)
         self._thread.start()
 
     def stop(self) -> None:
         self._stopping.set()
         self._thread.join()
 
-    def _hold_and_let_go(self) -> None:
+    def _hold_and_release(self) -> None:
         staged = self._file.with_suffix(".staged")
         while not self._stopping.is_set():
             staged.write_text("hold")
             staged.rename(self._file)
             self._stopping.wait(self._delay_s)
             self._file.unlink(missing_ok=True)
-            self._stopping.wait(_LET_GO_S)
+            self._stopping.wait(_RELEASE_S)
 
 
 class _Strace:

@@ -123,7 +123,7 @@ class ConsistencyTest(RuleBasedStateMachine):
         finally:
             for worker in self._workers.values():
                 worker.close()
-        self._session.judge(self.recorder.history(), self.models)
+        self._session.check_example(self.recorder.history(), self.models)
 
     def _worker(self, name: str) -> "_Worker":
         if name not in self._workers:
@@ -228,7 +228,7 @@ class Session:
             recorder.invoke(operation.client, operation.kind, operation.arguments)
         return recorder
 
-    def judge(self, history: History, models: Sequence[str]) -> None:
+    def check_example(self, history: History, models: Sequence[str]) -> None:
         """Check an example's history.
 
         Raises:

@@ -36,8 +36,8 @@ async def wait_until_async(
     """
     deadline = time.monotonic() + timeout_s
     while True:
-        answer = condition()
-        if await answer if isinstance(answer, Awaitable) else answer:
+        result = condition()
+        if await result if isinstance(result, Awaitable) else result:
             return
         if time.monotonic() > deadline:
             raise TimeoutError(f"waited {timeout_s:g} s for {what}")

@@ -98,17 +98,17 @@ def test_the_script_in_the_documentation_runs() -> None:
     ("line", "why"),
     [
         ("partition m7", "there are m1, and `leader`"),
-        ("melt m1", "no command 'melt'"),
+        ("melt m1", "unknown command 'melt'"),
         ("slow-disk m1 fast", "not a number of seconds"),
         ("slow-disk m1 -1", "not a number of seconds"),
-        ("cut m1 m1", "cut off from itself"),
+        ("cut m1 m1", "off from itself"),
         ("full-disk m1", "disk_mib"),
-        ("pause", "which member?"),
+        ("pause", "a member is required"),
     ],
 )
 def test_an_invalid_script_line_is_rejected(single: Console, line: str, why: str) -> None:
     with pytest.raises(CommandRefused, match=re.escape(why)):
-        single.obey(line)
+        single.execute(line)
 
 
 @pytest.fixture(scope="module")

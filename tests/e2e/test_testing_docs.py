@@ -64,7 +64,7 @@ def test_the_hasty_lock_is_caught(page: Page, pytester: pytest.Pytester) -> None
         [
             "*NotConsistent*",
             "*holds  strictly serializable (revisions)*",
-            "*violated  lock safety: lock 'lock' is held by * and * at once*",
+            "*violated  lock safety: lock 'lock' is held by both * and *",
             "*timeline: *timeline.html",
             "*FAILED*test_a_hasty_lock*",
         ]

@@ -84,7 +84,7 @@ def test_every_request_is_recorded_so_that_the_checker_explains_all(cluster: Clu
     history = recorded(cluster)
     report = check(history)
     assert report.verdict is Verdict.HOLDS, report.text
-    assert "revisions do not decide" not in report.text
+    assert "revisions are inconclusive" not in report.text
     assert len(history.watches) >= 3
     assert read_history(write_history(history)) == history
 

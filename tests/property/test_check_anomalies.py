@@ -92,4 +92,4 @@ def test_a_skipped_expiry_is_detected_even_if_another_lease_may_have_expired() -
     assert found[0] == "skipped_event"
     report = check(found[1])
     assert report.verdict is Verdict.VIOLATED, report.text
-    assert "was not told of revision 4, whoever made it" in report.text
+    assert "missed revision 4, whichever operation created it" in report.text

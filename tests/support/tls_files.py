@@ -70,6 +70,7 @@ class TlsFiles:
         serials = [pair.certificate.serial_number for pair in pairs]
         crl = revocations(self.ca, serials, now=self.now, days=5)
         (self.directory / "crl.pem").write_bytes(crl.public_bytes(Encoding.PEM))
+        (self.directory / "crl.der").write_bytes(crl.public_bytes(Encoding.DER))  # etcd needs DER
 
     def path(self, name: str) -> str:
         """Where a certificate lies."""
@@ -94,13 +95,13 @@ class TlsFiles:
             f"--key-file={key}",
             f"--trusted-ca-file={self.path('ca')}",
             "--client-cert-auth",
-            f"--client-crl-file={self.path('crl')}",
+            f"--client-crl-file={self.directory / 'crl.der'}",
             f"--client-cert-allowed-hostname={GOOD_HOST}",
             f"--peer-cert-file={certificate}",
             f"--peer-key-file={key}",
             f"--peer-trusted-ca-file={self.path('ca')}",
             "--peer-client-cert-auth",
-            f"--peer-crl-file={self.path('crl')}",
+            f"--peer-crl-file={self.directory / 'crl.der'}",
             f"--peer-cert-allowed-cn={MEMBER}",
         ]
 

@@ -39,7 +39,7 @@ class Console:
     cluster: Cluster
     say: Say
 
-    def obey(self, line: str) -> bool:
+    def execute(self, line: str) -> bool:
         """Execute `line`; return False if it is `quit`.
 
         Raises:

@@ -1,16 +1,17 @@
 """Runs clients and watches while faults are injected, then checks the recorded history."""
 
 import random
+import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from kvstore.base.clock import SystemClock
 from kvstore.base.errors import RpcError
-from kvstore.check import Budget, Outcome, Report, Verdict, check, timeline, write_history
+from kvstore.check import Budget, Outcome, Recorder, Report, Verdict, check, timeline, write_history
+from kvstore.check.recorder import OpenBand
 from kvstore.client import EVERYTHING, KeyspaceHash, Timing
 from kvstore.testing.chaos.clients import ChaosClient, KeyClient, LeaseClient, LockClient
-from kvstore.testing.chaos.leadership import Leadership
 from kvstore.testing.cluster import Cluster
 from kvstore.testing.errors import MemberDidNotStart
 from kvstore.testing.recorded_watch import RecordedWatch
@@ -21,6 +22,7 @@ HISTORY_FILE = "history.jsonl"
 TIMELINE_FILE = "timeline.html"
 HEAL_S = 90.0
 """The time after healing within which the cluster must be healthy and watches must catch up."""
+_LEADER_POLL_S = 0.2
 _TIMEOUT_S = 3.0
 """The request timeout, after which a client records an unknown outcome."""
 _AWAY_S = (0.0, 1.0, 3.0)
@@ -46,6 +48,51 @@ class ChaosResult:
     def verdict(self) -> Verdict:
         """The checker's verdict, or `violated` if there are problems."""
         return Verdict.VIOLATED if self.problems else self.report.verdict
+
+
+class _LeaderTracker:
+    """A thread that polls for the leader, and records each term as a band of the history."""
+
+    def __init__(self, cluster: Cluster, recorder: Recorder) -> None:
+        self._cluster = cluster
+        self._recorder = recorder
+        self._stopping = threading.Event()
+        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._seen: tuple[str, int] | None = None
+        self._band: OpenBand | None = None
+        self.terms = 0
+        """The number of terms observed."""
+
+    def start(self) -> None:
+        """Start polling."""
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Stop polling, and end the last band."""
+        self._stopping.set()
+        self._thread.join()
+        self._now_is(None)
+
+    def _run(self) -> None:
+        while not self._stopping.wait(_LEADER_POLL_S):
+            leader = self._cluster.leader_now()
+            status = leader.status() if leader is not None else None
+            if leader is None or status is None:
+                self._now_is(None)
+            else:
+                self._now_is((leader.name, status.raft_term))
+
+    def _now_is(self, seen: tuple[str, int] | None) -> None:
+        if seen == self._seen:
+            return
+        self._seen = seen
+        band, self._band = self._band, None
+        if band is not None:
+            self._recorder.end(band)
+        if seen is not None:
+            name, term = seen
+            self.terms += 1
+            self._band = self._recorder.begin("term", f"term {term}", name)
 
 
 class Load:
@@ -92,7 +139,7 @@ class Load:
         ]
         self._rng = random.Random(f"watches {seed}")
         self._moves = 0
-        self._leadership = Leadership(cluster, self.recorder)
+        self._leader_tracker = _LeaderTracker(cluster, self.recorder)
 
     @property
     def elapsed_s(self) -> float:
@@ -101,7 +148,7 @@ class Load:
 
     def run(self, happens: Callable[[], None]) -> None:
         """Run the clients during `happens`; then heal the cluster and verify its final state."""
-        self._leadership.start()
+        self._leader_tracker.start()
         for watch in self._watches:
             watch.start()
         for client in self._clients:
@@ -114,10 +161,10 @@ class Load:
             self._lasted_s = self.elapsed_s
             self._stop_clients()
         if not self.problems:
-            self._look_at_the_end()
+            self._verify_final_state()
         for watch in self._watches:
             watch.close()
-        self._leadership.stop()
+        self._leader_tracker.stop()
         for member in self._members.values():
             member.close()
 
@@ -140,7 +187,7 @@ class Load:
 
     # --- final state
 
-    def _look_at_the_end(self) -> None:
+    def _verify_final_state(self) -> None:
         try:
             self._cluster.heal(HEAL_S)
             revisions = [
@@ -196,7 +243,7 @@ class Load:
         return ChaosResult(
             report=report,
             problems=tuple(self.problems),
-            counts={**(counts or {}), "terms": self._leadership.terms},
+            counts={**(counts or {}), "terms": self._leader_tracker.terms},
             history_file=history_file,
             timeline_file=timeline_file,
         )

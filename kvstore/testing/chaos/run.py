@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kvstore.check import Verdict
-from kvstore.testing.chaos.breaking import afflicted, inflict, missing_faults, words
+from kvstore.testing.chaos.injection import describe, inject, missing_faults, target_of
 from kvstore.testing.chaos.load import HEAL_S, ChaosResult, Load
 from kvstore.testing.chaos.schedule import FaultKind, Step, schedule
 from kvstore.testing.cluster import Cluster
@@ -63,9 +63,9 @@ def run_chaos(plan: ChaosPlan, say: Say = lambda _: None) -> ChaosResult:
             pause_s=plan.pause_s,
             asks_progress=plan.asks_progress,
         )
-        breaking = _Breaking(plan, cluster, kinds, load, say)
-        load.run(breaking.run)
-        result = load.judged(plan.directory, check_s=plan.check_s, counts=breaking.counts)
+        injector = _Injector(plan, cluster, kinds, load, say)
+        load.run(injector.run)
+        result = load.judged(plan.directory, check_s=plan.check_s, counts=injector.counts)
         is_good = result.verdict is Verdict.HOLDS
         return result
     finally:
@@ -74,7 +74,7 @@ def run_chaos(plan: ChaosPlan, say: Say = lambda _: None) -> ChaosResult:
         cluster.close(keep=not is_good)
 
 
-class _Breaking:
+class _Injector:
     """Executes the fault schedule while clients use the cluster."""
 
     def __init__(
@@ -119,11 +119,11 @@ class _Breaking:
         recorder = self._load.recorder
         leader = self._cluster.leader_now()
         for fault in step.faults:
-            member = afflicted(self._cluster, fault)
-            text = words(fault, member, is_leader=member is leader)
+            member = target_of(self._cluster, fault)
+            text = describe(fault, member, is_leader=member is leader)
             self._say(f"{self._load.elapsed_s:7.2f} s  {text}, for {step.lasts_s:g} s")
             bands.append(recorder.begin("fault", fault.kind.value, member.name))
-            inflict(self._cluster, fault, member)
+            inject(self._cluster, fault, member)
             self.counts[fault.kind.value] += 1
         resting.wait(step.lasts_s)
         self._cluster.heal(HEAL_S)

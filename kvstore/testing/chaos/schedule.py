@@ -40,7 +40,7 @@ _FIRST_S = 3.0
 _CALM_S = (1.0, 4.0)
 _LASTS_S = (0.5, 6.0)
 _LEADER_CHANCE = 0.5
-_TWO_AT_ONCE_CHANCE = 0.25
+_TWO_FAULTS_CHANCE = 0.25
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,15 +77,15 @@ def schedule(
     if not possible:
         return
     rng = random.Random(f"faults {seed}")
-    bag: Iterator[FaultKind] = _shuffled_for_ever(rng, possible)
+    bag: Iterator[FaultKind] = _shuffled_forever(rng, possible)
     now = _FIRST_S
     while True:
         lasts_s = round(rng.uniform(*_LASTS_S), 2)
         faults = [_fault(rng, next(bag), _member(rng, members))]
-        if members > 1 and rng.random() < _TWO_AT_ONCE_CHANCE and _leaves_room(faults[0]):
+        if members > 1 and rng.random() < _TWO_FAULTS_CHANCE and _allows_second_fault(faults[0]):
             second = next(bag)
             other = 1 + faults[0].member % members
-            if _leaves_room(Fault(kind=second, member=other)):
+            if _allows_second_fault(Fault(kind=second, member=other)):
                 faults.append(_fault(rng, second, other))
             else:
                 bag = chain([second], bag)
@@ -95,12 +95,12 @@ def schedule(
         now += lasts_s + rng.uniform(*_CALM_S)
 
 
-def _leaves_room(fault: Fault) -> bool:
+def _allows_second_fault(fault: Fault) -> bool:
     """Whether a second fault can be added that is certain to hit a different member."""
     return fault.kind is not FaultKind.KILL_ALL and fault.member != LEADER
 
 
-def _shuffled_for_ever(rng: random.Random, kinds: list[FaultKind]) -> Iterator[FaultKind]:
+def _shuffled_forever(rng: random.Random, kinds: list[FaultKind]) -> Iterator[FaultKind]:
     while True:
         yield from rng.sample(kinds, len(kinds))
 

@@ -1,7 +1,7 @@
-"""One change to a correct history after which no correct store can have produced it.
+"""Mutations that turn a valid history into one that no correct store could have produced.
 
-Each function returns the changed history, or None where the history gives it no place. All values
-are unique, so a value tells its write.
+Each function returns the mutated history, or None if the mutation does not apply. All values are
+unique, so a value identifies its write.
 """
 
 from collections.abc import Callable, Sequence
@@ -45,7 +45,7 @@ def stale_read(random: Random, history: History) -> History | None:
 
 
 def phantom_read(random: Random, history: History) -> History | None:
-    """A read returns what nobody wrote."""
+    """A read returns a value that was never written."""
     read = _chosen(random, _good(history, "read"))
     return read and changed(history, read.index, result=-1)
 
@@ -77,7 +77,7 @@ def two_winners(random: Random, history: History) -> History | None:
 
 
 def denied_cas(random: Random, history: History) -> History | None:
-    """A compare-and-set fails though it ran alone on what it expected."""
+    """A compare-and-set fails although it ran alone and the value matched."""
     end = history.end + 1
     return with_operations(
         history,
@@ -92,7 +92,7 @@ def denied_cas(random: Random, history: History) -> History | None:
 
 
 def split_revision(random: Random, history: History) -> History | None:
-    """Two puts are given one revision."""
+    """Two puts get the same revision."""
     puts = _good(history, "put")
     if len(puts) < 2:
         return None
@@ -112,7 +112,7 @@ def reordered_writes(random: Random, history: History) -> History | None:
 
 
 def stale_header(random: Random, history: History) -> History | None:
-    """A read answers from before a revision that was known when it was invoked."""
+    """A read returns an older revision than one observed before it was invoked."""
     places = [
         (get, put)
         for get in _good(history, "get")
@@ -126,7 +126,7 @@ def stale_header(random: Random, history: History) -> History | None:
 
 
 def lost_key(random: Random, history: History) -> History | None:
-    """A read misses a key that its revision has, and that nothing unknown can have deleted."""
+    """A read misses a key that exists at its revision and that no unknown operation deleted."""
     if any(o.outcome is Outcome.UNKNOWN for o in history.operations):
         return None
     get = _chosen(random, [o for o in _good(history, "get") if o.fields["kvs"]])
@@ -138,7 +138,7 @@ def lost_key(random: Random, history: History) -> History | None:
 
 
 def other_value(random: Random, history: History) -> History | None:
-    """A read shows another value than was written at that revision."""
+    """A read returns a different value than was written at that revision."""
     get = _chosen(random, [o for o in _good(history, "get") if o.fields["kvs"]])
     if get is None:
         return None
@@ -149,7 +149,7 @@ def other_value(random: Random, history: History) -> History | None:
 
 
 def other_previous(random: Random, history: History) -> History | None:
-    """A put says that it replaced what was never written."""
+    """A put reports a previous value that was never written."""
     put = _chosen(random, [o for o in _good(history, "put") if "prev_kv" in o.fields])
     if put is None:
         return None
@@ -162,7 +162,7 @@ def _with_revision(history: History, operation: Operation, revision: int) -> His
     return changed(history, operation.index, result=result)
 
 
-# --- watches: an event list is changed, whatever the responses
+# --- watches: mutations of the event list, across responses
 
 
 def _in_watch(
@@ -183,7 +183,7 @@ def _in_watch(
 
 
 def duplicate_event(random: Random, history: History) -> History | None:
-    """Unique: a response comes twice."""
+    """Unique: a response is delivered twice."""
 
     def change(_watch: Watch, responses: list[WatchResponse]) -> list[WatchResponse] | None:
         places = [n for n, r in enumerate(responses) if r.events]
@@ -230,7 +230,7 @@ def _without_event(responses: list[WatchResponse], skipped: int) -> list[WatchRe
 
 
 def swapped_events(random: Random, history: History) -> History | None:
-    """Ordered: two neighbours of different revisions change places."""
+    """Ordered: two adjacent events of different revisions are swapped."""
 
     def change(_watch: Watch, responses: list[WatchResponse]) -> list[WatchResponse] | None:
         places = [
@@ -251,7 +251,7 @@ def swapped_events(random: Random, history: History) -> History | None:
 
 
 def torn_revision(random: Random, history: History) -> History | None:
-    """Atomic: the events of one revision come in two responses."""
+    """Atomic: the events of one revision are split over two responses."""
 
     def change(_watch: Watch, responses: list[WatchResponse]) -> list[WatchResponse] | None:
         for place, response in enumerate(responses):
@@ -285,7 +285,7 @@ def early_progress(random: Random, history: History) -> History | None:
 
 
 def unwanted_event(random: Random, history: History) -> History | None:
-    """Filter: an event of a key that was not asked for."""
+    """Filter: an event for a key that is not watched."""
 
     def change(_watch: Watch, responses: list[WatchResponse]) -> list[WatchResponse] | None:
         stray = Event(key="other", revision=history.watches[0].start_revision + 1, value="x")
@@ -299,12 +299,12 @@ def unwanted_event(random: Random, history: History) -> History | None:
 
 
 def wrong_event(random: Random, history: History) -> History | None:
-    """Reliable: an event shows another value than was written."""
+    """Reliable: an event has a different value than was written."""
     return _with_event(random, history, lambda event: replace(event, value="never written"))
 
 
 def wrong_previous(random: Random, history: History) -> History | None:
-    """PrevKV: the previous value is not the one before."""
+    """PrevKV: the previous value is wrong."""
     before = {"value": "never written", "mod_revision": 1}
     wanting = tuple(w for w in history.watches if w.wants_previous)
     return (
@@ -392,7 +392,7 @@ def missed_append(random: Random, history: History) -> History | None:
 
 
 def garbage_append(random: Random, history: History) -> History | None:
-    """A list has an element that nobody appended."""
+    """A list has an element that was never appended."""
     place = _chosen(random, _reads(history))
     return place and _changed_read(history, place[0], place[1], [*place[3], -1])
 
@@ -472,7 +472,7 @@ def stale_register(random: Random, history: History) -> History | None:
 
 
 def stolen_lock(random: Random, history: History) -> History | None:
-    """A lock is acquired while another client holds it for certain."""
+    """A lock is acquired while another client certainly holds it."""
     held = [
         (taken, let_go)
         for taken, let_go in zip(history.operations[::2], history.operations[1::2], strict=True)
@@ -505,7 +505,7 @@ MUTEX = [stolen_lock]
 def inject(
     random: Random, history: History, anomalies: Sequence[Anomaly]
 ) -> tuple[str, History] | None:
-    """Return the history with one of the anomalies, and its name; None if none finds a place."""
+    """Return the history with one of the anomalies, and its name; None if none applies."""
     for anomaly in random.sample(anomalies, len(anomalies)):
         bad = anomaly(random, history)
         if bad is not None:

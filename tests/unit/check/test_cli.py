@@ -11,9 +11,9 @@ from tests.unit.check.test_linearizability import unsolvable
 from tests.unit.check.worlds import Shape, history, ok, register_history
 
 
-def run(tmp_path: Path, made: History, *arguments: str) -> Result:
+def run(tmp_path: Path, recorded: History, *arguments: str) -> Result:
     path = tmp_path / "history.jsonl"
-    path.write_text("".join(write_history(made)))
+    path.write_text("".join(write_history(recorded)))
     return CliRunner().invoke(main, ["check", str(path), *arguments])
 
 
@@ -23,7 +23,7 @@ def test_a_history_that_holds_exits_0(tmp_path: Path) -> None:
     assert result.output.endswith("verdict: holds\n")
 
 
-def test_a_violation_exits_1_and_is_drawn(tmp_path: Path) -> None:
+def test_a_violation_exits_1_and_writes_a_timeline(tmp_path: Path) -> None:
     html = tmp_path / "out.html"
     bad = history(ok("a", "write", (0, 1), value=1), ok("b", "read", (2, 3), None))
     result = run(tmp_path, bad, "--html", str(html))
@@ -32,13 +32,13 @@ def test_a_violation_exits_1_and_is_drawn(tmp_path: Path) -> None:
     assert "<svg id=failing" in html.read_text()
 
 
-def test_what_is_not_judged_exits_3(tmp_path: Path) -> None:
+def test_unchecked_operations_exit_3(tmp_path: Path) -> None:
     result = run(tmp_path, history(ok("a", "dance", (0, 1))))
     assert result.exit_code == 3
-    assert "no check was made of operations of the kinds dance" in result.output
+    assert "no check covers operations of the kinds dance" in result.output
 
 
-def test_a_search_that_is_given_up_exits_3(tmp_path: Path) -> None:
+def test_a_search_over_its_budget_exits_3(tmp_path: Path) -> None:
     result = run(tmp_path, unsolvable(40), "--seconds", "0.05")
     assert result.exit_code == 3
     assert "budget was spent" in result.output
@@ -46,12 +46,12 @@ def test_a_search_that_is_given_up_exits_3(tmp_path: Path) -> None:
 
 def test_the_model_can_be_chosen(tmp_path: Path) -> None:
     ops = [["append", "x", 1]]
-    made = history(ok("a", "transaction", (0, 1), {"ops": ops}, ops=ops))
-    result = run(tmp_path, made, "--model", "list-append")
+    recorded = history(ok("a", "transaction", (0, 1), {"ops": ops}, ops=ops))
+    result = run(tmp_path, recorded, "--model", "list-append")
     assert "linearizable (list-append)" in result.output
 
 
-def test_a_file_that_is_no_history_exits_2_and_says_where(tmp_path: Path) -> None:
+def test_a_malformed_history_exits_2_with_the_position(tmp_path: Path) -> None:
     path = tmp_path / "broken.jsonl"
     path.write_text('{"type": "operation"}\n')
     result = CliRunner().invoke(main, ["check", str(path)])
@@ -72,37 +72,37 @@ def test_help_names_the_command(arguments: list[str]) -> None:
     assert "history" in result.output
 
 
-def test_an_empty_file_is_no_history_that_holds(tmp_path: Path) -> None:
+def test_an_empty_file_does_not_pass(tmp_path: Path) -> None:
     result = run(tmp_path, History())
     assert result.exit_code == 4
     assert "nothing was checked" in result.output
 
 
-def test_a_field_with_a_typing_error_is_named_and_nobody_is_accused(tmp_path: Path) -> None:
+def test_a_misspelled_field_is_an_input_error_and_not_a_violation(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
-    made = history(ok("a", "write", (0, 1), value=5), ok("b", "read", (2, 3), 5))
-    lines = "".join(write_history(made))
+    recorded = history(ok("a", "write", (0, 1), value=5), ok("b", "read", (2, 3), 5))
+    lines = "".join(write_history(recorded))
     path.write_text(lines.replace('"result"', '"results"'))
     result = CliRunner().invoke(main, ["check", str(path)])
     assert result.exit_code == 2
-    assert "line 3: there is no field 'results'; 'result' was meant" in result.output
+    assert "line 3: unknown field 'results'; did you mean 'result'?" in result.output
 
     path.write_text(lines.replace('"result"', '"seen_by":"the nightly run","result"'))
     assert CliRunner().invoke(main, ["check", str(path)]).exit_code == 0, "it is the user's own"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_histories_are_read_as_editors_save_them(tmp_path: Path, encoding: str) -> None:
-    made = history(ok("a", "write", (0, 1), value="\u2028"), ok("b", "read", (2, 3), "\u2028"))
+def test_histories_are_read_in_common_encodings(tmp_path: Path, encoding: str) -> None:
+    recorded = history(ok("a", "write", (0, 1), value="\u2028"), ok("b", "read", (2, 3), "\u2028"))
     path = tmp_path / "history.jsonl"
-    path.write_text("".join(write_history(made)).replace("\n", "\r\n"), encoding=encoding)
+    path.write_text("".join(write_history(recorded)).replace("\n", "\r\n"), encoding=encoding)
     assert CliRunner().invoke(main, ["check", str(path)]).exit_code == 0
     path = tmp_path / "HISTORY.EDN"
     path.write_text(REGISTER, encoding=encoding)
     assert "verdict: " in CliRunner().invoke(main, ["check", str(path)]).output
 
 
-def test_a_write_without_its_value_is_named(tmp_path: Path) -> None:
+def test_a_write_without_a_value_is_an_input_error(tmp_path: Path) -> None:
     result = run(tmp_path, history(ok("a", "write", (0, 1), valeu=1)))
     assert result.exit_code == 2
     assert "operation 0: a write needs 'value'" in result.output

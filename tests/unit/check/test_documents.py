@@ -1,4 +1,4 @@
-"""The documents' own examples."""
+"""The examples in the checker's documentation work."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ FORMAT = ROOT / "docs" / "formats" / "history.md"
 
 
 @pytest.mark.parametrize("examples", editions("docs/checking.md"))
-def test_the_code_of_checking_runs_from_top_to_bottom(
+def test_the_code_examples_run_in_order(
     examples: list[Block],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -35,7 +35,7 @@ def test_the_table_of_checks_is_complete() -> None:
     assert {row.split("`")[1] for row in rows} == set(CHECKS)
 
 
-def test_the_example_of_the_format_is_a_history() -> None:
+def test_the_format_example_is_a_valid_history() -> None:
     example = next(block.text for block in blocks(FORMAT) if block.language == "text")
     history = read_history(example.splitlines())
     assert len(history.operations) == 2

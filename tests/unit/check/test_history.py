@@ -24,7 +24,7 @@ from tests.unit.check.worlds import history, ok, refused, unknown
 HEADER = '{"type":"history","format":"kvstore-history","version":1}'
 
 
-def test_what_is_written_is_read_back() -> None:
+def test_a_history_survives_a_round_trip() -> None:
     for seed in range(20):
         random = Random(seed)
         made, _ = worlds.store_history(random, worlds.shape(random))
@@ -95,7 +95,7 @@ def test_every_field_is_written_and_read_back() -> None:
         ),
         (
             ['{"type":"watch_response","watch":"w","kind":"created","time":1,"revision":1}'],
-            "no watch yet",
+            "undefined watch",
         ),
         (["[" * 100_000], "line 1"),
     ],
@@ -106,7 +106,7 @@ def test_a_malformed_line_is_refused_with_its_number(lines: list[str], says: str
     assert says in str(refusal.value)
 
 
-def test_a_recorder_keeps_what_ended_how_and_when() -> None:
+def test_a_recorder_records_outcomes_and_times() -> None:
     recorder = Recorder(SystemClock())
     band = recorder.begin("fault", "pause", "m1")
     write = recorder.invoke("a", "write", {"value": 1})
@@ -132,7 +132,7 @@ def test_a_recorder_keeps_what_ended_how_and_when() -> None:
     assert check(made).verdict == "holds"
 
 
-def test_a_recorder_keeps_watches() -> None:
+def test_a_recorder_records_watches() -> None:
     recorder = Recorder(SystemClock())
     recorder.watch(Watch(name="w", client="a", key="k"))
     told = WatchResponse(kind=ResponseKind.CREATED, time=recorder.now(), revision=5)

@@ -35,7 +35,7 @@ INDEPENDENT = """
 """
 
 
-def test_a_register_history_of_jepsen_is_judged() -> None:
+def test_a_jepsen_register_history_is_checked() -> None:
     history = read_jepsen(REGISTER)
     assert [o.outcome for o in history.operations] == [
         Outcome.OK,
@@ -48,13 +48,13 @@ def test_a_register_history_of_jepsen_is_judged() -> None:
     assert check(history).verdict is Verdict.VIOLATED
 
 
-def test_a_transaction_history_of_jepsen_is_judged() -> None:
+def test_a_jepsen_transaction_history_is_checked() -> None:
     report = check(read_jepsen(TRANSACTIONS))
     assert report.violation is not None
     assert report.violation.guarantee.startswith("G1c")
 
 
-def test_independent_keys_are_told_apart() -> None:
+def test_independent_keys_are_separated() -> None:
     history = read_jepsen(INDEPENDENT)
     assert [o.arguments["key"] for o in history.operations] == ["a", "b", "a"]
     assert check(history).verdict is Verdict.HOLDS
@@ -69,7 +69,7 @@ def test_independent_keys_are_told_apart() -> None:
         ('#_ (ignored) #inst "2020" ; the rest\n 1', ("2020", 1)),
     ],
 )
-def test_values_of_edn(text: str, value: object) -> None:
+def test_edn_values_are_parsed(text: str, value: object) -> None:
     assert tuple(read_edn(text)) == value
 
 
@@ -77,7 +77,7 @@ def test_values_of_edn(text: str, value: object) -> None:
     "text",
     ["(", "]", "[}", '"open', "{:a}", "{{} 1}", "#_", "[" * 100, "9" * 5000, "#", "\\"],
 )
-def test_what_is_no_edn_is_refused_with_its_line(text: str) -> None:
+def test_invalid_edn_is_refused_with_its_line(text: str) -> None:
     with pytest.raises(MalformedHistory, match="line 2"):
         tuple(read_edn("\n" + text))
 
@@ -91,6 +91,6 @@ def test_what_is_no_edn_is_refused_with_its_line(text: str) -> None:
         "{:type :invoke :f :read :process 0} {:type :invoke :f :read :process 0}",
     ],
 )
-def test_what_is_no_history_is_refused(text: str) -> None:
+def test_edn_that_is_not_a_history_is_refused(text: str) -> None:
     with pytest.raises(MalformedHistory):
         read_jepsen(text)

@@ -1,4 +1,4 @@
-"""What was promised of a lease, and what a lock is worth."""
+"""Lease safety and lock safety."""
 
 from kvstore.check import (
     Event,
@@ -28,32 +28,32 @@ def leases(*operations: Operation) -> Verdict:
     return check_leases(history(*operations), None).verdict
 
 
-def test_a_lease_that_lives_out_its_time_is_well() -> None:
+def test_a_lease_that_lasts_its_ttl_is_valid() -> None:
     assert leases(grant(10), keep_alive(5, 10), keep_alive(20, 0)) is Verdict.HOLDS
 
 
-def test_a_lease_cut_short_is_found() -> None:
+def test_a_lease_that_expires_early_is_found() -> None:
     assert leases(grant(10), keep_alive(5, 0)) is Verdict.VIOLATED
 
 
-def test_a_renewal_lengthens_the_promise() -> None:
+def test_a_renewal_extends_the_ttl() -> None:
     assert leases(grant(10), keep_alive(8, 10), keep_alive(14, 0)) is Verdict.VIOLATED
 
 
-def test_a_lease_that_may_have_been_revoked_was_not_cut_short() -> None:
+def test_a_lease_that_may_have_been_revoked_did_not_expire_early() -> None:
     revoke = unknown("b", "revoke", (2, 3), id=7)
     assert leases(grant(10), revoke, keep_alive(5, 0)) is Verdict.HOLDS
 
 
-def test_a_dead_lease_does_not_rise() -> None:
+def test_an_expired_lease_must_not_reappear() -> None:
     assert leases(grant(5), keep_alive(20, 0), keep_alive(22, 5)) is Verdict.VIOLATED
 
 
-def test_an_id_that_is_granted_anew_lives_again() -> None:
+def test_an_id_may_be_granted_again() -> None:
     assert leases(grant(5), keep_alive(20, 0), grant(5, 22), keep_alive(24, 5)) is Verdict.HOLDS
 
 
-def test_clocks_that_drift_are_forgiven_as_far_as_asked() -> None:
+def test_clock_drift_is_tolerated_up_to_the_given_bound() -> None:
     early = history(grant(10), keep_alive(8.5, 0))
     assert check_leases(early, None).verdict is Verdict.VIOLATED
     assert check_leases(early, None, drift_s=1.0).verdict is Verdict.HOLDS
@@ -91,12 +91,12 @@ def unlock(client: str, begin: float, name: str = "l") -> Operation:
     return ok(client, "unlock", (begin, begin + 1), key=f"{name}/{client}")
 
 
-def test_a_lock_that_passes_on_after_its_unlock_is_safe() -> None:
+def test_a_lock_acquired_after_its_unlock_is_safe() -> None:
     passed = history(lock("a", 0, 2), unlock("a", 2), lock("b", 2, 4))
     assert check_locks(passed).verdict is Verdict.HOLDS
 
 
-def test_two_holders_at_once_are_found() -> None:
+def test_two_concurrent_holders_are_found() -> None:
     both = history(lock("a", 0, 2), lock("b", 2, 4), unlock("a", 9))
     finding = check_locks(both)
     assert finding.verdict is Verdict.VIOLATED
@@ -108,7 +108,7 @@ def test_different_locks_are_independent() -> None:
     assert check_locks(two).verdict is Verdict.HOLDS
 
 
-def test_a_lock_is_free_once_its_lease_was_promised_no_longer() -> None:
+def test_a_lock_is_free_once_its_lease_may_have_expired() -> None:
     late = history(grant(10), lock("a", 0, 2, lease=7), lock("b", 20, 4))
     early = history(grant(10), lock("a", 0, 2, lease=7), lock("b", 5, 4))
     assert check_locks(late).verdict is Verdict.HOLDS
@@ -120,12 +120,12 @@ def test_jepsen_2020_a_token_that_does_not_grow_is_found() -> None:
     assert check_locks(back).verdict is Verdict.VIOLATED
 
 
-def test_being_told_again_is_no_second_holder() -> None:
+def test_a_repeated_response_is_not_a_second_holder() -> None:
     again = history(lock("a", 0, 2), lock("a", 2, 2))
     assert check_locks(again).verdict is Verdict.HOLDS
 
 
-def test_a_keep_alive_that_found_the_lease_dead_promised_nothing() -> None:
+def test_a_keep_alive_of_an_expired_lease_extends_nothing() -> None:
     passed_on = history(
         grant(3), lock("a", 0, 2, lease=7), lock("b", 4, 4), keep_alive(6, 0), unlock("b", 9)
     )

@@ -1,4 +1,4 @@
-"""Histories from the literature, and the corners of the search."""
+"""Histories from the literature, and edge cases of the search."""
 
 import pytest
 
@@ -143,7 +143,7 @@ def test_true_and_one_are_different_values() -> None:
 
 
 def test_a_stale_read_is_explained_by_three_operations() -> None:
-    """What happened around it, a hundred operations, is not shown."""
+    """The hundred unrelated operations around it are not shown."""
     noise = [write("n", number, 10 * number, 10 * number + 5) for number in range(1, 50)]
     reads = [read("m", number, 10 * number + 6, 10 * number + 7) for number in range(1, 50)]
     stale = read("x", 20, 1000, 1001)
@@ -154,13 +154,13 @@ def test_a_stale_read_is_explained_by_three_operations() -> None:
 
 
 def unsolvable(width: int) -> History:
-    """Concurrent writes that a read of nothing contradicts: every order has to be tried."""
+    """Concurrent writes and a read that contradicts them all, so every order must be tried."""
     writes = [write(f"c{n}", n, 0, 100) for n in range(width)]
     reads = [read(f"r{n}", n, 1 + n % 3, 90) for n in range(width)]
     return history(*writes, *reads, read("x", -1, 0, 100))
 
 
-def test_a_search_that_is_too_long_says_so() -> None:
+def test_a_search_over_its_budget_is_unknown() -> None:
     finding, _ = linearizable(unsolvable(40).operations, RegisterModel(), Budget(10_000))
     assert finding.verdict is Verdict.UNKNOWN
     assert "budget was spent" in finding.summary
@@ -176,7 +176,7 @@ def test_a_search_ends_within_the_seconds_it_is_given() -> None:
     assert report.text.endswith("verdict: unknown\n")
 
 
-def test_mutual_exclusion_is_judged_with_unknown_releases() -> None:
+def test_mutual_exclusion_is_checked_with_unknown_releases() -> None:
     free_again = history(
         ok("a", "acquire", (0, 1), key="l"),
         unknown("a", "release", (2, 3), key="l"),

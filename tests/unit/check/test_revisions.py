@@ -1,4 +1,4 @@
-"""The store's guarantees, on the findings published about etcd and on the corners of the replay."""
+"""The store's guarantees, tested on etcd's published bugs and on edge cases of the replay."""
 
 from random import Random
 
@@ -44,7 +44,7 @@ PUBLISHED = {
     "etcd 17780: the revision is lower after a restart": history(
         put("a", "x", "1", 2, 0), put("a", "x", "2", 3, 2), put("a", "x", "3", 3, 4)
     ),
-    "etcd 18667: a transaction answers from the other branch": history(
+    "etcd 18667: a transaction responds from the other branch": history(
         put("a", "x", "1", 2, 0),
         ok(
             "b",
@@ -118,19 +118,19 @@ def test_a_read_of_the_past_shows_that_revision() -> None:
     assert check(history(*puts, read("1", at=9))).verdict is Verdict.VIOLATED
 
 
-def test_a_lost_answer_is_placed_where_its_revision_is_missing() -> None:
+def test_a_write_without_a_response_explains_a_missing_revision() -> None:
     lost = unknown("b", "put", (0, FOREVER), key="y", value="2")
     seen = history(lost, put("a", "x", "1", 3, 2), get("c", "y", "2", 3, 4))
     assert check_revisions(seen)[0].verdict is Verdict.HOLDS
 
 
-def test_a_revision_that_nobody_can_have_written_is_found() -> None:
+def test_a_revision_without_a_possible_writer_is_found() -> None:
     assert check(history(put("a", "x", "1", 3, 2))).verdict is Verdict.VIOLATED
     late = unknown("b", "put", (9, FOREVER), key="y", value="2")
     assert check(history(put("a", "x", "1", 3, 2), late)).verdict is Verdict.VIOLATED
 
 
-def test_a_store_that_others_write_to_is_judged_by_time_only() -> None:
+def test_an_incomplete_history_is_checked_against_real_time_only() -> None:
     foreign = history(put("a", "x", "1", 30, 0), get("b", "x", "1", 31, 2))
     opened = History(operations=foreign.operations, is_complete=False)
     assert check(opened).verdict is Verdict.UNKNOWN
@@ -140,7 +140,7 @@ def test_a_store_that_others_write_to_is_judged_by_time_only() -> None:
     )
 
 
-def test_a_key_that_went_with_its_lease_had_a_writer() -> None:
+def test_a_lease_expiry_explains_a_deleted_key() -> None:
     expired = history(grant(7, 0), put("a", "x", "1", 2, 2, lease=7), get("b", "x", None, 3, 40))
     assert check_revisions(expired)[0].verdict is Verdict.HOLDS
     by_itself = history(put("a", "x", "1", 2, 2), get("b", "x", None, 3, 40))
@@ -170,14 +170,14 @@ def test_results_without_revisions_are_searched_key_by_key() -> None:
 
 
 @pytest.mark.slow
-def test_ten_thousand_operations_are_judged_in_seconds() -> None:
+def test_ten_thousand_operations_are_checked_in_seconds() -> None:
     shape = Shape(clients=20, operations=10_000, keys=98, unknown=0.02, refused=0.02)
     made, _ = store_history(Random(1), shape, has_leases=False)
     assert check(made).verdict is Verdict.HOLDS
 
 
-def test_the_keyspace_is_the_store_written_twice() -> None:
-    """The model of the checker and the dictionary of the tests answer alike."""
+def test_the_keyspace_agrees_with_an_independent_model() -> None:
+    """The checker's model and the tests' dictionary return the same responses."""
     shape = Shape(operations=400, unknown=0, refused=0)
     made, _ = store_history(Random(3), shape, has_leases=False)
     store, keyspace = Store(), Keyspace()
@@ -203,7 +203,7 @@ def test_the_keyspace_is_the_store_written_twice() -> None:
         ({"key": "a", "range_end": "c", "target": "version", "operator": "=", "value": 1}, True),
     ],
 )
-def test_a_compare_means_what_etcd_means(compare: dict[str, Json], holds: bool) -> None:
+def test_compares_have_the_semantics_of_etcd(compare: dict[str, Json], holds: bool) -> None:
     written = apply(Keyspace(), "put", {"key": "a", "value": "a"})
     assert written is not None
     txn = {"compare": [{"key": "a", **compare}], "success": [], "failure": []}
@@ -212,7 +212,7 @@ def test_a_compare_means_what_etcd_means(compare: dict[str, Json], holds: bool) 
     assert applied.response["succeeded"] is holds
 
 
-def test_a_lock_that_is_told_again_is_no_stale_answer() -> None:
+def test_a_lock_that_reports_its_revision_again_is_not_stale() -> None:
     again = ok("b", "lock", (4, 5), {"key": "l/b", "revision": 2}, name="l")
     made = history(put("a", "l/b", "", 2, 0), put("a", "x", "1", 3, 2), again)
     assert check(made).verdict is Verdict.HOLDS

@@ -1,4 +1,4 @@
-"""The page: complete, self-contained, small enough, and seen by a browser."""
+"""The HTML timeline is complete, self-contained, small enough, and renders in a browser."""
 
 import re
 import shutil
@@ -45,7 +45,7 @@ def failing_report() -> Report:
 
 
 class Outline(HTMLParser):
-    """What the page consists of."""
+    """The elements of a page."""
 
     def __init__(self, page: str) -> None:
         super().__init__()
@@ -90,7 +90,7 @@ def test_nothing_is_loaded_from_anywhere() -> None:
     assert all((value or "").startswith("#") for name, value in linking if name in {"src", "href"})
 
 
-def test_what_clients_wrote_is_no_markup() -> None:
+def test_client_data_is_escaped() -> None:
     evil = "</title><script>alert(1)</script>"
     made = history(
         ok(evil, "write", (0.0, 1.0), key=evil, value=evil),
@@ -107,7 +107,7 @@ def test_overlapping_operations_of_one_client_get_rows_of_their_own() -> None:
     assert "a +1" in timeline(check(made))
 
 
-def test_keys_that_are_no_text_are_spelled_out() -> None:
+def test_binary_keys_are_escaped() -> None:
     made = history(
         ok("\udcfe", "write", (0.0, 1.0), key="\udcff", value=1),
         ok("\udcfe", "read", (2.0, 3.0), 2, key="\udcff"),
@@ -155,7 +155,7 @@ def test_ten_thousand_operations_fit_in_five_megabytes() -> None:
 
 
 def colours(png: bytes) -> dict[bytes, int]:
-    """Count the pixels of each colour in an 8-bit RGB or RGBA image."""
+    """Count the pixels of each color in an 8-bit RGB or RGBA image."""
     width, height, _, kind = struct.unpack(">IIBB", png[16:26])
     size = {2: 3, 6: 4}[kind]
     place, packed = 8, b""

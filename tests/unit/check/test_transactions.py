@@ -73,7 +73,7 @@ def test_each_anomaly_is_found_under_its_name(anomaly: str) -> None:
 
 
 def test_the_revision_order_shows_what_reads_alone_do_not() -> None:
-    """Two blind writes: only their revisions tell which came first."""
+    """Two blind writes, which only their revisions can order."""
     stale = [
         txn((0, 1), ["w", "x", 1], revision=2),
         txn((2, 3), ["w", "x", 2], revision=3),
@@ -91,12 +91,12 @@ def test_an_unknown_transaction_counts_only_if_it_was_seen() -> None:
     assert check(seen_then_gone).verdict is Verdict.VIOLATED
 
 
-def test_a_value_written_twice_is_not_judged() -> None:
+def test_a_value_written_twice_makes_the_verdict_unknown() -> None:
     ambiguous = history(txn((0, 1), ["w", "x", 1]), txn((2, 3), ["w", "x", 1]))
     assert check(ambiguous).verdict is Verdict.UNKNOWN
 
 
-def test_a_cycle_says_why_each_comes_after_the_other() -> None:
+def test_a_cycle_explains_each_dependency() -> None:
     finding = next(f for f in check_transactions(ANOMALIES["G1c"]) if f.guarantee[:3] == "G1c")
     assert finding.summary.count("-wr->") == 2
     assert any("1 of 'x'" in step for step in finding.steps)

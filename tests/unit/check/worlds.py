@@ -1,7 +1,7 @@
-"""Histories that a correct store can have produced, made by being one.
+"""Generates valid histories by simulating a correct store.
 
-Clients call one atomic object at once: each call takes effect at one random instant between its
-invocation and its return, or, with an unknown outcome, later or never.
+Clients call one atomic object concurrently. Each call takes effect at a random time between its
+invocation and its return or, if its outcome is unknown, later or never.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -22,12 +22,12 @@ from kvstore.check.json_value import Fields, Json
 
 Apply = Callable[[str, Fields], Json]
 REFUSED = "refused"
-"""What `apply` returns where nothing was changed."""
+"""The return value of `apply` for a refused request."""
 
 
 @dataclass(frozen=True)
 class Shape:
-    """How much happens at once, and how much goes wrong."""
+    """The concurrency and the failure rates of a history."""
 
     clients: int = 4
     operations: int = 30
@@ -37,7 +37,7 @@ class Shape:
 
 
 def shape(random: Random, operations: int = 30) -> Shape:
-    """Draw one, the extremes included."""
+    """Draw a random shape, including the extremes."""
     return Shape(
         clients=random.choice([1, 2, 3, 5, 8]),
         operations=random.randint(max(operations // 2, 8), operations),
@@ -53,7 +53,7 @@ def simulate(
     request: Callable[[str], tuple[str, Fields]],
     apply: Apply,
 ) -> tuple[Operation, ...]:
-    """Let clients call `apply`, in the order of the instants at which calls take effect."""
+    """Simulate the clients, and call `apply` in the order in which their calls take effect."""
     free = {f"c{number}": random.random() for number in range(shape.clients)}
     planned: list[tuple[float, int, Operation]] = []
     for index in range(shape.operations):
@@ -93,7 +93,7 @@ def simulate(
 
 
 def with_operations(history: History, *operations: Operation) -> History:
-    """Return the history with operations put at its end, numbered anew."""
+    """Return the history with operations appended and renumbered."""
     start = len(history.operations)
     added = tuple(replace(o, index=start + number) for number, o in enumerate(operations))
     return replace(history, operations=(*history.operations, *added))
@@ -109,7 +109,7 @@ def changed(history: History, index: int, **fields: object) -> History:
 def ok(
     client: str, kind: str, span: tuple[float, float], result: Json = None, **args: Json
 ) -> Operation:
-    """Return an operation that is ok; its index is for `history` to set."""
+    """Return a successful operation; `history` assigns its index."""
     return Operation(
         index=0,
         client=client,
@@ -176,7 +176,7 @@ def register_history(random: Random, shape: Shape) -> History:
 
 @dataclass
 class Store:
-    """The store, written a second time: a dictionary and a log of events."""
+    """An independent model of the store: a dictionary and a log of events."""
 
     revision: int = 1
     keys: dict[str, dict[str, Json]] = field(default_factory=dict)
@@ -245,7 +245,7 @@ class Store:
         return {}
 
     def expire(self, random: Random) -> None:
-        """Revoke a lease, unasked."""
+        """Expire a random lease."""
         if self.leases:
             self.apply("revoke", {"id": random.choice(sorted(self.leases))})
 
@@ -276,7 +276,7 @@ def _prev(old: Mapping[str, Json]) -> Fields:
 
 @dataclass
 class StoreClients:
-    """What clients ask of the store."""
+    """Generates the clients' requests to the store."""
 
     random: Random
     keys: int
@@ -336,7 +336,7 @@ class StoreClients:
 def store_history(
     random: Random, shape: Shape, *, watches: int = 2, has_leases: bool | None = None
 ) -> tuple[History, Store]:
-    """Puts, gets, deletes, transactions, leases on the store, and watches of what they did."""
+    """Generate puts, gets, deletes, transactions and leases, and watches of their changes."""
     if has_leases is None:
         has_leases = random.random() < 0.4
     store = Store()
@@ -348,7 +348,7 @@ def store_history(
 
 
 def _watch(random: Random, store: Store, name: str, time: float) -> Watch:
-    """Watch the store's past, all of it having happened already."""
+    """Generate a watch over the store's finished history."""
     whole = random.random() < 0.5
     start = random.randint(1, max(store.revision, 1))
     no_delete = random.random() < 0.2
@@ -448,7 +448,7 @@ def registers_history(random: Random, shape: Shape) -> History:
 
 
 def mutex_history(random: Random, shape: Shape) -> History:
-    """Clients that acquire and release locks, each in its turn."""
+    """Generate clients that acquire and release locks one after another."""
     operations: list[Operation] = []
     now = 0.0
     for _ in range(shape.operations // 2):

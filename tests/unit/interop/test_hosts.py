@@ -1,4 +1,4 @@
-"""The verdicts of the tests with several hosts pass nothing that was not shown."""
+"""The multi-host tests pass only on positive evidence."""
 
 from typing import Any
 

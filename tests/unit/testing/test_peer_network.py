@@ -1,4 +1,4 @@
-"""The relays between members carry and cut, and leave nothing open."""
+"""The proxies between members forward and block traffic, and leak no sockets."""
 
 import gc
 import os
@@ -24,8 +24,8 @@ def test_connections_that_are_being_accepted_are_closed_with_the_network() -> No
     assert [str(warning.message) for warning in caught] == []
 
 
-def test_who_is_no_member_reaches_them_past_every_cut() -> None:
-    """A member that joined a cluster by itself is such a stranger."""
+def test_an_unknown_peer_is_never_blocked() -> None:
+    """For example, a member that joined the cluster later."""
     with socket.create_server(("127.0.0.1", 0)) as member:
         network = PeerNetwork(["a", "b"], {"a": None, "b": None}.get)
         network.start(dict.fromkeys("ab", member.getsockname()[1]))

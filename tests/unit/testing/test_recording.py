@@ -1,4 +1,4 @@
-"""How a failed call is noted: an error that is wrongly `refused` would accuse a correct store."""
+"""How failed calls are recorded: a wrong `refused` would make a correct store look faulty."""
 
 import pytest
 
@@ -15,11 +15,11 @@ from kvstore.testing import RecordingClient, SharedRecorder
         (Compacted(5), Outcome.REFUSED),
         (NoLeader(), Outcome.REFUSED),
         (WriteOutcomeUnknown(Code.DEADLINE_EXCEEDED, "too late"), Outcome.UNKNOWN),
-        (SpaceExceeded(), Outcome.UNKNOWN),  # etcd may have applied what it refuses so
+        (SpaceExceeded(), Outcome.UNKNOWN),  # etcd may have applied the write anyway
         (KeyboardInterrupt(), Outcome.UNKNOWN),
     ],
 )
-def test_an_error_is_noted_as_what_it_lets_one_conclude(
+def test_an_error_is_recorded_with_the_outcome_that_it_implies(
     error: BaseException, outcome: Outcome
 ) -> None:
     recorder = SharedRecorder()
@@ -29,12 +29,12 @@ def test_an_error_is_noted_as_what_it_lets_one_conclude(
 
     with Client("127.0.0.1:1") as client, pytest.raises(type(error)):
         RecordingClient(client, recorder, "a").call("write", {"value": 1}, fails)
-    (noted,) = recorder.history().operations
-    assert noted.outcome is outcome
-    assert noted.returned >= noted.invoked
+    (recorded,) = recorder.history().operations
+    assert recorded.outcome is outcome
+    assert recorded.returned >= recorded.invoked
 
 
-def test_a_lock_that_somebody_else_has_is_refused_and_its_error_is_not() -> None:
+def test_a_lock_held_by_another_client_is_refused_but_an_error_is_unknown() -> None:
     recorder = SharedRecorder()
 
     def lost() -> int:
@@ -42,12 +42,12 @@ def test_a_lock_that_somebody_else_has_is_refused_and_its_error_is_not() -> None
 
     with Client("127.0.0.1:1") as client:
         recording = RecordingClient(client, recorder, "a", endpoint="m1")
-        assert recording.lock("door", lambda: 7, lease=3)
-        assert not recording.lock("door", lambda: None)
+        assert recording.lock("lock", lambda: 7, lease=3)
+        assert not recording.lock("lock", lambda: None)
         with pytest.raises(RpcError):
-            recording.lock("door", lost)
+            recording.lock("lock", lost)
     taken, refused, unknown = recorder.history().operations
     assert taken.fields == {"revision": 7}
-    assert taken.arguments == {"name": "door", "lease": 3}
+    assert taken.arguments == {"name": "lock", "lease": 3}
     assert (refused.outcome, unknown.outcome) == (Outcome.REFUSED, Outcome.UNKNOWN)
     assert taken.endpoint == "m1"

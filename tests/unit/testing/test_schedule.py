@@ -3,7 +3,7 @@ from itertools import pairwise
 
 import pytest
 
-from kvstore.testing.chaos.breaking import cut_ways
+from kvstore.testing.chaos.injection import cut_directions
 from kvstore.testing.chaos.schedule import LEADER, FaultKind, Step, schedule
 
 MINUTES_10 = 600.0
@@ -14,7 +14,7 @@ def steps(seed: int = 1, *, members: int = 3, kinds: tuple[FaultKind, ...] = ())
     return list(schedule(seed, duration_s=MINUTES_10, members=members, kinds=chosen))
 
 
-def test_a_seed_gives_the_same_steps_again_and_another_seed_others() -> None:
+def test_the_schedule_is_determined_by_the_seed() -> None:
     assert steps(7) == steps(7)
     assert steps(7) != steps(8)
 
@@ -28,7 +28,7 @@ def test_steps_follow_each_other_and_end_before_the_run(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_ten_minutes_have_every_fault_about_as_often(seed: int) -> None:
+def test_all_faults_are_about_equally_frequent(seed: int) -> None:
     counts = Counter(fault.kind for step in steps(seed) for fault in step.faults)
     assert set(counts) == set(FaultKind)
     assert max(counts.values()) - min(counts.values()) <= 3
@@ -62,5 +62,5 @@ def test_without_kinds_there_are_no_steps() -> None:
         (FaultKind.BRIDGE, {"bc", "cb"}),
     ],
 )
-def test_a_cut_holds_the_ways_that_its_name_says(kind: FaultKind, ways: set[str]) -> None:
-    assert {one + other for one, other in cut_ways(kind, "a", "abc")} == ways
+def test_each_partition_blocks_the_expected_directions(kind: FaultKind, ways: set[str]) -> None:
+    assert {one + other for one, other in cut_directions(kind, "a", "abc")} == ways

@@ -1,4 +1,4 @@
-"""Compiled modules mean the same as their sources."""
+"""Compiled modules behave like their sources."""
 
 import ast
 from pathlib import Path
@@ -11,7 +11,7 @@ EAGER = frozenset(
     {"all", "any", "dict", "extend", "frozenset", "join", "list", "max", "min", "next", "set"}
     | {"sorted", "sum", "tuple", "update"}
 )
-"""Functions that use up their argument at once, or that mypyc turns into a loop."""
+"""Functions that consume their argument immediately, or that mypyc turns into a loop."""
 
 
 def lazy_generator_lines(source: str) -> list[int]:
@@ -47,5 +47,7 @@ def test_no_compiled_module_relies_on_a_lazy_generator_expression() -> None:
         ("b''.join(x for x in xs)", False),
     ],
 )
-def test_lazy_generator_expressions_are_told_from_consumed_ones(source: str, is_lazy: bool) -> None:
+def test_lazy_generator_expressions_are_distinguished_from_consumed_ones(
+    source: str, is_lazy: bool
+) -> None:
     assert bool(lazy_generator_lines(source)) == is_lazy

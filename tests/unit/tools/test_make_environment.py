@@ -1,4 +1,4 @@
-"""A new environment gets the quickest interpreter, even on a machine whose speed changes."""
+"""A new environment gets the fastest interpreter, even on a machine whose speed varies."""
 
 import sys
 from itertools import chain, repeat
@@ -11,7 +11,7 @@ from tools import make_environment
 
 @pytest.mark.parametrize("odd_s", [1.2, 4.0, 0.2])
 @pytest.mark.parametrize(("usual_s", "is_taken"), [(0.75, True), (0.85, True), (0.95, False)])
-def test_a_slow_or_quick_moment_does_not_decide_which_interpreter_is_taken(
+def test_a_brief_change_of_speed_does_not_affect_the_choice_of_interpreter(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, odd_s: float, usual_s: float, *, is_taken: bool
 ) -> None:
     other = tmp_path.resolve() / "python3"

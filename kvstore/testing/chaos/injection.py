@@ -12,10 +12,10 @@ from kvstore.testing.errors import FaultUnavailable
 from kvstore.testing.member import Member
 from kvstore.testing.member_clock import MemberClock
 from kvstore.testing.program import Program
-from kvstore.testing.slow_disk import slowness_is_available
+from kvstore.testing.slow_disk import require_slow_disk
 from kvstore.testing.small_disk import SmallDisk
 
-Someone = TypeVar("Someone")
+Node = TypeVar("Node")
 
 _WANT_A_PROCESS = frozenset({FaultKind.PAUSE, FaultKind.SLOW_DISK})
 
@@ -27,7 +27,7 @@ def missing_faults(program: Program) -> Mapping[FaultKind, str]:
         for kind, attempt in (
             (FaultKind.SKEW, lambda: MemberClock(Path(scratch) / "clock", program)),
             (FaultKind.FULL_DISK, lambda: SmallDisk(Path(scratch) / "disk", size_mib=1).close()),
-            (FaultKind.SLOW_DISK, lambda: slowness_is_available(program)),
+            (FaultKind.SLOW_DISK, lambda: require_slow_disk(program)),
         ):
             try:
                 attempt()
@@ -36,14 +36,14 @@ def missing_faults(program: Program) -> Mapping[FaultKind, str]:
     return missing
 
 
-def afflicted(cluster: Cluster, fault: Fault) -> Member:
+def target_of(cluster: Cluster, fault: Fault) -> Member:
     """Return the member that the fault targets."""
     if fault.member != LEADER:
         return cluster.members[fault.member - 1]
     return cluster.leader_now() or cluster.members[0]
 
 
-def inflict(cluster: Cluster, fault: Fault, member: Member) -> None:
+def inject(cluster: Cluster, fault: Fault, member: Member) -> None:
     """Inject `fault` into `member`; `Cluster.heal` reverts it."""
     if not member.is_running and fault.kind in _WANT_A_PROCESS:
         return  # an earlier fault of the same step has killed it
@@ -55,7 +55,7 @@ def inflict(cluster: Cluster, fault: Fault, member: Member) -> None:
         case FaultKind.PAUSE:
             member.pause()
         case FaultKind.ISOLATE | FaultKind.DEAF | FaultKind.MUTE | FaultKind.BRIDGE:
-            for source, target in cut_ways(fault.kind, member, cluster.members):
+            for source, target in cut_directions(fault.kind, member, cluster.members):
                 cluster.cut(source, target)
         case FaultKind.SLOW_DISK:
             member.slow_disk(fault.amount)
@@ -65,9 +65,9 @@ def inflict(cluster: Cluster, fault: Fault, member: Member) -> None:
             member.skew(fault.amount)
 
 
-def cut_ways(
-    kind: FaultKind, member: Someone, members: Sequence[Someone]
-) -> list[tuple[Someone, Someone]]:
+def cut_directions(
+    kind: FaultKind, member: Node, members: Sequence[Node]
+) -> list[tuple[Node, Node]]:
     """Return the directions that the fault cuts: pairs of sender and receiver."""
     ways = list(permutations(members, 2))
     match kind:
@@ -81,7 +81,7 @@ def cut_ways(
             return [way for way in ways if member in way]
 
 
-def words(fault: Fault, member: Member, *, is_leader: bool) -> str:
+def describe(fault: Fault, member: Member, *, is_leader: bool) -> str:
     """Describe the fault in one line."""
     who = "all" if fault.kind is FaultKind.KILL_ALL else member.name
     role = " (the leader)" if is_leader and fault.kind is not FaultKind.KILL_ALL else ""
