@@ -16,15 +16,15 @@ from tests.support.isolation import isolate_environment
 from tests.support.readme import ROOT
 
 settings.register_profile("any machine", deadline=None)
-settings.load_profile("any machine")  # how fast an example ran says nothing on a shared machine
+settings.load_profile("any machine")  # timing is meaningless on a shared machine
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-    # A shell lets what it starts in the background ignore interrupts, and so would all that the
-    # tests start: some of them interrupt what they started.
+    # A shell starts background jobs with SIGINT ignored, which the tests' subprocesses would
+    # inherit. Some tests need to interrupt them.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 FULL = os.environ.get("KVSTORE_FULL") == "1"
-"""Whether the tests run with the counts of the acceptance list in place of small ones."""
+"""Whether tests run at full size instead of with small counts."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -47,9 +47,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def own_working_directory() -> Iterator[None]:
-    """Leave the clone, where `make cluster` keeps its `.kvstore`.
+    """Run outside the checkout's root, where `make cluster` keeps its `.kvstore`.
 
-    The new directory is on the clone's file system: some tests need a disk, and /tmp may be memory.
+    The directory is on the checkout's file system: some tests need a disk, and /tmp may be a tmpfs.
     """
     (ROOT / "build").mkdir(exist_ok=True)
     with TemporaryDirectory(prefix="tests-", dir=ROOT / "build") as directory, chdir(directory):
@@ -58,7 +58,7 @@ def own_working_directory() -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def reference_etcd() -> Program:
-    """The real etcd; skips where this platform has none."""
+    """The real etcd 3.7; skips the test if it is not installed."""
     program = etcd_program()
     if program is None:
         pytest.skip(NO_ETCD)
@@ -67,7 +67,7 @@ def reference_etcd() -> Program:
 
 @pytest.fixture(scope="session")
 def candidate() -> Program:
-    """The server under test; `KVSTORE_CANDIDATE=etcd` puts the real etcd in its place."""
+    """The server under test; `KVSTORE_CANDIDATE=etcd` substitutes the real etcd."""
     if os.environ.get("KVSTORE_CANDIDATE") == "etcd":
         program = etcd_program()
         assert program is not None, "KVSTORE_CANDIDATE=etcd, and no etcd found"
@@ -77,5 +77,5 @@ def candidate() -> Program:
 
 @pytest.fixture(scope="session")
 def full() -> bool:
-    """Whether to run the counts of the acceptance list; else a small part of them."""
+    """Whether to run at full size (`KVSTORE_FULL=1`) instead of with small counts."""
     return FULL

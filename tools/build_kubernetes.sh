@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Build the real Kubernetes programs, once, and print the directory they are in.
+# Build the real Kubernetes binaries once, and print their directory.
 #
-# Everything comes through the Go module proxy: the module k8s.io/kubernetes replaces its libraries by
-# folders of its own repository, and each of those is published as a module of the same release, so
-# one `replace` a library makes it build. KUBERNETES_VERSION chooses the release (1.33 by default);
-# the programs stay in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory).
-# Arguments: the programs wanted, by default the four that run a cluster. `e2e.test` holds Kubernetes'
-# own specs (tests/interop/peers/conformance), `ginkgo` runs them, and `agnhost`, `nnp` and `sample-apiserver`
-# are what their pods run.
-# Exit status: 0 built, 77 it cannot be built (the reason is printed).
+# Everything comes through the Go module proxy. The module k8s.io/kubernetes replaces its libraries
+# with directories of its own repository, but each is also published as a module, so one `replace`
+# per library makes it build. KUBERNETES_VERSION selects the release (default: 1.33). The binaries
+# are cached in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory).
+# Arguments: the binaries to build, by default the four that run a cluster. `e2e.test` contains
+# Kubernetes' conformance specs, `ginkgo` runs them, and their pods run `agnhost`, `nnp` and
+# `sample-apiserver`.
+# Exit status: 0, or 77 if they cannot be built (the reason is printed).
 set -euo pipefail
 
 version=${KUBERNETES_VERSION:-1.33.13}
@@ -50,7 +50,7 @@ write_module() {
   )
 }
 
-# Not every proxy has each release of this library: the newest of the minor one will do.
+# Not every proxy has each release of this library; use the newest of the minor version.
 choose_sample_apiserver() {
   local module=$1 library=k8s.io/sample-apiserver found
   found=$(go list -C "$module" -m -f '{{.Version}}' "$library@v0.$minor") ||
@@ -84,11 +84,11 @@ build() {
       ;;
   esac
   if [[ $package != */cmd/* ]]; then
-    # How fast they are does not matter: without inlining and debug data, the compiler has half the work.
+    # Disabling inlining and debug data halves the compile time; speed does not matter here.
     for place in "${places[@]}"; do options+=("-gcflags=$place/...=-l -dwarf=false"); done
     export CGO_ENABLED=0
   fi
-  # Into a name of its own first: an interrupted build leaves nothing that looks finished.
+  # Build under a temporary name, so that an interrupted build does not look finished.
   go $verb -C "$module" -mod=mod -trimpath "${options[@]}" -ldflags "$flags" \
     -o "$cache/$program.new" "$package" >&2 || missing "what $program $version needs to build"
   mv "$cache/$program.new" "$cache/$program"

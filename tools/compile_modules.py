@@ -1,11 +1,11 @@
-"""Translate the modules that requests pass through to C: `compile_modules.py DIRECTORY`.
+"""Compile the modules on the request path with mypyc: `compile_modules.py DIRECTORY`.
 
-`DIRECTORY` becomes a second root of `kvstore`: links to its sources, and beside some of them what
-mypyc makes of them, which Python prefers. A program with this folder first on its `PYTHONPATH` is
-the same one, a tenth to a third faster.
+`DIRECTORY` becomes a second root of `kvstore`. It has symlinks to the sources and, next to some of
+them, the compiled extensions, which Python prefers. With this directory first on `PYTHONPATH`,
+kvstore behaves the same but is 10 to 30% faster.
 
-The first time takes a minute. It is done again when a source has changed, and then compiles what
-became other C. `compile_modules.py --check` only looks whether mypyc accepts the sources.
+The first build takes a minute. When a source changes, only the C files that differ are recompiled.
+`compile_modules.py --check` only verifies that mypyc accepts the sources.
 """
 
 import hashlib
@@ -25,7 +25,7 @@ from pybind11.setup_helpers import ParallelCompile
 ROOT = Path(__file__).resolve().parent.parent
 STAMP = "made-of"
 C_FOLDER = f"c-{sysconfig.get_config_var('SOABI')}-mypy-{metadata.version('mypy')}"
-"""The C and its objects, which serve one Python and one mypy."""
+"""The generated C and object files, which are specific to one Python and one mypy."""
 MODULES = {
     "apply": "alarms command deferred demand meta operations reply requests slicing"
     " state_machine txn",
@@ -52,20 +52,20 @@ MODULES = {
     "wire/http2": "connection fast frames header_blocks header_decoder header_encoder"
     " request_head sender stream stream_ids",
 }
-"""Where nineteen twentieths of the time in our own bytecode go, by profile."""
+"""The modules that account for 95% of the time spent in our own bytecode."""
 
 OPTIMIZATION = "1"
-"""Of the C compiler. More takes twice as long, and what it gains is lost in the noise."""
+"""The C optimization level. Higher levels take twice as long, for no measurable gain."""
 
 DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
-"""Without these, each call from one function to another takes a detour through a table."""
+"""Without these flags, every call between C functions goes through the PLT."""
 
-ABOVE = ("bench", "check", "cli", "client", "console", "ctl", "local", "testing")
-"""What none of them imports."""
+ABOVE = ("check", "cli", "client", "console", "ctl", "local", "testing")
+"""The packages that no compiled module imports."""
 
 
 def state_of_sources() -> str:
-    """Identify what a build is made of: compiled modules hold constants and types of others."""
+    """Hash a build's inputs, including uncompiled modules, whose constants are inlined."""
     digest = hashlib.sha256(f"{sys.version} mypy {metadata.version('mypy')}".encode())
     package = ROOT / "kvstore"
     sources = [path.relative_to(package) for path in package.rglob("*.py")]
@@ -76,18 +76,18 @@ def state_of_sources() -> str:
     return digest.hexdigest()
 
 
-def what_is_missing() -> str | None:
+def missing_toolchain() -> str | None:
     """Return what this machine lacks to compile, if anything."""
     compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
     if shutil.which(compiler) is None:
         return f"no C compiler ({compiler})"
     if not Path(sysconfig.get_path("include"), "Python.h").exists():
-        return "no headers of Python (Debian: python3-dev)"
+        return "no Python headers (Debian: python3-dev)"
     return None
 
 
 def clear(directory: Path) -> None:
-    """Remove what a former build left, but for the C and its objects."""
+    """Remove the output of a previous build, except the C and object files."""
     for path in directory.iterdir() if directory.exists() else ():
         if path.is_symlink() or path.is_file():
             path.unlink()
@@ -95,17 +95,17 @@ def clear(directory: Path) -> None:
             shutil.rmtree(path)
 
 
-def is_out_of_date(made: str, source: str) -> bool:
-    """Whether C has to be compiled: it, or a header of any module, is newer than what was made."""
-    then = Path(made).stat().st_mtime
+def is_out_of_date(target: str, source: str) -> bool:
+    """Whether an object file is older than its C source or any generated header."""
+    then = Path(target).stat().st_mtime
     headers = Path(C_FOLDER).glob("*.h")
     return any(path.stat().st_mtime > then for path in (Path(source), *headers))
 
 
 def link_sources(directory: Path) -> None:
-    """Make `directory` hold the package by links: what is not compiled is always up to date.
+    """Mirror the package in `directory` with symlinks, so that uncompiled code is always current.
 
-    Packages of `ABOVE` are linked whole, because a file more or less in them asks for no new build.
+    Packages in `ABOVE` are linked as a whole, because adding a file to them triggers no rebuild.
     """
     package = ROOT / "kvstore"
     below = [path for path in package.rglob("*") if path.relative_to(package).parts[0] not in ABOVE]
@@ -117,17 +117,17 @@ def link_sources(directory: Path) -> None:
 
 
 def translate(directory: str) -> list[setuptools.Extension]:
-    """Write C into `directory` for the modules below the working directory.
+    """Generate C into `directory`, from the modules under the working directory.
 
     Raises:
-        SystemExit: mypyc does not accept them; it has said why.
+        SystemExit: mypyc rejected the sources, and has printed why.
     """
     modules = [f"kvstore/{where}/{name}.py" for where in MODULES for name in MODULES[where].split()]
     extensions = mypycify(
         [f"--config-file={ROOT / 'pyproject.toml'}", f"--cache-dir={directory}/mypy", *modules],
         opt_level=OPTIMIZATION,
         debug_level="0",
-        multi_file=True,  # so that all processors have something to compile
+        multi_file=True,  # allows parallel compilation
         group_name="kvstore",
         target_dir=directory,
     )
@@ -154,14 +154,14 @@ def build() -> None:
 
 
 def main(directory: Path) -> None:
-    """Make `directory` anew unless it is made of the sources as they are."""
+    """Rebuild `directory` unless it is up to date."""
     stamp = directory / STAMP
     state = state_of_sources()
     if stamp.exists() and stamp.read_text() == state:
         return
     clear(directory)
-    if (missing := what_is_missing()) is not None:
-        print(f"{missing}: kvstore runs as plain Python", file=sys.stderr)
+    if (missing := missing_toolchain()) is not None:
+        print(f"{missing}: kvstore runs as pure Python", file=sys.stderr)
         return
     print("compiling kvstore, which takes a minute the first time", file=sys.stderr)
     link_sources(directory)
@@ -175,7 +175,7 @@ def main(directory: Path) -> None:
             check=False,
         )
     if done.returncode:
-        sys.exit(f"{log.read_text()[-4000:]}\nkvstore could not be compiled; all of it: {log}")
+        sys.exit(f"{log.read_text()[-4000:]}\nkvstore could not be compiled; full log: {log}")
     stamp.write_text(state)
 
 

@@ -1,16 +1,17 @@
-"""Write the data of `kvstore_kube.kube_api`: how Go's types become JSON and protobuf, and enums.
+"""Generate the data files of `kvstore_kube.kube_api`: JSON and protobuf field tags, and enums.
 
-OpenAPI says what a field holds, not its protobuf number, nor whether Go prints it when it is empty.
-Both are tags in the types of k8s.io/api and its sisters, which this reads from the Go module cache
-(`go mod download` brings them). To be run after choosing another release.
+OpenAPI gives a field's type, but not its protobuf number or whether Go serializes it when empty.
+Both are struct tags in k8s.io/api and related modules, which this script downloads with `go mod
+download`. Run it after changing `RELEASE`.
 
-A line is one type, a word one field in the order of numbers: `name`, then `:N` unless its number is
-one more than the last, `*` if it is a pointer, `!` if it is printed even when empty. `^Type` is an
-embedded struct: its fields belong to the object around it, and form a message of their own on the
-wire. Fields without a JSON tag, of types that print themselves, have their protobuf names.
+In `go_fields.txt`, each line is a type, and each word a field in protobuf order: `name`, then `:N`
+unless its number is the previous one plus one, `*` if it is a pointer, and `!` if it is serialized
+even when empty. `^Type` is an embedded struct, whose fields are inlined in JSON but form a nested
+message in protobuf. Fields without a JSON tag (in types with custom marshaling) have their protobuf
+names.
 
-A line of `enums.txt` is a field whose type is marked `+enum`, and the texts that it may hold, with
-`|` between them.
+In `enums.txt`, each line is a field whose type is marked `+enum`, followed by its allowed values,
+separated by `|`.
 """
 
 import json
@@ -42,7 +43,7 @@ CONSTANT = re.compile(
 
 
 def main() -> None:
-    """Write the table."""
+    """Write both data files."""
     lines: list[str] = []
     enums = Enums()
     for module, name in MODULES.items():
@@ -53,29 +54,29 @@ def main() -> None:
                 found = structs(directory)
                 lines += package_lines(found, prefix)
                 enums.read(directory, found, prefix)
-    head = (
+    header = (
         f"# Made by tools/generate_go_fields.py from Kubernetes {RELEASE}; it says how to read.\n"
     )
     for target, written in (("go_fields.txt", lines), ("enums.txt", enums.lines())):
-        (DATA / target).write_text(head + "".join(f"{line}\n" for line in written))
+        (DATA / target).write_text(header + "".join(f"{line}\n" for line in written))
 
 
 def module_directory(module: str) -> Path:
-    """Return where the Go module cache has `module`."""
+    """Download `module` if necessary, and return its directory in the Go module cache."""
     command = ["go", "mod", "download", "-json", f"{module}@{RELEASE}"]
     done = subprocess.run(command, check=True, capture_output=True, text=True)
     return Path(json.loads(done.stdout)["Dir"])
 
 
 def sources(directory: Path) -> Iterator[str]:
-    """Yield the files of a package that people wrote."""
+    """Yield the contents of a package's handwritten source files."""
     for source in sorted(directory.glob("*.go")):
         if not source.name.startswith(("zz_", "generated")) and "_test" not in source.name:
             yield source.read_text()
 
 
 def structs(directory: Path) -> dict[str, str]:
-    """Return the bodies of the structs of a package, by their names, in order."""
+    """Return the bodies of a package's structs, sorted by name."""
     found: dict[str, str] = {}
     for source in sources(directory):
         found |= dict(STRUCT.findall(source))
@@ -83,7 +84,7 @@ def structs(directory: Path) -> dict[str, str]:
 
 
 def package_lines(found: Mapping[str, str], prefix: str) -> list[str]:
-    """Return the lines of one package."""
+    """Return a line for each struct of a package."""
     lines = []
     for name, body in found.items():
         words = field_words(body)
@@ -93,7 +94,7 @@ def package_lines(found: Mapping[str, str], prefix: str) -> list[str]:
 
 
 def field_words(body: str) -> list[str]:
-    """Return the words of one struct."""
+    """Return the encoded fields of one struct."""
     fields: dict[int, str] = {}
     for _, go_type, tags in FIELD.findall(body):
         number, tag = PROTOBUF_TAG.search(tags), JSON_TAG.search(tags)
@@ -115,17 +116,17 @@ def field_words(body: str) -> list[str]:
 
 
 class Enums:
-    """The fields that hold one of a few texts, and those texts."""
+    """Collects the enum fields and their allowed values."""
 
     def __init__(self) -> None:
         self._constants: dict[str, str] = {}
         self._values: dict[str, list[str]] = {}
-        """By type: `core/v1.Protocol`."""
+        """The allowed values by type, such as `core/v1.Protocol`."""
         self._fields: list[tuple[str, str]] = []
-        """The field, and its type."""
+        """Pairs of field and type."""
 
     def read(self, directory: Path, found: Mapping[str, str], prefix: str) -> None:
-        """Add a package. Those that others import come first, by the order of their names."""
+        """Add a package. Alphabetical order happens to put imported packages first."""
         own = f"{directory.parent.name}/{directory.name}"
         text = "\n".join(sources(directory))
         values: dict[str, list[str]] = {}
@@ -141,7 +142,7 @@ class Enums:
                 self._fields.append((f"{prefix}.{name}.{field}", f"{place}.{kind}"))
 
     def lines(self) -> list[str]:
-        """Return a line a field."""
+        """Return one line per enum field."""
         return [
             f"{field}: {'|'.join(self._values[kind])}"
             for field, kind in self._fields
@@ -150,7 +151,7 @@ class Enums:
 
 
 def _typed_fields(found: Mapping[str, str], name: str) -> Iterator[tuple[str, str, str]]:
-    """Yield the JSON names of a struct's fields, with the package and name of what they hold."""
+    """Yield the JSON name of each field of a struct, with the package and name of its type."""
     for _, go_type, tags in FIELD.findall(found.get(name, "")):
         package, _, kind = WRAPPING.sub("", go_type).rpartition(".")
         tag = JSON_TAG.search(tags)

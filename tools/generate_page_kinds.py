@@ -1,9 +1,9 @@
-"""Write `kubernetes.json` of the page: how to read what a real kube-apiserver stores in protobuf.
+"""Generate the web UI's `kubernetes.json`, which decodes the protobuf that kube-apiserver stores.
 
-`kinds` names the type of each kind that is stored; `types` has the fields of each type by their
-numbers: a name, with `!` if it is shown even when it is empty, and a form. A form is a word, or the
-number of a type; `[]` before it says list, `{}` map, and `?` a type of which only one field is set.
-An embedded struct has no name. To be run after choosing another release of Kubernetes.
+`kinds` maps each stored kind to a type. `types` lists each type's fields by number, as a name (with
+`!` if it is shown even when empty) and a form. A form is a scalar's name or a type's number, with
+the prefix `[]` for a list, `{}` for a map, or `?` for a union. An embedded struct has no name. Run
+this after upgrading the Kubernetes release.
 """
 
 import json
@@ -32,14 +32,14 @@ Fields = dict[int, list[str]]
 
 
 class Types:
-    """The types found so far, each known by its number."""
+    """The types collected so far, identified by number."""
 
     def __init__(self) -> None:
         self.fields: list[Fields] = []
         self._numbers: dict[str, int] = {}
 
     def form(self, schema: Schema) -> str:
-        """Return the form of a schema, and note the types in it."""
+        """Return the form of a schema, and collect the types that it uses."""
         match schema.form:
             case Form.LIST:
                 return f"[]{self.form(schema.items)}"
@@ -52,7 +52,7 @@ class Types:
         return _WORDS[schema.form]
 
     def struct(self, schema: Schema, name: str) -> int:
-        """Return the number of a type; its name keeps a recursive one from being made twice."""
+        """Return a type's number; registering it by `name` first ends the recursion."""
         if name in self._numbers:
             return self._numbers[name]
         number = self._numbers[name] = self._new()

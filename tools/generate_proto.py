@@ -1,14 +1,14 @@
 """Generate kvstore/wire/pb from proto/.
 
     python tools/generate_proto.py           write the generated files
-    python tools/generate_proto.py --check   exit 1, with a diff, if they are not what is generated
+    python tools/generate_proto.py --check   exit 1, with a diff, if they are out of date
 
-The compiler lives in an environment of its own (`.venv-proto`, made on first use): its pins must
-not hold back the protobuf runtime that kvstore itself runs on.
+The compiler has its own environment (`.venv-proto`, created on first use), so that its pinned
+versions do not constrain kvstore's protobuf runtime.
 
-What protoc would write is changed in one respect: descriptors go to `pb.pool.POOL` and imports are
-relative to the package. So a `*_pb2.py` is made here from the descriptor itself, and the stubs
-(`*_pb2_grpc.py`, `*.pyi`) are protoc's, with their imports rewritten.
+The output differs from protoc's in that descriptors are added to `pb.pool.POOL` and imports are
+relative. Each `*_pb2.py` is therefore generated here from its descriptor, while the stubs
+(`*_pb2_grpc.py`, `*.pyi`) are protoc's with their imports rewritten.
 """
 
 import argparse
@@ -50,7 +50,7 @@ def main() -> int:
 
 
 def compiler() -> Path:
-    """Return the python of the compiler's environment, which holds exactly REQUIREMENTS."""
+    """Return the Python of the compiler's environment, which has exactly `REQUIREMENTS`."""
     python = ENVIRONMENT / "bin" / "python"
     stamp = ENVIRONMENT / "requirements"
     if not stamp.exists() or stamp.read_text().split() != list(REQUIREMENTS):
@@ -112,11 +112,11 @@ def message_module(file: FileDescriptorProto, origin: Path) -> str:
 
 
 def bytes_literals(data: bytes) -> Iterator[str]:
-    """Yield adjacent literals, each at most a line wide, that together spell `data`."""
+    """Split `data` into adjacent bytes literals that each fit on a line."""
     width = LINE_WIDTH - len("    b''")
     line = ""
     for byte in data:
-        # One byte at a time never makes an escape that runs into the next byte's digit.
+        # Escaping byte by byte avoids an escape sequence that absorbs a following digit.
         spelled = repr(bytes([byte]))[2:-1] if byte != ord("'") else r"\'"
         if len(line) + len(spelled) > width:
             yield f"b'{line}'"
@@ -130,9 +130,9 @@ def relative_imports(text: str) -> str:
 
 
 def stub_module(text: str) -> str:
-    """Return the gRPC stubs without their demand for the very latest grpcio.
+    """Return the gRPC stubs without their grpcio version check.
 
-    They ask for the compiler's own version; what they use is in every grpcio that we support.
+    The check requires the compiler's own version, although every supported grpcio works.
     """
     text, replaced = re.subn(
         r"\nGRPC_GENERATED_VERSION = .*?\n    \)\n", "", text, count=1, flags=re.DOTALL
@@ -142,7 +142,7 @@ def stub_module(text: str) -> str:
 
 
 def differences(present: dict[str, str], wanted: dict[str, str]) -> Iterator[str]:
-    """Yield the lines of a unified diff from the files present to those wanted."""
+    """Yield a unified diff from the committed files to the generated ones."""
     for name in sorted(present.keys() | wanted.keys()):
         yield from difflib.unified_diff(
             present.get(name, "").splitlines(keepends=True),

@@ -1,10 +1,10 @@
-"""Make or refresh this project's virtual environment: `make_environment.py .venv GROUP [PYTHON]`.
+"""Create or refresh the virtual environment: `make_environment.py .venv GROUP [PYTHON]`.
 
-`GROUP` is one of pyproject.toml's: `compiler` for running clusters, `dev` for all else. The
-package's extras are added where they have wheels: a cluster runs without them.
+`GROUP` is a dependency group of pyproject.toml: `compiler` for running clusters, `dev` for
+everything else. The package's extras are optional, and are installed only if they have wheels.
 
-Runs on a bare Python 3.11. Uses uv where it is installed, else venv and pip; pip learned to read
-dependency groups only in version 25.1, so the group is read from pyproject.toml here.
+This script runs on a bare Python 3.11. It uses uv if that is installed, otherwise venv and pip. It
+parses the group itself, because pip supports dependency groups only since version 25.1.
 """
 
 import operator
@@ -19,16 +19,16 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 NAMES = ("python3", "python3.14", "python3.13", "python3.12", "python3.11")
-WORTH_IT = 0.9
-"""Another interpreter is taken if it needs at most so much of the time."""
+TIME_RATIO_MAX = 0.9
+"""Another interpreter is chosen only if it needs at most this fraction of the time."""
 ROUNDS = 15
-"""Interpreters are timed in turns and compared round by round: a machine's speed changes by more
-than they differ."""
+"""Interpreters are timed alternately and compared round by round, because a machine's speed
+varies by more than they differ."""
 
-# Prints where an interpreter is and how long it takes for a loop of bytecode, if it can be used.
+# Prints the time for a short loop and the interpreter's path, if the interpreter is usable.
 PROBE = """
 import os, sys, sysconfig, time, venv, ensurepip
-if hasattr(os, "sched_setaffinity"):  # one processor of a shared machine can be twice as slow
+if hasattr(os, "sched_setaffinity"):  # cores of a shared machine differ in speed
     os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
 def loop():
     started, found = time.perf_counter(), {}
@@ -58,31 +58,31 @@ def extras() -> dict[str, list[str]]:
 
 
 def quickest_python() -> str:
-    """Return the interpreter to work with: this one, unless another is clearly quicker.
+    """Return the interpreter to use: this one, unless another is clearly faster.
 
-    Interpreters of one version differ by a quarter: many are built without optimizations.
+    Builds of the same version can differ by 25%, since many lack optimizations.
     """
     folders = dict.fromkeys(map(os.path.realpath, os.get_exec_path()))
     named = [f"{folder}/{name}" for folder in folders for name in NAMES]
     paths = [sys.executable, *(path for path in named if os.access(path, os.X_OK))]
-    usable: dict[str, str] = {}  # one name for each program
+    usable: dict[str, str] = {}  # one path per binary
     for executable, _ in filter(None, map(_probe, paths)):
         usable.setdefault(os.path.realpath(executable), executable)
     times: dict[str, list[float]] = {executable: [] for executable in usable.values()}
     for _ in range(ROUNDS if len(times) > 1 else 1):
         for executable, took in filter(None, map(_probe, times)):
             times[executable].append(took)
-    first = next(iter(times.values()), [])  # this interpreter's, if it can be used
+    first = next(iter(times.values()), [])  # this interpreter's times, if it is usable
     shares = {
         executable: statistics.median(map(operator.truediv, some, first))
         for executable, some in times.items()
     }
     best = min(shares, key=shares.__getitem__, default=sys.executable)
-    return sys.executable if sys.executable in shares and shares[best] > WORTH_IT else best
+    return sys.executable if sys.executable in shares and shares[best] > TIME_RATIO_MAX else best
 
 
 def _probe(path: str) -> tuple[str, float] | None:
-    """Return where an interpreter is and its time for the loop, or None if it cannot be used."""
+    """Return an interpreter's path and its time for the loop, or None if it is unusable."""
     probe = subprocess.run([path, "-c", PROBE], capture_output=True, text=True, check=False)
     if probe.returncode or not probe.stdout:
         return None
@@ -91,9 +91,9 @@ def _probe(path: str) -> tuple[str, float] | None:
 
 
 def main(directory: Path, group: str, interpreter: str | None = None) -> None:
-    """Install this project, editable, and a dependency group into `directory`.
+    """Install this project in editable mode, with a dependency group, into `directory`.
 
-    A new environment gets `interpreter`, or the quickest that is found.
+    A new environment uses `interpreter`, or the fastest one found.
     """
     install = _installer(directory, interpreter)
     _run(*install, "--editable", str(ROOT), *dependency_group(group))
@@ -107,7 +107,7 @@ def main(directory: Path, group: str, interpreter: str | None = None) -> None:
 
 
 def _installer(directory: Path, interpreter: str | None) -> list[str]:
-    """Make the environment if there is none; return the command that installs into it."""
+    """Create the environment if it is missing; return the command that installs into it."""
     python = directory / "bin" / "python"
     uv = shutil.which("uv")
     if uv is not None:
@@ -115,7 +115,7 @@ def _installer(directory: Path, interpreter: str | None) -> list[str]:
             interpreter = interpreter or quickest_python()
             _run(uv, "venv", "--quiet", "--clear", "--python", interpreter, str(directory))
         return [uv, "pip", "install", "--quiet", "--python", str(python)]
-    if not _runs(str(python), "-m", "pip", "--version"):  # uv makes environments without pip
+    if not _runs(str(python), "-m", "pip", "--version"):  # uv creates environments without pip
         _run(interpreter or quickest_python(), "-m", "venv", "--clear", str(directory))
     return [
         str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
@@ -132,7 +132,7 @@ def _runs(*command: str) -> bool:
     try:
         done = subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True)
     except OSError:
-        return False  # not there, or a link to an interpreter that has gone
+        return False  # missing, or a dangling link to an interpreter
     return done.returncode == 0
 
 

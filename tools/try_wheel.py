@@ -1,10 +1,10 @@
-"""Build the package for this Python, and use it as somebody does who installed it: `make wheel`.
+"""`make wheel`: build the package for this Python, and smoke-test it as an installed package.
 
-It is installed into an empty environment and tried in a folder with a `queue.py`, a `cluster.py`
-and a `kvstore/` of the user's: one member, the same with TLS, an API server, the user's tests with
-the pytest plugin, and the checker. Options choose another way to install, and another Python.
+The package is installed into a fresh environment, and used from a directory that has the user's own
+`queue.py`, `cluster.py` and `kvstore/`. The test covers a single member, TLS, an API server, the
+pytest plugin, the checker and the benchmark. Options select the installer and the Python.
 
-The commands of docs/install.md run, too, and those with which docs/operations.md installs.
+The installation commands of the manual are run as well.
 """
 
 import argparse
@@ -39,6 +39,7 @@ def cluster_client(cluster):
     with Client(cluster.endpoints) as client:
         yield client
 """
+BENCH = "from kvstore_bench.workload import load_workloads; assert load_workloads()"
 RECORD = """
 from kvstore.base.clock import SystemClock
 from kvstore.check import Recorder, write_history
@@ -51,11 +52,11 @@ with open("history.jsonl", "w") as lines:
 """
 
 
-def say(*command: str | Path, cwd: Path = ROOT) -> str:
-    """Run a command that has to work; return what it printed.
+def run(*command: str | Path, cwd: Path = ROOT) -> str:
+    """Run a command and return its output.
 
     Raises:
-        SystemExit: it did not.
+        SystemExit: the command failed.
     """
     words = [str(word) for word in command]
     print("+", shlex.join(words), flush=True)
@@ -67,7 +68,7 @@ def say(*command: str | Path, cwd: Path = ROOT) -> str:
 
 
 def built(form: str, python: str) -> str:
-    """Return what to install: a wheel or a source distribution just built, or a git address."""
+    """Return what to install: a freshly built wheel or source distribution, or a git URL."""
     if form == "git":
         return f"git+file://{ROOT}"
     uv = shutil.which("uv")
@@ -75,31 +76,31 @@ def built(form: str, python: str) -> str:
     for old in DIST.glob(pattern):
         old.unlink()
     if uv:
-        say(uv, "build", f"--{form}", "--python", python, "--out-dir", DIST)
+        run(uv, "build", f"--{form}", "--python", python, "--out-dir", DIST)
     elif form == "wheel":
-        say(python, "-m", "pip", "wheel", "--no-deps", "--wheel-dir", DIST, ROOT)
+        run(python, "-m", "pip", "wheel", "--no-deps", "--wheel-dir", DIST, ROOT)
     else:
         sys.exit("a source distribution is built by uv, which is not installed")
     return str(next(DIST.glob(pattern)))
 
 
 def installed(what: str, by: str, python: str, directory: Path) -> Path:
-    """Install it with its extras into a new environment; return the folder of its programs."""
+    """Install the package with its extras into a new environment; return its `bin` directory."""
     programs = directory / "environment" / "bin"
     wanted = f"kvstore-raft[kube,test] @ {what if '+' in what else Path(what).as_uri()}"
-    if what.startswith("git") and by == "pip":  # it wants a host in the address of a requirement
+    if what.startswith("git") and by == "pip":  # pip requires a host in a requirement's URL
         wanted = f"{what}#egg=kvstore-raft[kube,test]"
     if by == "uv":
-        say("uv", "venv", "--python", python, programs.parent)
-        say("uv", "pip", "install", "--python", programs / "python", wanted)
+        run("uv", "venv", "--python", python, programs.parent)
+        run("uv", "pip", "install", "--python", programs / "python", wanted)
     else:
-        say(python, "-m", "venv", programs.parent)
-        say(programs / "pip", "install", "--quiet", wanted)
+        run(python, "-m", "venv", programs.parent)
+        run(programs / "pip", "install", "--quiet", wanted)
     return programs
 
 
 def users_folder(directory: Path) -> Path:
-    """Make the folder of somebody whose modules have the names of ours and of Python's."""
+    """Create a user's project whose module names collide with ours and the standard library's."""
     folder = directory / "project"
     (folder / "kvstore").mkdir(parents=True)
     (folder / "kvstore" / "notes.txt").write_text("nothing to do with the package\n")
@@ -109,49 +110,51 @@ def users_folder(directory: Path) -> Path:
 
 
 def free_port() -> int:
-    """Return a port with nobody on it, nor on the next twenty as far as that can be told."""
+    """Return a random base port that is unlikely to be in use."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         return int(server.getsockname()[1]) % 20_000 + 20_000
 
 
-def try_it(programs: Path, folder: Path) -> None:
-    """Use what was installed."""
-    version = say(programs / "kvstore", "--version", cwd=folder)
+def smoke_test(programs: Path, folder: Path) -> None:
+    """Exercise the installed commands and the pytest plugin."""
+    version = run(programs / "kvstore", "--version", cwd=folder)
     print(version, end="")
     if shutil.which("cc") and "(compiled)" not in version:
         sys.exit("there is a C compiler, and the modules are not compiled")
+    run(programs / "kvstore", "bench", "run", "--help", cwd=folder)
+    run(programs / "python", "-c", BENCH, cwd=folder)
     for flags in ((), ("--tls",), ("--kube",)):
         up = ("local", "up", "-n", "1", "-d", "--base-port", str(free_port()), *flags)
-        say(programs / "kvstore", *up, cwd=folder)
-        say(programs / "kvstorectl", "put", "greeting", "hello", cwd=folder)
-        assert "hello" in say(programs / "kvstorectl", "get", "greeting", cwd=folder)
+        run(programs / "kvstore", *up, cwd=folder)
+        run(programs / "kvstorectl", "put", "greeting", "hello", cwd=folder)
+        assert "hello" in run(programs / "kvstorectl", "get", "greeting", cwd=folder)
         if "--kube" in flags:
-            say(programs / "kvstore", "kube", "history", "namespace", "default", cwd=folder)
-        say(programs / "kvstore", "local", "stop", cwd=folder)
-        say(programs / "kvstore", "local", "rm", "--yes", cwd=folder)
+            run(programs / "kvstore", "kube", "history", "namespace", "default", cwd=folder)
+        run(programs / "kvstore", "local", "stop", cwd=folder)
+        run(programs / "kvstore", "local", "rm", "--yes", cwd=folder)
     (folder / "queue.py").unlink()  # pytest itself would import it
     (folder / "conftest.py").write_text(CONFTEST)
     (folder / "test_mine.py").write_text(TESTS)
-    print(say(programs / "python", "-m", "pytest", "-q", cwd=folder))
-    say(programs / "python", "-c", RECORD, cwd=folder)
-    say(programs / "kvstore", "check", "history.jsonl", cwd=folder)
+    print(run(programs / "python", "-m", "pytest", "-q", cwd=folder))
+    run(programs / "python", "-c", RECORD, cwd=folder)
+    run(programs / "kvstore", "check", "history.jsonl", cwd=folder)
 
 
 def shell_blocks(page: str) -> list[str]:
-    """Return the shell commands of a page, a text for each block."""
+    """Return the shell code blocks of a manual page."""
     return re.findall(r"^```sh\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
 
 
-def try_the_pages(wheel: str, directory: Path) -> None:
-    """Install, use and remove as the pages say, with a home of its own, and without a compiler.
+def run_manual_commands(wheel: str, directory: Path) -> None:
+    """Run the manual's commands to install, use and uninstall, without a C compiler.
 
-    Git is told that the repository's address leads to this folder. The commands for containers need
-    a registry and do not run; tests/unit/docs/test_commands.py looks at their flags.
+    They get their own home directory, and git maps the repository's URL to this checkout. The
+    container commands need a registry and are skipped; tests/unit/docs checks their flags.
     """
     first, extras, from_file, _containers, removal = shell_blocks("docs/install.md")
     for_a_service, *_ = shell_blocks("docs/operations.md")
     system = for_a_service.replace("/opt/", "~/opt/").replace("/usr/local/bin/", "~/bin/")
-    system = re.sub(r"^useradd .*\n", "", system, flags=re.MULTILINE)  # this machine needs no user
+    system = re.sub(r"^useradd .*\n", "", system, flags=re.MULTILINE)  # do not create a user
     shutil.copy(wheel, directory)
     address = "https://kvstore.invalid/kvstore"
     names = {
@@ -167,7 +170,7 @@ def try_the_pages(wheel: str, directory: Path) -> None:
     up += "kvstore kube kubeconfig --merge\n"
     script = [first, extras, from_file, up, removal, "mkdir ~/opt ~/bin\n", system]
     given = [f"{name}={value}" for name, value in names.items()]
-    say(
+    run(
         "env",
         *given,
         "bash",
@@ -178,7 +181,7 @@ def try_the_pages(wheel: str, directory: Path) -> None:
 
 
 def main() -> None:
-    """Build, install and try."""
+    """Build, install and test."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--form", choices=("wheel", "sdist", "git"), default="wheel")
     parser.add_argument("--by", choices=("pip", "uv"), default="pip")
@@ -187,10 +190,10 @@ def main() -> None:
     what = built(given.form, given.python)
     with tempfile.TemporaryDirectory(prefix="kvstore-installed-") as scratch:
         programs = installed(what, given.by, given.python, Path(scratch))
-        try_it(programs, users_folder(Path(scratch)))
+        smoke_test(programs, users_folder(Path(scratch)))
     if given.form == "wheel":
         with tempfile.TemporaryDirectory(prefix="kvstore-pages-") as home:
-            try_the_pages(what, Path(home))
+            run_manual_commands(what, Path(home))
     print(f"works: {what}")
 
 

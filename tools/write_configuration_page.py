@@ -1,4 +1,4 @@
-"""Write the tables of docs/configuration.md: every setting, from the flags as they are."""
+"""Generate the tables of the configuration page from the server's flag definitions."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -23,7 +23,7 @@ _IN_TLS = (
 
 
 def tables() -> str:
-    """Return what stands on the page below its introduction."""
+    """Return the generated part of the page."""
     return "".join(f"\n## {title}\n\n{_table(flags)}" for title, flags in GROUPS.items())
 
 
@@ -47,7 +47,7 @@ def _row(flag: Flag) -> str:
 
 
 def _names_in_groups(flag: Flag) -> Iterator[str]:
-    """Yield where a flag stands in a group of the file."""
+    """Yield a flag's nested names in the configuration file."""
     for group, prefix in _TLS.items():
         for name in _IN_TLS:
             if prefix + name == flag.name:
@@ -59,9 +59,9 @@ def _names_in_groups(flag: Flag) -> Iterator[str]:
 
 
 def page(text: str) -> str:
-    """Return the page with its tables as they should be."""
+    """Return the page with up-to-date tables."""
     introduction, begin, _ = text.partition(_BEGIN)
-    assert begin, f"{PAGE} has lost the line that its tables follow"
+    assert begin, f"{PAGE} lacks the marker line for its tables"
     return introduction + begin + tables()
 
 

@@ -369,7 +369,7 @@ class _Check:
         else:
             why = f"a correct store would have returned {short(applied.response)}"
         return Violation(
-            f"the result of #{operation.index} ({operation.kind}) does not match revision {revision}",
+            f"the result of #{operation.index} ({operation.kind}) contradicts revision {revision}",
             [*self._last_writers(operation), operation.index],
             f"#{operation.index}: {call_text(operation)} -> {short(operation.result)}",
             why,

@@ -27,13 +27,13 @@ def real_etcd(reference_etcd: Program, full: bool) -> RealEtcd:
 
 
 class Table:
-    """What was compared, for the lines at the end of the run."""
+    """Collects the comparison counts for the summary at the end of the run."""
 
     def __init__(self, rows: list[str]) -> None:
         self._rows = rows
 
     def add(self, what: str, *, compared: int, differing: int) -> None:
-        """One line."""
+        """Add a row."""
         self._rows.append(f"{what:60} {compared:8} {differing:9}")
 
 

@@ -1,4 +1,4 @@
-"""A second script for etcdctl: what it prints in every format, on a store of its own."""
+"""A second etcdctl script, which covers every output format on a fresh store."""
 
 from tests.conformance.etcdctl_script import Step, step
 

@@ -1,4 +1,4 @@
-"""What is masked beyond `etcdctl_script`, and the differences that are left."""
+"""Output masks in addition to those of `etcdctl_script`, and the comparison of transcripts."""
 
 import re
 from collections.abc import Sequence
@@ -7,17 +7,17 @@ Line = tuple[str, int, str]
 """A command, its exit code, its output."""
 
 _MASKS = (
-    # Ids that servers chose; their times to live run down.
+    # Server-chosen lease ids, and their decreasing TTLs.
     (re.compile(r'("(?:id|lease|Lease|LeaseID|leader|Leader)" ?: ?)\d{10,}'), r"\1ID"),
     (re.compile(r'("(?:ttl|TTL)" ?: ?)\d{2,}'), r"\1TTL"),
     (re.compile(r'("took" ?: ?)"[^"]*"', re.IGNORECASE), r"\1TIME"),
-    # Where etcdctl itself breaks off, its stack follows.
+    # The stack trace that follows a panic of etcdctl.
     (re.compile(r"^(panic: .*\n)(.|\n)*"), r"\1"),
 )
 
 
 def masked_transcript(lines: Sequence[Line]) -> list[Line]:
-    """The lines with those masks applied."""
+    """Return the lines with the masks applied."""
     return [(command, code, _masked(output)) for command, code, output in lines]
 
 
@@ -28,7 +28,7 @@ def _masked(output: str) -> str:
 
 
 def differing(reference: Sequence[Line], candidate: Sequence[Line]) -> list[str]:
-    """Every command whose two answers are not equal, with both; a panic is no answer."""
+    """Describe every command whose two outputs differ; panics of etcdctl are ignored."""
     return [
         f"{command}\n  expected {expected}\n  got      {got}"
         for (command, *expected), (_, *got) in zip(reference, candidate, strict=True)

@@ -1,4 +1,4 @@
-"""Runs Kubernetes' conformance specs at a real kube-apiserver, and writes down what both say."""
+"""Runs Kubernetes' conformance specs against a real kube-apiserver, and records the traffic."""
 
 import http.client
 import json
@@ -20,27 +20,27 @@ from tests.support.real_kube_apiserver import TOKEN
 
 NAMES = Path(__file__).with_name("kube_specs.txt")
 SECONDS_MAX = 20.0
-"""Specs that take longer wait for something that is not here."""
+"""Specs that take longer are waiting for a component that is not running."""
 _MARK = "[Conformance]"
 _KEPT = ("Accept", "Content-Type", "Authorization")
 _USUAL = ("application/json", "application/json, */*", f"Bearer {TOKEN}")
 _WATCH = re.compile(r"[?&]watch=(true|1)\b|/watch/")
 _UNLIKE = re.compile(r"GET /(version|openapi/.*)$")
-"""What no two servers answer alike."""
+"""Responses that differ between any two servers."""
 _DISCOVERY = re.compile(r"GET /apis?$")
-"""Long, and read by many specs: those about it are enough."""
+"""Large responses that many specs read; they are kept only for the specs that test them."""
 _TOKENS = re.compile(r"eyJ[\w-]+\.[\w-]+\.[\w-]+")
 
 
 class SpecRecorder(Proxy):
-    """Clients of a spec have its name in their `User-Agent`."""
+    """A recording proxy that attributes requests to specs by their `User-Agent`."""
 
     def __init__(self, target: str) -> None:
         super().__init__(target)
         self.specs: Specs = {}
 
     def passed(self, headers: dict[str, str], body: bytes) -> tuple[dict[str, str], bytes]:
-        """Let everything be JSON: protobuf cannot be read, nor its versions replaced."""
+        """Force JSON, since resource versions cannot be replaced in protobuf."""
         accepted = headers.get("Accept", "").split(",")
         headers["Accept"] = ",".join(one for one in accepted if protobuf.MEDIA_TYPE not in one)
         if headers.get("Content-Type") == protobuf.MEDIA_TYPE:
@@ -51,7 +51,7 @@ class SpecRecorder(Proxy):
     def note(
         self, handler: Any, body: bytes, response: http.client.HTTPResponse, answered: bytes
     ) -> None:
-        """Write down a step."""
+        """Record a step."""
         headers, body = self.passed(dict(handler.headers.items()), body)
         spec = headers.get("User-Agent", "").partition(" -- ")[2]
         name = spec.partition(_MARK)[0].strip()
@@ -93,21 +93,21 @@ def _kept(headers: Mapping[str, str]) -> Iterator[tuple[str, str]]:
 
 
 def _drop_trial(steps: list[Step], step: Step) -> None:
-    """Forget what a spec only tried, to see if something is in effect: its last try counts."""
+    """Drop a spec's polling attempts, and keep only the last."""
     methods = [one["do"].partition(" ")[0] for one in [*steps[-2:], step]]
-    if methods[-2:] == ["GET", "GET"] and _question(steps, 1) == _question([step], 1):
+    if methods[-2:] == ["GET", "GET"] and _request_of(steps, 1) == _request_of([step], 1):
         del steps[-1:]
-    elif methods == ["POST", "DELETE", "POST"] and _question(steps, 2) == _question([step], 1):
+    elif methods == ["POST", "DELETE", "POST"] and _request_of(steps, 2) == _request_of([step], 1):
         del steps[-2:]
 
 
-def _question(steps: list[Step], ago: int) -> tuple[Any, ...]:
-    """Return what one of the last steps asked."""
+def _request_of(steps: list[Step], ago: int) -> tuple[Any, ...]:
+    """Return the request of a recent step."""
     return tuple((one["do"], one.get("body"), one.get("headers")) for one in steps[-ago:][:1])
 
 
 def record(program: Path, address: str, directory: Path) -> Specs:
-    """Run the specs of `NAMES` at the server at an address; return those that passed in time."""
+    """Run the specs in `NAMES` against `address`; return those that passed in time."""
     recorder = SpecRecorder(address)
     config, report = directory / "kubeconfig", directory / "report.json"
     with serving(recorder) as url:
@@ -158,7 +158,7 @@ def _passed(suites: list[dict[str, Any]]) -> Iterator[str]:
 
 
 def _without_tokens(specs: Specs) -> Specs:
-    """Give each token a short name: they are long, and nobody checks them again."""
+    """Replace each token with a short name: tokens are long, and are never verified again."""
     text = json.dumps(specs)
     for at, token in enumerate(dict.fromkeys(_TOKENS.findall(text))):
         text = text.replace(token, f"recorded-token-{at}")

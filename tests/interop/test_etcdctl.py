@@ -1,4 +1,4 @@
-"""etcdctl 3.7 against each endpoint of etcd 3.7 and of ours: equal output, equal exit codes."""
+"""etcdctl 3.7 has the same output and exit codes against every endpoint of etcd and of kvstore."""
 
 from collections.abc import Sequence
 

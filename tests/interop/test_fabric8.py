@@ -1,4 +1,4 @@
-"""An operator in Java over our API server, with the kubeconfig that every user has."""
+"""A Java operator runs against our API server with the default kubeconfig."""
 
 import os
 import subprocess

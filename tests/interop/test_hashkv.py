@@ -1,6 +1,6 @@
-"""HashKV at the compact revision itself, which 3.5.1 refuses and a fresh start of 3.6 answers.
+"""HashKV at exactly the compact revision matches a restarted etcd.
 
-While it runs, 3.6 answers from what it remembers of its own compactions instead.
+Until it restarts, etcd returns the hashes that it cached during its own compactions instead.
 """
 
 import random
@@ -19,7 +19,7 @@ KEYS = [b"a", b"b", b"c", b"d"]
 
 
 def hashes_at_compact_revisions(program: Program, seed: int) -> list[tuple[int, int, int]]:
-    """Some history, compacted, then restarted; repeated."""
+    """Repeatedly write, compact and restart; return the hash at each compact revision."""
     rng = random.Random(seed)
     hashes = []
     with ClusterProcess(program) as cluster:
@@ -38,7 +38,7 @@ def hashes_at_compact_revisions(program: Program, seed: int) -> list[tuple[int, 
             if rng.random() < 0.3:
                 continue
             compaction = rpc_pb2.CompactionRequest(revision=revision, physical=True)
-            target.call("Compact", compaction)  # refused where the round changed nothing
+            target.call("Compact", compaction)  # rejected if the round changed nothing
             member.stop()
             cluster.start()
             response = target.call("HashKV", rpc_pb2.HashKVRequest(revision=revision)).response

@@ -1,4 +1,4 @@
-"""A real kube-apiserver over a real etcd still answers as it did when it was recorded."""
+"""A real kube-apiserver on a real etcd still gives the recorded responses."""
 
 import gzip
 import http.client
@@ -29,8 +29,8 @@ pytestmark = [
 ]
 
 
-def test_the_recorded_answers_are_those_of_a_real_server(tmp_path: Path) -> None:
-    """KVSTORE_RECORD=1 writes them anew."""
+def test_the_recorded_responses_are_those_of_a_real_server(tmp_path: Path) -> None:
+    """KVSTORE_RECORD=1 updates the recording."""
     headers = {"Authorization": f"Bearer {TOKEN}"}
     with real_etcd() as etcd:
         store = [f"--etcd-servers=http://{etcd.members[0].endpoint}"]
@@ -39,7 +39,7 @@ def test_the_recorded_answers_are_those_of_a_real_server(tmp_path: Path) -> None
         with real_api_server(program, store, tmp_path / "server", *flags) as port:
             connection = http.client.HTTPSConnection("127.0.0.1", port, context=unverified())
             with closing(connection):
-                account = json.dumps({"metadata": {"name": "default"}})  # no controller makes it
+                account = json.dumps({"metadata": {"name": "default"}})  # no controller creates it
                 path = "/api/v1/namespaces/default/serviceaccounts"
                 json_type = {"Content-Type": "application/json"}
                 connection.request("POST", path, account, headers | json_type)

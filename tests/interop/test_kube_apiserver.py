@@ -1,4 +1,4 @@
-"""A real kube-apiserver on three members of ours, mutual TLS throughout, nothing else beside."""
+"""A real kube-apiserver on a three-member kvstore cluster, with mTLS throughout."""
 
 import json
 import os

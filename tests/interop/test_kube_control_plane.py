@@ -1,4 +1,4 @@
-"""The real controllers and scheduler of Kubernetes, at work against our API server."""
+"""Kubernetes' own controllers and scheduler work against our API server."""
 
 import os
 import subprocess
@@ -36,7 +36,7 @@ def wait_for(what: str, found: Callable[[], Any]) -> Any:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[KubeClient, Path]]:
-    """An API server with the real controllers and scheduler around it, each with its own rights."""
+    """Our API server with the real controllers and scheduler, each under its own RBAC role."""
     directory = tmp_path_factory.mktemp("control-plane")
     with KubeCluster() as kube:
 
@@ -109,7 +109,7 @@ def kubectl(config: Path, *arguments: str) -> str:
 
 
 def beat(client: KubeClient, node: str) -> None:
-    """Say that the node is well, as its kubelet does."""
+    """Send the node's heartbeat, as its kubelet would."""
     condition = {"type": "Ready", "status": "True", "lastHeartbeatTime": now(), "reason": "x"}
     client.patch(
         f"/api/v1/nodes/{node}/status",
@@ -118,14 +118,14 @@ def beat(client: KubeClient, node: str) -> None:
     )
 
 
-def test_both_take_their_leases(cluster: tuple[KubeClient, Path]) -> None:
+def test_both_acquire_their_leader_leases(cluster: tuple[KubeClient, Path]) -> None:
     client, _ = cluster
     for name in ("kube-controller-manager", "kube-scheduler"):
         path = f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}"
         wait_for(f"the lease of {name}", lambda path=path: client.request("GET", path).code == 200)
 
 
-def test_a_deployment_becomes_pods_on_a_node_and_all_of_it_goes_with_its_namespace(
+def test_a_deployment_creates_scheduled_pods_and_is_deleted_with_its_namespace(
     cluster: tuple[KubeClient, Path],
 ) -> None:
     client, config = cluster
@@ -161,14 +161,14 @@ def test_a_deployment_becomes_pods_on_a_node_and_all_of_it_goes_with_its_namespa
 
 
 def finish_deleted_pods(client: KubeClient, namespace: str) -> None:
-    """Do a kubelet's last deed: remove the pods that are marked as being deleted."""
+    """Remove the terminating pods, as a kubelet would."""
     for pod in client.get(f"/api/v1/namespaces/{namespace}/pods")["items"]:
         if pod["metadata"].get("deletionTimestamp"):
             path = f"/api/v1/namespaces/{namespace}/pods/{pod['metadata']['name']}"
             client.request("DELETE", path, {"gracePeriodSeconds": 0})
 
 
-def test_what_nobody_owns_any_more_is_collected(cluster: tuple[KubeClient, Path]) -> None:
+def test_objects_without_an_owner_are_garbage_collected(cluster: tuple[KubeClient, Path]) -> None:
     client, config = cluster
     kubectl(config, "create", "deployment", "old", "--image=nginx", "--replicas=1")
     path = "/apis/apps/v1/namespaces/default/replicasets"

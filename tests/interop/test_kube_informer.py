@@ -1,4 +1,4 @@
-"""client-go's informer over our API server: nothing is missed, nothing is repeated."""
+"""client-go's informer misses and repeats no event of our API server."""
 
 import os
 import subprocess

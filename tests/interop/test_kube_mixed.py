@@ -1,4 +1,4 @@
-"""The same story with Kubernetes' own components in the place of some of ours: `make interop`."""
+"""The end-to-end scenario, with some of our components replaced by Kubernetes' own."""
 
 import os
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""A real kube-scheduler still decides as it did when it was recorded."""
+"""A real kube-scheduler still makes the recorded decisions."""
 
 import gzip
 import json
@@ -20,7 +20,7 @@ pytestmark = [
 
 
 def test_the_recorded_decisions_are_those_of_a_real_scheduler(tmp_path: Path) -> None:
-    """KVSTORE_RECORD=1 writes them anew."""
+    """KVSTORE_RECORD=1 updates the recording."""
     with real_scheduler(Path(BINARIES) / "kube-scheduler", tmp_path) as scheduler:
         states = [drawn_state(seed) for seed in range(COUNT)]
         found = [{"state": state.digest, **scheduler.decide(state)} for state in states]

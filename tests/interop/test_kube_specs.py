@@ -1,4 +1,4 @@
-"""A real kube-apiserver still answers Kubernetes' conformance specs as when they were recorded."""
+"""A real kube-apiserver still gives the recorded responses to Kubernetes' conformance specs."""
 
 import contextlib
 import http.client
@@ -25,7 +25,7 @@ pytestmark = [
 
 @contextlib.contextmanager
 def replay(directory: Path) -> Iterator[tuple[str, Replay]]:
-    """Yield the address of a new server with nodes, and what asks it."""
+    """Yield the address of a fresh server with nodes, and a replayer for it."""
     program = Path(BINARIES) / "kube-apiserver"
     with real_etcd() as etcd:
         store = [f"--etcd-servers=http://{etcd.members[0].endpoint}"]
@@ -38,8 +38,8 @@ def replay(directory: Path) -> Iterator[tuple[str, Replay]]:
                 yield address, asking
 
 
-def test_the_recorded_answers_are_those_of_a_real_server(tmp_path: Path) -> None:
-    """KVSTORE_RECORD=1 lets the specs run, and writes them anew."""
+def test_the_recorded_responses_are_those_of_a_real_server(tmp_path: Path) -> None:
+    """KVSTORE_RECORD=1 runs the specs and updates the recording."""
     if os.environ.get("KVSTORE_RECORD"):
         with replay(tmp_path / "recorded") as (address, _):
             kube_specs.write(record(Path(BINARIES) / "e2e.test", address, tmp_path))

@@ -1,4 +1,4 @@
-"""The objects that Kubernetes' own round-trip tests keep, as JSON and as protobuf: all of ours."""
+"""Every kind that we serve round-trips Kubernetes' own JSON and protobuf test fixtures."""
 
 import json
 import os
@@ -13,9 +13,9 @@ from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.schema import definition
 
 TESTDATA = os.environ.get("KVSTORE_KUBERNETES_TESTDATA", "")
-"""Directories, with colons between them."""
+"""A colon-separated list of directories."""
 WITHOUT = {"APIService"}
-"""Its module keeps no such files."""
+"""Kinds whose Go module has no such fixtures."""
 
 pytestmark = pytest.mark.skipif(not TESTDATA, reason="run by tests/interop/scripts/kube_wire.sh")
 

@@ -1,4 +1,4 @@
-"""The real kubectl talks with containers, follows rollouts and undoes them: `make interop`."""
+"""The real kubectl works with our nodes: exec, attach, port-forward and rollouts."""
 
 import os
 import pty
@@ -49,7 +49,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodesCluster]:
 def kubectl(
     request: pytest.FixtureRequest, cluster: NodesCluster, monkeypatch: pytest.MonkeyPatch
 ) -> Kubectl:
-    """kubectl, over each of the protocols that it speaks."""
+    """kubectl, once for each streaming protocol."""
     assert PROGRAM is not None
     return Kubectl(PROGRAM, cluster.kubeconfig, environment=request.param)
 
@@ -67,7 +67,7 @@ def test_exec_carries_input_output_and_the_exit_code(kubectl: Kubectl, pod: str)
     assert done.stderr == "err\ncommand terminated with exit code 3\n"
 
 
-def test_cp_brings_files_there_and_back(kubectl: Kubectl, pod: str, tmp_path: Path) -> None:
+def test_cp_copies_files_in_both_directions(kubectl: Kubectl, pod: str, tmp_path: Path) -> None:
     content = os.urandom(3_000_000)
     (tmp_path / "here").write_bytes(content)
     kubectl("cp", str(tmp_path / "here"), f"{pod}:{tmp_path}/there")
@@ -75,7 +75,7 @@ def test_cp_brings_files_there_and_back(kubectl: Kubectl, pod: str, tmp_path: Pa
     assert (tmp_path / "back").read_bytes() == content
 
 
-def test_exec_with_a_terminal_gives_the_command_one(kubectl: Kubectl, pod: str) -> None:
+def test_exec_with_a_tty_allocates_one(kubectl: Kubectl, pod: str) -> None:
     ours, theirs = pty.openpty()
     command = kubectl.command(
         "exec", "-it", pod, "--", "sh", "-c", "tty; echo $TERM; read x; echo got $x"
@@ -97,7 +97,7 @@ def test_exec_with_a_terminal_gives_the_command_one(kubectl: Kubectl, pod: str) 
     assert b"xterm" in said
 
 
-def test_attach_says_and_hears(kubectl: Kubectl) -> None:
+def test_attach_carries_input_and_output(kubectl: Kubectl) -> None:
     done = kubectl.run(
         *("run", "-i", "--rm", "--restart=Never", "--image=busybox", "asked", "--"),
         *("sh", "-c", "read x; sleep 1; echo heard $x"),

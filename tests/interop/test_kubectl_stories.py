@@ -1,4 +1,4 @@
-"""kubectl's stories are still those that a real kube-apiserver over a real etcd tells."""
+"""The recorded kubectl sessions still match a real kube-apiserver on a real etcd."""
 
 import os
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def real_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The address of a new one."""
+    """The address of a fresh kube-apiserver."""
     program = Path(BINARIES) / "kube-apiserver"
     with real_etcd() as etcd:
         store = [f"--etcd-servers=http://{etcd.members[0].endpoint}"]
@@ -31,8 +31,10 @@ def real_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_story_is_that_of_a_real_server(real_server: str, tmp_path: Path, name: str) -> None:
-    """KVSTORE_RECORD=1 writes it anew, and the requests that kubectl made."""
+def test_a_recorded_session_matches_a_real_server(
+    real_server: str, tmp_path: Path, name: str
+) -> None:
+    """KVSTORE_RECORD=1 updates the recorded output and kubectl's requests."""
     path = STORIES / f"{name}.txt"
     now, recorded = told_again(name, f"{BINARIES}/kubectl", real_server, tmp_path)
     if os.environ.get("KVSTORE_RECORD"):

@@ -1,4 +1,4 @@
-"""`kvstorectl` beside etcdctl 3.7: the same commands on the same server print the same bytes."""
+"""`kvstorectl` and etcdctl 3.7 print the same bytes for the same commands on the same server."""
 
 import re
 import subprocess
@@ -56,7 +56,7 @@ _RULE = re.compile("(?:─){3,}| {2,}".encode())
 
 
 def printed(command: Sequence[str], endpoint: str, arguments: Sequence[str]) -> tuple[bytes, ...]:
-    """Standard output, the lines of complaint, and the exit code."""
+    """Return standard output, the error lines, and the exit code."""
     done = subprocess.run(
         [*command, "--endpoints", endpoint, *arguments],
         capture_output=True,
@@ -67,7 +67,7 @@ def printed(command: Sequence[str], endpoint: str, arguments: Sequence[str]) -> 
     complaints = [line for line in done.stderr.splitlines() if not line.startswith(b'{"level"')]
     output = _TOOK.sub(rb"\1\2\3\4TIME", done.stdout)
     if arguments[:2] == ["endpoint", "health"]:
-        output = _RULE.sub(b" ", output)  # a column is as wide as the time in it is long
+        output = _RULE.sub(b" ", output)  # column widths depend on the measured time
     return output, *complaints, b"%d" % done.returncode
 
 
@@ -84,7 +84,7 @@ def _store_some(client: str, endpoint: str) -> None:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("server", ["etcd 3.7", "ours"])
-def test_what_reads_prints_the_same_bytes_in_every_format(
+def test_read_commands_print_the_same_bytes_in_every_format(
     real_etcd: RealEtcd, candidate: Program, table: Table, server: str
 ) -> None:
     program = candidate if server == "ours" else real_etcd.server
@@ -96,7 +96,7 @@ def test_what_reads_prints_the_same_bytes_in_every_format(
         for command in READS:
             for form in FORMATS:
                 if command.startswith("lease") and form == "protobuf":
-                    continue  # etcdctl prints the header alone, which is of use to nobody
+                    continue  # etcdctl prints only the header, which is useless
                 compared += 1
                 arguments = [*command.split(), "-w", form]
                 theirs = printed([real_etcd.client], endpoint, arguments)

@@ -1,4 +1,4 @@
-"""etcd's Go client, in etcdctl, beside a member that was restarted without its peers."""
+"""etcd's Go client (through etcdctl) copes with a member that restarted without its peers."""
 
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -13,7 +13,7 @@ from tests.support.not_ready import first_member_restarted_without_peers
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
 
 ROUNDS = 15
-"""The balancer picks by chance: it misses one of three members so often once in 400 runs."""
+"""The balancer is random: with this many requests, it misses a given member once in 400 runs."""
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +39,7 @@ def test_no_request_fails_with_all_endpoints(real_etcd: RealEtcd, cluster: Clust
     assert "not ready: clients are sent to other members" in cluster.members[0].log()
 
 
-def test_what_needs_no_quorum_works_at_that_member(
+def test_requests_that_need_no_quorum_work_on_that_member(
     real_etcd: RealEtcd, cluster: Cluster, tmp_path: Path
 ) -> None:
     alone = cluster.endpoints[:1]

@@ -1,4 +1,4 @@
-"""Real operators work while the API server and members of the store are killed: `make interop`."""
+"""Real operators keep working while the API server and members of the store are killed."""
 
 import base64
 import gzip
@@ -52,15 +52,15 @@ PATHS = {
         "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
     ),
 }
-"""Everything that operators are asked for, or make."""
+"""All kinds that the operators reconcile or create."""
 
 
 def definitions() -> Iterator[dict[str, Any]]:
-    """Yield the operators' own kinds, then copies of them in other groups, without end."""
+    """Yield the operators' CRDs, followed by an endless series of copies in other groups."""
     files = [SOURCE / "gadgets.yaml", *sorted((PROGRAMS / "definitions").iterdir())]
     own = [load_yaml(file.read_text()) for file in files]
     for definition in own:
-        definition["metadata"].pop("labels", None)  # those of a Helm template
+        definition["metadata"].pop("labels", None)  # they come from a Helm template
     yield from own
     for number in range(KINDS):
         group = f"copies{number}.example.com"
@@ -71,7 +71,7 @@ def definitions() -> Iterator[dict[str, Any]]:
 
 
 class ControlPlane:
-    """What `kvstore local up --kube` runs, and a client that waits while it is away."""
+    """The processes of `kvstore local up --kube`, and a client that retries during outages."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -80,7 +80,7 @@ class ControlPlane:
         self._client = KubeClient(connection.server, tls=connection.tls)
 
     def processes(self) -> dict[str, dict[str, Any]]:
-        """Return what `kvstore local ls` says of each."""
+        """Return each process's entry in `kvstore local ls`."""
         listed = json.loads(local("ls", "--json", directory=self.directory))
         return {one["name"]: one for one in listed}
 
@@ -91,8 +91,8 @@ class ControlPlane:
         return sum(one["restarts"] for one in self.processes().values())
 
     def create(self, path: str, body: dict[str, Any]) -> None:
-        """Create an object; it may be there although the first request was not answered."""
-        answer = self._answer("POST", path, body)
+        """Create an object; it may already exist if an earlier attempt got no response."""
+        answer = self._response("POST", path, body)
         assert answer.code in (http.HTTPStatus.CREATED, http.HTTPStatus.CONFLICT), answer.body
 
     def objects(self, kind: str) -> dict[str, dict[str, Any]]:
@@ -101,22 +101,22 @@ class ControlPlane:
 
     def listed(self, path: str) -> dict[str, dict[str, Any]]:
         """Return the objects at a path, by name."""
-        answer = self._answer("GET", path)
+        answer = self._response("GET", path)
         assert answer.code == http.HTTPStatus.OK, answer.body
         return {one["metadata"]["name"]: one for one in answer.json["items"]}
 
-    def _answer(self, method: str, path: str, body: dict[str, Any] | None = None) -> Answer:
-        """Send a request until a server answers that it can serve."""
+    def _response(self, method: str, path: str, body: dict[str, Any] | None = None) -> Answer:
+        """Retry a request until a server is available."""
         answers: list[Answer] = []
 
-        def is_answered() -> bool:
+        def has_response() -> bool:
             try:
                 answers.append(self._client.request(method, path, body))
             except (OSError, http.client.HTTPException):
                 return False
             return answers[-1].code < http.HTTPStatus.INTERNAL_SERVER_ERROR
 
-        until(f"{method} {path} is answered", is_answered)
+        until(f"{method} {path} is answered", has_response)
         return answers[-1]
 
 
@@ -134,7 +134,7 @@ def plane(tmp_path: Path) -> Iterator[ControlPlane]:
 
 @contextmanager
 def operator(plane: ControlPlane, name: str, *command: str | Path) -> Iterator[None]:
-    """Run an operator inside the block; it must not end by itself."""
+    """Run an operator for the duration of the block; it must not exit on its own."""
     log_file = plane.directory.parent / f"{name}.log"
     with log_file.open("wb") as log:
         process = subprocess.Popen(
@@ -152,7 +152,7 @@ def operator(plane: ControlPlane, name: str, *command: str | Path) -> Iterator[N
 
 
 def install(plane: ControlPlane) -> None:
-    """Install all kinds; return when each of them is served."""
+    """Install all CRDs, and wait until they are served."""
     for definition in islice(definitions(), KINDS):
         plane.create(DEFINITIONS, definition)
 
@@ -166,15 +166,15 @@ def install(plane: ControlPlane) -> None:
     until("all kinds are served", lambda: served() == KINDS)
 
 
-def ask(plane: ControlPlane, name: str) -> None:
-    """Ask each operator for something of this name."""
+def request_resources(plane: ControlPlane, name: str) -> None:
+    """Create a custom resource of this name for each operator."""
     for part in (SOURCE / "asked.yaml").read_text().split("---\n"):
         wanted = load_yaml(part.replace("NAME", name))
         plane.create(PATHS[wanted["kind"]], wanted)
 
 
 def missing(plane: ControlPlane, names: list[str]) -> list[str]:
-    """Return what the operators have not made yet."""
+    """Return the objects that the operators have not created yet."""
     found = {kind: plane.objects(kind) for kind in PATHS}
     ready = {
         name
@@ -202,27 +202,27 @@ def missing(plane: ControlPlane, names: list[str]) -> list[str]:
 
 
 def scrape_configuration(secret: dict[str, Any]) -> str:
-    """Return what Prometheus would read; empty before there is a configuration."""
+    """Return the Prometheus configuration; empty until there is one."""
     packed = secret.get("data", {}).get("prometheus.yaml.gz")
     return gzip.decompress(base64.b64decode(packed)).decode() if packed else ""
 
 
-def until_made(plane: ControlPlane, names: list[str]) -> None:
+def wait_until_created(plane: ControlPlane, names: list[str]) -> None:
     """Wait until nothing is missing."""
     left: list[str] = []
 
-    def is_made() -> bool:
+    def is_created() -> bool:
         left[:] = missing(plane, names)
         return not left
 
     try:
-        until("everything is made", is_made)
+        until("everything is made", is_created)
     except AssertionError:
         raise AssertionError(left) from None
 
 
 def is_quiet(plane: ControlPlane) -> bool:
-    """Whether nothing is written for a while: operators that go on have not understood us."""
+    """Whether there are no writes for a while; a reconcile loop would show an incompatibility."""
     before = versions(plane)
     time.sleep(QUIET_S)
     return versions(plane) == before
@@ -237,7 +237,7 @@ def versions(plane: ControlPlane) -> dict[tuple[str, str], str]:
 
 
 def check_certificate(secret: dict[str, Any], webhook: dict[str, Any], name: str) -> None:
-    """The certificate is good for its name and its key, and the webhook trusts its authority."""
+    """Check that the certificate matches its name and key, and that the webhook trusts its CA."""
     data = {file: base64.b64decode(content) for file, content in secret["data"].items()}
     certificate = x509.load_pem_x509_certificate(data["tls.crt"])
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -247,7 +247,7 @@ def check_certificate(secret: dict[str, Any], webhook: dict[str, Any], name: str
     assert webhook["webhooks"][0]["clientConfig"]["caBundle"] == secret["data"]["ca.crt"]
 
 
-def test_operators_do_all_that_they_are_asked_for_while_servers_are_killed(
+def test_operators_reconcile_everything_while_servers_are_killed(
     plane: ControlPlane,
 ) -> None:
     install(plane)
@@ -262,16 +262,16 @@ def test_operators_do_all_that_they_are_asked_for_while_servers_are_killed(
     with ExitStack() as running:
         for name, command in commands.items():
             running.enter_context(operator(plane, name, *command))
-        ask(plane, "first")
-        until_made(plane, asked)
+        request_resources(plane, "first")
+        wait_until_created(plane, asked)
         started = time.monotonic()
         for number, name in enumerate(KILLED, 1):
             asked += [f"before-{number}", f"after-{number}"]
-            ask(plane, asked[-2])
+            request_resources(plane, asked[-2])
             plane.kill(name)
-            ask(plane, asked[-1])
+            request_resources(plane, asked[-1])
             until(f"{name} is started again", lambda: plane.restarts() == number)  # noqa: B023
-        until_made(plane, asked)
+        wait_until_created(plane, asked)
         print(f"{len(KILLED)} kills, all is made after {time.monotonic() - started:.0f} s")
         until("nobody writes", lambda: is_quiet(plane))
     secrets, webhooks = plane.objects("Secret"), plane.objects("ValidatingWebhookConfiguration")

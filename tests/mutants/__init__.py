@@ -1,7 +1,7 @@
-"""Planted bugs: each patch takes one thing away. `python -m tests.mutants.run` shows what notices.
+"""Mutation testing: each patch introduces one bug, which `tests.mutants.run` expects to be caught.
 
-The first line of a patch says what it takes away; `Test:` names the directed tests that must fail
-under it, and `Simulation:` the worlds (`engines` or whole `members`) of which one must. Patches
-`f..` take one of the fixes to the consensus library away, `rule_..` one of the rules of
-docs/safety_rules.md, `member_..` something else that members promise.
+The first line of a patch describes the bug. `Test:` names the tests that must all fail with it, and
+`Simulation:` names the simulation (`engines` or `members`) in which some seed must fail. The
+patches `f..` revert a fix of a pysyncobj defect, `rule_..` break a safety rule, and `member_..`
+break another guarantee of a member.
 """

@@ -1,10 +1,10 @@
-"""Plant each bug of this folder in a copy of the tree, and report what notices it.
+"""Apply each mutant to a copy of the tree, and report which tests catch it.
 
 `python -m tests.mutants.run [--tests] [--jobs 2] [--table] [name ...]`
 
-A patch that no longer applies is a failure, and so is one that is not noticed by every directed
-test that it names, or by no seed of a simulation that it names. `--tests` leaves the simulations
-out. Each is given `SEEDS_MAX` seeds at most, and stops at the first that breaks a guarantee.
+A mutant fails the run if its patch no longer applies, if any test that it names passes, or if no
+seed of the simulation that it names fails. `--tests` skips the simulations. A simulation runs at
+most `SEEDS_MAX` seeds, and stops at the first violation.
 """
 
 import argparse
@@ -29,68 +29,70 @@ _BROKEN_LINE = re.compile(r"seed (\d+) breaks ([^:\n]*)")
 _RAN_LINE = re.compile(r"failed of (\d+)")
 
 SIMULATIONS = {"engines": "tests.simulation", "members": "tests.simulation.members"}
-"""What a patch's `Simulation:` may name, and the module that runs it."""
+"""The valid values of a patch's `Simulation:` line, and the module that runs each."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One planted bug, as its patch's head tells of it."""
+    """One mutant, as described by the header of its patch."""
 
     name: str
     patch: Path
-    takes_away: str
+    description: str
     tests: tuple[str, ...]
-    """Directed tests, each of which must fail."""
+    """The tests that must each fail."""
     simulation: str
-    """The simulation that must notice, too; empty: no history of it can."""
+    """The simulation that must also catch it; empty if none can."""
 
     @classmethod
     def read(cls, patch: Path) -> "Mutant":
-        """Read a patch's head."""
-        takes_away, *lines = patch.read_text().split("\n\n")[0].splitlines()
-        head = dict(line.split(": ", 1) for line in lines)
-        unknown = head.keys() - {"Test", "Simulation"}
-        assert not unknown, f"{patch.name}: what is {unknown}?"
-        simulation = head.get("Simulation", "")
+        """Parse a patch's header."""
+        description, *lines = patch.read_text().split("\n\n")[0].splitlines()
+        header = dict(line.split(": ", 1) for line in lines)
+        unknown = header.keys() - {"Test", "Simulation"}
+        assert not unknown, f"{patch.name}: unknown header {unknown}"
+        simulation = header.get("Simulation", "")
         assert simulation in {"", *SIMULATIONS}, f"{patch.name}: no simulation {simulation}"
-        return cls(patch.stem, patch, takes_away, tuple(head.get("Test", "").split()), simulation)
+        return cls(
+            patch.stem, patch, description, tuple(header.get("Test", "").split()), simulation
+        )
 
 
 @dataclass(slots=True)
 class Verdict:
-    """What noticed a mutant."""
+    """Which tests and simulation caught a mutant."""
 
     mutant: Mutant
     problem: str = ""
-    """Why it counts as not noticed."""
+    """Why the mutant counts as a survivor; empty if it was caught."""
     tests: list[str] = field(default_factory=list)
     guarantee: str = ""
-    """What the simulation found broken, if it was asked."""
+    """The guarantee that the simulation found violated, if it ran."""
     seeds: int = 0
-    """After how many seeds."""
+    """The number of seeds that the simulation needed."""
 
     @property
     def text(self) -> str:
-        """One line about it."""
+        """A one-line summary."""
         if self.problem:
             return f"SURVIVES {self.mutant.name}: {self.problem}"
-        noticed = [test.rsplit("::", 1)[-1] for test in self.tests]
+        caught = [test.rsplit("::", 1)[-1] for test in self.tests]
         if self.guarantee:
-            noticed.append(f"{self.guarantee} after {self.seeds} seeds")
-        return f"noticed  {self.mutant.name}: {'; '.join(noticed) or 'nobody was asked'}"
+            caught.append(f"{self.guarantee} after {self.seeds} seeds")
+        return f"caught   {self.mutant.name}: {'; '.join(caught) or 'no tests ran'}"
 
 
 def mutants() -> list[Mutant]:
-    """Return all of them, by name."""
+    """Return all mutants, sorted by name."""
     return [Mutant.read(patch) for patch in sorted(_PATCHES.glob("*.patch"))]
 
 
 @contextmanager
-def planted(mutant: Mutant) -> Iterator[Path]:
-    """Give a copy of the tree with the bug in it.
+def mutated_tree(mutant: Mutant) -> Iterator[Path]:
+    """Yield a copy of the tree with the mutant applied.
 
     Raises:
-        CalledProcessError: the patch does not apply any more.
+        CalledProcessError: the patch no longer applies.
     """
     with TemporaryDirectory(prefix="kvstore-mutant-") as place:
         copy = Path(place)
@@ -105,53 +107,53 @@ def planted(mutant: Mutant) -> Iterator[Path]:
         yield copy
 
 
-def judge(mutant: Mutant, *, simulates: bool) -> Verdict:
-    """Return whether the bug is noticed, and by what."""
+def run_mutant(mutant: Mutant, *, simulates: bool) -> Verdict:
+    """Run a mutant's tests and simulation."""
     verdict = Verdict(mutant)
     try:
-        with planted(mutant) as copy:
-            verdict.problem = _ask_tests(verdict, copy)
+        with mutated_tree(mutant) as copy:
+            verdict.problem = _run_tests(verdict, copy)
             if simulates and mutant.simulation and not verdict.problem:
-                verdict.problem = _ask_simulation(verdict, copy)
+                verdict.problem = _run_simulation(verdict, copy)
     except subprocess.CalledProcessError as refused:
         verdict.problem = f"no longer applies: {refused.stderr.strip()}"
     return verdict
 
 
-def _ask_tests(verdict: Verdict, copy: Path) -> str:
+def _run_tests(verdict: Verdict, copy: Path) -> str:
     tests = verdict.mutant.tests
     if not tests:
         return ""
     ran = pytest_in(copy, *tests)
-    if ran.returncode < 0:  # by a signal: a damaged file is mapped, and may be anything
+    if ran.returncode < 0:  # killed by a signal: a corrupt memory-mapped file can do that
         verdict.tests += tests
         return ""
     failed = set(_FAILED_LINE.findall(ran.stdout))
     for test in tests:
-        # A file, or a test of all its parameters, has noticed if any part of it has.
+        # A file or a parametrized test has caught the mutant if any of its cases failed.
         if not any(name == test or name.startswith((f"{test}[", f"{test}::")) for name in failed):
-            return f"{test} does not notice: {(ran.stdout + ran.stderr)[-300:]}"
+            return f"{test} does not catch it: {(ran.stdout + ran.stderr)[-300:]}"
         verdict.tests.append(test)
     return ""
 
 
-def _ask_simulation(verdict: Verdict, copy: Path) -> str:
+def _run_simulation(verdict: Verdict, copy: Path) -> str:
     module = SIMULATIONS[verdict.mutant.simulation]
     seeds = f"0:{SEEDS_MAX}"
     ran = _run(copy, sys.executable, "-m", module, "--stop", "1", "--seeds", seeds)
     broken, done = _BROKEN_LINE.search(ran.stdout), _RAN_LINE.search(ran.stdout)
     if broken is None or done is None:
-        return f"no seed of {module} {seeds} notices: {ran.stderr[-300:]}"
+        return f"no seed of {module} {seeds} catches it: {ran.stderr[-300:]}"
     verdict.guarantee, verdict.seeds = broken[2], int(done[1])
     return ""
 
 
 def pytest_in(place: Path, *tests: str) -> subprocess.CompletedProcess[str]:
-    """Run tests of the tree at `place`."""
+    """Run pytest in the tree at `place`."""
     return _run(
         *(place, sys.executable, "-m", "pytest", "-q", "-rfE", "-p", "no:cacheprovider"),
         *("--tb", "line", f"--basetemp={place / 'temporary'}"),
-        *("--hypothesis-seed=1", *tests),  # whether a bug is noticed shall not be luck
+        *("--hypothesis-seed=1", *tests),  # catching a mutant must not depend on luck
     )
 
 
@@ -160,7 +162,7 @@ def _run(place: Path, *command: str) -> subprocess.CompletedProcess[str]:
 
 
 def _problem_without_patch(tests: list[str]) -> str:
-    """Return what fails of `tests` in the tree as it is."""
+    """Return pytest's output if `tests` fail even without a mutant."""
     with TemporaryDirectory(prefix="kvstore-mutant-") as place:
         ran = _run(
             *(ROOT, sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"),
@@ -170,12 +172,12 @@ def _problem_without_patch(tests: list[str]) -> str:
 
 
 def table(verdicts: list[Verdict]) -> str:
-    """Return, in Markdown, what noticed each mutant."""
+    """Format the verdicts as a Markdown table."""
     simulated = sum(1 for verdict in verdicts if verdict.guarantee)
     lines = [
-        f"{len(verdicts)} planted bugs, {simulated} of them noticed by a simulation.",
+        f"{len(verdicts)} mutants, {simulated} of them caught by a simulation.",
         "",
-        "| bug | what it takes away | directed tests | simulation |",
+        "| mutant | bug | tests | simulation |",
         "|---|---|---|---|",
     ]
     for verdict in verdicts:
@@ -186,14 +188,14 @@ def table(verdicts: list[Verdict]) -> str:
             found = (
                 f"{mutant.simulation}: `{verdict.guarantee.strip()}` after {verdict.seeds} seeds"
             )
-        lines.append(f"| `{mutant.name}` | {mutant.takes_away} | {tests} | {found} |")
+        lines.append(f"| `{mutant.name}` | {mutant.description} | {tests} | {found} |")
     return "\n".join(lines)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.mutants.run", description=__doc__)
-    parser.add_argument("names", nargs="*", help="beginnings of names; all without any")
-    parser.add_argument("--tests", action="store_true", help="leave the simulations out")
+    parser.add_argument("names", nargs="*", help="name prefixes (default: all mutants)")
+    parser.add_argument("--tests", action="store_true", help="skip the simulations")
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--table", action="store_true", help="print a table at the end")
     arguments = parser.parse_args()
@@ -205,13 +207,13 @@ def main() -> int:
         return 1
     verdicts: list[Verdict] = []
     with ThreadPoolExecutor(arguments.jobs) as pool:
-        for verdict in pool.map(partial(judge, simulates=not arguments.tests), chosen):
+        for verdict in pool.map(partial(run_mutant, simulates=not arguments.tests), chosen):
             print(verdict.text, flush=True)
             verdicts.append(verdict)
     if arguments.table:
         print(table(verdicts))
     survivors = sum(1 for verdict in verdicts if verdict.problem)
-    print(f"mutants: {len(verdicts) - survivors} of {len(verdicts)} noticed")
+    print(f"mutants: {len(verdicts) - survivors} of {len(verdicts)} caught")
     return bool(survivors)
 
 

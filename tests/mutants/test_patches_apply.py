@@ -1,4 +1,4 @@
-"""Each planted bug still fits the code; `python -m tests.mutants.run` shows that it is noticed."""
+"""Every mutant's patch still applies; `python -m tests.mutants.run` checks that it is caught."""
 
 import subprocess
 

@@ -1,4 +1,4 @@
-"""Any method of etcd's services, by its full name: one request in, one status and answer out."""
+"""Calls any method of etcd's services by its full name, and returns the status and response."""
 
 import threading
 from collections.abc import Iterator
@@ -15,11 +15,11 @@ Metadata = tuple[tuple[str, str], ...]
 
 _CHANNEL_OPTIONS = (("grpc.use_local_subchannel_pool", 1),)
 _STREAM_S = 10.0
-"""How long the first answer of a stream may take."""
+"""The timeout for the first response of a stream."""
 
 
 def all_methods() -> dict[str, MethodDescriptor]:
-    """Every method of every service of the wire reference, by its path."""
+    """Return every method of every service in the proto files, by path."""
     return {
         f"/{service.full_name}/{method.name}": method
         for module in (rpc_pb2, v3lock_pb2, v3election_pb2)
@@ -33,7 +33,7 @@ METHODS = all_methods()
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """How a call ended; of a stream, what its first message was."""
+    """The result of a call; for a stream, its first message."""
 
     code: str
     text: str
@@ -41,12 +41,12 @@ class Answer:
 
     @property
     def decision(self) -> tuple[str, str]:
-        """Code and text, without what was answered."""
+        """The status code and message, without the response."""
         return self.code, self.text
 
 
 class AnyRpc:
-    """Calls to one endpoint, secured or not."""
+    """A connection to one endpoint, with or without TLS."""
 
     def __init__(self, endpoint: str, credentials: grpc.ChannelCredentials | None = None) -> None:
         if credentials is None:
@@ -57,14 +57,14 @@ class AnyRpc:
     def call(
         self, path: str, request: Message, metadata: Metadata = (), *, timeout_s: float = 20.0
     ) -> Answer:
-        """Send one request; of a stream take the first message."""
+        """Send one request; for a stream, return the first message."""
         method = METHODS[path]
         if not method.server_streaming:
             return self._unary(method, path, request, metadata, timeout_s)
         return self._stream(method, path, request, metadata)
 
     def stream(self, path: str, request: Message) -> "Responses":
-        """Open a server's stream."""
+        """Open a server-streaming call."""
         return Responses(
             self._channel.unary_stream(
                 path,
@@ -76,7 +76,7 @@ class AnyRpc:
     def events(
         self, create: rpc_pb2.WatchRequest, metadata: Metadata = (), *, timeout_s: float = 30.0
     ) -> Iterator[kv_pb2.Event]:
-        """Watch; yield what happens, until `timeout_s` have passed."""
+        """Watch, and yield the events until `timeout_s` has passed."""
         sent = threading.Event()
 
         def requests() -> Iterator[Message]:
@@ -149,7 +149,7 @@ class AnyRpc:
 
 
 class Responses:
-    """The messages of a server's stream."""
+    """The messages of a server-streaming call."""
 
     def __init__(self, call: "grpc.CallIterator[Message]") -> None:
         self._call = call

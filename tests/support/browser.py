@@ -1,4 +1,4 @@
-"""A real browser that tests drive: the Chromium on PATH, by Playwright."""
+"""Drives the Chromium on PATH with Playwright."""
 
 import shutil
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ _FLAGS = [
     "--disable-gpu",
     "--disable-quic",
     "--no-first-run",
-    "--disable-background-networking",  # it looks up hosts of its maker otherwise
+    "--disable-background-networking",  # otherwise it resolves Google's hosts
     "--disable-component-update",
     "--disable-sync",
 ]
@@ -33,7 +33,7 @@ def browser(*, is_root: bool) -> Iterator[Browser]:
 
 
 class Visit:
-    """A window that remembers what went wrong in it, and where it sent requests."""
+    """A browser window that records its errors and its requests."""
 
     def __init__(self, context: BrowserContext, url: str) -> None:
         self.url = url
@@ -48,11 +48,11 @@ class Visit:
 
     @property
     def hosts(self) -> set[str]:
-        """All to whom it spoke."""
+        """The hosts that the window sent requests to."""
         return {url.split("/")[2] for url in self.requests if not url.startswith("blob:")}
 
     def is_looked_at(self, is_it: bool) -> None:
-        """Behave as a window in front, or as one behind others."""
+        """Simulate the window being visible or hidden."""
         state = "visible" if is_it else "hidden"
         self.page.evaluate(
             """state => {
@@ -64,7 +64,7 @@ class Visit:
         )
 
     def row(self, name: str) -> None:
-        """Open a folder, or choose a key, by the name in its row."""
+        """Click the row with this name, to open a folder or select a key."""
         self.page.locator(".row .name").get_by_text(name, exact=True).click()
 
     def sees(self, text: str, *, at: str = "body") -> None:

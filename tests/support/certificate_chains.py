@@ -1,4 +1,4 @@
-"""Certificates with any subject, serial number and extensions, as other tools make them."""
+"""Certificates with arbitrary subjects, serial numbers and extensions, as from other tools."""
 
 import datetime
 import ipaddress
@@ -33,7 +33,7 @@ NETSCAPE_SERVER = x509.UnrecognizedExtension(
 class Issued:
     pair: KeyPair
     chain: bytes
-    """What its owner sends: itself and the intermediate CAs. Empty for a root."""
+    """The chain that its owner sends: the certificate and intermediate CAs. Empty for a root."""
 
     @property
     def pem(self) -> bytes:

@@ -1,4 +1,4 @@
-"""The commands of a program, found by walking through it: a new one is found, too."""
+"""Enumerates the subcommands of a click command, so that tests cover new ones automatically."""
 
 from collections.abc import Iterator
 
@@ -8,7 +8,7 @@ import click
 def commands(
     command: click.Command, path: tuple[str, ...] = ()
 ) -> Iterator[tuple[str, click.Command]]:
-    """Yield every command that is no group, with the words that call it."""
+    """Yield every leaf command, with the arguments that invoke it."""
     if not isinstance(command, click.Group):
         yield " ".join(path), command
         return

@@ -1,8 +1,8 @@
-"""Real server processes, one or three members, started and broken like an operator's.
+"""Runs clusters of real server processes, and injects faults into them.
 
-The same code runs etcd and `kvstored`: both take etcd's flags. Data lies in a temporary directory
-on the file system of `TMPDIR`, logs in a file beside it; everything is removed when the cluster is
-left without an error, and kept for inspection otherwise (its path is printed).
+The same code runs etcd and `kvstored`, since both accept etcd's flags. Data and logs are in a
+temporary directory under `TMPDIR`. It is removed on a clean exit; after an error it is kept and its
+path is printed.
 """
 
 import contextlib
@@ -31,12 +31,12 @@ _POLL_S = 0.02
 
 
 class ServerDidNotStart(Exception):
-    """A member was not ready in time, or ended first; holds the end of its log."""
+    """A member exited or was not ready in time; includes the tail of its log."""
 
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """A server that takes etcd's flags: the command in front of them and extra environment."""
+    """A server that accepts etcd's flags: its command and additional environment."""
 
     name: str
     command: tuple[str, ...]
@@ -47,24 +47,24 @@ KVSTORED = Program("kvstored", (sys.executable, "-m", "kvstore.cli.server"))
 
 
 class Failpoint:
-    """One named point of a member's process; see `kvstore.base.failpoint`."""
+    """A named failpoint in a member's process; see `kvstore.base.failpoint`."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
 
     def arm(self, action: str) -> None:
-        """Make every pass of the point do `action`: hold, error, full or exit."""
+        """Make the failpoint perform `action` on every pass: hold, error, full or exit."""
         staged = self._file.with_suffix(".staged")
         staged.write_text(action)
-        staged.rename(self._file)  # the process never reads half an action
+        staged.rename(self._file)  # atomic, so that the process never reads a partial action
 
     def release(self) -> None:
-        """Make the point inert; whatever waits in it goes on."""
+        """Disarm the failpoint, and release any thread that it holds."""
         self._file.unlink(missing_ok=True)
 
     @contextlib.contextmanager
     def armed(self, action: str) -> Iterator[None]:
-        """Arm within the block."""
+        """Arm the failpoint for the duration of the block."""
         self.arm(action)
         try:
             yield
@@ -74,20 +74,20 @@ class Failpoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """Where a member lives."""
+    """A member's name, directory and ports."""
 
     name: str
     directory: Path
     client_port: int
     peer_port: int
     data_dir: Path | None = None
-    """Outside of `directory`, if given."""
+    """A data directory outside of `directory`, if given."""
     secured_port: int | None = None
-    """Where clients are served over TLS as well; peers then speak nothing else."""
+    """An additional client port with TLS; if set, peers use TLS too."""
 
 
 class MemberProcess:
-    """One member: its flags never change, its process comes and goes."""
+    """One member: fixed flags, and a process that can be restarted."""
 
     def __init__(self, program: Program, place: Place, flags: Sequence[str]) -> None:
         self.name = name = place.name
@@ -131,20 +131,20 @@ class MemberProcess:
 
     @property
     def is_running(self) -> bool:
-        """Whether the process exists and has not ended."""
+        """Whether the process exists and has not exited."""
         return self._process is not None and self._process.poll() is None
 
     @property
     def exit_code(self) -> int | None:
-        """How the last process ended; None while it runs."""
+        """The exit code of the last process; None while it runs."""
         return None if self._process is None else self._process.poll()
 
     def failpoint(self, name: str) -> Failpoint:
-        """The point `name` of this member."""
+        """Return this member's failpoint `name`."""
         return Failpoint(self._failpoints / name)
 
     def start_with(self, *flags: str) -> None:
-        """Start the process with more flags, this once."""
+        """Start the process with additional flags, for this run only."""
         self.start(flags)
 
     def start(self, flags: Sequence[str] = ()) -> None:
@@ -166,16 +166,16 @@ class MemberProcess:
             )
 
     def log(self) -> str:
-        """What the last process has written so far."""
+        """Return the output of the current or last process."""
         with self.log_file.open("rb") as log:
             log.seek(self._log_start)
             return log.read().decode(errors="replace")
 
     def wait_for_log(self, text: str, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Wait until the last process has written `text`.
+        """Wait until the process has logged `text`.
 
         Raises:
-            ServerDidNotStart: it ended first, or `timeout_s` passed.
+            ServerDidNotStart: the process exited, or `timeout_s` passed.
         """
         deadline = time.monotonic() + timeout_s
         while text not in (log := self.log()):
@@ -190,7 +190,7 @@ class MemberProcess:
             time.sleep(_POLL_S)
 
     def is_healthy(self) -> bool:
-        """Whether GET /health says that linearizable reads work here."""
+        """Whether GET /health reports that the member serves linearizable reads."""
         try:
             with urllib.request.urlopen(f"http://{self.endpoint}/health", timeout=3) as answer:
                 return b'"health":"true"' in answer.read()
@@ -198,13 +198,13 @@ class MemberProcess:
             return False
 
     def kill(self) -> None:
-        """End the process as a crash would (SIGKILL) and reap it."""
+        """Simulate a crash with SIGKILL, and reap the process."""
         assert self._process is not None
         self._process.kill()
         self._process.wait()
 
     def stop(self) -> int:
-        """Ask the process to end (SIGTERM), wait, and return its exit code."""
+        """Send SIGTERM, wait for the process to exit, and return its exit code."""
         assert self._process is not None
         self._process.send_signal(signal.SIGCONT)
         self._process.terminate()
@@ -215,16 +215,16 @@ class MemberProcess:
             raise
 
     def wait_for_exit(self, timeout_s: float = STOP_TIMEOUT_S) -> int:
-        """Wait until the process ends by itself and return its exit code."""
+        """Wait until the process exits on its own, and return its exit code."""
         assert self._process is not None
         return self._process.wait(timeout_s)
 
     def pause(self) -> None:
-        """Stop the process where it is (SIGSTOP)."""
+        """Suspend the process with SIGSTOP."""
         os.kill(self.pid, signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let a paused process go on (SIGCONT)."""
+        """Resume the process with SIGCONT."""
         os.kill(self.pid, signal.SIGCONT)
 
     def cpu_s(self) -> float:
@@ -236,7 +236,7 @@ class MemberProcess:
 class ClusterProcess:
     """All members of one cluster; a context manager that starts and removes it."""
 
-    def __init__(  # noqa: PLR0913 - by name, and each rarely
+    def __init__(  # noqa: PLR0913  # keyword options
         self,
         program: Program,
         member_count: int = 1,
@@ -250,11 +250,11 @@ class ClusterProcess:
 
         Args:
             program: the server.
-            member_count: how many members.
-            flags: more flags, the same for every member.
-            directory: where the temporary directory is made; default: `TMPDIR`.
-            data_dirs: places of the members' data, in order, if not in that directory.
-            tls: serve clients with certificates on `secured_endpoint` too, and peers only so.
+            member_count: the number of members.
+            flags: additional flags for every member.
+            directory: the parent of the temporary directory; default: `TMPDIR`.
+            data_dirs: the members' data directories, if not in the temporary directory.
+            tls: use mTLS between peers, and offer it to clients on `secured_endpoint`.
         """
         self.program = program
         self._flags = flags = [*flags, *([] if tls is None else tls.server_flags())]
@@ -290,7 +290,7 @@ class ClusterProcess:
         ]
 
     def newcomer(self, name: str) -> MemberProcess:
-        """Prepare a member that is to join, with ports of its own; `members` does not hold it."""
+        """Prepare a new member with its own ports, without adding it to `members`."""
         client_port, peer_port = free_ports(2)
         return self._joining(name, client_port, peer_port, [])
 
@@ -335,7 +335,7 @@ class ClusterProcess:
         return [member.endpoint for member in self.members]
 
     def start(self) -> None:
-        """Start every member that does not run and wait until all are ready."""
+        """Start every member that is not running, and wait until all are ready."""
         for member in self.members:
             if not member.is_running:
                 member.start()
@@ -344,7 +344,7 @@ class ClusterProcess:
         self.wait_until_healthy()
 
     def wait_until_healthy(self, timeout_s: float = START_TIMEOUT_S) -> None:
-        """Wait until every running member answers /health with true."""
+        """Wait until every running member reports healthy on /health."""
         running = [member for member in self.members if member.is_running]
         wait_until(
             lambda: all(member.is_healthy() for member in running),
@@ -353,7 +353,7 @@ class ClusterProcess:
         )
 
     def close(self) -> None:
-        """Kill what still runs and remove the directory."""
+        """Kill the remaining processes, and remove the directory."""
         for member in self.members:
             if member.is_running:
                 member.kill()

@@ -1,11 +1,11 @@
-"""Our command-line tools, run as users run them."""
+"""Runs our command-line tools as subprocesses."""
 
 import subprocess
 import sys
 
 
 def ctl(*arguments: str, code: int = 0) -> str:
-    """Run kvstorectl, which has to end with `code`; return all that it prints."""
+    """Run kvstorectl, assert that it exits with `code`, and return its output."""
     ended = subprocess.run(
         [sys.executable, "-m", "kvstore.cli.control", *arguments],
         capture_output=True,

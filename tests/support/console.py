@@ -1,4 +1,4 @@
-"""The page as `kvstore ui` shows it for another cluster, a real etcd for one."""
+"""Tests the web UI as `kvstore ui` serves it for another cluster, such as a real etcd."""
 
 import subprocess
 import sys
@@ -13,7 +13,7 @@ from tests.support.browser import Visit
 
 @contextmanager
 def shown_by_kvstore_ui(endpoint: str) -> Iterator[str]:
-    """Run `kvstore ui`; yield the address of its page."""
+    """Run `kvstore ui`, and yield its URL."""
     command = [sys.executable, "-m", "kvstore.cli.umbrella", "ui", "--port", "0"]
     with subprocess.Popen(
         [*command, "--endpoints", endpoint], stdout=subprocess.PIPE, text=True
@@ -27,7 +27,7 @@ def shown_by_kvstore_ui(endpoint: str) -> Iterator[str]:
 
 
 def visit_by_kvstore_ui(browser: Browser, endpoint: str) -> None:
-    """Go through the page: keys, changes, the past, what is written, the cluster."""
+    """Exercise the web UI: keys, live changes, history, writes and the cluster view."""
     with Client(endpoint) as store, shown_by_kvstore_ui(endpoint) as url:
         then = store.put("app/colour", "blue").header.revision
         context = browser.new_context()

@@ -1,4 +1,4 @@
-"""A backend that counts the records which pass through it: work, independent of the machine."""
+"""A backend wrapper that counts records, as a machine-independent measure of work."""
 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
@@ -23,7 +23,7 @@ class Work:
         self.value_bytes += value_bytes
 
     def take(self) -> "Work":
-        """Return the work so far, and count from zero again."""
+        """Return the work so far, and reset the counters."""
         taken = Work(self.records, self.value_bytes)
         self.records = self.value_bytes = 0
         return taken
@@ -103,5 +103,5 @@ class _CountingBackend:
 
 
 def counting(backend: Backend, work: Work) -> Backend:
-    """Return `backend`, with all that its transactions do added to `work`."""
+    """Wrap `backend` so that its transactions add their work to `work`."""
     return cast("Backend", _CountingBackend(backend, work))

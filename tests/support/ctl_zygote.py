@@ -1,7 +1,7 @@
-"""kvstorectl, many times over for the price of once: a process that has it loaded, and forks.
+"""A fork server for kvstorectl, which pays the import time only once.
 
-Loading takes a third of a second, a command itself some milliseconds. Each command still runs in a
-process of its own, with its own standard streams and exit code.
+Importing takes about 300 ms, while a command takes a few. Each command still runs in its own
+process, with its own standard streams and exit code.
 """
 
 import json
@@ -17,14 +17,14 @@ from types import TracebackType
 from typing import Any, Self
 
 import kvstore.client.direct_connection
-import kvstore.client.sync_client  # noqa: F401 - what takes long to load
+import kvstore.client.sync_client  # noqa: F401  # preloads the slow imports
 from kvstore.ctl.commands import run
 
 TIMEOUT_S = 60.0
 
 
 class CtlZygote:
-    """Runs command lines of kvstorectl, inside its `with` block."""
+    """Runs kvstorectl commands; use it as a context manager."""
 
     def __enter__(self) -> Self:
         self._directory = tempfile.TemporaryDirectory(prefix="kvstore-ctl-")
@@ -42,7 +42,7 @@ class CtlZygote:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        self._process.communicate(timeout=TIMEOUT_S)  # ends at the end of its input
+        self._process.communicate(timeout=TIMEOUT_S)  # exits when its input is closed
         self._directory.cleanup()
 
     def run(self, arguments: list[str], stdin: str | None) -> tuple[int, str]:
@@ -66,14 +66,14 @@ class CtlZygote:
         after_s: float = 0.0,
         is_piped_away: bool = False,
     ) -> tuple[int, str]:
-        """Return the exit code, and what a person sees on standard error.
+        """Return the exit code, and what a user sees on standard error.
 
         Args:
             arguments: the command line.
-            stdin: what the command reads.
-            ends: the signal that ends the command if it still runs `after_s` seconds later.
-            after_s: when.
-            is_piped_away: nobody reads the standard output, as after `| head`.
+            stdin: the command's input.
+            ends: the signal to send if the command is still running after `after_s`.
+            after_s: the delay before that signal.
+            is_piped_away: standard output is a closed pipe, as after `| head`.
         """
         assert self._process.stdin is not None
         assert self._process.stdout is not None
@@ -99,14 +99,14 @@ class CtlZygote:
 
 
 _CLOSED_PIPE = ""
-"""In place of a file for standard output: a pipe that nobody reads, as after `| head`."""
+"""In place of a file name for standard output: a closed pipe, as after `| head`."""
 _LAST = b"<end>"
 
 
 def _child(request: dict[str, Any], arguments: list[str]) -> None:
-    """Become the command."""
+    """Run the command in the forked child."""
     if request.get("ends"):
-        signal.signal(signal.SIGINT, signal.SIG_DFL)  # as the program does it
+        signal.signal(signal.SIGINT, signal.SIG_DFL)  # as kvstorectl's entry point does
         ending = signal.Signals[request["ends"]]
         timer = threading.Timer(request["after_s"], os.kill, (os.getpid(), ending))
         timer.daemon = True
@@ -136,7 +136,7 @@ def _child(request: dict[str, Any], arguments: list[str]) -> None:
 
 def main() -> None:
     """Fork for each line of the input."""
-    os.chdir(sys.argv[1])  # some commands write to where they are run
+    os.chdir(sys.argv[1])  # some commands write to the working directory
     for line in sys.stdin:
         request = json.loads(line)
         child = os.fork()

@@ -1,6 +1,6 @@
-"""A server with one echo service, for foreign clients: `python -m tests.support.echo_server`.
+"""An echo server for testing third-party clients: `python -m tests.support.echo_server`.
 
-Serves `/echo.Echo/Unary`, `/echo.Echo/Stream` and plain HTTP until SIGTERM; prints its port.
+Prints its port, and serves `/echo.Echo/Unary`, `/echo.Echo/Stream` and non-gRPC HTTP until SIGTERM.
 """
 
 import asyncio

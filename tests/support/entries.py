@@ -1,4 +1,4 @@
-"""Log entries as tests write them: operation by operation."""
+"""Builds log entries from individual operations."""
 
 from collections.abc import Iterable
 
@@ -6,5 +6,5 @@ from kvstore.apply.command import BatchId, encode_batch
 
 
 def batch_of(batch_id: BatchId, operations: Iterable[tuple[int, bytes]]) -> bytes:
-    """Return the batch that holds each (kind, payload) by itself."""
+    """Return a batch with each (kind, payload) as a separate operation."""
     return encode_batch(batch_id, [(kind, [payload]) for kind, payload in operations])

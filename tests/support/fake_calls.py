@@ -1,4 +1,4 @@
-"""Calls without a wire: what a handler answered, for tests of the services."""
+"""Fake gRPC calls that record a handler's responses, for tests of the services."""
 
 from collections.abc import Mapping
 
@@ -7,7 +7,7 @@ from kvstore.wire.http import Body, BodyEvents
 
 
 class FakeUnaryCall:
-    """A unary call whose answer is kept."""
+    """A unary call that records its response."""
 
     def __init__(self, metadata: Mapping[str, str] | None = None) -> None:
         self.metadata = metadata or {}
@@ -31,7 +31,7 @@ class FakeUnaryCall:
 
 
 class FakeStreamCall:
-    """A streaming call whose messages are kept."""
+    """A streaming call that records its messages."""
 
     def __init__(self, metadata: Mapping[str, str] | None = None) -> None:
         self.metadata = metadata or {}

@@ -1,7 +1,7 @@
-"""A program that looks like a member from outside: it takes the flags, and answers GET /health.
+"""A fake member process, which accepts the server's flags and serves GET /health.
 
-`FAKE_MEMBER` in the environment makes it misbehave: `dies` ends it at once with code 3, `deaf`
-makes it never answer, `stubborn` makes it ignore SIGTERM. `m2 dies` is for m2 alone.
+The environment variable `FAKE_MEMBER` makes it misbehave: `dies` exits immediately with code 3,
+`deaf` never responds, and `stubborn` ignores SIGTERM. `m2 dies` applies only to m2.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""For tests of what only the fast paths do."""
+"""Support for tests that need the fast paths enabled."""
 
 import pytest
 

@@ -11,10 +11,10 @@ def handshake(
     host: str = "localhost",
     session: ssl.SSLSession | None = None,
 ) -> ssl.SSLObject:
-    """Shake hands, taking up `session` if there is one, and say goodbye; return the client's side.
+    """Complete a handshake, resuming `session` if given, then shut down; return the client side.
 
     Raises:
-        ssl.SSLError: one side refuses the other.
+        ssl.SSLError: one side rejected the other.
     """
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     sides = [
@@ -22,12 +22,12 @@ def handshake(
         server.wrap_bio(to_server, to_client, server_side=True),
     ]
     _until_done([side.do_handshake for side in sides])
-    _until_done([side.unwrap for side in sides])  # else the server forgets the session
+    _until_done([side.unwrap for side in sides])  # otherwise the server discards the session
     return sides[0]
 
 
 def _until_done(steps: Sequence[Callable[[], object]]) -> None:
-    """Take a step on each side, until neither waits for the other."""
+    """Alternate between the sides until both have finished."""
     waiting = list(steps)
     while waiting:
         for step in list(waiting):

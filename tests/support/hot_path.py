@@ -1,9 +1,8 @@
-"""One real member between a client's socket and its peers', in one thread: to count and profile.
+"""A real member with a fake client socket and fake peers, for counting and profiling.
 
-The member leads three; the other two are two functions that agree at once. Requests are the bytes
-that a gRPC client sends on one connection, answers are the bytes that it would receive. Nothing
-waits: a round gives the member a batch of requests in one piece and drives the loop until every
-one of them is answered.
+The member leads a cluster of three whose other members acknowledge everything immediately. Requests
+and responses are the bytes of one gRPC connection. Nothing sleeps: a round passes the member a
+batch of requests in one read, and runs the event loop until all have responses.
 """
 
 import asyncio
@@ -55,7 +54,7 @@ _Result = TypeVar("_Result")
 
 
 class AgreeingPeers:
-    """`PeerLinks` to members that vote for this one and have every entry on disk at once."""
+    """`PeerLinks` to fake members that grant every vote and acknowledge every entry immediately."""
 
     def __init__(self, soon: Callable[[Callable[[], None]], None]) -> None:
         self.receive: Callable[[MemberId, int, bytes], None] = lambda *_: None
@@ -101,7 +100,7 @@ def _agreement(message: wire.PeerMessage) -> wire.PeerMessage | None:
 
 
 class InlineWorker:
-    """`Worker` that works in the loop's own thread, one iteration later."""
+    """A `Worker` that runs jobs on the event loop, in its next iteration."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -115,7 +114,7 @@ class InlineWorker:
 
 
 class PausedClock(SystemClock):
-    """A clock that can stand still, so that no heartbeat falls into a round on a busy machine."""
+    """A clock that can be paused, so that no heartbeat falls into a round on a busy machine."""
 
     def __init__(self) -> None:
         self._stands_at: float | None = None
@@ -132,7 +131,7 @@ class PausedClock(SystemClock):
 
 
 class RoundScheduler(LoopScheduler):
-    """A scheduler for which what was put off is due when a round is over, however long it took."""
+    """A scheduler that runs delayed actions at the end of a round, however long it took."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(loop)
@@ -148,7 +147,7 @@ class RoundScheduler(LoopScheduler):
 
 
 class ClientSocket(asyncio.Transport):
-    """Where the member's answers to one connection go."""
+    """A transport that collects the member's output on one connection."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -174,7 +173,7 @@ class ClientSocket(asyncio.Transport):
 
 
 class Answer:
-    """What the client was answered to one call."""
+    """The response to one call."""
 
     def __init__(self) -> None:
         self.headers: dict[str, str] = {}
@@ -183,23 +182,23 @@ class Answer:
 
     @property
     def message(self) -> bytes:
-        """The one message of a call that went well."""
+        """The single message of a successful call."""
         assert self.headers["grpc-status"] == "0", self.headers
         assert int.from_bytes(self.body[:5]) == len(self.body) - 5
         return bytes(self.body[5:])
 
     @property
     def refusal(self) -> str:
-        """The text of a call that was refused."""
+        """The error message of a failed call."""
         assert not self.body
         return self.headers["grpc-message"]
 
 
 class HotPath:
-    """A leading member, and a client with one connection to it."""
+    """A leader, and a client with one connection to it."""
 
     def __init__(self, directory: Path, *, limits: Limits | None = None) -> None:
-        """Must be made on a running loop; `start` waits for the leadership."""
+        """Must be called on a running event loop; `start` waits for the election."""
         self._loop = loop = asyncio.get_running_loop()
         self.clock = clock = PausedClock()
         entropy, limits = SystemEntropy(), limits or Limits()
@@ -271,7 +270,7 @@ class HotPath:
         self._failure: BaseException | None = None
 
     async def start(self) -> None:
-        """Elect the member, and greet the client."""
+        """Elect the member, and open the client's connection."""
         self.node.start()
         for peer in OTHERS:
             self.member.peer_connected(peer)
@@ -288,7 +287,7 @@ class HotPath:
         self._metadata, self._blocks = [("token", token)], {}
 
     def requests(self, path: str, messages: list[bytes]) -> bytes:
-        """End the round before; return the bytes of these calls, each on a stream of its own."""
+        """End the previous round; return the encoded calls, each on its own stream."""
         self.scheduler.end_round()
         parts = []
         for message in messages:
@@ -302,18 +301,18 @@ class HotPath:
         return b"".join(parts)
 
     async def round(self, requests: bytes) -> bytes:
-        """Send the bytes in one piece; return the bytes of all answers."""
+        """Send the bytes in one read; return the bytes of all responses."""
         self.socket.received.clear()
         self.connection.data_received(requests)
         while self._open_streams:
             if self._failure is not None:
                 raise self._failure
             await self._iterate()
-        await self._iterate()  # in which the answers are written
+        await self._iterate()  # writes the responses
         return bytes(self.socket.received)
 
     async def calls(self, path: str, messages: list[bytes]) -> list["Answer"]:
-        """Make these calls in one piece; return their answers in order."""
+        """Send the calls in one read; return their responses in order."""
         first = self._next_stream
         answers = self._answers(await self.round(self.requests(path, messages)))
         return [answers[first + 2 * number] for number in range(len(messages))]
@@ -336,7 +335,7 @@ class HotPath:
         return answers
 
     async def close(self) -> None:
-        """Stop the member and let go of its files."""
+        """Stop the member, and close its files."""
         await self.listener.close(grace_s=0.0)
         self.node.stop()
         self.node.close()
@@ -351,7 +350,7 @@ class HotPath:
         await asyncio.sleep(0)
 
     def _block(self, path: str) -> bytes:
-        """The header block of a call; the second of a path is all in the tables."""
+        """Return a call's header block, which is fully indexed from a path's second call on."""
         known = self._blocks.get(path)
         if known is not None:
             return known
@@ -365,7 +364,7 @@ class HotPath:
             *self._metadata,
         ]
         first, then = self._encoder.encode(fields), self._encoder.encode(fields)
-        self._blocks = {path: then}  # what was put into the tables has moved the others
+        self._blocks = {path: then}  # new table entries have shifted the other indexes
         return first
 
     def _stopped(self, failure: BaseException) -> None:

@@ -1,4 +1,4 @@
-"""An HTTP/2 client (the `h2` library) and our server connection, joined by function calls."""
+"""An HTTP/2 client (the `h2` library) connected in memory to our server connection."""
 
 from collections.abc import Callable
 
@@ -50,7 +50,7 @@ def message(body: bytes, flag: int = 0) -> bytes:
 
 
 class EchoStream:
-    """Sends each message back; remembers what else it heard."""
+    """Echoes each message, and records all other events."""
 
     def __init__(self, call: StreamCall) -> None:
         self.call = call
@@ -73,7 +73,7 @@ class EchoStream:
 
 
 class EchoService:
-    """Routes to an echo, and what came of them."""
+    """Routes for an echo service, which records the calls that it receives."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[UnaryCall, bytes]] = []
@@ -136,7 +136,7 @@ def server_connection(
 
 
 class Response:
-    """What the client saw of one stream."""
+    """What the client received on one stream."""
 
     def __init__(self) -> None:
         self.headers: dict[str, str] = {}
@@ -147,13 +147,13 @@ class Response:
 
     @property
     def status(self) -> tuple[int, str]:
-        """The gRPC status, wherever it was sent."""
+        """The gRPC status, from the headers or the trailers."""
         fields = self.trailers or self.headers
         return int(fields["grpc-status"]), fields.get("grpc-message", "")
 
 
 class Http2Pair:
-    """Both ends; `exchange` carries bytes until neither has any."""
+    """A client and a server; `exchange` moves bytes until neither has more to send."""
 
     def __init__(self, service: EchoService | None = None, limits: Limits | None = None) -> None:
         self.service = service or EchoService()
@@ -177,12 +177,12 @@ class Http2Pair:
         self.throttles += 1
 
     def send(self, data: bytes) -> None:
-        """Give the server raw bytes, then exchange."""
+        """Send raw bytes to the server, then exchange."""
         self.server.receive(data, self.now)
         self.exchange()
 
     def raw(self, data: bytes) -> bytes:
-        """Give the server raw bytes behind the client's back; return its answer."""
+        """Send raw bytes to the server, bypassing the client; return the server's output."""
         self.server.receive(data, self.now)
         return self.server.sender.take()
 
@@ -201,7 +201,7 @@ class Http2Pair:
     def request(
         self, headers: list[tuple[str, str]], body: bytes | None = None, *, is_end: bool = True
     ) -> Response:
-        """Send a request with its whole body in one go; return what has come of it."""
+        """Send a request with its complete body; return the response so far."""
         stream_id = self.client.get_next_available_stream_id()
         self.responses[stream_id] = response = Response()
         self.client.send_headers(stream_id, headers, end_stream=is_end and body is None)

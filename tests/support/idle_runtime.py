@@ -1,4 +1,4 @@
-"""Containers without processes: they run at once and end only when they are told to."""
+"""A fake container runtime: containers start immediately, and exit only when signaled."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,27 +14,27 @@ from kvstore_kube.kubelet.runtime.interface import (
 
 
 class IdleRuntime:
-    """The kubelet's port to containers, with nothing behind it."""
+    """Implements the kubelet's runtime interface without running any process."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._runs: dict[ContainerId, Run] = {}
         self.started: list[ContainerId] = []
         self.is_stubborn = False
-        """Whether containers end only when they are killed."""
+        """Whether containers ignore every signal but SIGKILL."""
 
     def runs(self, pod_uid: str = "") -> Sequence[Run]:
-        """Return the runs of a pod, or all."""
+        """Return the container runs of a pod, or of all pods."""
         return [run for run in self._runs.values() if pod_uid in ("", run.id.pod_uid)]
 
     def start(self, container: ContainerId, config: ContainerConfig) -> None:
-        """Say that it runs."""
+        """Mark the container as running."""
         if container not in self._runs:
             self.started.append(container)
             self._runs[container] = Run(container, Phase.RUNNING, 1.0, image=config.image)
 
     def signal(self, container: ContainerId, number: int) -> None:
-        """Say that it has ended."""
+        """Mark the container as exited."""
         if container in self._runs and (number == SIGKILL or not self.is_stubborn):
             image = self._runs[container].image
             self._runs[container] = Run(container, Phase.EXITED, 1.0, 2.0, 143, number, image=image)
@@ -48,11 +48,11 @@ class IdleRuntime:
     async def command(
         self, container: ContainerId, argv: Sequence[str], *, stdin: bool, tty: bool
     ) -> Session | None:
-        """There is nobody to talk with."""
+        """Interactive sessions are not supported."""
         return None
 
     async def attach(self, container: ContainerId) -> Session | None:
-        """There is nobody to talk with."""
+        """Interactive sessions are not supported."""
         return None
 
     def forget(self, pod_uid: str) -> None:
@@ -60,11 +60,11 @@ class IdleRuntime:
         self._runs = {key: run for key, run in self._runs.items() if key.pod_uid != pod_uid}
 
     def directory(self, pod_uid: str) -> Path:
-        """A directory of the pod's own; it exists."""
+        """Return the pod's directory, creating it if necessary."""
         directory = self._directory / pod_uid
         directory.mkdir(exist_ok=True)
         return directory
 
     def log_path(self, container: ContainerId) -> Path:
-        """One for all."""
+        """All containers share one log file."""
         return self._directory / "log"

@@ -1,7 +1,7 @@
-"""Isolates the tests from the user's clusters, contexts and variables.
+"""Isolates the tests from the user's clusters, contexts and environment variables.
 
-Our programs look for settings in the working directory (`.kvstore`), in the home directory and in
-the environment. A test that found the user's would fail, or write to the user's cluster.
+Our commands read settings from the working directory (`.kvstore`), the home directory and the
+environment. A test that picked up the user's would fail, or write to the user's cluster.
 """
 
 import os
@@ -14,7 +14,7 @@ from tests.support.readme import ROOT
 
 _USER_HOME = "KVSTORE_USER_HOME"
 _SETTINGS = ("ETCD", "KUBE", "KVSTORECTL_", "KVSTORE_FAILPOINTS", "NOTIFY_SOCKET")
-"""Prefixes of variables that configure the programs. Other `KVSTORE_*` are the suite's switches."""
+"""Prefixes of variables that configure our commands. Other `KVSTORE_*` configure the tests."""
 _BELOW_HOME = ("XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME")
 
 
@@ -30,12 +30,12 @@ def isolate_environment(patch: pytest.MonkeyPatch, home: Path) -> None:
             patch.delenv(name)
         elif name.startswith("KVSTORE_") and os.sep in value:
             patch.setenv(name, str(Path(value).absolute()))  # the working directory will change
-    # Caches hold no settings, and building their content again takes minutes.
+    # Caches hold no settings, and take minutes to rebuild.
     patch.setenv("XDG_CACHE_HOME", os.environ.get("XDG_CACHE_HOME") or str(user_home() / ".cache"))
     patch.setenv(_USER_HOME, str(user_home()))
     patch.setenv("HOME", str(home))
-    # Without the working directory, `python -m` would find the installed tree in place of this one.
-    # With a safe path, PYTHONPATH has chosen already: `make test` puts compiled code first.
+    # Outside the checkout's root, `python -m` would import the installed tree instead of this one.
+    # With a safe path, PYTHONPATH takes precedence: `make test` puts the compiled code first.
     given = [Path(entry) for entry in os.environ.get("PYTHONPATH", "").split(os.pathsep) if entry]
     entries = [*given, ROOT] if sys.flags.safe_path else [ROOT, *given]
     unique = dict.fromkeys(str(entry.absolute()) for entry in entries)

@@ -1,4 +1,4 @@
-"""A keyspace driven request by request, each in a transaction of its own."""
+"""Drives a keyspace one request at a time, each in its own transaction."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
@@ -16,7 +16,7 @@ EVERYTHING = KeyRange(b"\x00", None)
 
 
 def with_previous(changes: Iterable[Changes]) -> list[tuple[int, list[Event]]]:
-    """Return committed changes as plain events, with the values that they replaced."""
+    """Return committed changes as events, with their previous values."""
     return [
         (main, [Event(e.is_delete, e.key, e.key_value, e.previous, e.is_create) for e in events])
         for main, events in changes
@@ -24,7 +24,7 @@ def with_previous(changes: Iterable[Changes]) -> list[tuple[int, list[Event]]]:
 
 
 class Keyspace:
-    """Short names for what tests do; every write returns the store's revision after it."""
+    """A convenience wrapper for tests; every write returns the new revision."""
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
@@ -45,7 +45,7 @@ class Keyspace:
             writer.compact(revision)
 
     def remove(self) -> None:
-        """Free all that compaction left."""
+        """Complete the physical compaction."""
         while (removal := self.store.removal()) is not None:
             txn = self.backend.begin_write()
             removal.step(txn, 3)
@@ -85,7 +85,7 @@ class Keyspace:
 
     @contextmanager
     def request(self) -> Iterator[KeyspaceWriter]:
-        """One request of any operations."""
+        """Yield a writer whose operations form one request."""
         txn = self.backend.begin_write()
         writer = self.store.begin(txn)
         try:

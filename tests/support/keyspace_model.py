@@ -1,6 +1,6 @@
-"""A keyspace that a child could check: every revision's whole state, and every record ever made.
+"""A reference model of the keyspace, with the full state of every revision.
 
-Slow and obvious on purpose. Its range and hash follow etcd's documentation word by word.
+It is deliberately slow and simple. Range and hash follow etcd's documentation literally.
 """
 
 from dataclasses import dataclass, field, replace
@@ -15,7 +15,7 @@ from kvstore.wire.pb import kv_pb2
 
 
 def encode(fields: KeyValue) -> bytes:
-    """Return the protobuf runtime's bytes for these fields."""
+    """Encode a KeyValue with the protobuf runtime."""
     return bytes(kv_pb2.KeyValue(**fields._asdict()).SerializeToString())
 
 
@@ -107,7 +107,7 @@ class KeyspaceModel:
         return [encode(kv) for kv in found], count, more
 
     def changes(self, keys: KeyRange, since: int, until: int) -> list[tuple[int, list[Event]]]:
-        """Return what a watcher of `keys` sees; what stood before a change may be compacted."""
+        """Return the events for a watcher of `keys`; previous values may be compacted."""
         found = []
         for main in range(since, until + 1):
             events = [

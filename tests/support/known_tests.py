@@ -1,4 +1,4 @@
-"""The names of all tests, for documents that name some."""
+"""The names of all tests, for checking documents that refer to tests."""
 
 import ast
 from collections.abc import Iterator

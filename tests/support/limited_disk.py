@@ -1,4 +1,4 @@
-"""A disk of limited size for one LMDB keyspace, which needs no mount."""
+"""Simulates a disk of limited size for one LMDB keyspace, without a mount."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from kvstore.backend.disk_space import allocated_bytes
 
 
 class LimitedDisk:
-    """Reports as free what the data file has left of `capacity`, which tests may change."""
+    """Reports `capacity` minus the data file's size as free space; tests may change `capacity`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, capacity: int) -> None:
         self.capacity = capacity

@@ -1,4 +1,4 @@
-"""A write-ahead log on a disk that tests can break."""
+"""A write-ahead log on a disk that tests can inject faults into."""
 
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -22,7 +22,7 @@ class Dice:
 
 @dataclass
 class Bench:
-    """A log on a disk, opened again as often as wanted."""
+    """A log on a disk, which can be reopened any number of times."""
 
     disk: SimDisk = field(default_factory=SimDisk)
     limits: Limits = field(default_factory=lambda: Limits(wal_segment_bytes=2000))

@@ -1,6 +1,6 @@
-"""Disks of our own: a filesystem in a file, which can be lost, filled, and mounted again.
+"""File systems on loop devices, which can be failed, filled and remounted.
 
-Needs root, loop devices and the filesystem's tools. Everything is taken down at the end.
+They need root, loop devices and the file system's tools. Everything is cleaned up on exit.
 """
 
 import errno
@@ -15,7 +15,7 @@ from typing import Self
 
 MIB = 1 << 20
 _SHUT_DOWN = 0x8004587D
-"""EXT4_IOC_SHUTDOWN, which XFS has too."""
+"""EXT4_IOC_SHUTDOWN, which XFS also supports."""
 _WITHOUT_FLUSH = (2).to_bytes(4, "little")
 _MAKERS = {
     "ext4": ("mkfs.ext4", "-q", "-F"),
@@ -27,7 +27,7 @@ _UNMOUNT_S = 20.0
 
 
 def missing_for(kind: str) -> str:
-    """Return what this machine lacks for a disk of that filesystem, or an empty text."""
+    """Return what this machine lacks for that file system, or an empty string."""
     if os.geteuid() != 0:
         return "mounting a filesystem needs root"
     if not Path("/dev/loop-control").exists():
@@ -42,7 +42,7 @@ def missing_for(kind: str) -> str:
 
 
 class LoopDisk:
-    """A filesystem in a file of `directory`, mounted at `path` within the block."""
+    """A file system image in `directory`, mounted at `path` for the duration of the block."""
 
     def __init__(self, directory: Path, kind: str, size_mib: int) -> None:
         self._image = directory / f"{kind}.image"
@@ -70,23 +70,23 @@ class LoopDisk:
         self._image.unlink()
 
     def mount(self) -> None:
-        """Mount it; the loop device goes when it is unmounted."""
+        """Mount the image; unmounting releases the loop device."""
         _run("mount", "-t", self._kind, "-o", "loop", str(self._image), str(self.path))
 
     def unmount(self) -> None:
-        """Unmount it, once the processes that used it have ended."""
+        """Unmount the image, once the processes that used it have exited."""
         deadline = time.monotonic() + _UNMOUNT_S
         while subprocess.run(["umount", self.path], capture_output=True, check=False).returncode:
             assert time.monotonic() < deadline, f"{self.path} stays busy"
             time.sleep(0.1)
-        # A container that began meanwhile has this mount, too: a lost volume would stay lost.
+        # A container started meanwhile also has this mount, and would keep a failed volume alive.
         attached = ["losetup", "--associated", str(self._image)]
         while subprocess.run(attached, capture_output=True, check=True).stdout:
             assert time.monotonic() < deadline, f"{self.path} is mounted in another namespace"
             time.sleep(0.1)
 
     def lose(self) -> None:
-        """Let the volume fail at once: what the disk does not have yet is gone."""
+        """Fail the volume immediately, and lose all data that was not synced."""
         directory = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.ioctl(directory, _SHUT_DOWN, _WITHOUT_FLUSH)
@@ -94,7 +94,7 @@ class LoopDisk:
             os.close(directory)
 
     def copy(self, source: Path) -> bool:
-        """Let a copy share every block with the files of `source`; False if none can."""
+        """Make a reflink copy of the files in `source`; return False if that is unsupported."""
         copy = str(self.path / "copy")
         if self._kind == "xfs":
             _run("cp", "-r", "--reflink=always", str(source), copy)
@@ -103,7 +103,7 @@ class LoopDisk:
         return self._kind != "ext4"
 
     def fill(self) -> None:
-        """Let somebody else take all that is left, to the last block."""
+        """Use up all free space, to the last block."""
         with self._ballast.open("ab", buffering=0) as ballast:
             for size in (MIB, 4096):
                 while _takes(ballast.fileno(), bytes(size)):

@@ -1,8 +1,8 @@
-"""A clock that stands still until a test moves it."""
+"""A clock that advances only when a test moves it."""
 
 
 class ManualClock:
-    """Both of its times are `now`."""
+    """Both the monotonic and the wall clock return `now`."""
 
     def __init__(self, now: float = 0.0) -> None:
         self.now = now

@@ -1,10 +1,10 @@
-"""A scheduler whose loop iterations a test runs by hand."""
+"""A scheduler whose loop iterations are run by the test."""
 
 from collections.abc import Callable
 
 
 class ManualScheduler:
-    """`Scheduler` without a clock: it serves code that never waits for a time."""
+    """A `Scheduler` without a clock, for code that sets no timers."""
 
     def __init__(self) -> None:
         self._due: list[Callable[[], None]] = []

@@ -1,4 +1,4 @@
-"""A twin of `WriteAheadLog` that keeps its records in memory, and can lose what was not synced."""
+"""An in-memory fake of `WriteAheadLog`, which can lose records that were not synced."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from kvstore.wal.write_ahead_log import Recovered
 
 @dataclass(slots=True)
 class Image:
-    """What is on the disk: the records that a recovery would find, already played."""
+    """The durable state, as recovery would reconstruct it."""
 
     base: WalBase = NO_BASE
     entries: list[WalEntry] = None  # type: ignore[assignment]
@@ -30,7 +30,7 @@ class Image:
 
 
 class MemoryJob:
-    """A sync under way."""
+    """An fsync in progress."""
 
     def __init__(self, log: "MemoryLog", sequence: int) -> None:
         self._log = log
@@ -42,7 +42,7 @@ class MemoryJob:
 
 
 class MemoryLog:
-    """One run of a member's log, over the `Image` that outlives it."""
+    """One incarnation of a member's log, over an `Image` that outlives it."""
 
     def __init__(self, image: Image, *, jobs_max: int = 4) -> None:
         self.image = image
@@ -56,7 +56,7 @@ class MemoryLog:
         self._begun = 0
 
     def recovered(self) -> Recovered:
-        """Return what the image holds."""
+        """Return the contents of the image."""
         image = self.image
         return Recovered(
             base=image.base,
@@ -116,7 +116,7 @@ class MemoryLog:
         self.durable_sequence = max(self.durable_sequence, job.sequence)
 
     def make_room(self, data_bytes: int) -> None:
-        """There is always room."""
+        """Space is unlimited."""
 
     def sync(self) -> None:
         self.play(self.sequence)
@@ -125,7 +125,7 @@ class MemoryLog:
     # --- the disk
 
     def play(self, upto: int) -> None:
-        """Put the records up to sequence `upto` into the image."""
+        """Apply the records up to sequence number `upto` to the image."""
         count = upto - self._played
         if count <= 0:
             return
@@ -135,7 +135,7 @@ class MemoryLog:
         self._played = upto
 
     def crash(self, rng: Random) -> None:
-        """Lose power: some first part of what was not synced has reached the disk."""
+        """Simulate a power failure: a random prefix of the unsynced records survives."""
         self.play(self._played + rng.randint(0, len(self._pending)))
         self._pending.clear()
 

@@ -1,4 +1,4 @@
-"""A real member on LMDB whose clock runs by the work that it does, not by time."""
+"""A real member on LMDB whose clock advances with the work it does, not with real time."""
 
 import asyncio
 import tracemalloc
@@ -12,18 +12,18 @@ from tests.support.counting_backend import Work, counting
 from tests.support.hot_path import Answer, HotPath
 
 RECORDS_PER_SLICE: Final = 500
-"""So much work takes `Limits.slice_s` by the member's clock."""
+"""The amount of work that takes `Limits.slice_s` on the member's clock."""
 
 
 @dataclass
 class Cost:
-    """What a member spent on some calls. Work is in records; a KiB counts as one more."""
+    """The cost of some calls. Work is counted in records, plus one for each KiB."""
 
     work: int = 0
     longest_step: int = 0
-    """The most work in one iteration of the loop."""
+    """The maximum work in one loop iteration."""
     memory_bytes: int = 0
-    """The peak of Python's allocations, above their level before."""
+    """The peak of Python's allocations, relative to the start."""
     response_bytes: int = 0
 
 
@@ -39,7 +39,7 @@ class _TimedWork(Work):
 
 
 class MeteredMember(HotPath):
-    """A `HotPath` that counts what passes through its storage engine."""
+    """A `HotPath` that counts the records that its storage engine handles."""
 
     def __init__(self, directory: Path, *, limits: Limits | None = None) -> None:
         super().__init__(directory, limits=limits)
@@ -54,7 +54,7 @@ class MeteredMember(HotPath):
         self.member.keyspace.changed()
 
     async def measure(self, path: str, messages: list[bytes]) -> tuple[list[Answer], Cost]:
-        """Make calls in one piece. The client reads at once, and keeps no response body."""
+        """Send the calls in one read. The client reads immediately, and discards the bodies."""
         first, requests = self._next_stream, self.requests(path, messages)
         answers = {first + 2 * number: Answer() for number in range(len(messages))}
         cost = Cost()
@@ -65,17 +65,17 @@ class MeteredMember(HotPath):
             self.connection.data_received(requests)
             while self._open_streams or self.socket.received:
                 assert self._failure is None, self._failure
-                self._note_step(cost, answers)
+                self._record_step(cost, answers)
                 self.scheduler.end_round()
                 await asyncio.sleep(0)
-            await asyncio.sleep(0)  # in which the last responses are written
-            self._note_step(cost, answers)
+            await asyncio.sleep(0)  # writes the last responses
+            self._record_step(cost, answers)
             cost.memory_bytes = tracemalloc.get_traced_memory()[1]
         finally:
             tracemalloc.stop()
         return list(answers.values()), cost
 
-    def _note_step(self, cost: Cost, answers: dict[int, Answer]) -> None:
+    def _record_step(self, cost: Cost, answers: dict[int, Answer]) -> None:
         done = self.work.take()
         work = done.records + done.value_bytes // KIB
         cost.work += work

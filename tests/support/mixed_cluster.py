@@ -1,6 +1,6 @@
-"""Clusters of our components and Kubernetes' own, in the place of each other.
+"""Clusters that mix our components with Kubernetes' own.
 
-Pods have networks of their own: real API servers publish no endpoints of loopback addresses.
+Pods get their own networks, because a real API server rejects loopback addresses as endpoints.
 """
 
 import contextlib
@@ -22,7 +22,7 @@ NODES = 2
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """A cluster to be: a store that runs, ports, and keys that are made."""
+    """The prerequisites of a cluster: a running store, ports and keys."""
 
     place: Place
     addresses: Addresses
@@ -39,14 +39,14 @@ def _setting(directory: Path) -> Iterator[Setting]:
             profile={"endpoints": store.endpoints[0]},
             argument=Network.NAMESPACES,
         )
-        companion.plan(place)  # makes the keys
+        companion.plan(place)  # generates the keys
         files = pki.Files(directory / companion.DIRECTORY)
         yield Setting(place, Addresses(base_port, Network.NAMESPACES), files)
 
 
 @contextlib.contextmanager
 def _nodes(setting: Setting, *without: str) -> Iterator[NodesCluster]:
-    """Run nodes, and all components but some, around an API server that runs."""
+    """Run nodes and all components except `without`, for a running API server."""
     place = setting.place
     plan = nodes.plan(replace(place, argument=f"{NODES}:{Network.NAMESPACES}"))
     command = (*plan.command, *(f"--without={name}" for name in without))
@@ -64,7 +64,7 @@ def _nodes(setting: Setting, *without: str) -> Iterator[NodesCluster]:
 
 @contextlib.contextmanager
 def around_a_real_api_server(binaries: Path, directory: Path) -> Iterator[NodesCluster]:
-    """Everything is ours but the API server."""
+    """Run our components with a real kube-apiserver."""
     with _setting(directory) as setting:
         files, keys = setting.files, setting.files.directory
         flags = [
@@ -92,7 +92,7 @@ def around_a_real_api_server(binaries: Path, directory: Path) -> Iterator[NodesC
 
 @contextlib.contextmanager
 def with_real_controllers(binaries: Path, directory: Path) -> Iterator[NodesCluster]:
-    """Everything is ours but the controller-manager and the scheduler."""
+    """Run our components with a real kube-controller-manager and kube-scheduler."""
     with _setting(directory) as setting:
         files, keys = setting.files, setting.files.directory
         controllers = [

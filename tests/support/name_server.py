@@ -1,4 +1,4 @@
-"""A name server on this machine, of which dnspython asks everything meanwhile."""
+"""A local DNS server that dnspython uses for the duration of a test."""
 
 import contextlib
 import socket
@@ -17,7 +17,7 @@ import pytest
 def name_server(
     records: Mapping[str, list[str]], monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[None]:
-    """Answer questions by name, whatever the type of record that is asked for."""
+    """Respond to queries by name, regardless of the record type."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
         server.bind(("127.0.0.1", 0))
         thread = threading.Thread(target=_serve, args=(server, records))
@@ -31,7 +31,7 @@ def name_server(
 
 
 def _serve(server: socket.socket, records: Mapping[str, list[str]]) -> None:
-    """Answer until an empty question comes."""
+    """Serve until an empty datagram arrives."""
     while True:
         data, client = server.recvfrom(4096)
         if not data:

@@ -1,6 +1,6 @@
-"""A network of a test's own, with the addresses and names that it needs.
+"""A private network namespace for a test, with the addresses and host names that it needs.
 
-Linux makes one for root; tests skip where that is not permitted.
+Creating one needs root; tests are skipped if it is not permitted.
 """
 
 import os
@@ -28,9 +28,9 @@ healthy() {
 
 
 def run_in_own_network(directory: Path, script: str, *, hosts: str) -> None:
-    """Run a shell script in `directory`, with these names of addresses; all that it starts ends.
+    """Run a shell script in `directory` with these host names, and stop its processes afterwards.
 
-    It has two functions: `member FLAGS...` is kvstored, and `healthy URL` waits for one.
+    The script can call `member FLAGS...` to run kvstored, and `healthy URL` to wait for a member.
     """
     try:
         subprocess.run([*_UNSHARE, "ip", "link"], check=True, capture_output=True)

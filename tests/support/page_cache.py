@@ -1,4 +1,4 @@
-"""What the kernel's page cache holds of a file."""
+"""Inspects the kernel's page cache for a file."""
 
 import ctypes
 import errno
@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 
 CACHESTAT = 451
-"""The number of the system call, on every machine (Linux 6.5)."""
+"""The system call's number, which is the same on all architectures (Linux 6.5)."""
 
 
 class CachedPages(NamedTuple):
@@ -15,11 +15,11 @@ class CachedPages(NamedTuple):
 
     cached: int
     unwritten: int
-    """What the disk does not have yet."""
+    """Pages that are not yet written to disk."""
 
 
 def cached_pages(descriptor: int) -> CachedPages:
-    """Ask the kernel about a whole file; skips the test where the kernel cannot tell."""
+    """Return a file's page counts; skip the test if the kernel does not support that."""
     found = (ctypes.c_uint64 * 5)()
     whole_file = (ctypes.c_uint64 * 2)(0, 0)
     call = ctypes.CDLL(None, use_errno=True).syscall

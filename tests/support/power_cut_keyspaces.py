@@ -1,12 +1,12 @@
-"""Real keyspaces on disk for simulated machines: a power cut leaves what LMDB's file could be then.
+"""Real LMDB keyspaces for simulated machines, whose files are damaged as by a power failure.
 
-So does a volume that is lost and mounted again; the `run` file beside it is then one that earlier
-versions trust.
+The same happens when a volume fails and is remounted; in that case the `run` file is one that
+earlier versions trust.
 
-Each page written since the data file was last synced is afterwards as it was then, as it is now,
-any version in between, or torn at 512 bytes; sometimes the meta pages are the newest on otherwise
-old ones; the file's end may be missing or be garbage. Side files are synced one by one when they
-are written, so they are as they are.
+Each page written since the last fsync ends up as its synced version, its latest version, any
+version in between, or torn at a 512-byte boundary. Sometimes the meta pages are new while all
+others are old, and the end of the file may be missing or garbage. Side files are synced as they are
+written, so they are unaffected.
 """
 
 from collections.abc import Callable, Iterator
@@ -30,26 +30,26 @@ from tests.support.sim_member import PowerCut
 PAGE = 4096
 CUT_POINTS = ("checkpoint_before_sync", "checkpoint_before_save", "checkpoint_after_save")
 _SHARED_PAGES_MAX = (0, 0, 100, 8192)
-"""The more often LMDB commits, the sooner it uses pages again."""
+"""The more often LMDB commits, the sooner it reuses pages."""
 _MODES = ("any", "any", "torn", "new", "old", "new metas")
 
 
 class DataFile:
-    """What the disk may hold of a data file: each page when last synced, and its versions since."""
+    """What the disk may hold of a data file: each page as last synced, and its later versions."""
 
     def __init__(self, backend: "ImagedBackend") -> None:
         self._backend = backend
         self.synced: list[bytes] = []
         self.versions: list[list[bytes]] = []
-        self.note_sync()
+        self.record_sync()
 
-    def note_sync(self) -> None:
-        """All that was written is on the disk."""
+    def record_sync(self) -> None:
+        """Record that all writes so far are durable."""
         self.synced = self._pages()
         self.versions = [[] for _ in self.synced]
 
-    def note_write(self) -> None:
-        """A transaction was committed to the page cache."""
+    def record_write(self) -> None:
+        """Record a transaction that was committed to the page cache."""
         for number, page in enumerate(self._pages()):
             if number == len(self.versions):
                 self.versions.append([])
@@ -58,7 +58,7 @@ class DataFile:
                 known.append(page)
 
     def image(self, rng: Random) -> bytes:
-        """Return what a power cut now could leave."""
+        """Return a state in which a power failure could leave the file now."""
         mode = rng.choice(_MODES)
         data = b"".join(self._after_cut(n, mode, rng) for n in range(len(self.versions)))
         ending = rng.choice(("as it is", "short", "long"))
@@ -88,8 +88,8 @@ class DataFile:
         return [data[start : start + PAGE] for start in range(0, len(data), PAGE)]
 
 
-class _NotedCheckpoint:
-    """A checkpoint during which the power may go, and whose sync is noted."""
+class _TrackedCheckpoint:
+    """A checkpoint that records its fsync, and that a power failure can interrupt."""
 
     def __init__(self, inner: PinnedCheckpoint, of: "ImagedBackend") -> None:
         self._inner = inner
@@ -107,7 +107,7 @@ class _NotedCheckpoint:
 
 
 class ImagedBackend(LmdbBackend):
-    """A keyspace whose data file is known page by page."""
+    """An LMDB backend that tracks its data file page by page."""
 
     def __init__(self, directory: Path, keyspaces: "PowerCutKeyspaces", limits: Limits) -> None:
         super().__init__(directory, quota_bytes=limits.quota_bytes, reserve_bytes=0)
@@ -117,22 +117,22 @@ class ImagedBackend(LmdbBackend):
 
     def _commit(self, txn: "lmdb.Transaction[bytes]") -> None:
         super()._commit(txn)
-        self.data_file.note_write()
+        self.data_file.record_write()
 
     def begin_checkpoint(self) -> PinnedCheckpoint:
         checkpoint = super().begin_checkpoint()
         self._release_pin(checkpoint)
-        return _NotedCheckpoint(checkpoint, self)  # type: ignore[return-value]  # the same calls
+        return _TrackedCheckpoint(checkpoint, self)  # type: ignore[return-value]  # same interface
 
     @contextmanager
     def points_armed(self) -> Iterator[None]:
-        """Note the sync of a checkpoint; at any of its points the power may go."""
+        """Record a checkpoint's fsync, and allow a power failure at any of its failpoints."""
         goes_at = self._keyspaces.point_of_cut()
 
         def reached(point: str) -> Callable[[], None]:
             def act() -> None:
                 if point == "checkpoint_before_save":
-                    self.data_file.note_sync()
+                    self.data_file.record_sync()
                 if point == goes_at:
                     raise PowerCut
 
@@ -147,7 +147,7 @@ class ImagedBackend(LmdbBackend):
                 failpoint.disarm(point)
 
     def _release_pin(self, checkpoint: PinnedCheckpoint | None) -> None:
-        """In the control, do without what makes checkpoints sound."""
+        """In the control experiment, drop the pin that makes checkpoints safe."""
         if self._keyspaces.is_pinned:
             return
         self._checkpointer._pinned.abort()
@@ -156,14 +156,14 @@ class ImagedBackend(LmdbBackend):
 
 
 class PowerCutKeyspaces(LmdbKeyspaces):
-    """One machine's keyspaces; stands in for `SimKeyspaces`."""
+    """One machine's keyspaces; a replacement for `SimKeyspaces`."""
 
     def __init__(self, directory: Path, limits: Limits, rng: Random, *, is_pinned: bool) -> None:
         super().__init__(directory, limits)
         directory.mkdir()
         self.is_pinned = is_pinned
         self.is_cutting = False
-        """Whether the power is about to go: then it may do so during a checkpoint."""
+        """Whether a power failure is imminent, and so may interrupt a checkpoint."""
         self.images = 0
         self._rng = rng
         self._open: dict[int, ImagedBackend] = {}
@@ -179,17 +179,17 @@ class PowerCutKeyspaces(LmdbKeyspaces):
         super().remove(generation, in_steps=in_steps)
 
     def point_of_cut(self) -> str:
-        """Return at which point of the checkpoint under way the power goes, if it does."""
+        """Return the failpoint of the current checkpoint at which the power fails, if any."""
         return self._rng.choice(("", *CUT_POINTS)) if self.is_cutting else ""
 
     def kill(self) -> None:
-        """End the process; the page cache stays."""
+        """Kill the process; the page cache survives."""
         for backend in self._open.values():
             backend.close()
         self._open.clear()
 
     def crash(self) -> None:
-        """Cut the power: each data file is what its pages could have come to."""
+        """Cut the power: replace each data file with a state that it could be left in."""
         images = {generation: each.data_file for generation, each in self._open.items()}
         self.kill()
         for generation, data_file in images.items():
@@ -203,15 +203,15 @@ class PowerCutKeyspaces(LmdbKeyspaces):
                 (directory / RUN_FILE).write_bytes(run if is_volume_lost else b"a boot\n")
 
     def fill(self, *, is_full: bool) -> None:
-        """The disk is never full here."""
+        """Full disks are not simulated here."""
 
     def fail_syncs(self, *, syncs_fail: bool) -> None:
-        """No sync fails here."""
+        """Failed fsyncs are not simulated here."""
 
 
 @contextmanager
 def small_data_files() -> Iterator[None]:
-    """Let data files take little more of the disk than they need."""
+    """Make data files preallocate little disk space."""
     with patch.multiple(
         "kvstore.backend.file_space", _STRIDE_BYTES_MIN=64 * KIB, _STRIDE_BYTES_MAX=64 * KIB
     ):

@@ -1,6 +1,6 @@
-"""The least that a scheduler takes for an API server: it lists and watches what a test puts here.
+"""A minimal fake API server for a scheduler, which lists and watches objects that a test adds.
 
-Objects are handed on as they are, so that hundreds of cluster states take seconds.
+Objects are passed through unchanged, so hundreds of cluster states take only seconds.
 """
 
 import contextlib
@@ -20,11 +20,11 @@ _STOP: dict[str, Any] = {}
 
 
 class QuietApi:
-    """Collections by URL, with who watches them, and what the scheduler says of pods."""
+    """Collections by URL, their watchers, and the scheduler's decisions about pods."""
 
     def __init__(self) -> None:
         self.said: SimpleQueue[tuple[str, str, Any]] = SimpleQueue()
-        """Names of pods, `binding` or `status`, and its body, as they come."""
+        """The scheduler's writes in order: pod name, `binding` or `status`, and body."""
         self._lock = threading.Lock()
         self._revision = 1
         self._objects: dict[str, dict[str, Any]] = {}
@@ -35,20 +35,20 @@ class QuietApi:
         with self._lock:
             known = self._objects.setdefault(url, {})
             kind = "MODIFIED" if key_of(obj) in known else "ADDED"
-            known[key_of(obj)] = self._tell(url, kind, obj)
+            known[key_of(obj)] = self._notify(url, kind, obj)
 
     def remove(self, url: str, obj: dict[str, Any]) -> None:
         """Remove an object from a collection."""
         with self._lock:
-            self._tell(url, "DELETED", self._objects[url].pop(key_of(obj)))
+            self._notify(url, "DELETED", self._objects[url].pop(key_of(obj)))
 
     def remove_all(self, url: str) -> None:
         """Remove every object of a collection."""
         with self._lock:
             for obj in self._objects.pop(url, {}).values():
-                self._tell(url, "DELETED", obj)
+                self._notify(url, "DELETED", obj)
 
-    def _tell(self, url: str, kind: str, obj: dict[str, Any]) -> dict[str, Any]:
+    def _notify(self, url: str, kind: str, obj: dict[str, Any]) -> dict[str, Any]:
         self._revision += 1
         metadata = {**obj["metadata"], "resourceVersion": str(self._revision)}
         obj = {**obj, "metadata": metadata}
@@ -57,13 +57,13 @@ class QuietApi:
         return obj
 
     def listed(self, url: str) -> dict[str, Any]:
-        """Return a collection; one that nobody has put anything into is empty."""
+        """Return a collection; an unknown one is empty."""
         with self._lock:
             items = list(self._objects.get(url, {}).values())
             return {"metadata": {"resourceVersion": str(self._revision)}, "items": items}
 
     def watched(self, url: str, revision: int) -> Iterator[dict[str, Any]]:
-        """Yield what becomes of a collection after a revision, until `stop`."""
+        """Yield a collection's events after `revision`, until `stop`."""
         events: SimpleQueue[dict[str, Any]] = SimpleQueue()
         with self._lock:
             for obj in self._objects.get(url, {}).values():
@@ -87,7 +87,7 @@ class _Handler(BaseHTTPRequestHandler):
         url = urlsplit(self.path)
         query = parse_qs(url.query)
         if "watch" not in query:
-            self._answer(200, self.api.listed(url.path))
+            self._respond(200, self.api.listed(url.path))
             return
         self.send_response(200)
         self.send_header("Content-Type", "application/json")
@@ -103,7 +103,7 @@ class _Handler(BaseHTTPRequestHandler):
         found = _POD.fullmatch(urlsplit(self.path).path)
         if found is not None:
             self.api.said.put((found[2], found[3], body))
-        self._answer(201, body)
+        self._respond(201, body)
 
     def do_DELETE(self) -> None:
         self.do_POST()
@@ -111,7 +111,7 @@ class _Handler(BaseHTTPRequestHandler):
     def do_PATCH(self) -> None:
         self.do_POST()
 
-    def _answer(self, code: int, body: dict[str, Any]) -> None:
+    def _respond(self, code: int, body: dict[str, Any]) -> None:
         text = json.dumps(body).encode()
         self.send_response(code)
         self.send_header("Content-Type", "application/json")
@@ -120,12 +120,12 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(text)
 
     def log_message(self, *_: object) -> None:
-        """Say nothing."""
+        """Suppress request logging."""
 
 
 @contextlib.contextmanager
 def quiet_api() -> Iterator[tuple[QuietApi, str]]:
-    """Serve one; yield it and its URL."""
+    """Run the server; yield it and its URL."""
     api = QuietApi()
     handler = type("Handler", (_Handler,), {"api": api})
     with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:

@@ -1,4 +1,4 @@
-"""A cluster of real engines whose every message and every sync a test delivers by hand."""
+"""A cluster of real Raft engines whose messages and fsyncs are driven by the test."""
 
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -19,7 +19,7 @@ TIMING = RaftTiming(heartbeat_s=0.1, election_s=1.0)
 
 
 class LabMember:
-    """An engine, its log, and what it did."""
+    """An engine with its log and its recorded output."""
 
     def __init__(self, lab: "Lab", member: MemberId, image: Image, first: Membership) -> None:
         self.lab = lab
@@ -32,7 +32,7 @@ class LabMember:
         recovered = self.log.recovered()
         if recovered.base.index == 0:
             recovered = Journal.begin_new(self.log, first, generation=1)  # type: ignore[arg-type]
-        self.journal = Journal(self.log, recovered)  # type: ignore[arg-type]  # its twin
+        self.journal = Journal(self.log, recovered)  # type: ignore[arg-type]  # a fake
         base = recovered.base
         self.engine = Raft(
             member,
@@ -68,7 +68,7 @@ class LabMember:
     def snapshot_wanted(self, member: MemberId) -> None:
         self.snapshots_wanted.append(member)
 
-    # --- what tests ask
+    # --- for tests
 
     @property
     def leads(self) -> bool:
@@ -76,21 +76,21 @@ class LabMember:
 
     @property
     def commands(self) -> list[bytes]:
-        """What was applied."""
+        """The commands that were applied."""
         return [entry.data for entry in self.applied if entry.kind is EntryKind.COMMAND]
 
     @property
     def log_commands(self) -> list[bytes]:
-        """What is in the log."""
+        """The commands in the log."""
         return [entry.data for entry in self.journal._log[1:] if entry.kind is EntryKind.COMMAND]
 
     def turn(self, *, announces_commit: bool = True) -> None:
-        """Let the engine do what is due, and apply."""
+        """Run one iteration of the engine, and apply committed entries."""
         self.engine.turn(announces_commit=announces_commit)
         self.engine.apply()
 
     def sync(self) -> None:
-        """Let the disk finish."""
+        """Complete the pending fsyncs."""
         self.log.sync()
         self.engine.log_durable()
 
@@ -104,7 +104,7 @@ class Lab:
         self.clock = ManualClock(1000.0)
         self.limits = limits or Limits()
         self.syncs = syncs
-        """Whether `flow` and `settle` let disks finish after each message."""
+        """Whether `flow` and `settle` complete fsyncs after each message."""
         self.ids = [MemberId(number + 1) for number in range(members)]
         self.first = Membership(voters=frozenset(self.ids))
         self.members: dict[MemberId, LabMember] = {}
@@ -118,12 +118,12 @@ class Lab:
         return self.members[MemberId(member)]
 
     def start(self, member: MemberId, image: Image | None = None) -> LabMember:
-        """Start a member, or start it again from what its disk holds."""
+        """Start a member, or restart it from its durable state."""
         self.members[member] = LabMember(self, member, image or Image(), self.first)
         return self.members[member]
 
     def join(self, member: int) -> LabMember:
-        """Start a member that knows nothing yet."""
+        """Start a new member with an empty log."""
         joiner = MemberId(member)
         self.members[joiner] = LabMember(self, joiner, Image(), Membership())
         self.link(joiner)
@@ -137,16 +137,16 @@ class Lab:
                 self.members[other].engine.peer_connected(member)
 
     def queue(self, sender: int, receiver: int) -> deque[bytes]:
-        """Return what is under way."""
+        """Return the messages in flight from `sender` to `receiver`."""
         return self._queues.setdefault((MemberId(sender), MemberId(receiver)), deque())
 
     def lose(self, sender: int, *receivers: int) -> None:
-        """Lose what is under way."""
+        """Drop the messages in flight."""
         for receiver in receivers:
             self.queue(sender, receiver).clear()
 
     def flow(self, sender: int, receiver: int, count: int | None = None) -> int:
-        """Deliver messages, and give the receiver a turn; returns how many."""
+        """Deliver messages and run the receiver; return the number delivered."""
         queue = self.queue(sender, receiver)
         delivered = 0
         while queue and delivered != count:
@@ -156,11 +156,11 @@ class Lab:
         return delivered
 
     def say(self, sender: int, receiver: int, message: wire.PeerMessage) -> None:
-        """Deliver a message that the sender never sent, or sent long ago."""
+        """Deliver a forged or long-delayed message."""
         self[receiver].engine.receive(MemberId(sender), wire.encode(message))
 
     def turn(self, *members: int) -> None:
-        """Give members a turn."""
+        """Run one iteration of each given member."""
         for member in members:
             self[member].turn()
             if self.syncs:
@@ -168,11 +168,11 @@ class Lab:
                 self[member].turn()
 
     def pass_time(self, seconds: float) -> None:
-        """Let time go by, unseen."""
+        """Advance the clock without running any member."""
         self.clock.now += seconds
 
     def settle(self, members: Iterable[int] | None = None, *, periods: int = 6) -> None:
-        """Let heartbeats pass with perfect delivery among `members`."""
+        """Run several heartbeat periods with reliable delivery among `members`."""
         present = sorted(members or self.members)
         for _ in range(periods):
             self.pass_time(0.11)
@@ -184,7 +184,7 @@ class Lab:
                             self.flow(sender, receiver)
 
     def elect(self, candidate: int, voters: Iterable[int] | None = None) -> LabMember:
-        """Let `candidate` be elected by exactly `voters` (and itself); nobody hears more of it."""
+        """Elect `candidate` with the votes of exactly `voters`, and deliver nothing else."""
         others = [member for member in self.members if member != candidate]
         chosen = list(voters if voters is not None else others)
         self.pass_time(2.5)
@@ -206,14 +206,14 @@ class Lab:
         return leader
 
     def put(self, leader: int, *commands: str) -> None:
-        """Propose commands, one entry each, and let the leader send."""
+        """Propose one entry per command, and let the leader send them."""
         for command in commands:
             self[leader].engine.propose(command.encode())
         self.turn(leader)
 
 
 def led(members: int = 3, **limits: int) -> Lab:
-    """Return members of which the first leads, and all have heard of it."""
+    """Return a cluster in which all members know member 1 as the leader."""
     lab = Lab(members, limits=Limits(**limits))
     lab.elect(1)
     lab.settle()
@@ -221,7 +221,7 @@ def led(members: int = 3, **limits: int) -> Lab:
 
 
 def cut(lab: Lab, one: int, *others: int) -> None:
-    """Cut the links between a member and others; what is under way is lost."""
+    """Disconnect a member from the others, and drop the messages in flight."""
     for other in others:
         lab[one].engine.peer_disconnected(MemberId(other))
         lab[other].engine.peer_disconnected(MemberId(one))

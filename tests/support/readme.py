@@ -1,4 +1,4 @@
-"""The examples of README.md and other pages, in order: today's, and those of released versions."""
+"""Extracts the code examples of README.md and other pages, current and released."""
 
 import json
 import lzma
@@ -10,7 +10,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 RELEASES = ROOT / "tests" / "compatibility" / "releases"
-"""Each folder has the examples of one release; see tests/compatibility."""
+"""Each directory has the examples of one release; see tests/compatibility."""
 _BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
@@ -27,9 +27,9 @@ def blocks(document: Path = ROOT / "README.md") -> list[Block]:
 
 
 def editions(page: str) -> list[Any]:
-    """Return the blocks of a page as parameters of a test: today's, and released ones that differ.
+    """Return a page's blocks as test parameters: the current ones, and released ones that differ.
 
-    What was written as a released page said it has to go on working.
+    Code that follows a released page must keep working.
     """
     today = blocks(ROOT / page)
     found = [pytest.param(today, id="today")]

@@ -1,4 +1,4 @@
-"""The real kube-controller-manager and kube-scheduler around an API server."""
+"""Runs the real kube-controller-manager and kube-scheduler against an API server."""
 
 import contextlib
 import subprocess
@@ -13,7 +13,7 @@ STOP_TIMEOUT_S = 30.0
 
 @contextlib.contextmanager
 def running(log: Path, command: Sequence[str]) -> Iterator[None]:
-    """Run a program beside the block, its output in a file."""
+    """Run a process for the duration of the block, with its output in `log`."""
     with log.open("wb") as output:
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT
@@ -26,7 +26,7 @@ def running(log: Path, command: Sequence[str]) -> Iterator[None]:
 
 
 def write_kubeconfig(directory: Path, url: str) -> Path:
-    """Write a kubeconfig for a server that asks for no credentials."""
+    """Write a kubeconfig for a server that needs no credentials."""
     file = directory / "kubeconfig"
     file.write_text(
         "apiVersion: v1\nkind: Config\ncurrent-context: c\n"

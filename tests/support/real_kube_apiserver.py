@@ -1,4 +1,4 @@
-"""A real kube-apiserver, built by `tools/build_kubernetes.sh`, over any store."""
+"""Runs a real kube-apiserver, built by `tools/build_kubernetes.sh`, on any store."""
 
 import contextlib
 import http.client
@@ -20,9 +20,10 @@ TOKEN = "secret"
 def real_api_server(
     program: Path, store_flags: Sequence[str], directory: Path, *flags: str, port: int = 0
 ) -> Iterator[int]:
-    """Run it over the store that `store_flags` name; yield its port, where `TOKEN` is an admin's.
+    """Run kube-apiserver on the store in `store_flags`, and yield its port.
 
-    It speaks TLS with a certificate that it made itself. `flags` count before those that are here.
+    It uses a self-signed certificate, and accepts `TOKEN` as an admin's. `flags` override the
+    defaults.
     """
     directory.mkdir(exist_ok=True)
     account = directory / "account.key"
@@ -59,7 +60,7 @@ def real_api_server(
 
 @cache
 def unverified() -> ssl.SSLContext:
-    """Return what takes its certificate for what it is: one for all, since it is slow to make."""
+    """Return a TLS context that skips verification; shared, because it is slow to create."""
     context = ssl.create_default_context()
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -1,4 +1,4 @@
-"""A real kube-scheduler that is asked about one cluster state after the other."""
+"""Runs a real kube-scheduler on a series of cluster states."""
 
 import contextlib
 import re
@@ -22,7 +22,7 @@ _VERBOSITY = "--vmodule=schedule_one=10,eventhandlers=4"
 
 
 class RealScheduler:
-    """Decides about states; what it thought of each node is read from its log."""
+    """Gets the scheduler's decision for a state; node scores are read from its log."""
 
     def __init__(self, api: QuietApi, log_file: Path) -> None:
         self._api = api
@@ -30,10 +30,11 @@ class RealScheduler:
         self._read = 0
 
     def decide(self, state: State) -> dict[str, Any]:
-        """Return what became of the pod that waits.
+        """Return the decision for the pending pod.
 
-        `scores`: by node and plugin, if it had a choice; `node`: the only one; `message`: why none,
-        and `nominated`, if pods are to end for it: their node.
+        `scores` has the scores by node and plugin if there was a choice, and `node` the only
+        feasible node otherwise. If there is none, `message` says why, and `nominated` is the node
+        on which pods are preempted, if any.
         """
         for node in state.nodes:
             self._api.put(_NODES, node)
@@ -44,7 +45,7 @@ class RealScheduler:
         waiting = defaulted(PODS.gvk, state.pod)
         self._api.put(_PODS, waiting)
         name = ""
-        while name != state.pod["metadata"]["name"]:  # it may go on about one that is gone
+        while name != state.pod["metadata"]["name"]:  # skips decisions about deleted pods
             name, kind, said = self._api.said.get(timeout=WAIT_S)
         if kind == "binding":
             node_name = said["target"]["name"]
@@ -57,7 +58,9 @@ class RealScheduler:
             found = {"message": status["conditions"][0]["message"]}
             if "nominatedNodeName" in status:
                 found["nominated"] = status["nominatedNodeName"]
-            self._api.remove(_PODS, waiting)  # first: it would take the room that others leave
+            self._api.remove(
+                _PODS, waiting
+            )  # first, or it would take the capacity that others free
             self._wait_for("Delete event for unscheduled pod", 1)
         self._api.remove_all(_PODS)
         self._api.remove_all(_NODES)
@@ -73,7 +76,7 @@ class RealScheduler:
         return {"scores": scores} if scores else {}
 
     def _wait_for(self, text: str, count: int) -> None:
-        """Wait until the scheduler has seen so many changes of this state."""
+        """Wait until the scheduler has logged `count` changes of this state."""
         deadline = time.monotonic() + WAIT_S
         while self._log().count(f'"{text}"') < count:
             assert time.monotonic() < deadline, f"waited {WAIT_S:.0f} s for {count} x {text}"

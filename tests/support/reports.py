@@ -1,4 +1,4 @@
-"""A report of the benchmark, for tests that do not ask on which machine it ran."""
+"""A benchmark report with a fixed machine description, for tests."""
 
 from pathlib import Path
 
@@ -18,5 +18,5 @@ _MACHINE = Machine(
 
 
 def report_in(directory: Path) -> Report:
-    """Return an empty report whose file will lie in `directory`."""
+    """Return an empty report that writes to `directory`."""
     return Report(_MACHINE, "etcd 0.0.0", "test", directory)

@@ -1,7 +1,7 @@
-"""Cluster states drawn from a seed: some nodes with their pods, and one pod that waits for a node.
+"""Random cluster states from a seed: some nodes with their pods, and one pending pod.
 
-The same seed gives the same state on every machine: the decisions that a real kube-scheduler made
-about them are kept by seed.
+A seed gives the same state on every machine, because the decisions of a real kube-scheduler are
+recorded by seed.
 """
 
 import json
@@ -19,9 +19,9 @@ T = TypeVar("T")
 
 HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 NAMESPACES: dict[str, JsonObject] = {"default": {}, "other": {"team": "b"}}
-"""Their labels; both exist in every state."""
+"""The namespaces and their labels; both exist in every state."""
 SERVICE: JsonObject = {"app": "web"}
-"""What the only Service selects; it is in the namespace `default`."""
+"""The selector of the only Service, which is in the namespace `default`."""
 
 _APPS = ("web", "db", "cache")
 _IMAGES = {"python:3.13": 350 << 20, "nginx:latest": 70 << 20, "model:1": 2 << 30}
@@ -52,24 +52,24 @@ _NODE_EXPRESSIONS: tuple[JsonObject, ...] = (
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What a scheduler sees."""
+    """The input of a scheduling decision."""
 
     nodes: list[JsonObject]
     placed: list[JsonObject]
-    """Pods that have their node."""
+    """Pods that are bound to a node."""
     pod: JsonObject
-    """The one that waits."""
+    """The pending pod."""
 
     @property
     def digest(self) -> int:
-        """Tell whether a recording is about this very state."""
+        """Return a checksum that ties a recording to this state."""
         parts = [self.nodes, self.placed, self.pod]
         return zlib.crc32(json.dumps(parts, sort_keys=True).encode())
 
 
 def drawn_state(seed: int) -> State:
     """Return the state of a seed."""
-    rng = _Dice(seed)
+    rng = _StableRandom(seed)
     nodes = [_node(rng, f"n{number}") for number in range(3 + rng.below(5))]
     placed = [
         _pod(rng, f"{one['metadata']['name']}-{number}", one["metadata"]["name"])
@@ -82,12 +82,12 @@ def drawn_state(seed: int) -> State:
     state = State(nodes, placed, _pod(rng, f"pod-{seed}"))
     state.pod["spec"]["priority"] = rng.one((0, 5, 100))
     for one in (*placed, state.pod):
-        compare_label_keys(one)  # as an API server does before anybody sees them
+        compare_label_keys(one)  # as an API server does on admission
     return state
 
 
-class _Dice:
-    """Draws by `random` alone, whose sequence for a seed every version of Python keeps."""
+class _StableRandom:
+    """Uses only `Random.random`, whose sequence for a seed is stable across Python versions."""
 
     def __init__(self, seed: int) -> None:
         self._random = Random(seed)
@@ -105,7 +105,7 @@ class _Dice:
         return [thing for thing in things if self.happens(chance)]
 
 
-def _node(rng: _Dice, name: str) -> JsonObject:
+def _node(rng: _StableRandom, name: str) -> JsonObject:
     labels = {HOSTNAME: name}
     if rng.happens(0.85):
         labels[ZONE] = rng.one("abc")
@@ -130,8 +130,8 @@ def _node(rng: _Dice, name: str) -> JsonObject:
     return made
 
 
-def _pod(rng: _Dice, name: str, node_name: str = "") -> JsonObject:
-    """Return a pod; one that waits is choosier than those that have their node."""
+def _pod(rng: _StableRandom, name: str, node_name: str = "") -> JsonObject:
+    """Return a pod; a pending one has more constraints than a bound one."""
     choosy = 0.25 if node_name else 1.5
     labels = {"app": rng.one(_APPS)} if rng.happens(0.85) else {}
     if rng.happens(0.3):
@@ -139,7 +139,7 @@ def _pod(rng: _Dice, name: str, node_name: str = "") -> JsonObject:
     spec: JsonObject = {"nodeName": node_name} if node_name else {}
     spec["affinity"] = _affinity(rng, choosy)
     if not node_name:
-        spec |= _own_wishes(rng)
+        spec |= _constraints(rng)
     made = pod(name, namespace="other" if rng.happens(0.2) else "default", labels=labels, **spec)
     made["spec"]["containers"] = [
         _container(rng, f"c{number}") for number in range(1 + rng.below(2))
@@ -150,7 +150,7 @@ def _pod(rng: _Dice, name: str, node_name: str = "") -> JsonObject:
     return made
 
 
-def _container(rng: _Dice, name: str) -> JsonObject:
+def _container(rng: _StableRandom, name: str) -> JsonObject:
     made: JsonObject = {"name": name, "image": rng.one(("python:3.13", "nginx", "model:1"))}
     requests = {}
     if rng.happens(0.7):
@@ -174,7 +174,7 @@ def _container(rng: _Dice, name: str) -> JsonObject:
     return made
 
 
-def _own_wishes(rng: _Dice) -> JsonObject:
+def _constraints(rng: _StableRandom) -> JsonObject:
     spec: JsonObject = {"tolerations": rng.some(_TOLERATIONS, 0.15)}
     if rng.happens(0.1):
         spec["nodeSelector"] = {"disk": rng.one(("ssd", "hdd"))}
@@ -183,7 +183,7 @@ def _own_wishes(rng: _Dice) -> JsonObject:
     return spec
 
 
-def _spread(rng: _Dice, key: str) -> JsonObject:
+def _spread(rng: _StableRandom, key: str) -> JsonObject:
     must = rng.happens(0.5)
     made: JsonObject = {
         "topologyKey": key,
@@ -202,7 +202,7 @@ def _spread(rng: _Dice, key: str) -> JsonObject:
     return made
 
 
-def _affinity(rng: _Dice, choosy: float) -> JsonObject:
+def _affinity(rng: _StableRandom, choosy: float) -> JsonObject:
     required, preferred = (
         f"{when}DuringSchedulingIgnoredDuringExecution" for when in ("required", "preferred")
     )
@@ -227,14 +227,14 @@ def _affinity(rng: _Dice, choosy: float) -> JsonObject:
     return made
 
 
-def _node_term(rng: _Dice) -> JsonObject:
+def _node_term(rng: _StableRandom) -> JsonObject:
     if rng.happens(0.1):
         field = {"key": "metadata.name", "operator": rng.one(("In", "NotIn")), "values": ["n1"]}
         return {"matchFields": [field]}
     return {"matchExpressions": [rng.one(_NODE_EXPRESSIONS) for _ in range(1 + rng.below(2))]}
 
 
-def _pod_term(rng: _Dice) -> JsonObject:
+def _pod_term(rng: _StableRandom) -> JsonObject:
     term: JsonObject = {
         "topologyKey": rng.one((HOSTNAME, ZONE, ZONE)),
         "labelSelector": _selector(rng),
@@ -248,7 +248,7 @@ def _pod_term(rng: _Dice) -> JsonObject:
     return term
 
 
-def _selector(rng: _Dice) -> JsonObject:
+def _selector(rng: _StableRandom) -> JsonObject:
     if rng.happens(0.8):
         return {"matchLabels": {"app": rng.one(_APPS)}}
     operator = rng.one(("In", "NotIn"))

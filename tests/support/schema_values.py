@@ -1,4 +1,4 @@
-"""Objects of Kubernetes' kinds, drawn from their schemas."""
+"""Hypothesis strategies for Kubernetes objects, derived from their schemas."""
 
 from typing import Any
 
@@ -23,7 +23,7 @@ _SCALARS: dict[Form, st.SearchStrategy[Any]] = {
 
 @st.composite
 def values(draw: st.DrawFn, schema: Schema, depth: int = 9) -> Any:
-    """Draw a value that a schema allows, the emptier the deeper."""
+    """Draw a value that a schema allows; deeper levels have fewer fields."""
     if schema.form is Form.STRUCT:
         names = sorted(schema.properties)
         size = min(depth, 4) if names else 0

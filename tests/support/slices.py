@@ -1,4 +1,4 @@
-"""Runs sliced work to its end."""
+"""Runs incremental (sliced) work to completion."""
 
 from collections.abc import Generator
 from typing import TypeVar
@@ -7,7 +7,7 @@ _Result = TypeVar("_Result")
 
 
 def finished(slices: Generator[None, None, _Result]) -> _Result:
-    """Take all slices at once; return the result."""
+    """Run all slices, and return the result."""
     while True:
         try:
             next(slices)

@@ -1,4 +1,4 @@
-"""Print the size of a snapshot and the peak of memory while it is made, both in bytes."""
+"""Print the size of a snapshot and the peak memory while creating it, both in bytes."""
 
 import tracemalloc
 

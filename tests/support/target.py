@@ -1,4 +1,4 @@
-"""One cluster as a client sees it: endpoints, rpcs by name, streams read in threads."""
+"""A low-level client for one cluster: RPCs by name, and streams that are read in threads."""
 
 import queue
 import threading
@@ -21,7 +21,7 @@ _CHANNEL_OPTIONS = (
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.initial_reconnect_backoff_ms", 50),
     ("grpc.max_reconnect_backoff_ms", 500),
-    # The least time that an attempt may take, whatever its name says: the machine may be busy.
+    # Despite its name, this is the minimum connect timeout; the machine may be busy.
     ("grpc.min_reconnect_backoff_ms", 1000),
 )
 _UNSYNCED_GAUGE = "etcd_debugging_mvcc_slow_watcher_total"
@@ -93,7 +93,7 @@ RPCS = {
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How a call ended: a status, and the response if that is OK."""
+    """The result of a call: a status, and the response if it is OK."""
 
     code: str
     text: str
@@ -105,7 +105,7 @@ class Outcome:
 
 
 class Pending:
-    """A call on its way."""
+    """A call in flight."""
 
     def __init__(self, future: "grpc.Future[Message]", call: grpc.Call) -> None:
         self._future = future
@@ -113,11 +113,11 @@ class Pending:
 
     @property
     def is_done(self) -> bool:
-        """Whether the call has ended."""
+        """Whether the call has completed."""
         return self._future.done()
 
     def outcome(self) -> Outcome:
-        """Wait for the end of the call."""
+        """Wait for the call to complete."""
         error = self._future.exception()
         if error is not None:
             return Outcome(self._call.code().name, self._call.details() or "", None)
@@ -125,7 +125,7 @@ class Pending:
 
 
 class ResponseIterator(Protocol):
-    """What grpc returns for a streaming call."""
+    """The return type of a streaming call in grpcio."""
 
     def __iter__(self) -> Iterator[Message]: ...
     def cancel(self) -> bool: ...
@@ -134,15 +134,15 @@ class ResponseIterator(Protocol):
 
 
 class StreamEnded(Exception):
-    """A stream ended where an answer had to come."""
+    """A stream ended while a response was expected."""
 
 
 class StreamSilent(Exception):
-    """A stream stayed open, and nothing came in time."""
+    """A stream stayed open, but the expected response did not arrive in time."""
 
 
 class Stream:
-    """One bidirectional stream: requests go in, responses pile up in a list in their order."""
+    """A bidirectional stream whose responses are collected in a list."""
 
     def __init__(self, multi_callable: Callable[[Iterator[Message]], ResponseIterator]) -> None:
         self._requests: queue.SimpleQueue[Message | None] = queue.SimpleQueue()
@@ -158,7 +158,7 @@ class Stream:
         self._requests.put(request)
 
     def wait(self, condition: Callable[[], bool], what: str, timeout_s: float = 10.0) -> None:
-        """Wait until `condition` holds of the responses.
+        """Wait until `condition` is true for the responses received.
 
         Raises:
             StreamEnded: the stream ended first.
@@ -195,7 +195,7 @@ class Stream:
 
 
 class Target:
-    """A cluster by its endpoints; calls are to a member by its number."""
+    """A cluster given by its endpoints; calls address a member by its index."""
 
     def __init__(self, name: str, endpoints: Sequence[str]) -> None:
         self.name = name
@@ -215,7 +215,7 @@ class Target:
         metadata: tuple[tuple[str, str], ...] = (),
         wait_for_ready: bool = True,
     ) -> Pending:
-        """Send a unary request; the answer is waited for by `Pending.outcome`."""
+        """Send a unary request without waiting; `Pending.outcome` returns the result."""
         method = self._methods.get((member, rpc))
         if method is None:
             shape = RPCS[rpc]
@@ -234,7 +234,7 @@ class Target:
         return self.start(rpc, request, member).outcome()
 
     def leader(self) -> int:
-        """The number of the member that leads, as some member sees it; waits for one."""
+        """Wait until some member reports a leader, and return the leader's index."""
         deadline = time.monotonic() + RPC_TIMEOUT_S
         while time.monotonic() < deadline:
             ids, leaders = {}, set[int]()
@@ -252,11 +252,11 @@ class Target:
         raise TimeoutError(f"{self.name}: no leader that all running members agree on")
 
     def barrier(self, member: int) -> int:
-        """Wait until `member` has applied all that was answered so far; return its revision."""
+        """Wait until `member` has applied all acknowledged writes; return its revision."""
         deadline = time.monotonic() + RPC_TIMEOUT_S
         while True:
             outcome = self.call("Range", rpc_pb2.RangeRequest(key=b"\0", count_only=True), member)
-            # An election may fall into a long run: what it interrupts here only reads.
+            # A long run may include an election; this is a read, so retrying is safe.
             if outcome.text != LEADER_CHANGED or time.monotonic() > deadline:
                 break
         assert isinstance(outcome.response, rpc_pb2.RangeResponse), outcome
@@ -283,9 +283,9 @@ class Target:
         )
 
     def wait_until_versions_are_decided(self, timeout_s: float = 20.0) -> None:
-        """Wait until every member says the storage version of its release, if it says any.
+        """Wait until every member that reports a storage version reports that of its release.
 
-        A fresh etcd cluster starts with that of the release before, for the first seconds.
+        For its first seconds, a new etcd cluster reports the version of the previous release.
         """
         deadline = time.monotonic() + timeout_s
         for member in range(len(self.endpoints)):
@@ -299,7 +299,7 @@ class Target:
                 time.sleep(0.1)
 
     def wait_until_watchers_are_synced(self, timeout_s: float = 10.0) -> None:
-        """Wait until no watcher of any member still catches up from history."""
+        """Wait until no watcher on any member is still catching up from history."""
         deadline = time.monotonic() + timeout_s
         for endpoint in self.endpoints:
             while (unsynced := _gauge(endpoint, _UNSYNCED_GAUGE)) != 0:

@@ -1,4 +1,4 @@
-"""Programs as a person sees them: at a terminal of their own."""
+"""Runs commands in a pseudo-terminal, as an interactive user would."""
 
 import fcntl
 import os
@@ -15,7 +15,7 @@ from types import TracebackType
 from typing import Self
 
 TIMEOUT_S = 60.0
-# A program gets an interrupt from Ctrl-C only if the terminal is the one of its session.
+# Ctrl-C sends SIGINT only if the terminal is the process's controlling terminal.
 _AT_THE_TERMINAL = (
     "import fcntl, os, sys, termios; "
     "fcntl.ioctl(0, termios.TIOCSCTTY, 0); os.execvp(sys.argv[1], sys.argv[1:])"
@@ -24,7 +24,7 @@ _CONTROLS = re.compile(r"\x1b(?:\[[0-9;?]*[ -/]*[@-~]|\][^\x07]*\x07|[()][A-Z0-9
 
 
 class Terminal:
-    """One program at a pseudo-terminal; it is ended with the `with` block."""
+    """A process in a pseudo-terminal, which is terminated when the `with` block exits."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class Terminal:
         directory: Path | None = None,
         size: tuple[int, int] = (30, 100),
     ) -> None:
-        """`size`: rows and columns."""
+        """`size` is the number of rows and columns."""
         self._ours, theirs = os.openpty()
         fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", *size, 0, 0))
         inherited = {k: v for k, v in os.environ.items() if k not in {"COLUMNS", "LINES"}}
@@ -49,7 +49,7 @@ class Terminal:
         )
         os.close(theirs)
         self.raw = ""
-        """All that the program has printed, with colours."""
+        """All output so far, including escape sequences."""
 
     def __enter__(self) -> Self:
         return self
@@ -67,7 +67,7 @@ class Terminal:
 
     @property
     def text(self) -> str:
-        """What was printed, without colours and movements."""
+        """The output so far, without escape sequences."""
         return _CONTROLS.sub("", self.raw).replace("\r\n", "\n")
 
     def type(self, text: str) -> None:
@@ -75,7 +75,7 @@ class Terminal:
         os.write(self._ours, text.encode())
 
     def wait_for(self, text: str) -> str:
-        """Wait until `text` was printed after what was waited for before; return all up to it."""
+        """Wait for `text` to appear after the previous match; return the output up to it."""
         deadline = time.monotonic() + TIMEOUT_S
         while text not in self.text[self._seen :]:
             assert self._read(deadline), f"no {text!r} in: {self.text}"
@@ -83,7 +83,7 @@ class Terminal:
         return self.text[start : self._seen]
 
     def ended(self) -> int:
-        """Wait for the program's end; return its exit code."""
+        """Wait for the process to exit, and return its exit code."""
         deadline = time.monotonic() + TIMEOUT_S
         while self._read(deadline):
             pass
@@ -92,13 +92,13 @@ class Terminal:
     _seen = 0
 
     def _read(self, deadline: float) -> bool:
-        """Read what comes next; False: nothing will, or not in time."""
+        """Read more output; return False at the end of the output or at the deadline."""
         ready, _, _ = select.select([self._ours], [], [], max(deadline - time.monotonic(), 0))
         if not ready:
             return False
         try:
             data = os.read(self._ours, 65536)
-        except OSError:  # the program has closed its terminal
+        except OSError:  # the process has closed its terminal
             return False
         self.raw += data.decode(errors="replace")
         return bool(data)

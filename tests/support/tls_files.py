@@ -1,4 +1,4 @@
-"""Certificates good and bad for one test, made once."""
+"""A set of valid and invalid certificates for a test."""
 
 import datetime
 import ssl
@@ -18,7 +18,7 @@ DAY = datetime.timedelta(days=1)
 
 
 def vouched_for(pair: KeyPair, *, by: KeyPair) -> KeyPair:
-    """Return the same identity with a certificate that `by` has signed."""
+    """Return the same identity and key, with a certificate signed by `by`."""
     old = pair.certificate
     new = x509.CertificateBuilder(
         issuer_name=by.certificate.subject,
@@ -35,7 +35,7 @@ def vouched_for(pair: KeyPair, *, by: KeyPair) -> KeyPair:
 class TlsFiles:
     """`<name>.pem` and `<name>-key.pem` in a directory; `ca` signs all but `foreign`.
 
-    `ca` is an intermediate authority, and nobody has the certificate of the one above it.
+    `ca` is an intermediate CA whose root certificate is not available to any party.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -60,35 +60,35 @@ class TlsFiles:
         self.revoke(self.revoked)
 
     def make(self, file_name: str, name: str, hosts: list[str]) -> KeyPair:
-        """Sign a certificate, in place of one that is there."""
+        """Issue a certificate, replacing any existing one of that file name."""
         pair = signed(self.ca, name, hosts, now=self.now, days=5)
         self._write(file_name, pair)
         return pair
 
     def revoke(self, *pairs: KeyPair) -> None:
-        """Write the list of revoked certificates."""
+        """Write the CRL."""
         serials = [pair.certificate.serial_number for pair in pairs]
         crl = revocations(self.ca, serials, now=self.now, days=5)
         (self.directory / "crl.pem").write_bytes(crl.public_bytes(Encoding.PEM))
         (self.directory / "crl.der").write_bytes(crl.public_bytes(Encoding.DER))  # etcd needs DER
 
     def path(self, name: str) -> str:
-        """Where a certificate lies."""
+        """Return the path of a certificate."""
         return str(self.directory / f"{name}.pem")
 
     def pair(self, name: str) -> tuple[str, str]:
-        """Where a certificate and its key lie."""
+        """Return the paths of a certificate and its key."""
         return self.path(name), self.path(f"{name}-key")
 
     def client_context(self, name: str = "client") -> ssl.SSLContext:
-        """What a client with this certificate trusts and shows."""
+        """Return the TLS context of a client with this certificate."""
         context = client_context(file=self.path("ca"))
         context.load_cert_chain(*self.pair(name))
         context.set_alpn_protocols(["h2"])
         return context
 
     def server_flags(self) -> list[str]:
-        """Mutual TLS for clients and peers, with revocations and names."""
+        """Return the flags for mTLS with clients and peers, with CRLs and allowed names."""
         certificate, key = self.pair(MEMBER)
         return [
             f"--cert-file={certificate}",

@@ -1,6 +1,6 @@
-"""The guarantees of a watch, as checks of what one client saw against the persisted history.
+"""Checks the watch guarantees by comparing what a client received with the stored history.
 
-Their names are those of etcd's robustness suite.
+The checks are named as in etcd's robustness suite.
 """
 
 from bisect import bisect_right
@@ -15,17 +15,17 @@ from tests.support.watch_world import ListHistory
 
 @dataclass
 class Seen:
-    """One response with events or progress, its fragments joined."""
+    """One response with events or progress, with its fragments reassembled."""
 
     header_revision: int
     events: list[kv_pb2.Event]
     compact_revision: int
-    """The history's, when the response was sent."""
+    """The history's compact revision when the response was sent."""
 
 
 @dataclass
 class WatchRecord:
-    """All that a client was told of one watch."""
+    """Everything that a client received on one watch."""
 
     spec: WatchSpec
     created_revision: int
@@ -34,7 +34,7 @@ class WatchRecord:
 
     @property
     def first_revision(self) -> int:
-        """The first revision that it may be told of."""
+        """The first revision that the watch may report."""
         return self.spec.start_revision or self.created_revision + 1
 
     @property
@@ -43,13 +43,13 @@ class WatchRecord:
 
     @property
     def last_revision(self) -> int:
-        """The revision up to which it was told everything, as far as it can know."""
+        """The revision up to which the client can assume that it has received everything."""
         events = self.events
         return events[-1].kv.mod_revision if events else self.first_revision - 1
 
 
 def wanted(record: WatchRecord, history: ListHistory) -> Iterator[tuple[int, Event]]:
-    """Yield the events of the history that the watch is about, whatever it has seen."""
+    """Yield the events in the history that match the watch, whether received or not."""
     spec = record.spec
     for revision, events in history.since(record.first_revision):
         for event in events:
@@ -59,27 +59,27 @@ def wanted(record: WatchRecord, history: ListHistory) -> Iterator[tuple[int, Eve
 
 
 def check_filter(record: WatchRecord, history: ListHistory) -> None:
-    """Only events of its keys, not filtered out, from its start revision on (#20221)."""
+    """Every event matches the watch's keys, filters and start revision (#20221)."""
     allowed = {(revision, event.key) for revision, event in wanted(record, history)}
     for event in record.events:
         assert (event.kv.mod_revision, event.kv.key) in allowed
 
 
 def check_ordered(record: WatchRecord, history: ListHistory) -> None:
-    """Revisions never go back, and inside one the order is that of execution (#15271)."""
-    order = {change: place for place, change in enumerate(_told(record, history))}
+    """Revisions never decrease, and events of one revision are in execution order (#15271)."""
+    order = {change: place for place, change in enumerate(_changes_received(record, history))}
     places = [order[event.kv.mod_revision, event.kv.key] for event in record.events]
     assert places == sorted(places)
 
 
 def check_unique(record: WatchRecord, _: ListHistory) -> None:
-    """No event twice, not in two responses either (#17247)."""
+    """No event is delivered twice, even across responses (#17247)."""
     seen = [(event.kv.mod_revision, event.kv.key) for event in record.events]
     assert len(seen) == len(set(seen))
 
 
 def check_atomic(record: WatchRecord, _: ListHistory) -> None:
-    """All events of a revision in one response."""
+    """All events of a revision are in one response."""
     owner: dict[int, int] = {}
     for number, response in enumerate(record.seen):
         for event in response.events:
@@ -87,7 +87,7 @@ def check_atomic(record: WatchRecord, _: ListHistory) -> None:
 
 
 def check_reliable(record: WatchRecord, history: ListHistory) -> None:
-    """No hole between the first and the last event seen (#17529)."""
+    """There is no gap between the first and the last event received (#17529)."""
     events = record.events
     if not events:
         return
@@ -101,7 +101,7 @@ def check_reliable(record: WatchRecord, history: ListHistory) -> None:
 
 
 def check_resumable(record: WatchRecord, history: ListHistory) -> None:
-    """The first event is the first that the history has from the start revision on."""
+    """The first event is the history's first at or after the start revision."""
     if record.events:
         revision, event = next(wanted(record, history))
         first = record.events[0].kv
@@ -109,7 +109,7 @@ def check_resumable(record: WatchRecord, history: ListHistory) -> None:
 
 
 def check_bookmarkable(record: WatchRecord, _: ListHistory) -> None:
-    """After progress at R no event at or below R, and progress never goes back (#15220)."""
+    """After progress at R, no event has a revision up to R; progress never decreases (#15220)."""
     progress = 0
     for response in record.seen:
         if response.events:
@@ -122,7 +122,7 @@ def check_bookmarkable(record: WatchRecord, _: ListHistory) -> None:
 
 
 def check_progress_covers(record: WatchRecord, history: ListHistory) -> None:
-    """What progress at R covers has been delivered: every wanted event up to R."""
+    """Progress at R implies that every matching event up to R has been delivered."""
     delivered = 0
     due = [revision for revision, _ in wanted(record, history)]
     for response in record.seen:
@@ -132,8 +132,8 @@ def check_progress_covers(record: WatchRecord, history: ListHistory) -> None:
 
 
 def check_prev_kv(record: WatchRecord, history: ListHistory) -> None:
-    """prev_kv is the state one revision before, asked for and not compacted; none for creates."""
-    known = _told(record, history)
+    """If requested and not compacted, prev_kv is the previous state; creates have none."""
+    known = _changes_received(record, history)
     for response in record.seen:
         for event in response.events:
             revision = event.kv.mod_revision
@@ -161,9 +161,9 @@ VALIDATORS = {
 
 
 class StreamClient:
-    """Reads a stream's responses as a client does, and checks what concerns the whole stream.
+    """Reads a stream's responses like a client, and checks the stream-wide invariants.
 
-    `requested` are the creates sent and not answered yet; answers come in their order.
+    `requested` holds the pending create requests, whose responses must arrive in order.
     """
 
     def __init__(self) -> None:
@@ -223,8 +223,8 @@ def check_all(record: WatchRecord, history: ListHistory) -> None:
         check(record, history)
 
 
-def _told(record: WatchRecord, history: ListHistory) -> dict[tuple[int, bytes], Event]:
-    """Return all changes of the revisions that the client was told of, in their order."""
+def _changes_received(record: WatchRecord, history: ListHistory) -> dict[tuple[int, bytes], Event]:
+    """Return all changes of the revisions that the client received, in order."""
     revisions = sorted({event.kv.mod_revision for event in record.events})
     return {
         (revision, event.key): event

@@ -1,4 +1,4 @@
-"""A keyspace that is a list of revisions, and a client that reads as slowly as a test wants."""
+"""Fakes for watch tests: a keyspace that is a list of revisions, and a slow client."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ MEMBER_ID = 7
 
 
 def header(revision: int) -> bytes:
-    """Return a response header's field, as the member gives it to the hub."""
+    """Return an encoded response header, as the member passes it to the hub."""
     return message_field(1, varint_field(2, MEMBER_ID) + varint_field(3, revision))
 
 
@@ -23,16 +23,16 @@ _FIRST = 2
 
 @dataclass(frozen=True)
 class Write:
-    """One change of one key: `value` None deletes it."""
+    """A change of one key; a `value` of None deletes it."""
 
     key: bytes
     value: bytes | None
 
 
 class ListHistory:
-    """The keyspace's past as a list; the model, and the hub's `History`, at once.
+    """The keyspace's history as a list, which serves as both the model and the hub's `History`.
 
-    `log` is the whole past; what is compacted can't be asked for, but stays for the checkers.
+    `log` is the complete history: compacted revisions cannot be queried, but stay for the checks.
     """
 
     def __init__(self) -> None:
@@ -46,16 +46,16 @@ class ListHistory:
         return 1 + len(self.log)
 
     def since(self, revision: int) -> list[tuple[int, list[Event]]]:
-        """Return the part of the past that begins at `revision`, which may be before the first."""
+        """Return the history from `revision` on, which may precede the first revision."""
         return self.log[max(revision - _FIRST, 0) :]
 
     def events_of(self, revision: int) -> list[Event]:
-        """Return what one revision changed; nothing, if there is no such revision."""
+        """Return the events of one revision; empty if it does not exist."""
         place = revision - _FIRST
         return self.log[place][1] if 0 <= place < len(self.log) else []
 
     def write(self, *writes: Write) -> tuple[int, list[Event]]:
-        """Carry out one request that changes something; return its revision and events."""
+        """Execute a request that changes something; return its revision and events."""
         revision = self.revision + 1
         events = []
         for write in writes:
@@ -115,7 +115,7 @@ class ListHistory:
 
 @dataclass
 class SlowSink:
-    """A stream's client that takes messages when told to."""
+    """A stream's client that reads messages only when the test says so."""
 
     messages: list[rpc_pb2.WatchResponse] = field(default_factory=list)
     sizes: list[int] = field(default_factory=list)
@@ -136,14 +136,14 @@ class SlowSink:
         assert self.taken <= len(self.messages)
 
     def take_new(self) -> list[rpc_pb2.WatchResponse]:
-        """Read all, and return what was read now."""
+        """Read all pending messages, and return them."""
         new = self.messages[self.taken :]
         self.take()
         return new
 
 
 class ManualEntropy:
-    """Chance as a test wants it."""
+    """An `Entropy` that returns fixed values."""
 
     def __init__(self, fraction: float = 0.0, bits: int = 42) -> None:
         self._fraction = fraction
@@ -157,7 +157,7 @@ class ManualEntropy:
 
 
 def catch_up_fully(hub: WatchHub) -> None:
-    """Serve everyone who can be served; fails if that does not end."""
+    """Run catch-up until no watcher can make progress; fail if that does not terminate."""
     for _ in range(10_000):
         if not hub.has_backlog:
             return

@@ -1,15 +1,15 @@
-"""A world in one thread: one heap of events, one virtual time, and all dice from one seed."""
+"""The core of the deterministic simulation: one event queue, virtual time, and one seed."""
 
 import heapq
 from collections.abc import Callable
 from random import Random
 
 START = 1000.0
-"""Virtual seconds at the beginning; not 0, so that nothing is mistaken for a duration."""
+"""The initial virtual time; not 0, so that a timestamp cannot pass for a duration."""
 
 
 class World:
-    """Runs events in order of time, then of scheduling: a seed decides everything."""
+    """Runs events in order of time, then of scheduling, so that a seed determines the run."""
 
     def __init__(self, seed: int, *, is_traced: bool = False) -> None:
         self.rng = Random(seed)
@@ -30,24 +30,24 @@ class World:
         heapq.heappush(self._heap, (self.now + delay_s, self._scheduled, action, arguments))
 
     def run(self, until: float) -> None:
-        """Let time pass."""
+        """Run all events up to the time `until`."""
         heap, pop = self._heap, heapq.heappop
         while heap and heap[0][0] <= until:
             instant, _, action, arguments = pop(heap)
-            if instant > self.now:  # noqa: PLR1730 - a call of max for each event is slow
+            if instant > self.now:  # noqa: PLR1730  # calling max for each event is slow
                 self.now = instant
             self.events_run += 1
             action(*arguments)
         self.now = max(self.now, until)
 
     def log(self, *words: object) -> None:
-        """Add a line to the trace, if one is kept."""
+        """Add a line to the trace, if tracing is enabled."""
         if self.trace is not None:
             self.trace.append(f"{self.now - START:9.4f} {' '.join(map(str, words))}")
 
 
 class DriftingClock:
-    """A node's own `Clock`: it may run fast or slow, and began anywhere."""
+    """A node's `Clock`, with an arbitrary origin and a rate that may drift."""
 
     def __init__(self, world: World, *, rate: float = 1.0) -> None:
         self._world = world
@@ -61,7 +61,7 @@ class DriftingClock:
 
 
 class SeededEntropy:
-    """An `Entropy` from a seed."""
+    """A seeded `Entropy`."""
 
     def __init__(self, rng: Random) -> None:
         self._rng = rng

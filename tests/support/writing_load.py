@@ -1,8 +1,8 @@
-"""A load of puts with unique values, and what must be true of them whatever broke meanwhile.
+"""A load of puts with unique values, and the invariants that must hold for them under any fault.
 
-Each put is acknowledged, refused or of unknown outcome. Afterwards the whole history is read by a
-watch from its beginning, on every member: an acknowledged value is in it once, at the revision that
-the answer named; any other value at most once; nothing else is in it; and all members agree.
+Each put is acknowledged, refused or of unknown outcome. Afterwards a watch reads the whole history
+on every member. An acknowledged value must appear exactly once, at the revision of its response,
+and any other value at most once. Nothing else may appear, and all members must agree.
 """
 
 import threading
@@ -20,16 +20,16 @@ PUT_TIMEOUT_S = 3.0
 
 @dataclass(slots=True)
 class Answers:
-    """What the load was told, by value."""
+    """The outcome of each put, by value."""
 
     acknowledged: dict[bytes, int] = field(default_factory=dict)
-    """Value → the revision of the answer."""
+    """The revision of each acknowledged value."""
     unknown: set[bytes] = field(default_factory=set)
     failures: dict[str, int] = field(default_factory=dict)
 
 
 class WritingLoad:
-    """Writers in threads, each at one member after the other; a context manager."""
+    """A context manager that runs writer threads, each cycling through the members."""
 
     def __init__(self, target: Target, writers: int = 4) -> None:
         self.answers = Answers()
@@ -52,11 +52,11 @@ class WritingLoad:
 
     @property
     def acknowledged(self) -> int:
-        """How many puts were acknowledged so far."""
+        """The number of puts acknowledged so far."""
         return len(self.answers.acknowledged)
 
     def wait_for_progress(self, puts: int = 20, timeout_s: float = 30.0) -> None:
-        """Wait until this many more puts are acknowledged: the fault must meet a live load."""
+        """Wait until `puts` more are acknowledged, so that a fault hits an active load."""
         goal = self.acknowledged + puts
         deadline = time.monotonic() + timeout_s
         while self.acknowledged < goal:
@@ -81,7 +81,7 @@ class WritingLoad:
                 if isinstance(outcome.response, rpc_pb2.PutResponse):
                     self.answers.acknowledged[value] = outcome.response.header.revision
                     continue
-                # Even a refusal of the connection is kept as unknown: the check is the weaker.
+                # Even a refused connection counts as unknown, which only weakens the check.
                 self.answers.unknown.add(value)
                 failure = f"{outcome.code} {outcome.text}"[:80]
                 self.answers.failures[failure] = self.answers.failures.get(failure, 0) + 1
@@ -90,7 +90,7 @@ class WritingLoad:
 
 
 def read_history(target: Target, member: int, until: int) -> list[kv_pb2.Event]:
-    """All events under the load's prefix from revision 1 up to `until`, as `member` tells them."""
+    """Return `member`'s events under the load's prefix, from revision 1 up to `until`."""
     stream: Stream = target.watch(member)
     create = rpc_pb2.WatchCreateRequest(key=PREFIX, range_end=PREFIX_END, start_revision=1)
     stream.send(rpc_pb2.WatchRequest(create_request=create))
@@ -116,7 +116,7 @@ def read_history(target: Target, member: int, until: int) -> list[kv_pb2.Event]:
 
 
 def check_history(events: list[kv_pb2.Event], answers: Answers) -> None:
-    """Check the claims of this module on one member's history."""
+    """Check this module's invariants on one member's history."""
     revision_of: dict[bytes, int] = {}
     last = 0
     for event in events:

@@ -1,22 +1,22 @@
-"""Python environments for programs of others, which come from PyPI when a script runs."""
+"""Virtual environments for third-party packages, which are installed from PyPI on demand."""
 
 import subprocess
 import sys
 from pathlib import Path
 
 MISSING = 77
-"""How a script ends that misses something, after naming it."""
+"""The exit status of a script that lacks a dependency."""
 
 
 class NoPackages(Exception):
-    """There is no Python that makes environments, or PyPI gives nothing."""
+    """A virtual environment cannot be created, or a package cannot be installed."""
 
 
 class Environment:
-    """A virtual environment in a directory of its own."""
+    """A virtual environment in its own directory."""
 
     def __init__(self, directory: Path) -> None:
-        """Make it, with pip inside."""
+        """Create the environment, with pip."""
         self.python = str(directory / "bin/python")
         self.programs = directory / "bin"
         _run(sys.executable, "-m", "venv", str(directory))

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# etcd's own Go client against a cluster of three.
+# Run etcd's Go client against a three-member cluster.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

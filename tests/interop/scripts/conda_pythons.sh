@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The main job on conda-forge's Pythons, which are built against an old C library and lack parts of `os`:
-# install the package, start three members, run the examples of README.md and the manual with etcdctl and
-# the Python clients, kill members and restart them.
+# An end-to-end test on conda-forge's Pythons, which are built against an old C library and lack
+# parts of `os`: install the package, start three members, run the manual's examples with etcdctl
+# and the Python clients, and kill and restart members.
 #
-# Each Python gets an environment that is removed at the end. PLAIN=1 does not compile the package.
-# Arguments: conda's specifications (default: python=3.12, and the newest).
-# Exit status: 0 all passed, 1 something failed, 77 something is missing (it is printed).
+# Each Python gets a temporary environment. PLAIN=1 skips compiling the package.
+# Arguments: conda specifications (default: python=3.12, and the newest).
+# Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
-# Kubernetes' own conformance specs against `kvstore local up --kube --nodes 2 --network namespaces`.
+# Run Kubernetes' conformance specs against `kvstore local up --kube --nodes 2 --network
+# namespaces`.
 #
-# The specs and what their pods run are built with Go, once, which takes half an hour on two cores, and
-# kept in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory). They run in
-# namespaces, with a view of this machine's files of their own: nothing that they write stays, but for
-# the logs in KVSTORE_CONFORMANCE_LOGS. KVSTORE_CONFORMANCE_JOBS says how many run at once (2).
-# Pods run this machine's programs: on Debian, those named below are in the packages bind9-dnsutils,
-# busybox, curl, iproute2, kubernetes-client, netcat-openbsd, nftables, openssl, perl, util-linux and wget.
-# What is not run stands in conformance/not_run.tsv, each with its cause.
-# Arguments: a pattern of names, for a part.
-# Exit status: 0 all passed, 1 a spec failed, 77 something is missing (which is printed).
+# The specs and their pods' binaries are built once with Go, which takes half an hour on two cores,
+# and cached in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory). They
+# run in namespaces on an overlay of this machine's files, so only the logs in
+# KVSTORE_CONFORMANCE_LOGS persist. KVSTORE_CONFORMANCE_JOBS sets the parallelism (default: 2). Pods
+# run this machine's binaries; on Debian they need the packages bind9-dnsutils, busybox, curl,
+# iproute2, kubernetes-client, netcat-openbsd, nftables, openssl, perl, util-linux and wget. Skipped
+# specs are listed with their reasons in peers/conformance/not_run.tsv.
+# Arguments: a pattern that selects specs by name.
+# Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

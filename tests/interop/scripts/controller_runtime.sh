@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# controller-runtime's own test suites, those that start a control plane, with our programs in it.
+# Run those test suites of controller-runtime that start a control plane, with our binaries.
 #
-# They are compiled from the module's source, with the Kubernetes libraries of envtest/go.mod, and kept
-# in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory). They run in
-# namespaces: without a way to other machines, and no process outlives its suite.
-# CONTROLLER_RUNTIME_VERSION chooses another release, such as 0.25.3, with libraries of its own choice.
-# What is not run stands in controller_runtime/not_run.tsv, each with its cause.
-# Arguments: the suites wanted, such as `client cache`, for a part.
-# Exit status: 0 all passed, 1 a suite failed, 77 something is missing (which is printed).
+# They are compiled from the module's source with the Kubernetes libraries of peers/envtest/go.mod,
+# and cached in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory). They
+# run in namespaces without network access, and no process outlives its suite.
+# CONTROLLER_RUNTIME_VERSION selects another release, such as 0.25.3, with its own library versions.
+# Skipped tests are listed with their reasons in peers/controller_runtime/not_run.tsv.
+# Arguments: the suites to run, such as `client cache`.
+# Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -41,7 +41,7 @@ copy_sources() {
   mkdir -p "$cache"
   cp -r "$source" "$sources.new"
   chmod -R u+w "$sources.new"
-  # Modules have no programs: these scripts stand for old API servers.
+  # Go modules omit binaries; these scripts stand in for the fixtures of old API servers.
   chmod +x "$sources.new"/pkg/internal/testing/controlplane/testdata/*.sh
   if [[ $version == "$own_version" ]]; then
     release=$(sed -n 's|.*k8s.io/client-go v||p' "$versions")
@@ -58,9 +58,9 @@ build() {
   command -v go >/dev/null || missing "go, to build the tests of controller-runtime $version"
   [[ -d $sources ]] || copy_sources
   echo "controller_runtime: building $suite $version, once" >&2
-  # As tools/build_kubernetes.sh does, whose packages then need not be compiled again.
+  # The same flags as in tools/build_kubernetes.sh, to share its build cache.
   for place in "${places[@]}"; do options+=("-gcflags=$place/...=-l -dwarf=false"); done
-  # Into a name of its own first: an interrupted build leaves nothing that looks finished.
+  # Build under a temporary name, so that an interrupted build does not look finished.
   CGO_ENABLED=0 GOGC=500 nice -n 10 go test -C "$sources" -mod=mod -c -trimpath "${options[@]}" \
     -o "pkg/$suite/suite.new" "./pkg/$suite" >&2 ||
     missing "the Go module proxy, or a Go new enough for controller-runtime $version"

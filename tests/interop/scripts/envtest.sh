@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# controller-runtime's envtest starts our programs as its etcd and kube-apiserver: a custom kind, a
-# webhook, a manager with a reconciler, users and kubectl, as in the tests of a controller.
+# Have controller-runtime's envtest start our binaries as its etcd and kube-apiserver, and exercise
+# what a controller's tests use: a CRD, a webhook, a manager with a reconciler, users and kubectl.
 #
-# It is built with Go from the module beside this script, once, and kept in KVSTORE_INTEROP_CACHE
-# (default: kvstore-interop in the user's cache directory).
-# Exit status: 0 it was content, 1 it was not, 77 something is missing (which is printed).
+# The test is built once with Go and cached in KVSTORE_INTEROP_CACHE (default: kvstore-interop in
+# the user's cache directory).
+# Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -17,7 +17,7 @@ if [[ ! -x $program ]]; then
   command -v go >/dev/null || { echo "missing: go, to build envtest $version"; exit 77; }
   echo "envtest: building $version, once" >&2
   mkdir -p "$(dirname "$program")"
-  # Into a name of its own first: an interrupted build leaves nothing that looks finished.
+  # Build under a temporary name, so that an interrupted build does not look finished.
   nice -n 19 go build -C "$module" -o "$program.new" . ||
     { echo "missing: the Go module proxy, or a Go new enough for $module/go.mod"; exit 77; }
   mv "$program.new" "$program"

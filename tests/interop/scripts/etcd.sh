@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# A real etcd 3.7, server and client, beside ours.
+# Compare kvstore with etcd 3.7 and kvstorectl with etcdctl; tools/build_etcd.sh finds or builds
+# them.
 #
-# tools/build_etcd.sh finds or builds both. The comparison covers:
-#   1. etcdctl 3.7 against each endpoint of a cluster of three, theirs and ours; kvstorectl beside it;
-#   2. who may do what, locks and elections, JSON and HTTP;
-#   3. generated operations into both, every answer compared (KVSTORE_DIFFERENTIAL_OPS, 20,000),
-#      with one member and with three; over quota; without a quorum; hashes.
-# Arguments go to pytest: `-k etcdctl`, for one part. KVSTORE_CANDIDATE=etcd tests the tests.
-# Exit status: 0 all equal, 1 something differs, 77 it cannot be built (the reason is printed).
+# This covers etcdctl against each endpoint of a three-member cluster; authorization, locks,
+# elections and the JSON gateway; and generated operations (KVSTORE_DIFFERENTIAL_OPS, default:
+# 20,000) whose responses are all compared, with one member and with three, over quota and without a
+# quorum.
+# Arguments go to pytest, such as `-k etcdctl`. KVSTORE_CANDIDATE=etcd compares etcd with itself.
+# Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# etcd's own black-box suites (tests/common and tests/e2e) against programs of ours.
+# Run etcd's own black-box suites (tests/common and tests/e2e) against our binaries.
 #
-# The tests are compiled from etcd's module and kept, with a copy of its fixtures, in
-# KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory). They start `etcd`,
-# `etcdctl` and `etcdutl` from a directory: here, launchers of kvstored and of kvstorectl. The latter is
-# loaded once, and forks for each command: many tests have deadlines of 10 s in which they start
-# dozens. With KVSTORE_SUITES_ETCDCTL=real, etcdctl is the real one, for machines too busy for that.
-# Tests that measure time stand in etcd_suites/alone.tsv: they run by themselves at the end. Where
-# others work on the machine, KVSTORE_SUITES_ALONE_BY can start them, as `nice -n -10` does.
-# What is not run stands in etcd_suites/not_run.tsv, each with its cause. Logs go to the directory
-# KVSTORE_SUITES_LOGS. Arguments: a pattern of suite/Test, for a part.
-# Exit status: 0 all passed, 1 a test failed, 77 it cannot be built (the reason is printed).
+# The tests are compiled from etcd's module and cached, with its fixtures, in KVSTORE_INTEROP_CACHE
+# (default: kvstore-interop in the user's cache directory). They start `etcd`, `etcdctl` and
+# `etcdutl` from a directory, which here holds launchers of kvstored and kvstorectl. kvstorectl runs
+# through a fork server, because many tests start dozens of commands within a 10 s deadline. On a
+# machine too busy for that, KVSTORE_SUITES_ETCDCTL=real uses the real etcdctl. Timing-sensitive
+# tests (peers/etcd_suites/alone.tsv) run alone at the end, prefixed by KVSTORE_SUITES_ALONE_BY,
+# such as `nice -n -10`. Skipped tests are listed with their reasons in
+# peers/etcd_suites/not_run.tsv. Logs go to the directory KVSTORE_SUITES_LOGS.
+# Arguments: a pattern of suite/Test that selects tests.
+# Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -33,7 +33,7 @@ build() {
   command -v go >/dev/null || missing "go, to build etcd's tests $version"
   echo "etcd_suites: building $suite $version, once" >&2
   mkdir -p "$suites"
-  # Into a name of its own first: an interrupted build leaves nothing that looks finished.
+  # Build under a temporary name, so that an interrupted build does not look finished.
   nice -n 19 go test -C "$module" -mod=mod -c -tags e2e -o "$suites/$suite.new" \
     "go.etcd.io/etcd/tests/v3/$suite" >&2 ||
     missing "the Go module proxy, or a Go new enough for $module/go.mod"
@@ -50,7 +50,7 @@ if [[ ! -d $suites/tests ]]; then
   mv "$suites/tests.new" "$suites/tests"
 fi
 if [[ ! -f $suites/$sample ]]; then
-  # Of the repository's root, whose module the proxy has of some versions only.
+  # This file is in etcd's root module, which the proxy has only for some versions.
   source=$(go mod download -json "go.etcd.io/etcd/v3@v$sample_version" |
     sed -n 's|.*"Dir": "\(.*\)",|\1|p') || missing "etcd's $sample"
   cp "$source/$sample" "$suites"
@@ -66,7 +66,7 @@ launcher() {
   chmod +x "$programs/$name"
 }
 launcher etcd -m kvstore.cli.server
-# One process has kvstorectl loaded, and forks for each command; it ends when this script does.
+# The fork server for kvstorectl; it exits when this script does.
 exec 9> >(PYTHONPATH=$PWD exec "$python" "$module/control_server.py" "$programs/control")
 until [[ -S $programs/control ]]; do sleep 0.1; done
 control="-ISs $PWD/$module/control_client.py $programs/control"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# An operator in Java, with fabric8's client: it watches over WebSockets, follows a custom kind, and
+# Run a Java operator with fabric8's client: it watches a custom resource over WebSockets, and
 # writes its status.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Run every h2spec case (RFC 9113 and HPACK) against our HTTP/2 server core.
 #
-# Needs h2spec: on the PATH, named by H2SPEC, or built here with Go. Exit status: 0 all cases
+# Needs h2spec: on PATH, in H2SPEC, or built here with Go. Exit status: 0 all cases
 # passed, 1 some failed, 77 h2spec is missing and cannot be built (the reason is printed).
 set -eu
 
@@ -14,8 +14,8 @@ missing() {
     exit 77
 }
 
-# Where the module proxy does not have 2.6.0 an older release serves; it predates Go modules, so a
-# module that names its dependencies is made around it.
+# If the module proxy lacks 2.6.0, an older release is used. It predates Go modules, so it is
+# wrapped in a module that lists its dependencies.
 build() {
     command -v go >/dev/null || missing "not installed, and there is no Go to build it with"
     mkdir -p "$cache/bin"
@@ -52,7 +52,7 @@ until [ -s "$ready" ]; do
     sleep 0.1
 done
 
-# h2spec exits 0 even when cases fail in some versions: its last line is what counts.
+# Some versions of h2spec exit with 0 even if cases fail, so check its last line.
 report=$("$h2spec" --host 127.0.0.1 --port "$(cat "$ready")" --timeout 3 "$@" 2>&1) || true
 echo "$report" | sed -n '/^Failures:/,$p'
 summary=$(echo "$report" | tail -n 1)

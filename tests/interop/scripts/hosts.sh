@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Members on several hosts, beside a real etcd: each member has a network namespace of its own, with delay
-# between them. Both stores meet the same fault under a light load from etcd's Go client. The result is a
-# table of outages, failed requests and elections. Single rows vary by chance, and on a busy machine.
+# Compare kvstore with etcd on simulated hosts: each member has its own network namespace, with
+# latency between them. Both stores get the same fault under a light load from etcd's Go client. The
+# result is a table of outages, failed requests and elections. Single rows vary from run to run,
+# especially on a busy machine.
 #
-# The client and etcd are built with Go and kept in KVSTORE_INTEROP_CACHE (default: kvstore-interop in the
-# user's cache directory). A fault takes about half a minute. Arguments: see --help.
-# Exit status: 0 ours met every expectation, 1 it did not, 77 something is missing (it is printed).
+# The client and etcd are built with Go and cached in KVSTORE_INTEROP_CACHE (default:
+# kvstore-interop in the user's cache directory). Each fault takes about half a minute. Arguments:
+# see --help.
+# Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 source tests/interop/peers/hosts/prepare.sh

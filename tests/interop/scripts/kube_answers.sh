@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A real kube-apiserver, built with Go, asked again what our own is compared with in `make test`.
+# Check the recorded responses that `make test` uses against a real kube-apiserver, built with Go.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# fabric8's kube-api-test, in Java, starts our programs as its etcd and kube-apiserver.
+# Have fabric8's kube-api-test (Java) start our binaries as its etcd and kube-apiserver.
 #
-# It comes from Maven Central, once, and is kept in KVSTORE_INTEROP_CACHE (default: kvstore-interop in
-# the user's cache directory).
+# It is downloaded once from Maven Central and cached in KVSTORE_INTEROP_CACHE (default:
+# kvstore-interop in the user's cache directory).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A real kube-apiserver, built with Go, with a cluster of ours over mutual TLS as its only store.
+# Run a real kube-apiserver, built with Go, with a kvstore cluster over mTLS as its only store.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The real kube-controller-manager, kube-scheduler and kubectl, built with Go, around our API server.
+# Run the real kube-controller-manager, kube-scheduler and kubectl against our API server.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

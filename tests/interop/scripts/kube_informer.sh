@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# client-go's informer over 10,000 objects of our API server: connections cut, the past compacted.
+# Run client-go's informer on 10,000 objects of our API server, with disconnects and compactions.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

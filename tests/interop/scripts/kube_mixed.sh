@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Our controllers, scheduler and nodes around a real kube-apiserver, and the real ones around ours.
+# Run our controllers, scheduler and nodes with a real kube-apiserver, and the reverse.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

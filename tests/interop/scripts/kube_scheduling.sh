@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A real kube-scheduler, built with Go, decides again what ours is compared with in `make test`.
+# Check the recorded decisions that `make test` uses against a real kube-scheduler, built with Go.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Our JSON and protobuf forms of every kind beside those of Kubernetes' own round-trip tests, which
-# the Go modules k8s.io/api and k8s.io/apiextensions-apiserver keep.
+# Compare our JSON and protobuf encodings of every kind with the round-trip fixtures in the Go
+# modules k8s.io/api and k8s.io/apiextensions-apiserver.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

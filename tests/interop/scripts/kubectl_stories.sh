@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# kubectl tells its stories with a real kube-apiserver, both built with Go, and then with ours.
+# Run the recorded kubectl sessions against a real kube-apiserver, and then against ours.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 

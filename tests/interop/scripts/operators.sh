@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
-# cert-manager, prometheus-operator and an operator in Java work, with 60 custom kinds installed, while
-# the API server and members of the store are killed.
+# Run cert-manager, prometheus-operator and a Java operator, with 60 CRDs installed, while the API
+# server and members of the store are killed. Every requested object must be created exactly once.
 #
-# The first two are built with Go from the module beside this script, once, and kept in
-# KVSTORE_INTEROP_CACHE (default: kvstore-interop in the user's cache directory) with their definitions.
-# Exit status: 0 everything that was asked for was made, once; 1 it was not; 77 something is missing
-# (which is printed).
+# The first two are built once with Go and cached, with their CRDs, in KVSTORE_INTEROP_CACHE
+# (default: kvstore-interop in the user's cache directory).
+# Exit status: 0 passed, 1 failed, 77 a dependency is missing.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -19,7 +18,7 @@ missing() {
   exit 77
 }
 
-# Without inlining and debug data, the compiler has half the work; they need not be fast.
+# Disabling inlining and debug data halves the compile time; speed does not matter here.
 build() {
   local place options=()
   for place in k8s.io sigs.k8s.io github.com golang.org google.golang.org go.opentelemetry.io; do

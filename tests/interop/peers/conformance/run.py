@@ -1,7 +1,7 @@
-"""Start a cluster, run Kubernetes' conformance specs on it, and print their count and each failure.
+"""Start a cluster, run Kubernetes' conformance specs on it, and print the count and each failure.
 
-It runs in the world that `world.sh` makes, where it may write anywhere.
-Exit status: 0 all passed; 1 one failed, or the specs did not run.
+This runs inside the sandbox that `world.sh` creates, where it may write anywhere. Exit status: 0 if
+all passed; 1 if one failed or the specs did not run.
 """
 
 import argparse
@@ -25,7 +25,7 @@ PROGRAMS = {
     "nnp": "/usr/local/bin/nnp",
     "sample-apiserver": "/sample-apiserver",
 }
-"""What pods run, and where its images have it."""
+"""The binaries that pods run, and their paths in the original images."""
 TIMEOUT = "6h"
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 HTDOCS = "/usr/local/apache2/htdocs"
@@ -45,7 +45,7 @@ OF_ALL = {"WorkingDir": "/", "Env": [PATH], "Volumes": {"/tmp": {}}}
 IMAGES: Mapping[str, Mapping[str, Any]] = {
     "agnhost": {"Entrypoint": ["/agnhost"], "Cmd": ["pause"]},
     "busybox": {"Cmd": ["sh"]},
-    "etcd": {"Cmd": ["etcd"], "Volumes": {}},  # the program may be in /tmp
+    "etcd": {"Cmd": ["etcd"], "Volumes": {}},  # the binary may be in /tmp
     "httpd": {"Cmd": ["serve", HTDOCS, *HOME]},
     "jessie-dnsutils": {"Cmd": ["sh"]},
     "kitten": {"Cmd": ["serve", HTDOCS, "data.json", '{"image": "kitten.jpg"}']},
@@ -55,11 +55,11 @@ IMAGES: Mapping[str, Mapping[str, Any]] = {
     "perl": {"Cmd": ["perl"]},
     "sample-apiserver": {"Entrypoint": ["/sample-apiserver"]},
 }
-"""What stands for the images of the specs, by the last part of their names."""
+"""Substitutes for the specs' images, by the last part of the image name."""
 
 
 class Spec(NamedTuple):
-    """A conformance spec, and how it ended."""
+    """A conformance spec and its result."""
 
     name: str
     state: str
@@ -88,11 +88,11 @@ def main() -> int:
         print(f"the specs did not run; {logs}/specs.log says why")
         return 1
     specs = list(conformance_specs(json.loads(report.read_text())))
-    return told(specs, not_run, logs)
+    return print_verdict(specs, not_run, logs)
 
 
 def make_images(programs: Path, images: Path) -> None:
-    """Install what pods run, and describe the images that the specs name."""
+    """Install the binaries that pods run, and describe the images that the specs use."""
     for program, place in PROGRAMS.items():
         subprocess.run(["install", "-m", "4755", str(programs / program), place], check=True)
     Path("/agnhost-2").symlink_to("agnhost")
@@ -119,7 +119,7 @@ def make_images(programs: Path, images: Path) -> None:
 
 
 def add_busybox() -> None:
-    """Add what the images have of busybox: its shell, and the programs that this machine lacks."""
+    """Install busybox's shell, and those of its applets that this machine lacks."""
     busybox = shutil.which("busybox") or "busybox"
     listed = subprocess.run([busybox, "--list"], capture_output=True, check=True, text=True)
     for name in listed.stdout.split():
@@ -130,7 +130,7 @@ def add_busybox() -> None:
 
 
 def install_script(place: Path, text: str) -> None:
-    """Write a program, in place of another or of a link to one."""
+    """Write an executable script, replacing any existing file or link."""
     place.unlink(missing_ok=True)
     place.write_text(text)
     place.chmod(0o755)
@@ -139,7 +139,7 @@ def install_script(place: Path, text: str) -> None:
 def run_specs(
     programs: Path, cluster: Path, logs: Path, pattern: str, not_run: Sequence[str]
 ) -> None:
-    """Run the specs; ginkgo writes `report.json`, and `specs.log` as they end."""
+    """Run the specs; ginkgo writes `report.json`, and logs progress to `specs.log`."""
     jobs = os.environ.get("KVSTORE_CONFORMANCE_JOBS", "2")
     ginkgo = [
         *(str(programs / "ginkgo"), f"--procs={jobs}", "--no-color", "-v", f"--timeout={TIMEOUT}"),
@@ -163,14 +163,14 @@ def run_specs(
 
 
 def conformance_specs(report: Sequence[Mapping[str, Any]]) -> Iterator[Spec]:
-    """Yield the specs of a report that were to run."""
+    """Yield the specs of a report that were selected to run."""
     for one in (spec for suite in report for spec in suite["SpecReports"] or ()):
         name = " ".join([*(one["ContainerHierarchyTexts"] or ()), one["LeafNodeText"]])
         if one["LeafNodeType"] == "It" and one["State"] not in ("skipped", "pending"):
             yield Spec(name, one["State"], one.get("Failure", {}).get("Message", ""))
 
 
-def told(specs: Sequence[Spec], not_run: Mapping[str, str], logs: Path) -> int:
+def print_verdict(specs: Sequence[Spec], not_run: Mapping[str, str], logs: Path) -> int:
     """Print the verdict; return the exit status."""
     failed = [one for one in specs if one.state != "passed"]
     for one in failed:

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# world.sh DIRECTORY COMMAND...: run a command that sees this machine's files, and writes to memory.
+# world.sh DIRECTORY COMMAND...: run a command on an in-memory overlay of this machine's files.
 #
-# To be started in namespaces of its own: mounts, network and processes. DIRECTORY is empty. Only the
-# directory KVSTORE_CONFORMANCE_LOGS is the real one.
+# Start it in new mount, network and PID namespaces. DIRECTORY must be empty. Only writes to the
+# directory KVSTORE_CONFORMANCE_LOGS persist.
 set -euo pipefail
 files=$1
 shift
@@ -13,7 +13,7 @@ mkdir "$files"/{written,work,whole}
 whole=$files/whole
 mount -t overlay -o "lowerdir=/,upperdir=$files/written,workdir=$files/work" whole "$whole"
 mount --make-unbindable "$files"
-# The overlay shows the root file system alone. The others are mounted in it again, outer ones first.
+# The overlay covers only the root file system; mount the others into it, outermost first.
 while read -r place; do
   case $place/ in
     / | // | /proc/* | /sys/* | "$files"/* | /run/netns/*) ;;

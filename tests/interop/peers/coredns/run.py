@@ -1,4 +1,4 @@
-"""Ask CoreDNS for names that keys of ours hold: the scenario of `coredns.sh`."""
+"""The scenario of `coredns.sh`: queries CoreDNS for records that are stored in kvstore."""
 
 import json
 import subprocess
@@ -31,7 +31,7 @@ test:{port} {{
 
 
 class Names:
-    """Asks one CoreDNS."""
+    """A DNS client for one CoreDNS."""
 
     def __init__(self, port: int) -> None:
         self._resolver = dns.resolver.Resolver(configure=False)
@@ -39,7 +39,7 @@ class Names:
         self._resolver.lifetime = self._resolver.timeout = PATIENCE_S
 
     def __call__(self, name: str, kind: str = "A") -> list[str]:
-        """Return what stands for a name, in order; nothing if there is no such name."""
+        """Return the sorted records for a name; empty if the name does not exist."""
         try:
             return sorted(
                 record.to_text() for record in self._resolver.resolve(f"{name}.test.", kind)
@@ -47,8 +47,8 @@ class Names:
         except (dns.resolver.NXDOMAIN, dns.resolver.NoAnswer):
             return []
 
-    def is_answering(self) -> bool:
-        """Say whether it answers at all: it refuses while it has no connection to the store."""
+    def is_responding(self) -> bool:
+        """Whether CoreDNS responds; it refuses queries while it is not connected to the store."""
         try:
             self._resolver.resolve("nothing.test.", lifetime=1)
         except dns.resolver.NXDOMAIN:
@@ -60,7 +60,7 @@ class Names:
 
 @contextmanager
 def coredns(program: str, endpoints: Sequence[str], options: Mapping[str, str]) -> Iterator[Names]:
-    """Run it over these endpoints."""
+    """Run CoreDNS with these endpoints as its store."""
     (port,) = free_ports(1)
     with tempfile.TemporaryDirectory(prefix="kvstore-coredns-") as directory:
         corefile = Path(directory) / "Corefile"
@@ -70,7 +70,7 @@ def coredns(program: str, endpoints: Sequence[str], options: Mapping[str, str]) 
         process = subprocess.Popen([program, "-conf", str(corefile)], stdout=subprocess.DEVNULL)
         try:
             names = Names(port)
-            wait_until(names.is_answering, PATIENCE_S, "CoreDNS does not answer")
+            wait_until(names.is_responding, PATIENCE_S, "CoreDNS does not answer")
             yield names
         finally:
             process.kill()
@@ -78,7 +78,7 @@ def coredns(program: str, endpoints: Sequence[str], options: Mapping[str, str]) 
 
 
 def follow(names: Names, client: Client) -> None:
-    """Write, change and delete keys; each answer is that of the last write."""
+    """Create, update and delete keys, and check that each query reflects the last write."""
 
     def put(key: str, **service: object) -> None:
         client.put(f"/skydns/test/{key}", json.dumps(service))
@@ -113,7 +113,7 @@ def follow(names: Names, client: Client) -> None:
 
 
 def add_users(endpoint: str) -> None:
-    """Let `root` do all and `dns` read names; then nobody else does anything."""
+    """Enable authentication, with `root` and a read-only user `dns`."""
     for command in (
         "user add root:all",
         "user grant-role root root",
@@ -128,7 +128,7 @@ def add_users(endpoint: str) -> None:
 
 
 def main() -> None:
-    """One cluster, asked in three ways."""
+    """Test one cluster in three configurations."""
     (program,) = sys.argv[1:]
     with tempfile.TemporaryDirectory(prefix="kvstore-coredns-") as directory:
         tls = TlsFiles(Path(directory))

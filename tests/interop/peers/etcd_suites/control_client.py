@@ -1,7 +1,7 @@
-"""`etcdctl` for etcd's suites: hands its command line to `control_server.py`, and ends as told.
+"""`etcdctl` for etcd's suites: forwards its command line to `control_server.py`.
 
-Arguments: the server's socket, then those of kvstorectl. Loads next to nothing, because the suites
-start thousands of these, some against the clock. Run it with `python -ISs`.
+The arguments are the server's socket, then those of kvstorectl. It imports almost nothing, because
+the suites start it thousands of times, sometimes under a timeout. Run it with `python -ISs`.
 """
 
 import os
@@ -11,12 +11,12 @@ import sys
 
 
 def main() -> None:
-    """Pass on the command line, the standard streams and every signal; exit with the code."""
+    """Forward the command line, standard streams and signals, and exit with the command's code."""
     place, *arguments = sys.argv[1:]
     server = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     server.connect(place)
     network = os.open("/proc/self/ns/net", os.O_RDONLY)
-    directory = os.getcwd()  # noqa: PTH109 - pathlib takes longer to load than all else
+    directory = os.getcwd()  # noqa: PTH109  # importing pathlib would dominate the startup time
     priority = os.getpriority(os.PRIO_PROCESS, 0)
     words = [directory, str(priority), str(len(arguments)), *arguments]
     words += [f"{name}={value}" for name, value in os.environ.items()]
@@ -36,7 +36,7 @@ def main() -> None:
             os._exit(code[0])
     except ConnectionResetError:
         pass
-    # It was killed: so is this one.
+    # The command was killed by a signal, so exit by the same signal.
     last = received[-1] if received else signal.SIGTERM
     signal.signal(last, signal.SIG_DFL)
     os.kill(os.getpid(), last)

@@ -1,11 +1,10 @@
-"""kvstorectl, many times over for the price of once: a process that has it loaded, and forks.
+"""A fork server for kvstorectl, which pays the import time only once.
 
-Loading takes a third of a second, a command itself some milliseconds. Each command runs in a
-process of its own, with the arguments, environment, directory, standard streams, network and
-priority of the `control_client.py` that asks for it; it gets that one's signals, and does not
-outlive it.
+Each command runs in its own process, with the arguments, environment, directory, standard streams,
+network namespace and priority of the `control_client.py` that requested it. It receives that
+client's signals, and does not outlive it.
 
-Argument: where to listen. Ends when its input does.
+The argument is the socket to listen on. The server exits when its standard input is closed.
 """
 
 import contextlib
@@ -22,7 +21,7 @@ from pathlib import Path
 import click
 
 import kvstore.client.direct_connection
-import kvstore.client.sync_client  # noqa: F401 - what takes long to load
+import kvstore.client.sync_client  # noqa: F401  # preloads the slow imports
 from kvstore.ctl.commands import root, run
 
 _NETWORK = 0x40000000
@@ -32,8 +31,8 @@ _NETWORK = 0x40000000
 def main() -> None:
     """Fork for each client."""
     for name in root.list_commands(click.Context(root)):
-        root.get_command(click.Context(root), name)  # loads it
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody asks how they ended
+        root.get_command(click.Context(root), name)  # imports the command
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reaps children automatically
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as listening:
         listening.bind(sys.argv[1])
         listening.listen(100)
@@ -44,12 +43,12 @@ def main() -> None:
                 client, _ = listening.accept()
                 if os.fork() == 0:
                     listening.close()
-                    _become(client)
+                    _run_command(client)
                 client.close()
 
 
-def _become(client: socket.socket) -> None:
-    """Be the command that a client asks for."""
+def _run_command(client: socket.socket) -> None:
+    """Run a client's command in the forked child."""
     code = 1
     try:
         size, streams, _, _ = socket.recv_fds(client, 8, 4)
@@ -70,12 +69,12 @@ def _become(client: socket.socket) -> None:
             os.close(stream)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         signal.signal(signal.SIGINT, signal.SIG_DFL)
-        threading.Thread(target=_obey, args=(client,), daemon=True).start()
+        threading.Thread(target=_relay_signals, args=(client,), daemon=True).start()
         code = run(sys.argv[1:])
         with contextlib.suppress(BrokenPipeError):
             sys.stdout.flush()
             sys.stderr.flush()
-    except Exception:  # what would have ended a process of its own is said as there
+    except Exception:  # report it as an uncaught exception in a separate process would be
         traceback.print_exc()
     finally:
         client.send(bytes([code]))
@@ -83,13 +82,13 @@ def _become(client: socket.socket) -> None:
 
 
 def _enter(network: int) -> None:
-    """Move to the network that a file stands for: `os.setns`, which Python has from 3.12 on."""
+    """Join a network namespace; `os.setns` needs Python 3.12."""
     if ctypes.CDLL(None, use_errno=True).setns(network, _NETWORK):
         raise OSError(ctypes.get_errno(), "cannot enter the network of the test")
 
 
-def _obey(client: socket.socket) -> None:
-    """Take the signals that the client gets, and its end."""
+def _relay_signals(client: socket.socket) -> None:
+    """Raise the signals that the client forwards, and exit when it does."""
     while number := client.recv(1):
         os.kill(os.getpid(), number[0])
     os.kill(os.getpid(), signal.SIGKILL)

@@ -1,12 +1,12 @@
-"""Run etcd's own black-box suites against the programs of a directory, a process a test.
+"""Run etcd's own black-box suites against the binaries in a directory, one process per test.
 
-A test of etcd's that fails may leave goroutines behind, and every later one of its process then
-skips itself: so each gets a process of its own. Each also gets a network of its own where that is
-allowed (`unshare --net`), because the suites use fixed ports; there several run at once.
+A failed test may leak goroutines, which makes all later tests of its process skip themselves. The
+suites also use fixed ports, so each test gets its own network namespace if that is permitted
+(`unshare --net`), and then several run concurrently.
 
-What is not run stands in a file, a line a test: its name, a tab, and the reason. So does what runs
-alone, after the others.
-Exit status: 0 all others passed; 1 one failed, or one that is not run is unknown to the suite.
+Skipped tests are listed in a file, one per line: the name, a tab, and the reason. Another such file
+lists the tests that run alone, after the others. Exit status: 0 if all other tests passed; 1 if one
+failed, or the skip list names an unknown test.
 """
 
 import argparse
@@ -41,7 +41,7 @@ class Test:
 class Result:
     test: Test
     failed: Sequence[str]
-    """The innermost tests that failed; the test itself if it did not end."""
+    """The innermost failed subtests; the test itself if it did not finish."""
     skipped: Sequence[str]
     passed: int
     seconds: float
@@ -49,19 +49,19 @@ class Result:
 
 @dataclass(frozen=True, slots=True)
 class Runner:
-    """Runs one test: where its program, its fixtures and the programs under test are."""
+    """Runs one test, given the paths of its binary, its fixtures and the binaries under test."""
 
     binaries: Path
-    """Of each suite, `<suite>.test`."""
+    """The directory with each suite's `<suite>.test`."""
     sources: Path
     """etcd's tests module, for its fixtures."""
     programs: Path
     logs: Path
     not_run: Mapping[str, str]
     alone: Mapping[str, str]
-    """Tests that run with nothing beside them."""
+    """Tests that must not run concurrently with others."""
     alone_by: Sequence[str]
-    """The command that starts those, such as `nice`."""
+    """The command prefix for those tests, such as `nice`."""
     has_networks: bool
 
     def __call__(self, test: Test) -> Result:
@@ -90,7 +90,7 @@ class Runner:
 
 
 def _read(test: Test, log: str, seconds: float) -> Result:
-    """Return what a log says."""
+    """Parse a test's log."""
     said = {name: verdict for verdict, name in _VERDICT.findall(log)}
     failed = [name for name, verdict in said.items() if verdict == "FAIL"]
     inner = [one for one in failed if not any(other.startswith(f"{one}/") for other in failed)]
@@ -129,7 +129,7 @@ def _can_unshare() -> bool:
         return False
 
 
-def _say(result: Result) -> None:
+def _print_result(result: Result) -> None:
     word = "FAILED" if result.failed else "passed" if result.passed else "skipped itself"
     print(f"{word} {result.test} ({result.seconds:.0f} s)", flush=True)
     for name in result.failed:
@@ -137,7 +137,7 @@ def _say(result: Result) -> None:
 
 
 def main() -> int:
-    """Run the suites; print each test's verdict, then what they came to."""
+    """Run the suites, and print each test's result and a summary."""
     parser = argparse.ArgumentParser(description=__doc__)
     for name in ("binaries", "sources", "programs", "logs", "not-run", "alone"):
         parser.add_argument(f"--{name}", type=Path, required=True)
@@ -167,7 +167,7 @@ def main() -> int:
         with ThreadPoolExecutor(jobs) as pool:
             some = [test for test in wanted if (str(test) in runner.alone) is are_alone]
             for result in pool.map(runner, some):
-                _say(result)
+                _print_result(result)
                 results.append(result)
     failed = [result for result in results if result.failed]
     passed = sum(result.passed for result in results)

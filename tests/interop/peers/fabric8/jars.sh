@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Print the directory with fabric8's client and what it needs.
+# Print the directory with the jars of fabric8's client and its dependencies.
 #
-# They come from Maven Central, once, and are kept in KVSTORE_INTEROP_CACHE (default: kvstore-interop in
-# the user's cache directory).
-# Exit status: 0 they are there, 77 they cannot be had (the reason is printed).
+# They are downloaded once from Maven Central and cached in KVSTORE_INTEROP_CACHE (default:
+# kvstore-interop in the user's cache directory).
+# Exit status: 0, or 77 if they cannot be downloaded.
 set -euo pipefail
 
 module=$(dirname "${BASH_SOURCE[0]}")

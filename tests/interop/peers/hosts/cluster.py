@@ -1,4 +1,4 @@
-"""A cluster of ours or of etcd with one member on each host, and the Go driver as its client."""
+"""A kvstore or etcd cluster with one member per host, and the Go driver as its client."""
 
 import http.client
 import json
@@ -18,20 +18,20 @@ _TIMEOUT_S = 60
 
 
 class Programs(NamedTuple):
-    """What a run is made of."""
+    """The binaries of a run."""
 
     driver: str
     etcd: str
-    """The etcd that the members are; empty for ours."""
+    """The etcd binary that the members run; empty for kvstore."""
     build: str
-    """The folder from which our members import `kvstore`."""
+    """The directory from which our members import `kvstore`."""
 
     def server(self) -> list[str]:
-        """Return a member's command line before its flags."""
+        """Return a member's command line, without the flags."""
         return [self.etcd] if self.etcd else [*KVSTORED.command, "--peer-insecure-bind"]
 
     def environment(self) -> dict[str, str]:
-        """Return the variables of members and clients, without the user's proxies and settings."""
+        """Return the environment for all processes, without the user's proxies and settings."""
         return {"PATH": os.environ["PATH"], "PYTHONPATH": self.build}
 
 
@@ -44,16 +44,16 @@ class Driver:
         self._input, self._output, self._log = process.stdin, process.stdout, log
 
     def expect(self, word: str) -> None:
-        """Wait until it prints this line."""
+        """Wait until the driver prints this line."""
         if (line := self._line()) != word:
             raise RuntimeError(f"the driver printed {line!r}, not {word!r}")
 
     def stop(self) -> None:
-        """Tell it to stop sending requests."""
+        """Make the driver stop sending requests."""
         self._input.close()
 
     def result(self) -> dict[str, Any]:
-        """Stop it, and wait for its result."""
+        """Stop the driver, and wait for its result."""
         self.stop()
         return json.loads(self._line())
 
@@ -64,7 +64,7 @@ class Driver:
 
 
 class Cluster:
-    """Starts its members at once. `data_dirs` replaces the data directories of some hosts."""
+    """Starts its members immediately. `data_dirs` overrides the data directories of some hosts."""
 
     def __init__(
         self,
@@ -83,7 +83,7 @@ class Cluster:
             self.start(host)
 
     def start(self, host: int) -> None:
-        """Start a member, once its former process has ended."""
+        """Start a member, after its previous process has exited."""
         if host in self._members:
             self._members[host].wait(_TIMEOUT_S)
         hosts = self.machines.hosts
@@ -106,18 +106,18 @@ class Cluster:
         """Send a member a signal.
 
         Raises:
-            RuntimeError: it has ended by itself, which a restart would hide.
+            RuntimeError: the member has exited unexpectedly, which a restart would hide.
         """
         if (status := self._members[host].poll()) is not None:
             raise RuntimeError(f"m{host} has ended with status {status}")
         self._members[host].send_signal(number)
 
     def ended(self) -> list[str]:
-        """Return the names of the members that do not run."""
+        """Return the names of the members that are not running."""
         return [f"m{host}" for host, member in self._members.items() if member.poll() is not None]
 
     def kill_all(self) -> None:
-        """Kill the members that still run."""
+        """Kill the members that are still running."""
         for member in self._members.values():
             member.kill()
 
@@ -162,7 +162,7 @@ class Cluster:
         return max(int(self._status(host).get("raftTerm", 0)) for host in self.machines.hosts)
 
     def leader(self) -> int | None:
-        """Return a member that says it leads."""
+        """Return a member that reports itself as the leader."""
         for host in self.machines.hosts:
             status = self._status(host)
             if "leader" in status and status["leader"] == status["header"]["member_id"]:
@@ -170,7 +170,7 @@ class Cluster:
         return None
 
     def transfer_leadership(self, target: int) -> bool:
-        """Ask the leader once to transfer its leadership; return whether `target` leads."""
+        """Request one leadership transfer; return whether `target` is the leader."""
         leader, status = self.leader(), self._status(target)
         if leader is not None and leader != target and status:
             body = {"targetID": status["header"]["member_id"]}
@@ -178,7 +178,7 @@ class Cluster:
         return self.leader() == target
 
     def elect(self, host: int) -> None:
-        """Wait until all members are ready, and this one leads."""
+        """Wait until all members are ready and this one is the leader."""
         self.wait_until_ready()
         wait_until(
             lambda: self.transfer_leadership(host), timeout_s=_TIMEOUT_S, what=f"m{host} to lead"

@@ -1,4 +1,4 @@
-"""What the commands `robustness` and `table` share: options, logs, and Markdown."""
+"""Options, logs and Markdown output, shared by the commands `robustness` and `table`."""
 
 import argparse
 import shutil
@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[4]
 def parser(script: str, description: str | None) -> argparse.ArgumentParser:
     """Return a parser with the options of both commands."""
     made = argparse.ArgumentParser(prog=f"tests/interop/scripts/{script}", description=description)
-    made.add_argument("--driver", required=True, help=argparse.SUPPRESS)  # the script gives both
+    made.add_argument("--driver", required=True, help=argparse.SUPPRESS)  # the script passes both
     made.add_argument("--etcd", required=True, help=argparse.SUPPRESS)
     made.add_argument(
         "--build",
@@ -36,7 +36,7 @@ def _build(text: str) -> str:
 
 
 def stores(options: argparse.Namespace) -> dict[str, Programs]:
-    """Return the programs of ours and of etcd."""
+    """Return the binaries for kvstore and for etcd."""
     return {
         "kvstore": Programs(options.driver, "", options.build),
         "etcd": Programs(options.driver, options.etcd, options.build),
@@ -44,7 +44,7 @@ def stores(options: argparse.Namespace) -> dict[str, Programs]:
 
 
 def version(programs: Programs) -> str:
-    """Return the server's version; ours also says whether it is compiled."""
+    """Return the server's version; kvstore's includes whether it is compiled."""
     ours = [sys.executable, "-P", "-m", "kvstore.cli.umbrella"]
     command = [*([programs.etcd] if programs.etcd else ours), "--version"]
     printed = subprocess.check_output(command, env=programs.environment(), text=True)
@@ -53,7 +53,7 @@ def version(programs: Programs) -> str:
 
 @contextmanager
 def log_directory() -> Iterator[Path]:
-    """Yield a directory for logs. If the caller leaves some in it, say where; else remove it."""
+    """Yield a directory for logs; on exit, print its path, or remove it if it is empty."""
     exit_on_sigterm()
     directory = Path(tempfile.mkdtemp(prefix="kvstore-hosts-logs-"))
     try:
@@ -65,8 +65,8 @@ def log_directory() -> Iterator[Path]:
             shutil.rmtree(directory)
 
 
-def print_head(*titles: str) -> None:
-    """Begin a Markdown table."""
+def print_header(*titles: str) -> None:
+    """Print the header of a Markdown table."""
     print()
     print_row(*titles)
     print("|---" * len(titles) + "|")

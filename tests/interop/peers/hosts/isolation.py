@@ -1,7 +1,7 @@
-"""Runs a function in mount, network and process namespaces of its own.
+"""Runs a function in its own mount, network and PID namespaces.
 
-The kernel removes the function's links, mounts and processes when it ends, however it ends, and
-none of its networks has a route to anywhere else.
+However the function exits, the kernel removes its links, mounts and processes. None of its networks
+has a route to the outside.
 """
 
 import importlib
@@ -19,18 +19,18 @@ _UNSHARE = ("unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "-
 
 
 class RunFailed(Exception):
-    """The function ended without a result; it has printed why."""
+    """The function exited without a result, after printing the reason."""
 
 
 @contextmanager
 def isolated(function: Callable[..., Any], *arguments: Any) -> Iterator[Callable[[], Any]]:
-    """Start a function of a module; yield what waits for its result.
+    """Start a module-level function; yield a callable that waits for its result.
 
-    Arguments and result travel as JSON. Leaving the block ends a function that still runs.
+    Arguments and result are passed as JSON. Leaving the block terminates the function.
     """
     call = json.dumps([function.__module__, function.__name__, arguments])
     command = [*_UNSHARE, sys.executable, "-m", __name__, call]
-    # In a session of its own: a Ctrl-C must not interrupt its cleaning up.
+    # A separate session, so that Ctrl-C cannot interrupt its cleanup.
     with subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True) as process:
 
         def result() -> Any:
@@ -48,7 +48,7 @@ def isolated(function: Callable[..., Any], *arguments: Any) -> Iterator[Callable
 
 
 def require_isolation() -> None:
-    """Refuse to go on in the machine's own namespaces."""
+    """Refuse to run in the machine's own namespaces."""
     if os.getpid() != 1:
         raise RuntimeError("this changes mounts and links: call it through `isolated`")
 

@@ -1,7 +1,8 @@
-"""Hosts as network namespaces, and the faults of their links and disks.
+"""Simulates hosts with network namespaces, and injects faults into their links and disks.
 
-Each host has two links: one to a bridge for peers, which can be delayed, limited and made to lose
-packets, and one to a bridge for clients. The bridges and the clients are in this process's network.
+Each host has two links: one to a bridge for peers, which supports delay, bandwidth limits and
+packet loss, and one to a bridge for clients. The bridges and the clients are in this process's
+namespace.
 """
 
 import os
@@ -17,14 +18,14 @@ from kvstore.testing import wait_until
 from tests.interop.peers.hosts.isolation import require_isolation
 
 CLIENT = 100
-"""The number of the clients' host. Members' hosts count from 1."""
+"""The number of the clients' host. Members' hosts are numbered from 1."""
 _PEERS, _CLIENTS = "10.77.0", "10.78.0"
 _FILTER = "ip faults input"
 _DISK_MIB = 1000
 
 
 class Machines:
-    """The hosts of one cluster. `machines` makes them."""
+    """The hosts of one cluster, as created by `machines`."""
 
     def __init__(self, count: int, directory: Path, logs: Path, cleanup: ExitStack) -> None:
         self.hosts = list(range(1, count + 1))
@@ -35,7 +36,7 @@ class Machines:
         self._names = directory / "hosts"
 
     def connect(self, round_trip_ms: int) -> None:
-        """Make the hosts, with this round-trip time between any two."""
+        """Create the hosts, with this round-trip time between any two."""
         # `ip netns` keeps its names in /run/netns, which must not be the machine's.
         self.run(CLIENT, "mkdir -p /run/netns; mount -t tmpfs names /run/netns")
         for bridge in ("peers", "clients"):
@@ -65,7 +66,7 @@ class Machines:
             f"ip addr add {self._addresses[host]}/24 dev peers;"
             f"ip addr add {self.client_address(host)}/24 dev clients",
         )
-        # Without ARP a dead link is silent, as it is beyond a router.
+        # Without ARP, a dead link drops packets silently, as it does behind a router.
         for other in self.others(host):
             neighbour = f"{self._addresses[other]} lladdr {_hardware_address(other)}"
             self.run(host, f"ip neigh replace {neighbour} dev peers")
@@ -88,7 +89,7 @@ class Machines:
         delay = ["wirefilter", "-v", f"{hub}:tap://out{host}", "-d", one_way_ms]
         self.spawn(CLIENT, delay, "links", stdin=subprocess.PIPE)
 
-    # --- programs
+    # --- processes
 
     def run(self, host: int, script: str) -> None:
         """Run shell commands on a host."""
@@ -97,7 +98,7 @@ class Machines:
     def spawn(
         self, host: int, command: Sequence[object], log: str, **options: Any
     ) -> subprocess.Popen[str]:
-        """Start a program on a host; it is killed at the end. `options` are those of `Popen`."""
+        """Start a process on a host; it is killed at cleanup. `options` go to `Popen`."""
         with (self.logs / f"{log}.log").open("a") as file:
             words = [*_entering(host), *map(str, command)]
             process = subprocess.Popen(words, text=True, stderr=file, **{"stdout": file, **options})
@@ -116,24 +117,24 @@ class Machines:
         return f"{_CLIENTS}.{host}"
 
     def name(self, host: int) -> str:
-        """Return the name under which peers find a host."""
+        """Return the DNS name that peers use for a host."""
         return f"m{host}.kvstore.test"
 
     def renumber(self, host: int) -> None:
-        """Give a host a new peer address. Its name has the old one until `publish_names`."""
+        """Give a host a new peer address; DNS has the old one until `publish_names`."""
         old, new = self._addresses[host], f"{_PEERS}.{host + 10}"
         self.run(host, f"ip addr del {old}/24 dev peers; ip addr add {new}/24 dev peers")
         self._addresses[host] = new
 
     def publish_names(self) -> None:
-        """Let the hosts' names resolve to their present addresses."""
+        """Make the hosts' names resolve to their current addresses."""
         lines = [f"{address} {self.name(host)}\n" for host, address in self._addresses.items()]
         self._names.write_text("".join(["127.0.0.1 localhost\n", *lines]))
 
     # --- faults
 
     def drop(self, source: int, target: int, condition: str = "") -> None:
-        """Let `target` silently drop the packets from `source` that match an nft condition."""
+        """Make `target` silently drop packets from `source` that match an nft condition."""
         is_client = CLIENT in (source, target)
         address = self.client_address(source) if is_client else self._addresses[source]
         self.run(target, f"nft 'add rule {_FILTER} ip saddr {address} {condition} drop'")
@@ -164,12 +165,12 @@ class Machines:
         self.run(CLIENT, f"tc qdisc add dev peers{host} root {_token_bucket(megabits)}")
 
     def use_cubic(self) -> None:
-        """Let new connections use cubic, as on most Linux machines, whatever the default here."""
+        """Make new connections use CUBIC, the usual Linux default, regardless of this machine's."""
         for host in self.hosts:
             self.run(host, f"ip route change {_PEERS}.0/24 dev peers congctl cubic")
 
     def make_disk(self) -> Path:
-        """Return a new ext4 filesystem, whose device is a file in another new one."""
+        """Return a new ext4 file system, backed by a file in a second new file system."""
         self._mount(self.directory / "device.img", self.directory / "device", _DISK_MIB + 200)
         self._mount(self.directory / "device/disk.img", self.directory / "disk", _DISK_MIB)
         return self.directory / "disk"
@@ -185,7 +186,7 @@ class Machines:
 
     @contextmanager
     def frozen(self, *, device: bool) -> Iterator[None]:
-        """Freeze the filesystem of `make_disk`, or its device: then only syncs hang."""
+        """Freeze the file system of `make_disk`, or its device, in which case only fsyncs hang."""
         place = self.directory / ("device" if device else "disk")
         assert os.path.ismount(place), "fsfreeze would freeze the filesystem around it"
         try:
@@ -197,7 +198,7 @@ class Machines:
 
 @contextmanager
 def machines(count: int, round_trip_ms: int, logs: Path) -> Iterator[Machines]:
-    """Make connected hosts; what their programs print goes to files in `logs`."""
+    """Create connected hosts; the output of their processes goes to files in `logs`."""
     require_isolation()
     logs.mkdir(parents=True)
     with tempfile.TemporaryDirectory(prefix="kvstore-hosts-") as directory, ExitStack() as cleanup:

@@ -1,15 +1,15 @@
-"""What clients saw of a fault, and what is expected of that."""
+"""The client-visible effects of a fault, and the expectations for them."""
 
 from collections.abc import Callable
 from itertools import pairwise
 from typing import Any, NamedTuple
 
 OUTAGE_S_MAX = 6
-"""Half of a fault: room for an election that splits, but not for waiting until the fault ends."""
+"""Half of a fault's duration: enough for a split vote, but not for waiting out the fault."""
 
 
 class Outcome(NamedTuple):
-    """The figures of one store in one scenario."""
+    """The measurements of one store in one scenario."""
 
     outage_s: float
     """The longest time without a successful put."""
@@ -19,11 +19,11 @@ class Outcome(NamedTuple):
     events: int
     watch_gaps: int
     problems: list[str]
-    """What the scenario itself has found wrong."""
+    """Problems that the scenario itself has found."""
 
     @classmethod
     def of(cls, probe: dict[str, Any], elections: int, problems: list[str]) -> "Outcome":
-        """Sum up the result of the driver's probe."""
+        """Summarize the result of the driver's probe."""
         puts, reads = probe["puts"], probe["reads"]
         successes = [put["end"] for put in puts if not put["error"]]
         moments = sorted([0.0, *successes, max(put["start"] for put in puts)])
@@ -39,7 +39,7 @@ class Outcome(NamedTuple):
 
 
 Expectation = Callable[[Outcome], str | None]
-"""Returns what is wrong with an outcome, if anything."""
+"""Returns a description of what is wrong with an outcome, or None."""
 
 
 def whole_watches(outcome: Outcome) -> str | None:
@@ -50,7 +50,7 @@ def whole_watches(outcome: Outcome) -> str | None:
 
 
 def short_outage(outcome: Outcome) -> str | None:
-    """Writes go on while the fault lasts."""
+    """Writes resume while the fault lasts."""
     return "writes stopped" if outcome.outage_s > OUTAGE_S_MAX else None
 
 
@@ -60,10 +60,10 @@ def new_leader(outcome: Outcome) -> str | None:
 
 
 def no_election(outcome: Outcome) -> str | None:
-    """The leader stays."""
+    """The leader does not change."""
     return "the leader was deposed" if outcome.elections else None
 
 
 def no_failed_request(outcome: Outcome) -> str | None:
-    """Clients that know all endpoints notice nothing."""
+    """Clients that know all endpoints see no errors."""
     return "requests failed" if outcome.failed_puts or outcome.failed_reads else None

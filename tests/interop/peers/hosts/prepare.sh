@@ -7,7 +7,7 @@ missing() {
   exit 77
 }
 
-# require PROGRAM:DEBIAN_PACKAGE...: these, and what every test with several hosts needs.
+# require PROGRAM:DEBIAN_PACKAGE...: check for these, and for the tools that all multi-host tests need.
 require() {
   local lacking=() one
   ((UID == 0)) || lacking+=("root's rights, to make networks")
@@ -20,12 +20,12 @@ require() {
     missing "a kernel that allows namespaces, bridges, veth and nftables"
 }
 
-# Sets `driver` and `etcd`. KVSTORE_REFERENCE_ETCD names an etcd that is already there.
+# Sets `driver` and `etcd`. KVSTORE_REFERENCE_ETCD selects an existing etcd.
 build_programs() {
   driver=$cache/hosts-driver
   go list -C tests/interop/peers/hosts/driver -deps >/dev/null ||
     missing "the Go module proxy, or a Go new enough for tests/interop/peers/hosts/driver/go.mod"
-  # With its dependencies at hand, a driver that does not build is our failure.
+  # The dependencies are available, so a build error is a failure and not a skip.
   nice go build -C tests/interop/peers/hosts/driver -buildvcs=false -o "$driver" .
   etcd=${KVSTORE_REFERENCE_ETCD:-}
   [[ -z $etcd ]] || return 0

@@ -11,14 +11,14 @@ from tests.interop.peers.hosts.isolation import RunFailed, isolated
 from tests.interop.peers.hosts.robustness_round import FAULTS, Round, run_round
 
 TRAFFIC = ("etcd", "kubernetes", "etcd", "kubernetes", "put", "delete")
-"""The mixes of requests that rounds take in turn."""
+"""The traffic profiles that rounds cycle through."""
 COUNTS = ("succeeded", "failed", "watches", "events", "snapshots")
 SUCCEEDED_MIN = 200
 """A history with fewer successful requests proves nothing."""
 
 
 def problems(result: dict[str, Any]) -> list[str]:
-    """Return why a round did not pass. A validation that was skipped or timed out is no pass."""
+    """Return why a round failed. A validation that was skipped or timed out counts as a failure."""
     verdicts = result["verdicts"].items()
     found = [f"{name}: {text or 'not validated'}" for name, text in verdicts if text != "Success"]
     found += [f"{member} ended by itself" for member in result["ended"]]
@@ -50,7 +50,7 @@ def main() -> int:
     options = _options()
     programs = command_line.stores(options)[options.store]
     print(f"{command_line.version(programs)}; {options.members} members.")
-    command_line.print_head("seed", "traffic", "faults", *COUNTS, "verdict")
+    command_line.print_header("seed", "traffic", "faults", *COUNTS, "verdict")
     totals: Counter[str] = Counter()
     with command_line.log_directory() as logs:
         for seed in range(options.seed, options.seed + options.rounds):

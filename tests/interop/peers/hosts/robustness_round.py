@@ -12,10 +12,10 @@ from tests.interop.peers.hosts.machines import machines
 FAULTS = ("kill", "kill-all", "term", "pause", "cut", "deaf", "mute", "chain", "transfer")
 _MORE_OFTEN = ("kill", "pause", "cut")
 _FAULT_LENGTHS_S = (0.3, 1.2, 2.5, 2.5, 4, 6)
-"""From far below the election timeout to far above it."""
+"""Fault durations, from far below the election timeout to far above it."""
 _LEADER_SHARE = 0.65
 _SHORT_LOG = ("--snapshot-count=50", "--snapshot-catchup-entries=10")
-"""With these, a member that was away needs a snapshot."""
+"""With these flags, a member that was down needs a snapshot."""
 
 
 class Round(NamedTuple):
@@ -30,7 +30,7 @@ class Round(NamedTuple):
 
 
 def run_round(program_fields: list[str], plan_fields: list[Any], logs: str) -> dict[str, Any]:
-    """Return the driver's result, with the faults that were made. Runs in `isolated`."""
+    """Return the driver's result and the injected faults. Runs in `isolated`."""
     programs, plan = Programs(*program_fields), Round(*plan_fields)
     chance = random.Random(plan.seed)
     choices = [*plan.faults, *(kind for kind in _MORE_OFTEN if kind in plan.faults)]
@@ -58,12 +58,12 @@ def run_round(program_fields: list[str], plan_fields: list[Any], logs: str) -> d
         driver.stop()
         driver.expect("collected")
         ended = cluster.ended()
-        cluster.kill_all()  # the validation needs the processors
+        cluster.kill_all()  # the validation needs the CPUs
         return {"faults": faults, "ended": ended, **driver.result()}
 
 
 def _inject(kind: str, cluster: Cluster, chance: random.Random) -> None:
-    """Make one fault, and undo it."""
+    """Inject one fault, and revert it."""
     hosts = cluster.machines
     anyone = chance.choice(hosts.hosts)
     victim = (cluster.leader() or anyone) if chance.random() < _LEADER_SHARE else anyone

@@ -1,4 +1,4 @@
-"""The faults of the table. At the start of each, member 1 leads."""
+"""The fault scenarios of the comparison table. Member 1 is the leader at the start of each."""
 
 import signal
 import time
@@ -22,7 +22,7 @@ FAULT_S = 12
 RECOVERY_S = 6
 
 Step = Callable[[Cluster], list[str] | None]
-"""Acts on a cluster, and may return what it found wrong."""
+"""Acts on a cluster, and may return the problems that it found."""
 
 FAILOVER = (short_outage, new_leader)
 UNDISTURBED = (short_outage, no_election)
@@ -30,7 +30,7 @@ UNDISTURBED = (short_outage, no_election)
 
 @dataclass(frozen=True)
 class Scenario:
-    """A fault, the cluster that meets it, and what is expected of ours."""
+    """A fault, the cluster configuration, and the expectations for kvstore."""
 
     title: str
     fault: Step
@@ -41,14 +41,14 @@ class Scenario:
     """Runs before the load starts."""
     flags: Sequence[str] = ()
     own_disk: int | None = None
-    """The member whose data are on a disk that can be frozen."""
+    """The member whose data is on a disk that can be frozen."""
     interval_ms: int = 70
-    """Between two puts of the load, and between two reads."""
+    """The load's interval between puts, and between reads."""
     uses_cubic: bool = False
 
 
 def run_scenario(program_fields: list[str], name: str, logs: str) -> Outcome:
-    """Let a new cluster meet a fault under the probe's load. Runs in `isolated`."""
+    """Inject a fault into a new cluster under the probe's load. Runs in `isolated`."""
     scenario = SCENARIOS[name]
     with machines(scenario.members, scenario.round_trip_ms, Path(logs)) as hosts:
         if scenario.uses_cubic:
@@ -92,7 +92,7 @@ def _pause(host: int) -> Step:
 
 
 def _new_address(cluster: Cluster) -> None:
-    """The leader's host vanishes and returns with another address; its name follows later."""
+    """The leader's host disappears and returns with a new address; DNS is updated later."""
     cluster.machines.renumber(LEADER)
     cluster.signal(LEADER, signal.SIGKILL)
     time.sleep(3)
@@ -188,7 +188,7 @@ def _restart_without_peers(cluster: Cluster) -> None:
 def _restart_far_behind(cluster: Cluster) -> list[str]:
     cluster.signal(FOLLOWER, signal.SIGKILL)
     problems = _put_values(cluster, 500, 40_000, 8)
-    time.sleep(6)  # until the leader has cut its log
+    time.sleep(6)  # until the leader has compacted its log
     cluster.machines.limit_receiving(FOLLOWER, 10)
     cluster.start(FOLLOWER)
     cluster.wait_until_listening(FOLLOWER)
@@ -210,7 +210,7 @@ def _large_puts(count: int, in_flight: int, megabits: int, members: int = 3) -> 
 
 def _large_puts_with_loss(cluster: Cluster) -> list[str]:
     cluster.machines.lose(1)
-    # Such a link carries 1 MB in about the 7 s after which both stores give a request up.
+    # Such a link needs about 7 s for 1 MB, which is the request timeout of both stores.
     return _put_values(cluster, 6, 500_000, 1)
 
 

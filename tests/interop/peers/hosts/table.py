@@ -1,4 +1,4 @@
-"""Let our cluster and etcd's meet each fault at the same time, and print a row for each."""
+"""Inject each fault into kvstore and etcd concurrently, and print a table row for each."""
 
 import argparse
 import shutil
@@ -22,7 +22,7 @@ COLUMNS = {
 
 
 def problems(scenario: Scenario, outcome: Outcome | None) -> list[str]:
-    """Return where an outcome falls short of what the scenario expects."""
+    """Return the expectations of the scenario that an outcome misses."""
     if outcome is None:
         return ["the run failed, see above"]
     unmet = [expectation(outcome) for expectation in (whole_watches, *scenario.expected)]
@@ -30,7 +30,7 @@ def problems(scenario: Scenario, outcome: Outcome | None) -> list[str]:
 
 
 def _outcomes(name: str, stores: dict[str, Programs], logs: Path) -> list[Outcome | None]:
-    """Run a scenario for all stores at once, so that they meet the same load of the machine."""
+    """Run a scenario for all stores concurrently, so that they see the same machine load."""
     outcomes: list[Outcome | None] = []
     with ExitStack() as running:
         waits = [
@@ -66,7 +66,7 @@ def _matching(pattern: str) -> list[str]:
 
 
 def main() -> int:
-    """Return 1 if ours fell short of an expectation."""
+    """Return 1 if kvstore missed an expectation."""
     parser = command_line.parser("hosts.sh", __doc__)
     parser.add_argument(
         "faults",
@@ -78,7 +78,7 @@ def main() -> int:
     options = parser.parse_args()
     stores = command_line.stores(options)
     print("Ours / etcd:", " / ".join(map(command_line.version, stores.values())))
-    command_line.print_head("fault", "members", "round trip, ms", *COLUMNS, "verdict")
+    command_line.print_header("fault", "members", "round trip, ms", *COLUMNS, "verdict")
     has_failed = False
     with command_line.log_directory() as logs:
         for name in dict.fromkeys(name for some in options.faults or [SCENARIOS] for name in some):

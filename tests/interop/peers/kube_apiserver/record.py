@@ -1,10 +1,10 @@
-"""A relay between a kube-apiserver and a cluster that writes down what the apiserver asks.
+"""A proxy between a kube-apiserver and a cluster, which records the API server's requests.
 
     python tests/interop/peers/kube_apiserver/record.py CLUSTER_ENDPOINT LISTEN_PORT FILE
 
-FILE gets a line a request, in the order of their arrival: the method, and the protobuf request in
-base64; of a stream each message of the client is a line. It is what tests/conformance/recorded
-keeps, compressed, and tests/conformance/test_kube_traffic.py sends again.
+FILE gets one line per request, in order of arrival: the method, and the protobuf request in base64.
+Each client message of a stream is a separate line. The compressed file is kept in
+tests/conformance/recorded, and replayed by tests/conformance/test_kube_traffic.py.
 """
 
 import base64
@@ -26,7 +26,7 @@ def _as_it_is(message: bytes) -> bytes:
 
 
 class Relay(grpc.GenericRpcHandler):
-    """Carries every call on, and writes its requests down."""
+    """Forwards every call, and records its requests."""
 
     def __init__(self, channel: grpc.Channel, record: TextIO) -> None:
         self._channel = channel
@@ -34,14 +34,14 @@ class Relay(grpc.GenericRpcHandler):
         self._lock = threading.Lock()
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler:
-        """Return what carries calls of one method on."""
+        """Return the handler that forwards the calls of one method."""
         method = details.method
         metadata = tuple(item for item in details.invocation_metadata if item[0] == "hasleader")
         if method.endswith(STREAMS):
             forward = self._channel.stream_stream(method, _as_it_is, _as_it_is)
 
             def stream(requests: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
-                call = forward(self._noted(method, requests), metadata=metadata)
+                call = forward(self._recorded(method, requests), metadata=metadata)
 
                 def cancel() -> None:
                     call.cancel()
@@ -56,7 +56,7 @@ class Relay(grpc.GenericRpcHandler):
         ask = self._channel.unary_unary(method, _as_it_is, _as_it_is)
 
         def unary(request: bytes, context: grpc.ServicerContext) -> bytes:
-            self._note(method, request)
+            self._write_request(method, request)
             try:
                 return ask(request, metadata=metadata, timeout=30)
             except grpc.RpcError as error:
@@ -65,12 +65,12 @@ class Relay(grpc.GenericRpcHandler):
 
         return grpc.unary_unary_rpc_method_handler(unary)
 
-    def _noted(self, method: str, requests: Iterator[bytes]) -> Iterator[bytes]:
+    def _recorded(self, method: str, requests: Iterator[bytes]) -> Iterator[bytes]:
         for request in requests:
-            self._note(method, request)
+            self._write_request(method, request)
             yield request
 
-    def _note(self, method: str, request: bytes) -> None:
+    def _write_request(self, method: str, request: bytes) -> None:
         with self._lock:
             self._record.write(f"{method} {base64.b64encode(request).decode()}\n")
             self._record.flush()

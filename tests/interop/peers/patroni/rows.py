@@ -1,7 +1,7 @@
-"""Writes rows to whichever PostgreSQL is the primary, or reads them; run with Patroni's Python.
+"""Writes rows to the primary PostgreSQL server, or reads them. Run it with Patroni's Python.
 
-Arguments: `write` or `read`, and how to reach both servers. `write` prints the number of each row
-once it is committed, until its input ends. `read` prints the numbers of all rows.
+The arguments are `write` or `read`, and a connection string for both servers. `write` prints each
+row's number once it is committed, until its input is closed. `read` prints the numbers of all rows.
 """
 
 import select
@@ -11,7 +11,7 @@ import psycopg
 
 
 def write(reach: str) -> None:
-    """Commit rows one by one; after a lost connection go on with the next number."""
+    """Commit rows one by one; after a lost connection, continue with the next number."""
     number = 0
     while True:
         try:
@@ -28,7 +28,7 @@ def write(reach: str) -> None:
 
 
 def read(reach: str) -> None:
-    """Print what is there."""
+    """Print the numbers of all rows."""
     with psycopg.connect(reach) as connection:
         for (number,) in connection.execute("SELECT number FROM rows"):
             print(number)

@@ -1,4 +1,4 @@
-"""Patroni over our store, through what happens to it in years: the scenario of `patroni.sh`."""
+"""The scenario of `patroni.sh`: Patroni on kvstore, through switchovers and failures."""
 
 import contextlib
 import json
@@ -21,9 +21,9 @@ from tests.support.ports import free_ports
 
 PACKAGES = ("patroni[etcd3]==4.1.5", "psycopg[binary]>=3.2")
 PATIENCE_S = 180.0
-"""For what takes Patroni some seconds, on a machine that is busy."""
+"""The timeout for steps that take Patroni a few seconds on an idle machine."""
 ROWS_MORE = 20
-"""So many are committed in each state before the next thing happens."""
+"""The number of rows to commit in each state before the next step."""
 NEEDED = (
     "postgres",
     "initdb",
@@ -37,7 +37,7 @@ NEEDED = (
 
 @dataclass
 class Server:
-    """One PostgreSQL and the Patroni that looks after it."""
+    """A PostgreSQL server and the Patroni that manages it."""
 
     name: str
     directory: Path
@@ -54,7 +54,7 @@ class Server:
         self.process = start_as(self.user, command, self.directory)
 
     def lose(self) -> None:
-        """End both at once, as when their machine fails."""
+        """Kill both processes, as if their machine had failed."""
         assert self.process is not None
         self.process.kill()
         self.process.wait()
@@ -63,7 +63,7 @@ class Server:
             os.kill(pid, signal.SIGKILL)
 
     def role(self) -> str | None:
-        """Return what PostgreSQL is, as Patroni says; None if it does not run."""
+        """Return PostgreSQL's role according to Patroni; None if it is not running."""
         try:
             with urllib.request.urlopen(
                 f"http://127.0.0.1:{self.rest_port}/patroni", timeout=5
@@ -75,7 +75,7 @@ class Server:
 
 
 def start_as(user: str | None, command: Sequence[str], home: Path) -> subprocess.Popen[bytes]:
-    """Start a process as another user, or as this one; what it says goes to `log` in its home."""
+    """Start a process as `user`, if given; its output goes to `log` in its home directory."""
     with (home / "log").open("ab") as log:
         return subprocess.Popen(
             command,
@@ -91,7 +91,7 @@ def start_as(user: str | None, command: Sequence[str], home: Path) -> subprocess
 
 
 class Rows:
-    """Commits rows all the time, and knows which were."""
+    """Commits rows continuously, and tracks which commits were acknowledged."""
 
     def __init__(self, command: Sequence[str], reach: str, directory: Path) -> None:
         self._command, self._reach, self._file = command, reach, directory / "committed"
@@ -108,17 +108,17 @@ class Rows:
         self._process.communicate()
 
     def committed(self) -> set[int]:
-        """Return the numbers of rows whose commit was answered."""
+        """Return the numbers of the rows whose commit was acknowledged."""
         text = self._file.read_text()
         return {int(line) for line in text[: text.rfind("\n") + 1].splitlines()}
 
     def more(self) -> None:
-        """Wait until some more are committed: somebody takes writes."""
+        """Wait until more rows are committed, which shows that a primary accepts writes."""
         enough = len(self.committed()) + ROWS_MORE
         wait_until(lambda: len(self.committed()) >= enough, PATIENCE_S, "no rows are committed")
 
     def check(self) -> int:
-        """Return how many rows were committed; all of them are there."""
+        """Check that no committed row is lost, and return their number."""
         before = self.committed()
         command = [*self._command, "read", self._reach]
         there = subprocess.run(command, check=True, capture_output=True, text=True).stdout
@@ -131,7 +131,7 @@ class Rows:
 def configuration(
     name: str, directory: Path, ports: Sequence[int], hosts: Sequence[str], programs: Path
 ) -> dict[str, object]:
-    """Return a member's configuration: JSON, which is YAML too."""
+    """Return a member's configuration as JSON, which is also valid YAML."""
     port, rest_port = ports
     login = {"username": "postgres", "password": "secret"}
     return {
@@ -179,7 +179,7 @@ def configuration(
 def scenario(
     servers: Sequence[Server], store: ClusterProcess, control: Sequence[str], rows: Rows
 ) -> None:
-    """All that happens; each step ends with one primary that has every committed row."""
+    """Run all steps; each must end with one primary that has every committed row."""
     first, second = servers
 
     def settled(what: str, primary: Server | None = None) -> Server:
@@ -217,7 +217,7 @@ def scenario(
 
 
 def is_synchronous(primary: Server) -> bool:
-    """Say whether the replica has all that the primary answered."""
+    """Whether the replica has everything that the primary acknowledged."""
     with urllib.request.urlopen(
         f"http://127.0.0.1:{primary.rest_port}/cluster", timeout=10
     ) as answer:
@@ -225,7 +225,7 @@ def is_synchronous(primary: Server) -> bool:
 
 
 def programs_of_postgresql() -> Path | None:
-    """Return the directory that has all that Patroni needs."""
+    """Return the directory with all PostgreSQL binaries that Patroni needs."""
     found = shutil.which("postgres")
     places = [Path(found).resolve().parent] if found else []
     places += sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
@@ -236,7 +236,7 @@ def programs_of_postgresql() -> Path | None:
 
 @contextlib.contextmanager
 def running(servers: Sequence[Server]) -> Iterator[None]:
-    """End what runs of the servers when the block is left."""
+    """Stop the servers when the block exits."""
     try:
         yield
     finally:
@@ -246,7 +246,7 @@ def running(servers: Sequence[Server]) -> Iterator[None]:
 
 
 def main() -> int:
-    """Say what is missing, or run the scenario."""
+    """Report missing dependencies, or run the scenario."""
     programs = programs_of_postgresql()
     if programs is None:
         print("missing: PostgreSQL's server, with pg_rewind (Debian: postgresql)")
@@ -268,7 +268,7 @@ def main() -> int:
 
 
 def run(directory: Path, environment: Environment, programs: Path, user: str | None) -> int:
-    """Run the scenario with what is installed."""
+    """Run the scenario, with all dependencies installed."""
     check = [environment.python, "-c", "import patroni, psycopg"]
     if start_as(user, check, directory).wait():
         print(f"missing: a Python that the user {user} may run, as PostgreSQL refuses root")

@@ -1,7 +1,7 @@
-"""Run the suites that Python's clients of etcd bring, each on a cluster of its own.
+"""Run the test suites of third-party Python etcd clients, each against a fresh cluster.
 
-Some tests use etcd's usual port, whatever they are told. So all of this runs in a network of its
-own (`unshare --net`), once everything is installed.
+Some tests use etcd's default port regardless of configuration, so after installation everything
+runs in its own network namespace (`unshare --net`).
 """
 
 import argparse
@@ -24,7 +24,7 @@ from tests.support.cluster_process import wait_until
 HERE = Path(__file__).parent
 CONTROL = HERE.parent / "etcd_suites"
 PORTS = {"pifpaf0": 2379, "pifpaf1": 2479, "pifpaf2": 2579}
-"""Clients' ports by names of members. The suites look for processes of these names to stop two."""
+"""Client ports by member name. The suites find processes by these names, to stop two of them."""
 URL = "http://127.0.0.1:2379"
 START_TIMEOUT_S = 120.0
 PYTEST = ("-q", "-rs", "--tb=short", "--disable-warnings", "-p", "no:cacheprovider")
@@ -32,14 +32,14 @@ PYTEST = ("-q", "-rs", "--tb=short", "--disable-warnings", "-p", "no:cacheprovid
 
 @dataclass(frozen=True, slots=True)
 class Client:
-    """A client, and what its suite wants."""
+    """A client library and the requirements of its test suite."""
 
     name: str
     release: str
     beside: Sequence[str]
-    """What its tests need installed."""
+    """The packages that its tests need."""
     tests: str
-    """Where they are in its source archive."""
+    """The path of the tests in its source archive."""
     environment: Mapping[str, str]
     arguments: Sequence[str] = ()
 
@@ -48,7 +48,7 @@ CLIENTS = (
     Client(
         "etcd3",
         "0.12.0",
-        # It was written for these; pytest is newer, to run on today's Python.
+        # The versions it was written for, except a newer pytest that runs on current Python.
         ("protobuf<3.21", "tenacity>=6.1,<7", "hypothesis<5.41", "mock", "pytest"),
         "tests",
         {"PYTHON_ETCD_HTTP_URL": URL, "TEST_ETCD_VERSION": "v3.7.4"},
@@ -68,19 +68,19 @@ CLIENTS = (
 
 
 def install(client: Client, directory: Path) -> None:
-    """Put the client, its tests and what they need into a directory."""
+    """Install the client, its tests and their dependencies into a directory."""
     environment = Environment(directory / "environment")
     archive = environment.source(f"{client.name}=={client.release}", directory)
     environment.install(str(archive), *client.beside)
     (directory / "suite").mkdir()
-    # Not the package itself: the installed one is what people use.
+    # Only the tests, so that they run against the installed package.
     unpacked = directory / archive.name.removesuffix(".tar.gz")
     shutil.copytree(unpacked / client.tests, directory / "suite/tests")
 
 
 @contextmanager
 def etcdctl(directory: Path) -> Iterator[None]:
-    """Put `etcdctl` into a directory: kvstorectl, loaded once, that forks for each command."""
+    """Put an `etcdctl` into a directory that runs kvstorectl through the fork server."""
     socket = directory / "control"
     with subprocess.Popen(
         [sys.executable, str(CONTROL / "control_server.py"), str(socket)], stdin=subprocess.PIPE
@@ -90,12 +90,12 @@ def etcdctl(directory: Path) -> Iterator[None]:
         client = f"{sys.executable} -ISs {CONTROL / 'control_client.py'} {socket}"
         program.write_text(f'#!/bin/sh\nexec {client} "$@"\n')
         program.chmod(0o755)
-        yield  # it ends with its input
+        yield  # the server exits when its input is closed
 
 
 @contextmanager
 def cluster(server: Sequence[str], directory: Path) -> Iterator[None]:
-    """Three members, for the time of one suite."""
+    """Run three members for the duration of one suite."""
     everybody = ",".join(f"{name}=http://127.0.0.1:{port + 1}" for name, port in PORTS.items())
     members = []
     try:
@@ -119,7 +119,7 @@ def cluster(server: Sequence[str], directory: Path) -> Iterator[None]:
 
 
 def is_healthy(port: int) -> bool:
-    """Say whether a member serves reads."""
+    """Whether a member serves reads."""
     try:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/health", timeout=3) as answer:
             return b'"health":"true"' in answer.read()
@@ -128,7 +128,7 @@ def is_healthy(port: int) -> bool:
 
 
 def not_run(client: Client) -> list[str]:
-    """Return pytest's arguments that leave out what the file names."""
+    """Return the pytest arguments that deselect the tests in `not_run.tsv`."""
     lines = (HERE / "not_run.tsv").read_text().splitlines()
     names = (line.split("\t")[0] for line in lines if line and not line.startswith("#"))
     mine = (
@@ -138,7 +138,7 @@ def not_run(client: Client) -> list[str]:
 
 
 def run_suite(client: Client, directory: Path, server: Path | None, selected: str) -> int:
-    """Return pytest's exit code; everything is installed."""
+    """Run an installed suite, and return pytest's exit code."""
     with ExitStack() as stack:
         if server is None:
             stack.enter_context(etcdctl(directory))
@@ -165,7 +165,7 @@ def run_suite(client: Client, directory: Path, server: Path | None, selected: st
 
 
 def main() -> int:
-    """Install what was asked for, then run it in a network of its own."""
+    """Install the selected clients, then run their suites in a private network namespace."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--server", type=Path, help="where another etcd and etcdctl are")
     parser.add_argument("--installed", type=Path, help=argparse.SUPPRESS)
