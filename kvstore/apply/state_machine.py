@@ -32,7 +32,7 @@ from kvstore.base.errors import Corrupt, LeaseNotFound, RequestRefused, SpaceExc
 from kvstore.base.ids import LeaseId, LogIndex, MemberId, Term
 from kvstore.base.key_range import KeyRange
 from kvstore.lease import Lessor
-from kvstore.mvcc import Changes, Counts, KeyspaceWriter, Store
+from kvstore.mvcc import Changes, Counts, Store
 from kvstore.wire.pb import raft_pb2, rpc_pb2
 from kvstore.wire.protobuf import varint_field
 
@@ -169,7 +169,7 @@ class Turn:
         self._txn.commit()
         machine.store.commit(self._writer)
         machine.applied = self._applied
-        result.changes = _changes(self._writer, machine.backend)
+        result.changes = self._writer.changes()
         result.counts = self._writer.counts
         self._short = self._long = None
         return result
@@ -304,15 +304,6 @@ def _general_form(kind: int, payload: bytes) -> tuple[int, bytes]:
     if kind == OperationKind.PLAIN_TXN:
         return OperationKind.TXN, without_map(payload)
     return kind, payload
-
-
-def _changes(writer: KeyspaceWriter, backend: Backend) -> Iterator[Changes]:
-    """Lazily yield the changes that were just committed."""
-    view = backend.look()
-    try:
-        yield from writer.changes(view)
-    finally:
-        view.close()
 
 
 def attributes_operation(member: MemberId, attributes: raft_pb2.MemberAttributes) -> bytes:

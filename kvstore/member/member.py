@@ -9,9 +9,10 @@ checked, and an entry is appended before Raft sends messages and the WAL syncs.
 
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
-from kvstore.apply import AppliedTurn, StateMachine
+from kvstore.apply import AppliedTurn, Outcome, StateMachine
 from kvstore.base.clock import Clock
 from kvstore.base.errors import (
     ProposalConnectionLost,
@@ -303,7 +304,12 @@ class Member(ConsensusHost):
             deadline = self._monotonic() + self._request_timeout_s
             self._proposals.add(kind, payloads, done, deadline=deadline, leader_only=leader_only)
         except (TooManyRequests, SpaceExceeded) as refusal:
-            done(0, [refusal] * len(payloads))
+            if len(payloads) == 1 or isinstance(refusal, TooManyRequests):
+                done(0, [refusal] * len(payloads))
+                return
+            for index, payload in enumerate(payloads):  # some may fit on their own
+                done_one = partial(_offset_done, done, index)
+                self.propose_each(kind, [payload], done_one, leader_only=leader_only)
             return
         if not self._syncer.is_under_way or not self.consensus.is_leader:
             self.schedule_turn()  # otherwise the completed sync starts one
@@ -583,3 +589,7 @@ class Member(ConsensusHost):
         """Request a snapshot for `member`, whose next entry is no longer in the log."""
         for listener in self._snapshot_listeners:
             listener(member)
+
+
+def _offset_done(done: DoneEach, offset: int, first: int, outcomes: Sequence[Outcome]) -> None:
+    done(offset + first, outcomes)

@@ -30,7 +30,7 @@ from kvstore.mvcc.layout import (
     scan_heads,
 )
 
-_HEAD_BYTES_MAX: Final = 512
+HEAD_BYTES_MAX: Final = 512
 _UNBOUNDED: Final = 1 << 62
 
 HEADS: Final = frozenset({Tree.KEYS, Tree.LONG_KEYS})
@@ -45,7 +45,7 @@ _SUB_HIGH: Final = bytes(4)
 
 def head_bytes_max(format_version: int) -> int:
     """Return the maximum head size in a keyspace of this format; longer heads are abridged."""
-    return _UNBOUNDED if format_version == 1 else _HEAD_BYTES_MAX
+    return _UNBOUNDED if format_version == 1 else HEAD_BYTES_MAX
 
 
 def abridged(head: bytes, bytes_max: int) -> bytes:

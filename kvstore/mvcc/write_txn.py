@@ -2,10 +2,9 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
-from functools import partial
 from typing import Final
 
-from kvstore.backend.backend import SLICE, Reader, WriteTxn
+from kvstore.backend.backend import SLICE, WriteTxn
 from kvstore.backend.schema import REVISIONS
 from kvstore.base.errors import Compacted, FutureRevision
 from kvstore.base.key_range import KeyRange
@@ -85,20 +84,17 @@ class KeyspaceWriter:
         self.counts = Counts()
         self.changed: list[tuple[bytes, bytes]] = []
         """The (key, record) of each put and delete, in order."""
-        self._changes: list[Callable[[Reader], Iterable[Changes]]] = []
+        self._changes: list[Iterable[Changes]] = []
 
     @property
     def revision(self) -> int:
         """The revision as the current request sees it: the new one after its first write."""
         return self._main if self._sub else self._main - 1
 
-    def changes(self, txn: Reader) -> Iterator[Changes]:
-        """Yield the changes of the ended requests, in revision order.
-
-        Replaced long values are read from `txn`, which must see these changes and no later ones.
-        """
+    def changes(self) -> Iterator[Changes]:
+        """Yield the changes of the ended requests, in revision order; call it only once."""
         for some in self._changes:
-            yield from some(txn)
+            yield from some
 
     def put(self, key: bytes, value: bytes, lease: int) -> int:
         """Set `key`; return its previous lease, or 0. A long previous value is not read."""
@@ -158,7 +154,7 @@ class KeyspaceWriter:
         self._main = batch.revision + 1
         self._main_varint = encode_varint(self._main)
         self.changed += log.records
-        self._changes.append(partial(log.changes, self._load))
+        self._changes.append(log.changes(self._load))
 
     def delete_range(self, keys: KeyRange) -> int:
         """Delete the live keys in `keys` without yielding; return their number."""
@@ -230,8 +226,7 @@ class KeyspaceWriter:
     def end_request(self) -> int:
         """End a request: its changes become one revision. Return the store's revision."""
         if self._sub:
-            change = (self._main, self._events)
-            self._changes.append(lambda _txn: (change,))
+            self._changes.append([(self._main, self._events)])
             self._events = []
             self._main += 1
             self._main_varint = encode_varint(self._main)

@@ -121,7 +121,7 @@ class KeyspaceMachine(RuleBasedStateMachine):
         for query, found in deferred:
             assert run_range(txn, query, writer.revision).kvs == found
         if commits:
-            changes = list(writer.changes(txn))
+            changes = list(writer.changes())
             writer.finish()
             txn.commit()
             self.store.commit(writer)

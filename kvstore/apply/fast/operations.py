@@ -20,6 +20,7 @@ from kvstore.base.errors import RequestRefused
 from kvstore.base.key_range import KeyRange
 from kvstore.mvcc.fast.batch import WriteBatch
 from kvstore.mvcc.fast.plan import READ, Plan, PlanResult, execute
+from kvstore.mvcc.layout import SLICE_BYTES
 
 SlowPath = Callable[[Identity, int, bytes], Generator[None, None, Outcome]]
 """Applies one request, given its user, kind and payload."""
@@ -86,7 +87,8 @@ class FastOperations:
         results = []
         steps = read_bytes = 0
         for plan in plans:
-            if plan is None or steps >= SLICE or read_bytes >= on.spare_read_bytes:
+            is_slice_full = steps >= SLICE or batch.loaded_bytes >= SLICE_BYTES
+            if plan is None or is_slice_full or read_bytes >= on.spare_read_bytes:
                 break
             if granted is not None and not _is_permitted(plan, granted):
                 break
@@ -95,7 +97,7 @@ class FastOperations:
             steps += plan.longest
             read_bytes += result.read_bytes
         on.spare_read_bytes -= read_bytes
-        on.meter.add(len(batch.log.records), read_bytes)
+        on.meter.add(len(batch.log.records), batch.loaded_bytes)
         self._store(batch)
         return results
 

@@ -1,11 +1,14 @@
 """Decodes puts and transactions that name every key into plans, without the protobuf library.
 
 A `Plan` is much cheaper than decoding and validating a request on the slow path. The member that
-receives a request builds its plan as the only validation, and each member builds it again to apply
+receives a request builds its plan in place of validation, and each member builds it again to apply
 it. Requests of other shapes take the slow path, as do all that must be refused before they are
 proposed.
 
 Fields must be in the order of their numbers, which is how every protobuf library writes them.
+
+This decoder accepts padded length varints that the library rejects. It must keep doing so, because
+version 0.1.1 logged and applied such requests; `rpc/fast/requests.py` refuses new ones.
 """
 
 from typing import Final
@@ -45,8 +48,6 @@ _SERIALIZABLE: Final = b"\x38\x01"
 _DELETE_PREVIOUS: Final = b"\x18\x01"
 """The `prev_kv` field of DeleteRangeRequest."""
 _INT64_MAX: Final = 2**63 - 1
-_LENGTH_BYTES_MAX: Final = 5
-"""The protobuf library rejects a length whose varint is padded to more bytes than this."""
 
 _LIST_MAX: Final = 256
 """The most conditions or steps in one list, because a plan is executed without yielding."""
@@ -230,10 +231,7 @@ def _length(raw: bytes, position: int) -> tuple[int, int]:
     high = raw[position + 1]
     if high < LENGTH_MORE:
         return low - LENGTH_MORE + high * LENGTH_MORE, position + 2
-    size, end = decode_varint(raw, position)
-    if end - position > _LENGTH_BYTES_MAX:
-        raise _OtherShape
-    return size, end
+    return decode_varint(raw, position)
 
 
 def _is_write(steps: list[Step]) -> bool:

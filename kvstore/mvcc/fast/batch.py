@@ -8,7 +8,6 @@ Keys must be shorter than `CHUNK_BYTES`, and a request may change each key at mo
 """
 
 from collections.abc import Callable, Iterator
-from typing import Final
 
 from kvstore.backend.backend import Reader, WriteTxn
 from kvstore.backend.schema import KEYS, REVISIONS
@@ -17,6 +16,7 @@ from kvstore.mvcc.event import Changes, Event, LazyEvent
 from kvstore.mvcc.key_value import encode_key_value, encode_tombstone
 from kvstore.mvcc.layout import (
     ABRIDGED,
+    HEAD_BYTES,
     HISTORY,
     HISTORY_BYTES,
     LIVE,
@@ -25,12 +25,9 @@ from kvstore.mvcc.layout import (
     pack_history,
     unpack_head,
 )
-from kvstore.mvcc.long_values import abridged, key_value_of
+from kvstore.mvcc.long_values import HEAD_BYTES_MAX, abridged, key_value_of
 from kvstore.mvcc.revision import encode_revision
 from kvstore.wire.protobuf import encode_varint
-
-_EAGER_WRITES_MAX: Final = 16
-"""A revision with more changes than this loads the long values that it replaced on demand."""
 
 
 class KeyState:
@@ -39,8 +36,8 @@ class KeyState:
     __slots__ = ("create", "head", "key_value", "lease", "main", "record", "sub", "version")
 
     def __init__(self, head: bytes | None) -> None:
-        self.head = head
-        """The stored head, from before the batch."""
+        self.head = head if head is None else abridged(head, HEAD_BYTES_MAX)
+        """The head from before the batch; abridged even in format 1, to bound memory."""
         self.main = self.sub = 0
         """The revision of the latest record, which may be a tombstone."""
         self.create = self.version = self.lease = 0
@@ -68,11 +65,8 @@ class ChangeLog:
         self.old_heads: list[bytes | None] = []
         """The head of each key before the batch, in the order of the keys' first changes."""
 
-    def changes(self, load: Callable[[int, int], bytes | None], txn: Reader) -> Iterator[Changes]:
-        """Yield the events of each revision.
-
-        Replaced long values are read from `txn`, or later by `load` (see `LazyEvent`).
-        """
+    def changes(self, load: Callable[[int, int], bytes | None]) -> Iterator[Changes]:
+        """Yield the events of each revision; `load` reads replaced long values on demand."""
         latest: dict[bytes, bytes | None] = {}
         heads, start = iter(self.old_heads), 0
         for index, writes in enumerate(self.writes):
@@ -80,11 +74,11 @@ class ChangeLog:
             for key, record in self.records[start : start + writes]:
                 is_delete, key_value = record[0] == TOMBSTONE, record[HISTORY_BYTES:]
                 head = None if key in latest else next(heads)
-                if writes > _EAGER_WRITES_MAX and head is not None and head[0] == ABRIDGED:
+                if head is not None and head[0] == ABRIDGED:
                     _kind, main, sub = HISTORY.unpack_from(record)
                     events.append(LazyEvent(key, key_value, (main, sub), load, is_delete=is_delete))
                 else:
-                    before = latest.get(key) if head is None else key_value_of(txn, head)
+                    before = head[HEAD_BYTES:] if head and head[0] == LIVE else latest.get(key)
                     events.append(Event(is_delete, key, key_value, before, before is None))
                 latest[key] = None if is_delete else key_value
             start += writes
@@ -102,6 +96,7 @@ class WriteBatch:
         "_txn",
         "counts",
         "lease_changes",
+        "loaded_bytes",
         "log",
         "revision",
     )
@@ -113,6 +108,8 @@ class WriteBatch:
         self.log = ChangeLog(revision + 1)
         self.lease_changes: list[tuple[bytes, int, int]] = []
         """(key, old lease, new lease) for the caller to pass to the lessor; 0 means no lease."""
+        self.loaded_bytes = 0
+        """The total size of the KeyValues that `read` has returned."""
         self._txn = txn
         self._main_varint = encode_varint(revision + 1)
         self._sub = 0
@@ -127,15 +124,21 @@ class WriteBatch:
             state = self._keys[key] = KeyState(self._txn.get(KEYS, key))
         return state
 
-    def read(self, key: bytes) -> bytes | None:
-        """Return the KeyValue of `key`, or None if the key is not live."""
+    def read(self, key: bytes, *, is_kept: bool) -> bytes | None:
+        """Return the KeyValue of `key`, or None if the key is not live.
+
+        `is_kept` means that the caller keeps the result, so later reads can share it at no cost.
+        """
         state = self.state(key)
-        if state.key_value is None and state.version:
+        key_value = state.key_value
+        if key_value is None and state.version:
             record = state.record
-            state.key_value = (
-                record[HISTORY_BYTES:] if record else key_value_of(self._txn, state.head)
-            )
-        return state.key_value
+            key_value = record[HISTORY_BYTES:] if record else key_value_of(self._txn, state.head)
+            if is_kept:
+                state.key_value = key_value
+        if key_value is not None:
+            self.loaded_bytes += len(key_value)
+        return key_value
 
     def put(self, key: bytes, value: bytes, lease: int) -> None:
         """Set `key`."""

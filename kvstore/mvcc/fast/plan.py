@@ -134,7 +134,8 @@ def execute(plan: Plan, batch: WriteBatch, has_lease: Callable[[LeaseId], bool])
 
 def _run_steps(steps: list[Step], batch: WriteBatch, result: PlanResult) -> None:
     for step in steps:
-        found = batch.read(step.key) if step.action == READ or step.wants_previous else None
+        is_returned = step.action == READ or step.wants_previous
+        found = batch.read(step.key, is_kept=True) if is_returned else None
         if found is not None:
             result.read_bytes += len(found)
         if step.action == PUT:
@@ -153,7 +154,7 @@ def _run_steps(steps: list[Step], batch: WriteBatch, result: PlanResult) -> None
 def _holds(condition: Condition, batch: WriteBatch) -> bool:
     target, relation = condition.target, condition.relation
     if target == VALUE:
-        key_value = batch.read(condition.key)
+        key_value = batch.read(condition.key, is_kept=False)
         if key_value is None:
             return False  # as in etcd, every value comparison on a missing key fails
         value, wanted = value_of(key_value), condition.value

@@ -48,12 +48,16 @@ Propose = Callable[[UnaryCalls, int, list[bytes], int], None]
 
 
 class _Writes:
-    """Consecutive writes of one operation kind."""
+    """Consecutive writes of one operation kind, of which all or none add data.
 
-    __slots__ = ("calls", "changes", "kind", "payloads")
+    A full disk refuses only writes that add data, so the others need a group of their own.
+    """
 
-    def __init__(self, kind: int) -> None:
+    __slots__ = ("adds_data", "calls", "changes", "kind", "payloads")
+
+    def __init__(self, kind: int, *, adds_data: bool) -> None:
         self.kind = kind
+        self.adds_data = adds_data
         self.calls: list[UnaryCall] = []
         self.payloads: list[bytes] = []
         self.changes = 0
@@ -69,12 +73,14 @@ class GatheredWrites:
         self._propose = propose
         self._groups: list[_Writes] = []
 
-    def add(self, call: UnaryCall, kind: int, payload: bytes, changes: int) -> None:
+    def add(
+        self, call: UnaryCall, kind: int, payload: bytes, changes: int, *, adds_data: bool
+    ) -> None:
         """Add a validated write that changes at most `changes` keys."""
         groups = self._groups
         is_first = not groups
-        if is_first or groups[-1].kind != kind:
-            groups.append(_Writes(kind))
+        if is_first or groups[-1].kind != kind or groups[-1].adds_data != adds_data:
+            groups.append(_Writes(kind, adds_data=adds_data))
         group = groups[-1]
         group.calls.append(call)
         group.payloads.append(payload)

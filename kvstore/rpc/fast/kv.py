@@ -10,7 +10,6 @@ from functools import partial
 
 from kvstore.apply import Outcome, PutReplies, Reply
 from kvstore.apply.command import OperationKind, as_user
-from kvstore.apply.fast.planning import plan_put, plan_txn
 from kvstore.apply.fast.replies import PlanReplies
 from kvstore.apply.requests import are_simple_puts, single_range_keys
 from kvstore.auth import ANONYMOUS
@@ -176,12 +175,12 @@ class FastKvService(KvService):
         if self._fits(len(raw)):
             if are_simple_puts((raw,)):
                 self._quota.check(PUT_COST_BYTES + len(raw))
-                self._gather(call, OperationKind.PLAIN_PUT, raw, 1)
+                self._gather(call, OperationKind.PLAIN_PUT, raw, 1, adds_data=True)
                 return
-            plan = plan_put(raw)
+            plan = requests.checked_put_plan(raw)
             if plan is not None:
                 self._quota.check(requests.cost_of_plan(plan))
-                self._gather(call, OperationKind.PUT, raw, 1)
+                self._gather(call, OperationKind.PUT, raw, 1, adds_data=True)
                 return
         super()._put(call, raw)
 
@@ -194,12 +193,14 @@ class FastKvService(KvService):
         self._propose_now(calls, OperationKind.PLAIN_PUT, raw, len(raw))
 
     def _txn(self, call: UnaryCall, raw: bytes) -> None:
-        plan = plan_txn(raw) if self._fits(len(raw)) else None
-        if plan is None or plan.longest > self._limits.txn_ops_max:
+        ops_max = self._limits.txn_ops_max
+        plan = requests.checked_txn_plan(raw, ops_max) if self._fits(len(raw)) else None
+        if plan is None:
             super()._txn(call, raw)
         elif plan.is_write:
-            self._check_quota(requests.cost_of_plan(plan))
-            self._gather(call, OperationKind.TXN, raw, plan.longest)
+            cost = requests.cost_of_plan(plan)
+            self._check_quota(cost)
+            self._gather(call, OperationKind.TXN, raw, plan.longest, adds_data=cost > 0)
         elif plan.is_serializable:
             self._reply_plan(call, raw, plan, None)
         else:
@@ -228,10 +229,12 @@ class FastKvService(KvService):
         self._check_quota(cost)
         self._propose_now(calls, OperationKind.TXN, raw, changes)
 
-    def _gather(self, call: UnaryCall, kind: int, raw: bytes, changes: int) -> None:
+    def _gather(
+        self, call: UnaryCall, kind: int, raw: bytes, changes: int, *, adds_data: bool
+    ) -> None:
         if self._access.is_on:
             kind, (raw,) = self._as_caller(call, kind, [raw])
-        self._writes.add(call, kind, raw, changes)
+        self._writes.add(call, kind, raw, changes, adds_data=adds_data)
 
     def _propose_now(self, calls: UnaryCalls, kind: int, raw: list[bytes], changes: int) -> None:
         if self._access.is_on:  # the calls share a connection and metadata, and so a caller

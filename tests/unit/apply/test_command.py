@@ -140,15 +140,17 @@ def test_a_peers_request_that_does_not_match_its_kind_is_refused(
     simple = rpc_pb2.PutRequest(key=b"k", value=b"v").SerializeToString()
     payloads = [payload] if kind is OperationKind.PLAIN_TXN else [simple, payload]
 
-    with pytest.raises(ValueError, match="that is not"):
+    with pytest.raises(ValueError, match=r"malformed simple put|does not match its map"):
         check_batch(encode_batch(BatchId(MemberId(1), 1, 1), [(kind, payloads)]))
 
 
-@pytest.mark.parametrize(("key_bytes", "kind"), [(127, "PLAIN_PUT"), (128, "PUT")])
+@pytest.mark.parametrize(
+    ("key_bytes", "kind"), [(127, OperationKind.PLAIN_PUT), (128, OperationKind.PUT)]
+)
 def test_a_simple_put_with_a_long_key_is_logged_in_a_form_that_older_members_accept(
-    key_bytes: int, kind: str
+    key_bytes: int, kind: OperationKind
 ) -> None:
     short = rpc_pb2.PutRequest(key=b"k", value=b"v").SerializeToString()
     other = rpc_pb2.PutRequest(key=b"k" * key_bytes, value=b"v").SerializeToString()
 
-    assert stored_kind(OperationKind.PLAIN_PUT, [short, other]) == OperationKind[kind]
+    assert stored_kind(OperationKind.PLAIN_PUT, [short, other]) == kind

@@ -1,5 +1,6 @@
 """Plans and the batch write path give the same results as the slow path."""
 
+import tracemalloc
 from itertools import groupby
 
 import pytest
@@ -19,12 +20,13 @@ from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import Tree
 from kvstore.base.errors import AuthRevisionOld, RpcError
 from kvstore.base.ids import LogIndex, MemberId, Term
-from kvstore.mvcc import Counts, ReadView
+from kvstore.mvcc import Counts, ReadView, meta
 from kvstore.mvcc.fast.batch import WriteBatch
 from kvstore.mvcc.fast.plan import DELETE, PUT, READ, Plan, Step, execute
 from kvstore.rpc import kv_checks
 from kvstore.rpc.fast import requests
 from kvstore.wire.pb import auth_pb2, rpc_pb2
+from kvstore.wire.protobuf import message_field
 from tests.support.entries import batch_of
 from tests.support.keyspace import with_previous
 from tests.support.slices import finished
@@ -442,12 +444,57 @@ def test_a_change_of_roles_between_proposal_and_apply_refuses_the_later_puts() -
     assert [type(outcome) for outcome in refused] == [AuthRevisionOld] * 2
 
 
-def test_a_length_that_the_library_rejects_as_overlong_has_no_plan() -> None:
-    put = b"\x0a\x81\x80\x80\x80\x80\x00a"
-
+def test_an_overlong_length_is_refused_on_arrival_but_applied_if_it_is_in_the_log() -> None:
+    put = b"\x0a\x81\x80\x80\x80\x80\x00a\x12\x01x"
+    txn = message_field(2, message_field(2, put))
     with pytest.raises(DecodeError):
-        rpc_pb2.PutRequest.FromString(put)
-    assert plan_put(put) is None
+        rpc_pb2.TxnRequest.FromString(txn)
+    canonical = rpc_pb2.TxnRequest(success=[{"request_put": {"key": b"a", "value": b"x"}}])
+
+    assert requests.checked_put_plan(put) is None
+    assert requests.checked_txn_plan(txn, OPS_MAX) is None
+    assert requests.check_txns([txn], OPS_MAX) is None
+    assert applied([[(OperationKind.TXN, txn)]]) == applied(
+        [[step_of(OperationKind.TXN, canonical)]]
+    )
+
+
+@pytest.mark.parametrize("keyspace_format", [1, 2])
+@pytest.mark.parametrize("user", [None, ROOT], ids=["anonymous", "root"])
+@pytest.mark.parametrize("action", ["compare", "overwrite"])
+def test_a_batch_does_not_hold_the_long_values_that_it_compares_or_replaces(
+    action: str, user: Identity | None, keyspace_format: int
+) -> None:
+    backend, value = MemoryBackend(), bytes(200_000)
+    setup = backend.begin_write()
+    meta.set_format(setup, keyspace_format)
+    setup.commit()
+    machine = StateMachine(backend, has_fast_paths=True)
+    keys = [b"%02d" % number for number in range(64)]
+    fill = [step_of(OperationKind.PUT, rpc_pb2.PutRequest(key=key, value=value)) for key in keys]
+    apply(machine, [fill, ENABLE_AUTH] if user else [fill])
+    if action == "compare":
+        differs = [{"key": key, "target": "VALUE", "result": "NOT_EQUAL"} for key in keys]
+        put = {"request_put": {"key": b"z"}}
+        txns = [rpc_pb2.TxnRequest(compare=differs[at::4], success=[put]) for at in range(4)]
+        steps = [step_of(OperationKind.TXN, txn) for txn in txns]
+    else:
+        steps = [step_of(OperationKind.PUT, rpc_pb2.PutRequest(key=k, value=b"x")) for k in keys]
+    steps = [by(user, step) if user else step for step in steps]
+    group = (steps[0][0], [payload for _, payload in steps])
+    entry = encode_entry([encode_batch(BatchId(MemberId(7), 1, 1), [group])])
+
+    tracemalloc.start()
+    try:
+        applying = machine.begin_turn(0, len(steps))
+        list(applying.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
+        changes = list(applying.commit().changes)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert len(changes) == len(steps)
+    assert peak < 5 * len(value)
 
 
 @pytest.mark.parametrize("lease", [0, GRANTED])

@@ -58,7 +58,7 @@ def test_batched_puts_give_the_same_trees_events_and_revisions(
         first = writer.revision + 1
         detached = put_each(writer, puts).lease_changes
         assert writer.revision == first + len(puts) - 1
-    events.append(with_previous(writer.changes(together.backend.look())))
+    events.append(with_previous(writer.changes()))
     counts = writer.counts
     expected_detached = []
     with apart.request() as writer:
@@ -67,7 +67,7 @@ def test_batched_puts_give_the_same_trees_events_and_revisions(
             if lease := writer.put(key, value, 0):
                 expected_detached.append((key, lease, 0))
             revisions.append(writer.end_request())
-    events.append(with_previous(writer.changes(apart.backend.look())))
+    events.append(with_previous(writer.changes()))
 
     assert contents(together) == contents(apart)
     assert events[0] == events[1]

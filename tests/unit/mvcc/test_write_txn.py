@@ -88,7 +88,7 @@ def test_replaced_long_values_are_read_only_on_demand(way: str) -> None:
         else:
             for key in keys:
                 writer.put(key, b"short", 0)
-    [(_main, events)] = writer.changes(keyspace.backend.look())
+    [(_main, events)] = writer.changes()
 
     assert work.take().value_bytes < len(value)
     assert [event.previous for event in events] == before

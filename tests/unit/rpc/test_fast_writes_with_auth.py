@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 from google.protobuf.message import Message
 
+from kvstore.base.errors import SpaceExceeded
 from kvstore.wire.pb import auth_pb2, rpc_pb2
 from tests.support.hot_path import HotPath
 
@@ -57,5 +58,28 @@ def test_each_write_of_a_batch_is_authorized_for_its_caller(run: Run, method: st
 
         assert {response.refusal for response in responses} == {"etcdserver: invalid auth token"}
         assert member.member.keyspace.revision == revision + 4
+
+    run(test)
+
+
+@pytest.mark.parametrize("is_gathered", [False, True])
+def test_a_lack_of_space_refuses_only_the_writes_that_do_not_fit(
+    run: Run, *, is_gathered: bool
+) -> None:
+    async def test(member: HotPath) -> None:
+        member.set_token(await log_in(member))
+        path = "/etcdserverpb.KV/Txn"
+        large = rpc_pb2.TxnRequest(success=[{"request_put": {"key": b"own", "value": bytes(900)}}])
+        delete = rpc_pb2.TxnRequest(success=[{"request_delete_range": {"key": b"own"}}])
+        messages = [large.SerializeToString(), write("Txn", b"own")]
+        if is_gathered:  # a delete makes the service take the calls one by one
+            messages += [large.SerializeToString(), delete.SerializeToString()]
+        await member.calls(path, messages[1:2])  # so that all calls have the same header block
+        member.member._admission.quorum_bytes = 500
+
+        responses = await member.calls(path, messages)
+
+        assert {one.refusal for one in responses[::2]} == {SpaceExceeded().message}
+        assert all(one.message for one in responses[1::2])
 
     run(test)

@@ -300,7 +300,7 @@ def test_lack_of_space_is_reported_before_a_synchronous_record_is_appended(bench
     with pytest.raises(StorageFull):
         job.run()
     operations = bench.disk.operations
-    with pytest.raises(StorageFull, match="what was appended waits"):
+    with pytest.raises(StorageFull, match="appended records are waiting"):
         wal.make_room(0)
     assert bench.disk.operations == operations, "nothing is tried in vain"
     assert wal.sequence == sequence + 100
