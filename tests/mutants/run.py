@@ -177,7 +177,7 @@ def table(verdicts: list[Verdict]) -> str:
     lines = [
         f"{len(verdicts)} mutants, {simulated} of them caught by a simulation.",
         "",
-        "| mutant | bug | tests | simulation |",
+        "| mutant | broken rule | tests | simulation |",
         "|---|---|---|---|",
     ]
     for verdict in verdicts:
