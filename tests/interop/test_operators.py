@@ -92,8 +92,8 @@ class ControlPlane:
 
     def create(self, path: str, body: dict[str, Any]) -> None:
         """Create an object; it may already exist if an earlier attempt got no response."""
-        answer = self._response("POST", path, body)
-        assert answer.code in (http.HTTPStatus.CREATED, http.HTTPStatus.CONFLICT), answer.body
+        response = self._response("POST", path, body)
+        assert response.code in (http.HTTPStatus.CREATED, http.HTTPStatus.CONFLICT), response.body
 
     def objects(self, kind: str) -> dict[str, dict[str, Any]]:
         """Return all objects of a kind, by name."""
@@ -101,9 +101,9 @@ class ControlPlane:
 
     def listed(self, path: str) -> dict[str, dict[str, Any]]:
         """Return the objects at a path, by name."""
-        answer = self._response("GET", path)
-        assert answer.code == http.HTTPStatus.OK, answer.body
-        return {one["metadata"]["name"]: one for one in answer.json["items"]}
+        response = self._response("GET", path)
+        assert response.code == http.HTTPStatus.OK, response.body
+        return {one["metadata"]["name"]: one for one in response.json["items"]}
 
     def _response(self, method: str, path: str, body: dict[str, Any] | None = None) -> Answer:
         """Retry a request until a server is available."""
@@ -116,7 +116,7 @@ class ControlPlane:
                 return False
             return answers[-1].code < http.HTTPStatus.INTERNAL_SERVER_ERROR
 
-        until(f"{method} {path} is answered", has_response)
+        until(f"{method} {path} gets a response", has_response)
         return answers[-1]
 
 
@@ -168,7 +168,7 @@ def install(plane: ControlPlane) -> None:
 
 def request_resources(plane: ControlPlane, name: str) -> None:
     """Create a custom resource of this name for each operator."""
-    for part in (SOURCE / "asked.yaml").read_text().split("---\n"):
+    for part in (SOURCE / "resources.yaml").read_text().split("---\n"):
         wanted = load_yaml(part.replace("NAME", name))
         plane.create(PATHS[wanted["kind"]], wanted)
 
@@ -258,26 +258,26 @@ def test_operators_reconcile_everything_while_servers_are_killed(
         "prometheus": (PROGRAMS / "prometheus-operator", "--web.listen-address=127.0.0.1:0"),
         "gadgets": ("java", "-cp", f"{JARS}/*", SOURCE / "GadgetOperator.java"),
     }
-    asked = ["first"]
+    requested = ["first"]
     with ExitStack() as running:
         for name, command in commands.items():
             running.enter_context(operator(plane, name, *command))
         request_resources(plane, "first")
-        wait_until_created(plane, asked)
+        wait_until_created(plane, requested)
         started = time.monotonic()
         for number, name in enumerate(KILLED, 1):
-            asked += [f"before-{number}", f"after-{number}"]
-            request_resources(plane, asked[-2])
+            requested += [f"before-{number}", f"after-{number}"]
+            request_resources(plane, requested[-2])
             plane.kill(name)
-            request_resources(plane, asked[-1])
+            request_resources(plane, requested[-1])
             until(f"{name} is started again", lambda: plane.restarts() == number)  # noqa: B023
-        wait_until_created(plane, asked)
+        wait_until_created(plane, requested)
         print(f"{len(KILLED)} kills, all is made after {time.monotonic() - started:.0f} s")
-        until("nobody writes", lambda: is_quiet(plane))
+        until("no more writes", lambda: is_quiet(plane))
     secrets, webhooks = plane.objects("Secret"), plane.objects("ValidatingWebhookConfiguration")
-    for name in asked:
+    for name in requested:
         check_certificate(secrets[f"{name}-tls"], webhooks[name], name)
-    once = {f"{name}-1" for name in asked}
+    once = {f"{name}-1" for name in requested}
     assert set(plane.objects("CertificateRequest")) == once, "a certificate was issued twice"
-    sets = {f"prometheus-{name}" for name in asked}
+    sets = {f"prometheus-{name}" for name in requested}
     assert set(plane.objects("StatefulSet")) == sets

@@ -192,8 +192,8 @@ class MemberProcess:
     def is_healthy(self) -> bool:
         """Whether GET /health reports that the member serves linearizable reads."""
         try:
-            with urllib.request.urlopen(f"http://{self.endpoint}/health", timeout=3) as answer:
-                return b'"health":"true"' in answer.read()
+            with urllib.request.urlopen(f"http://{self.endpoint}/health", timeout=3) as response:
+                return b'"health":"true"' in response.read()
         except (urllib.error.URLError, OSError):
             return False
 

@@ -18,7 +18,7 @@ class FakeUnaryCall:
         self.status: tuple[int, str] | None = None
 
     def reply(self, message: bytes) -> None:
-        assert self.status is None, "answered twice"
+        assert self.status is None, "responded twice"
         self.message = message
         self.status = (0, "")
 
@@ -26,7 +26,7 @@ class FakeUnaryCall:
         return WholeReply(self.reply)
 
     def fail(self, code: int, text: str) -> None:
-        assert self.status is None, "answered twice"
+        assert self.status is None, "responded twice"
         self.status = (code, text)
 
 

@@ -69,8 +69,8 @@ class AgreeingPeers:
 
     def send(self, member: MemberId, channel: Channel, payload: bytes) -> bool:
         self.sent_bytes += len(payload)
-        if channel is Channel.RAFT and (answer := _agreement(wire.decode(payload))) is not None:
-            self._soon(lambda: self.receive(member, Channel.RAFT, wire.encode(answer)))
+        if channel is Channel.RAFT and (response := _agreement(wire.decode(payload))) is not None:
+            self._soon(lambda: self.receive(member, Channel.RAFT, wire.encode(response)))
         return True
 
     def flush(self) -> None:
@@ -314,25 +314,25 @@ class HotPath:
     async def calls(self, path: str, messages: list[bytes]) -> list["Answer"]:
         """Send the calls in one read; return their responses in order."""
         first = self._next_stream
-        answers = self._answers(await self.round(self.requests(path, messages)))
-        return [answers[first + 2 * number] for number in range(len(messages))]
+        responses = self._responses(await self.round(self.requests(path, messages)))
+        return [responses[first + 2 * number] for number in range(len(messages))]
 
-    def _answers(self, data: bytes) -> dict[int, "Answer"]:
-        answers: dict[int, Answer] = {}
+    def _responses(self, data: bytes) -> dict[int, "Answer"]:
+        responses: dict[int, Answer] = {}
         position = 0
         while position < len(data):
             length_kind, _, stream = FRAME_HEAD.unpack_from(data, position)
             start = position + FRAME_HEAD_BYTES
             position = start + (length_kind >> 8)
-            answer = answers.setdefault(stream, Answer())
+            response = responses.setdefault(stream, Answer())
             if length_kind & 0xFF == HEADERS:
-                answer.headers |= {
+                response.headers |= {
                     str(name): str(value)
                     for name, value in self._decoder.decode(data[start:position])
                 }
             elif length_kind & 0xFF == DATA:
-                answer.body += data[start:position]
-        return answers
+                response.body += data[start:position]
+        return responses
 
     async def close(self) -> None:
         """Stop the member, and close its files."""

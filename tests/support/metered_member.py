@@ -56,7 +56,7 @@ class MeteredMember(HotPath):
     async def measure(self, path: str, messages: list[bytes]) -> tuple[list[Answer], Cost]:
         """Send the calls in one read. The client reads immediately, and discards the bodies."""
         first, requests = self._next_stream, self.requests(path, messages)
-        answers = {first + 2 * number: Answer() for number in range(len(messages))}
+        responses = {first + 2 * number: Answer() for number in range(len(messages))}
         cost = Cost()
         self.socket.received.clear()
         self.work.take()
@@ -65,23 +65,23 @@ class MeteredMember(HotPath):
             self.connection.data_received(requests)
             while self._open_streams or self.socket.received:
                 assert self._failure is None, self._failure
-                self._record_step(cost, answers)
+                self._record_step(cost, responses)
                 self.scheduler.end_round()
                 await asyncio.sleep(0)
             await asyncio.sleep(0)  # writes the last responses
-            self._record_step(cost, answers)
+            self._record_step(cost, responses)
             cost.memory_bytes = tracemalloc.get_traced_memory()[1]
         finally:
             tracemalloc.stop()
-        return list(answers.values()), cost
+        return list(responses.values()), cost
 
-    def _record_step(self, cost: Cost, answers: dict[int, Answer]) -> None:
+    def _record_step(self, cost: Cost, responses: dict[int, Answer]) -> None:
         done = self.work.take()
         work = done.records + done.value_bytes // KIB
         cost.work += work
         cost.longest_step = max(cost.longest_step, work)
-        for stream, part in self._answers(bytes(self.socket.received)).items():
-            if stream in answers:
-                answers[stream].headers |= part.headers
+        for stream, part in self._responses(bytes(self.socket.received)).items():
+            if stream in responses:
+                responses[stream].headers |= part.headers
                 cost.response_bytes += len(part.body)
         self.socket.received.clear()

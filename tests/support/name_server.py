@@ -37,12 +37,12 @@ def _serve(server: socket.socket, records: Mapping[str, list[str]]) -> None:
         if not data:
             return
         question = dns.message.from_wire(data)
-        answer = dns.message.make_response(question)
+        response = dns.message.make_response(question)
         (asked,) = question.question
         found = records.get(asked.name.to_text())
         if found is None:
-            answer.set_rcode(dns.rcode.NXDOMAIN)
+            response.set_rcode(dns.rcode.NXDOMAIN)
         else:
             kind = dns.rdatatype.to_text(asked.rdtype)
-            answer.answer.append(dns.rrset.from_text_list(asked.name, 60, "IN", kind, found))
-        server.sendto(answer.to_wire(), client)
+            response.answer.append(dns.rrset.from_text_list(asked.name, 60, "IN", kind, found))
+        server.sendto(response.to_wire(), client)

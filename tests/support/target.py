@@ -316,8 +316,8 @@ class Target:
 
 
 def _gauge(endpoint: str, name: str) -> float | None:
-    with urllib.request.urlopen(f"http://{endpoint}/metrics", timeout=5) as answer:
-        for line in answer.read().decode().splitlines():
+    with urllib.request.urlopen(f"http://{endpoint}/metrics", timeout=5) as response:
+        for line in response.read().decode().splitlines():
             if line.startswith(name + " "):
                 return float(line.rpartition(" ")[2])
     return None

@@ -98,7 +98,7 @@ class ListHistory:
     def changes(
         self, keys: KeyRange, since: int, until: int, revisions_max: int
     ) -> tuple[list[tuple[int, list[Event]]], int]:
-        assert since >= self.compact_revision, "history that is gone was asked for"
+        assert since >= self.compact_revision, "compacted history was requested"
         assert until <= self.revision
         reached = min(until + 1, since + revisions_max)
         self.reads.append((since, reached))

@@ -19,7 +19,7 @@ PUT_TIMEOUT_S = 3.0
 
 
 @dataclass(slots=True)
-class Answers:
+class Outcomes:
     """The outcome of each put, by value."""
 
     acknowledged: dict[bytes, int] = field(default_factory=dict)
@@ -32,7 +32,7 @@ class WritingLoad:
     """A context manager that runs writer threads, each cycling through the members."""
 
     def __init__(self, target: Target, writers: int = 4) -> None:
-        self.answers = Answers()
+        self.answers = Outcomes()
         self._target = target
         self._stopping = threading.Event()
         self._lock = threading.Lock()
@@ -115,7 +115,7 @@ def read_history(target: Target, member: int, until: int) -> list[kv_pb2.Event]:
     return events
 
 
-def check_history(events: list[kv_pb2.Event], answers: Answers) -> None:
+def check_history(events: list[kv_pb2.Event], answers: Outcomes) -> None:
     """Check this module's invariants on one member's history."""
     revision_of: dict[bytes, int] = {}
     last = 0
@@ -132,10 +132,10 @@ def check_history(events: list[kv_pb2.Event], answers: Answers) -> None:
     for value, revision in answers.acknowledged.items():
         assert revision_of[value] == revision, f"{value!r} answered {revision}, is elsewhere"
     invented = revision_of.keys() - answers.acknowledged.keys() - answers.unknown
-    assert not invented, f"values that nobody put: {sorted(invented)[:5]}"
+    assert not invented, f"values that were never put: {sorted(invented)[:5]}"
 
 
-def check_members_agree(target: Target, answers: Answers) -> None:
+def check_members_agree(target: Target, answers: Outcomes) -> None:
     """Check every member's history and that their hashes at one revision are equal."""
     members = range(len(target.endpoints))
     revision = max(target.barrier(member) for member in members)

@@ -21,7 +21,7 @@ while read -r place; do
   esac
 done < <(awk '{print $2}' /proc/mounts | sort -u)
 mount -t proc proc "$whole/proc"
-mount -t sysfs sys "$whole/sys" # it tells of the network in which it is mounted
+mount -t sysfs sys "$whole/sys" # sysfs shows the network namespace that mounts it
 mount --rbind /sys/fs/cgroup "$whole/sys/fs/cgroup"
 mkdir -p "$whole/run/netns"
 mount -t tmpfs networks "$whole/run/netns"

@@ -1,4 +1,4 @@
-// CoreDNS with the plugins that answer from the store, and nothing else: it builds in a minute.
+// CoreDNS with only the plugins that serve records from the store, so that it builds quickly.
 package main
 
 import (

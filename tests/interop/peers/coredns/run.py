@@ -17,7 +17,7 @@ from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
 from tests.support.ports import free_ports
 from tests.support.tls_files import TlsFiles
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 COREFILE = """\
 test:{port} {{
     bind 127.0.0.1
@@ -36,7 +36,7 @@ class Names:
     def __init__(self, port: int) -> None:
         self._resolver = dns.resolver.Resolver(configure=False)
         self._resolver.nameservers, self._resolver.port = ["127.0.0.1"], port
-        self._resolver.lifetime = self._resolver.timeout = PATIENCE_S
+        self._resolver.lifetime = self._resolver.timeout = TIMEOUT_S
 
     def __call__(self, name: str, kind: str = "A") -> list[str]:
         """Return the sorted records for a name; empty if the name does not exist."""
@@ -70,7 +70,7 @@ def coredns(program: str, endpoints: Sequence[str], options: Mapping[str, str]) 
         process = subprocess.Popen([program, "-conf", str(corefile)], stdout=subprocess.DEVNULL)
         try:
             names = Names(port)
-            wait_until(names.is_responding, PATIENCE_S, "CoreDNS does not answer")
+            wait_until(names.is_responding, TIMEOUT_S, "CoreDNS does not respond")
             yield names
         finally:
             process.kill()
@@ -143,10 +143,10 @@ def main() -> None:
                     client.put("/skydns/test/web", '{"host": "10.0.0.1"}')
                     for member in store.members:
                         member.kill()
-                        wait_until(lambda: names("web") == ["10.0.0.1"], PATIENCE_S, "no answer")
+                        wait_until(lambda: names("web") == ["10.0.0.1"], TIMEOUT_S, "no response")
                         member.start()
                         store.wait_until_healthy()
-                    print("and are answered while any member is down", flush=True)
+                    print("and resolve while any member is down", flush=True)
                     client.delete("/skydns/test/web")
                 with coredns(program, secured, options) as names:
                     follow(names, client)

@@ -1,5 +1,5 @@
-// A test of a controller as its author writes it: envtest starts the programs that
-// KUBEBUILDER_ASSETS names, installs a custom kind and a webhook, and a manager reconciles.
+// A typical controller test: envtest starts the binaries in KUBEBUILDER_ASSETS and installs a
+// CRD and a webhook, and a manager reconciles.
 package main
 
 import (
@@ -28,7 +28,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 )
 
-const patience = 20 * time.Second
+const timeout = 20 * time.Second
 
 var kind = schema.GroupVersionKind{Group: "interop.kvstore.test", Version: "v1", Kind: "Greeting"}
 
@@ -80,7 +80,7 @@ func run() (failure error) {
 	return listedByKubectl(environment)
 }
 
-// A webhook adds the words, the reconciler writes the text.
+// The webhook sets a default, and the reconciler writes the status.
 func reconciled(ctx context.Context, config *rest.Config) error {
 	api, err := client.New(config, client.Options{})
 	if err != nil {
@@ -90,8 +90,8 @@ func reconciled(ctx context.Context, config *rest.Config) error {
 	greeting.SetNamespace("default")
 	greeting.SetName("first")
 	greeting.Object["spec"] = map[string]any{"to": "World"}
-	// The webhook's server begins to listen with the manager.
-	err = wait.PollUntilContextTimeout(ctx, 50*time.Millisecond, patience, true,
+	// The webhook's server starts listening with the manager.
+	err = wait.PollUntilContextTimeout(ctx, 50*time.Millisecond, timeout, true,
 		func(ctx context.Context) (bool, error) {
 			err := api.Create(ctx, greeting)
 			if apierrors.IsInternalError(err) {
@@ -103,7 +103,7 @@ func reconciled(ctx context.Context, config *rest.Config) error {
 		return fmt.Errorf("create: %w", err)
 	}
 	text := ""
-	err = wait.PollUntilContextTimeout(ctx, 20*time.Millisecond, patience, true,
+	err = wait.PollUntilContextTimeout(ctx, 20*time.Millisecond, timeout, true,
 		func(ctx context.Context) (bool, error) {
 			err := api.Get(ctx, client.ObjectKeyFromObject(greeting), greeting)
 			text, _, _ = unstructured.NestedString(greeting.Object, "status", "text")
@@ -118,7 +118,7 @@ func reconciled(ctx context.Context, config *rest.Config) error {
 	return nil
 }
 
-// A user that envtest adds has no rights but those that it is given.
+// A user that envtest adds has only the permissions that it is granted.
 func limited(ctx context.Context, environment *envtest.Environment) error {
 	user, err := environment.AddUser(envtest.User{Name: "guest", Groups: []string{"guests"}}, nil)
 	if err != nil {
@@ -129,7 +129,7 @@ func limited(ctx context.Context, environment *envtest.Environment) error {
 		return err
 	}
 	if err := api.List(ctx, &corev1.SecretList{}); !apierrors.IsForbidden(err) {
-		return fmt.Errorf("a guest who lists secrets is told: %v", err)
+		return fmt.Errorf("a guest who lists secrets gets: %v", err)
 	}
 	return nil
 }

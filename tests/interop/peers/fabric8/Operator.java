@@ -17,7 +17,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 
-/** What an operator in Java does: it watches, follows a custom kind by an informer, and writes its status. */
+/** A Java operator: it watches, runs an informer on a custom resource, and writes its status. */
 public final class Operator {
     private static final BlockingQueue<String> told = new LinkedBlockingQueue<>();
 

@@ -23,7 +23,7 @@ def problems(result: dict[str, Any]) -> list[str]:
     found = [f"{name}: {text or 'not validated'}" for name, text in verdicts if text != "Success"]
     found += [f"{member} ended by itself" for member in result["ended"]]
     controls = result["controls"].items()
-    found += [f"a planted {name} was missed" for name, is_reported in controls if not is_reported]
+    found += [f"an injected {name} was missed" for name, is_reported in controls if not is_reported]
     if result["succeeded"] < SUCCEEDED_MIN:
         found.append("too few requests succeeded")
     return found
@@ -68,7 +68,7 @@ def main() -> int:
             if found := problems(result):
                 verdict = f"**{'; '.join(found)}**"
             else:
-                reported = [f"a planted {name} was reported" for name in result["controls"]]
+                reported = [f"an injected {name} was reported" for name in result["controls"]]
                 verdict = "; ".join(["passed", *reported])
                 totals["passed"] += 1
                 shutil.rmtree(logs / str(seed))

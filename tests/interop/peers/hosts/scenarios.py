@@ -204,7 +204,7 @@ def _large_puts(count: int, in_flight: int, megabits: int, members: int = 3) -> 
             cluster.machines.limit_sending(host, megabits)
         return _put_values(cluster, count, 1_000_000, in_flight)
 
-    title = f"{count} puts of 1 MB, {in_flight} at once, {megabits} Mbit/s"
+    title = f"{count} puts of 1 MB, {in_flight} in flight, {megabits} Mbit/s"
     return Scenario(title, fault, (no_election,), members=members, interval_ms=200)
 
 
@@ -226,10 +226,10 @@ SCENARIOS = {
     "follower-vanishes": Scenario(
         "follower black-holed from all", _drop(_both_ways(FOLLOWER, [1, 2, CLIENT])), UNDISTURBED
     ),
-    "leader-deaf": Scenario("one way: leader hears nothing", _drop([(2, 1), (3, 1)]), FAILOVER),
-    "leader-mute": Scenario("one way: leader is not heard", _drop([(1, 2), (1, 3)]), FAILOVER),
+    "leader-deaf": Scenario("one way: leader receives nothing", _drop([(2, 1), (3, 1)]), FAILOVER),
+    "leader-mute": Scenario("one way: leader cannot send", _drop([(1, 2), (1, 3)]), FAILOVER),
     "follower-deaf": Scenario(
-        "one way: follower hears nothing", _drop([(1, 3), (2, 3)]), UNDISTURBED
+        "one way: follower receives nothing", _drop([(1, 3), (2, 3)]), UNDISTURBED
     ),
     "leader-port-dropped": Scenario(
         "leader's peer port dropped",

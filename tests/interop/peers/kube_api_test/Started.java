@@ -7,7 +7,7 @@ import io.fabric8.kubernetes.client.KubernetesClient;
 import io.fabric8.kubernetes.client.KubernetesClientBuilder;
 import java.util.Map;
 
-/** What `@EnableKubeAPIServer` does around a test: it starts the programs, and the test talks to them. */
+/** Starts the binaries as `@EnableKubeAPIServer` does for a test, and sends requests to them. */
 public final class Started {
     public static void main(String[] arguments) {
         KubeAPIServer server =

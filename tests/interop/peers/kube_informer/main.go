@@ -1,4 +1,4 @@
-// An informer of client-go over 10,000 objects, whose connections are cut and whose past is compacted.
+// A client-go informer on 10,000 objects, with dropped connections and compactions.
 //
 // Usage: kube_informer API_SERVER_URL COMPACT_COMMAND...
 // The command is run with a revision as its last argument. Prints what was seen; exits with 1 and
@@ -34,7 +34,7 @@ const (
 	cuts      = 5
 )
 
-// proxy carries the informer's connections, and can cut them.
+// proxy forwards the informer's connections, and can drop them.
 type proxy struct {
 	target   string
 	listener net.Listener
@@ -121,7 +121,7 @@ func (r *record) handlers() cache.ResourceEventHandlerFuncs {
 			r.mutex.Lock()
 			defer r.mutex.Unlock()
 			if old.(*corev1.ConfigMap).ResourceVersion == obj.(*corev1.ConfigMap).ResourceVersion {
-				return // a relist tells what is known already
+				return // a relist repeats known objects
 			}
 			r.updates++
 			r.saw(obj.(*corev1.ConfigMap), "update")
@@ -189,7 +189,7 @@ func main() {
 	await("every update", func() bool { _, updates, _ := seen.counts(); return updates == changes })
 	settle(seen, changes, "updates while connections were cut")
 
-	// Nobody is connected while others write and the store forgets: the informer lists again.
+	// Writes and a compaction happen while the informer is disconnected, so it must relist.
 	way.refusing.Store(true)
 	way.cut()
 	inParallel(changes, func(i int) { update(direct, i, "second") })
@@ -211,7 +211,7 @@ func main() {
 		adds, updates, deletes, cuts+1)
 }
 
-// settle gives what should not come some time to come.
+// settle waits briefly, so that unexpected events have time to arrive.
 func settle(seen *record, wanted int, what string) {
 	time.Sleep(2 * time.Second)
 	if _, updates, _ := seen.counts(); updates != wanted {

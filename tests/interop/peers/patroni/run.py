@@ -20,7 +20,7 @@ from tests.support.cluster_process import KVSTORED, ClusterProcess, wait_until
 from tests.support.ports import free_ports
 
 PACKAGES = ("patroni[etcd3]==4.1.5", "psycopg[binary]>=3.2")
-PATIENCE_S = 180.0
+TIMEOUT_S = 180.0
 """The timeout for steps that take Patroni a few seconds on an idle machine."""
 ROWS_MORE = 20
 """The number of rows to commit in each state before the next step."""
@@ -67,8 +67,8 @@ class Server:
         try:
             with urllib.request.urlopen(
                 f"http://127.0.0.1:{self.rest_port}/patroni", timeout=5
-            ) as answer:
-                said = json.load(answer)
+            ) as response:
+                said = json.load(response)
         except (urllib.error.URLError, OSError, ValueError):
             return None
         return said["role"] if said["state"] in {"running", "streaming"} else None
@@ -115,7 +115,7 @@ class Rows:
     def more(self) -> None:
         """Wait until more rows are committed, which shows that a primary accepts writes."""
         enough = len(self.committed()) + ROWS_MORE
-        wait_until(lambda: len(self.committed()) >= enough, PATIENCE_S, "no rows are committed")
+        wait_until(lambda: len(self.committed()) >= enough, TIMEOUT_S, "no rows are committed")
 
     def check(self) -> int:
         """Check that no committed row is lost, and return their number."""
@@ -189,14 +189,14 @@ def scenario(
                 primary is None or primary.role() == "primary"
             )
 
-        wait_until(is_settled, PATIENCE_S, f"{what}: not one primary and one replica", poll_s=0.5)
+        wait_until(is_settled, TIMEOUT_S, f"{what}: not one primary and one replica", poll_s=0.5)
         rows.more()
         print(f"{what}: {rows.check()} rows", flush=True)
         return next(server for server in servers if server.role() == "primary")
 
     second.start()
     settled("bootstrap", first)
-    wait_until(lambda: is_synchronous(first), PATIENCE_S, "no synchronous replica", poll_s=0.5)
+    wait_until(lambda: is_synchronous(first), TIMEOUT_S, "no synchronous replica", poll_s=0.5)
     step = ["switchover", "--leader", first.name, "--candidate", second.name, "--force", "interop"]
     subprocess.run([*control, *step], check=True, stdin=subprocess.DEVNULL)
     primary = settled("switchover", second)
@@ -206,10 +206,10 @@ def scenario(
         settled(f"{member.name} of the store killed", primary)
         member.start()
         store.wait_until_healthy()
-    wait_until(lambda: is_synchronous(primary), PATIENCE_S, "no synchronous replica", poll_s=0.5)
+    wait_until(lambda: is_synchronous(primary), TIMEOUT_S, "no synchronous replica", poll_s=0.5)
     (other,) = (server for server in servers if server is not primary)
     primary.lose()
-    wait_until(lambda: other.role() == "primary", PATIENCE_S, "nobody took over", poll_s=0.5)
+    wait_until(lambda: other.role() == "primary", TIMEOUT_S, "no failover happened", poll_s=0.5)
     rows.more()
     print(f"the primary killed: {rows.check()} rows", flush=True)
     primary.start()
@@ -220,8 +220,8 @@ def is_synchronous(primary: Server) -> bool:
     """Whether the replica has everything that the primary acknowledged."""
     with urllib.request.urlopen(
         f"http://127.0.0.1:{primary.rest_port}/cluster", timeout=10
-    ) as answer:
-        return any(member["role"] == "sync_standby" for member in json.load(answer)["members"])
+    ) as response:
+        return any(member["role"] == "sync_standby" for member in json.load(response)["members"])
 
 
 def programs_of_postgresql() -> Path | None:
@@ -290,7 +290,7 @@ def run(directory: Path, environment: Environment, programs: Path, user: str | N
             servers.append(Server(name, place, file, port, rest_port, command, user))
         stack.enter_context(running(servers))
         servers[0].start()
-        wait_until(lambda: servers[0].role() == "primary", PATIENCE_S, "no bootstrap", poll_s=0.5)
+        wait_until(lambda: servers[0].role() == "primary", TIMEOUT_S, "no bootstrap", poll_s=0.5)
         reach = " ".join(
             (
                 "host=127.0.0.1,127.0.0.1",

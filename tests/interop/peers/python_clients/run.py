@@ -121,8 +121,8 @@ def cluster(server: Sequence[str], directory: Path) -> Iterator[None]:
 def is_healthy(port: int) -> bool:
     """Whether a member serves reads."""
     try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/health", timeout=3) as answer:
-            return b'"health":"true"' in answer.read()
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/health", timeout=3) as response:
+            return b'"health":"true"' in response.read()
     except (urllib.error.URLError, OSError):
         return False
 

@@ -42,7 +42,7 @@ type checkResult struct {
 	Snapshots int `json:"snapshots"`
 	// Each is "Success", or what is wrong.
 	Verdicts map[string]string `json:"verdicts"`
-	// For each planted error, whether the validation reported it.
+	// For each injected error, whether the validation reported it.
 	Controls map[string]bool `json:"controls"`
 }
 
@@ -68,7 +68,7 @@ func check(args []string) {
 	compactEvery := flags.Duration("compact-every", 200*time.Millisecond, "between compactions")
 	defragmentEvery := flags.Duration("defragment-every", 0, "between defragmentations; 0: never")
 	searchTimeout := flags.Duration("search-timeout", 5*time.Minute, "for finding a linearization")
-	withControls := flags.Bool("controls", false, "also validate the history with planted errors")
+	withControls := flags.Bool("controls", false, "also validate the history with injected errors")
 	historyFile := flags.String("history", "history.json", "where a history that fails is saved")
 	flags.Parse(args)
 	if mixes[*mixName] == nil {
@@ -170,7 +170,7 @@ func (w workload) sendTraffic(ctx context.Context) {
 	group.Wait()
 }
 
-// defragment asks the members in turn. Errors are expected: members are being killed and cut off.
+// defragment defragments each member. Errors are expected: members are being killed and cut off.
 func (w workload) defragment(finish <-chan struct{}) {
 	c := connect(w.endpoints...)
 	defer c.Close()

@@ -5,8 +5,8 @@ import (
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 )
 
-// Controls plant an error in a correct history: a validation that passes everything proves nothing.
-// Each returns whether it found a place for its error.
+// Controls inject an error into a valid history: a validation that passes everything proves nothing.
+// Each returns whether its error was applicable.
 
 // loseEvent removes the events of a response from the middle of a watch.
 func loseEvent(reports []report.ClientReport) bool {

@@ -1,8 +1,8 @@
 // cert-manager's controllers and its cainjector in one process, built from its public packages.
 //
-// Its own main programs are not in the module that the Go module proxy has. This one runs what they
-// run, with their leader election and their defaults, but for ACME, Vault and Venafi, which need
-// servers elsewhere.
+// Its own main packages are not in the published Go module. This runs the same controllers, with
+// the same leader election and defaults, except for ACME, Vault and Venafi, which need external
+// servers.
 package main
 
 import (
@@ -133,7 +133,7 @@ func lead(ctx context.Context, factory *controller.ContextFactory, shared *contr
 	<-ctx.Done()
 }
 
-// runInjector writes the authorities of certificates into webhooks, kinds and API services.
+// runInjector injects CA bundles into webhooks, CRDs and API services.
 func runInjector(ctx context.Context) error {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{

@@ -1,4 +1,4 @@
-# What each operator is asked for, again and again, with other words for NAME.
+# The custom resources for each operator, created repeatedly with different values of NAME.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata: {name: NAME}
