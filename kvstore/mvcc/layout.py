@@ -54,8 +54,6 @@ _DIRECTORY_RECORD: Final = struct.Struct(">BQ")
 _DIRECTORY_BYTES: Final = 8
 _FIRST_DIRECTORY: Final = 1
 
-_SHORT, _LONG = b"\x00", b"\x01"
-
 
 class HeadLocation(NamedTuple):
     """The tree and the tree key at which a key's head is stored."""
@@ -189,15 +187,6 @@ def _open_level(txn: Reader, prefix: bytes, depth: int, start: bytes, end: bytes
         tree_end = prefix + end[below] + b"\x00"
     tree = Tree.LONG_KEYS if prefix else KEYS
     return _Level(txn.scan(tree, prefix + start[below], tree_end), len(prefix), depth, start, end)
-
-
-def address(txn: Reader, key: bytes) -> bytes:
-    """Return a bounded-length identifier for `key`, valid for as long as the key is stored."""
-    if len(key) < CHUNK_BYTES:
-        return _SHORT + key
-    place = find_location(txn, key)
-    assert place is not None, "the address of a key that is not stored"
-    return _LONG + place.key
 
 
 def _next_directory(txn: Reader) -> int:

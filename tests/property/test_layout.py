@@ -12,7 +12,6 @@ from kvstore.mvcc.layout import (
     HEAD,
     HEAD_BYTES,
     LIVE,
-    address,
     delete_head,
     get_head,
     put_head,
@@ -79,17 +78,6 @@ def test_deleting_all_keys_leaves_no_directories(keys: list[bytes]) -> None:
     for key in keys:
         delete_head(txn, key)
     assert txn.count(Tree.KEYS) == txn.count(Tree.LONG_KEYS) == 0
-
-
-@given(keys=st.sets(runs(), min_size=1, max_size=8))
-def test_an_address_is_short_and_unique(keys: set[bytes]) -> None:
-    txn = MemoryBackend().begin_write()
-    for key in keys:
-        put_head(txn, key, head_of(key))
-    addresses = {key: address(txn, key) for key in keys}
-    assert len(set(addresses.values())) == len(keys)
-    for found in addresses.values():
-        assert _LEASE_BYTES + len(found) <= _TREE_KEY_BYTES_MAX
 
 
 @pytest.mark.parametrize("size", [100_000, 1_500_000])

@@ -130,8 +130,8 @@ class HubMachine(RuleBasedStateMachine):
         for requests in past:
             self.publish(requests)
         self.open()
-        for spec in first:
-            self.create(0, spec)
+        for request in first:
+            self.create(0, request)
 
     def client(self, number: int) -> Client:
         return self.open_clients[number % len(self.open_clients)]
@@ -177,24 +177,26 @@ class HubMachine(RuleBasedStateMachine):
 
     @rule(number=numbers, several=st.lists(creates, min_size=2, max_size=4))
     def create_several(self, number: int, several: list[Create]) -> None:
-        for spec in several:
-            self.create(number, spec)
+        for request in several:
+            self.create(number, request)
 
-    @rule(number=numbers, spec=creates)
-    def create(self, number: int, spec: Create) -> None:
+    @rule(number=numbers, request=creates)
+    def create(self, number: int, request: Create) -> None:
         client = self.client(number)
-        start = spec.start if spec.is_absolute else max(0, self.history.revision + spec.start)
+        start = (
+            request.start if request.is_absolute else max(0, self.history.revision + request.start)
+        )
         spec = WatchSpec(
-            keys=spec.keys,
+            keys=request.keys,
             start_revision=start,
-            prev_kv=spec.prev_kv,
-            progress_notify=spec.progress_notify,
-            fragment=spec.fragment,
-            no_put=spec.no_put,
-            no_delete=spec.no_delete,
+            prev_kv=request.prev_kv,
+            progress_notify=request.progress_notify,
+            fragment=request.fragment,
+            no_put=request.no_put,
+            no_delete=request.no_delete,
         )
         client.view.requested.append(spec)
-        client.stream.create(spec, WatchId(spec.watch_id))
+        client.stream.create(spec, WatchId(request.watch_id))
         client.process(self.history.compact_revision)
         assert not client.view.requested, "a create gets its response immediately"
 
@@ -259,7 +261,7 @@ class HubMachine(RuleBasedStateMachine):
             before = len(client.sink.messages)
             client.stream.progress()
             all_begun = all(
-                record.spec.start_revision <= self.hub.revision
+                record.request.start_revision <= self.hub.revision
                 for record in client.view.watches.values()
             )
             expected = bool(client.view.watches) and all_begun
