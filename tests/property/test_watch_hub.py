@@ -261,7 +261,7 @@ class HubMachine(RuleBasedStateMachine):
             before = len(client.sink.messages)
             client.stream.progress()
             all_begun = all(
-                record.request.start_revision <= self.hub.revision
+                record.spec.start_revision <= self.hub.revision
                 for record in client.view.watches.values()
             )
             expected = bool(client.view.watches) and all_begun
