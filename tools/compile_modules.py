@@ -33,7 +33,7 @@ MODULES = {
     "backend": "budget file_space footprint lmdb_backend lmdb_txn",
     "base": "histogram",
     "lease": "expiry_queue lessor",
-    "member": "guarded keyspace lease_keeper member node roster",
+    "member": "cluster failures keyspace lease_keeper member node",
     "member/loop": "admission applier commit_announcer forwarding proposals"
     " proposer publisher reads ready syncer",
     "mvcc": "counts key_value layout long_values range read_view revision store write_txn",

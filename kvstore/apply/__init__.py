@@ -18,15 +18,15 @@ Reading order: `command`, `state_machine`, `operations`, `txn`, `reply`.
 """
 
 from kvstore.apply.reply import Outcome, PutReplies, Reply, joined
-from kvstore.apply.state_machine import AppliedTurn, StateMachine, Turn, attributes_operation
+from kvstore.apply.state_machine import ApplyResult, ApplyTxn, StateMachine, attributes_operation
 
 __all__ = [
-    "AppliedTurn",
+    "ApplyResult",
+    "ApplyTxn",
     "Outcome",
     "PutReplies",
     "Reply",
     "StateMachine",
-    "Turn",
     "attributes_operation",
     "joined",
 ]

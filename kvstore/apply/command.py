@@ -53,9 +53,9 @@ class OperationKind(IntEnum):
     ALARM = 7
     MEMBER_ATTRIBUTES = 8
     """kvstorepb.MemberAttributes, preceded by the member's id (u64)."""
-    PLAIN_PUT = 9
+    SIMPLE_PUT = 9
     """A put for which `requests.are_simple_puts` holds; see `stored_kind` for long keys."""
-    PLAIN_TXN = 10
+    MAPPED_TXN = 10
     """A transaction preceded by a map of its fields: see `mapped_txn`."""
     LEASE_EXPIRE = 16
     """A revoke that the leader proposes because the lease has expired."""
@@ -119,7 +119,7 @@ def stored_kind(kind: int, payloads: Sequence[bytes]) -> int:
 
     Version 0.1.0 does not accept keys longer than 127 bytes in a simple put.
     """
-    if kind == OperationKind.PLAIN_PUT:
+    if kind == OperationKind.SIMPLE_PUT:
         for raw in payloads:
             if raw[1] >= LENGTH_MORE:
                 return OperationKind.PUT
@@ -188,11 +188,11 @@ def check_batch(encoded: bytes) -> BatchId:
         if kind == OperationKind.AS_USER:
             for payload in payloads:
                 _check_as_user(payload)
-        if kind == OperationKind.PLAIN_PUT and not (
+        if kind == OperationKind.SIMPLE_PUT and not (
             are_simple_puts(payloads) and stored_kind(kind, payloads) == kind
         ):
             raise ValueError("malformed simple put")
-        if kind == OperationKind.PLAIN_TXN and mapped_txns(map(without_map, payloads)) != payloads:
+        if kind == OperationKind.MAPPED_TXN and mapped_txns(map(without_map, payloads)) != payloads:
             raise ValueError("transaction does not match its map")
     return batch_id
 

@@ -45,7 +45,7 @@ class Demand:
         """Keys put with `ignore_value` whose values are not yet included in `size`."""
         self._ranges: list[KeyRange] = []
         self._leases: list[LeaseId] = []
-        if kind == OperationKind.PLAIN_PUT:
+        if kind == OperationKind.SIMPLE_PUT:
             self.changes, self.adds_data = len(payloads), True
             return
         for payload in payloads:
@@ -99,13 +99,13 @@ class Demand:
     def _add(self, kind: int, payload: bytes) -> None:
         if kind == OperationKind.AS_USER:
             _, kind, payload = decode_as_user(payload)
-        if kind in (OperationKind.PUT, OperationKind.PLAIN_PUT):
+        if kind in (OperationKind.PUT, OperationKind.SIMPLE_PUT):
             self._add_put(rpc_pb2.PutRequest.FromString(payload))
         elif kind == OperationKind.DELETE_RANGE:
             self._add_delete(rpc_pb2.DeleteRangeRequest.FromString(payload))
         elif kind == OperationKind.TXN:
             self._add_txn(decode_txn(payload))
-        elif kind == OperationKind.PLAIN_TXN:
+        elif kind == OperationKind.MAPPED_TXN:
             self._add_txn(decode_txn(without_map(payload)))
         else:
             self.changes += 1

@@ -1,4 +1,4 @@
-"""The legacy `PLAIN_TXN` operation of version 0.1.0: a transaction preceded by a map.
+"""The legacy `MAPPED_TXN` operation of version 0.1.0: a transaction preceded by a map.
 
 The map holds the offsets of the transaction's parts. Only one shape has a map: a `Compare` of one
 key, a `success` branch with one simple put, and a `failure` branch that is empty or reads one key.

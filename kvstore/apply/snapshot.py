@@ -54,7 +54,7 @@ class CorruptSnapshot(ProtocolError):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SnapshotHead:
+class SnapshotHeader:
     """The snapshot header, which identifies the state that the snapshot holds."""
 
     cluster_id: ClusterId
@@ -66,15 +66,15 @@ class SnapshotHead:
     """The encoded membership at `index`, not a newer one."""
 
 
-def head_of(txn: ReadTxn, cluster_id: ClusterId, membership: bytes) -> SnapshotHead:
+def head_of(txn: ReadTxn, cluster_id: ClusterId, membership: bytes) -> SnapshotHeader:
     """Return the header of a snapshot taken from `txn`."""
     applied = meta.applied(txn)
-    return SnapshotHead(
+    return SnapshotHeader(
         cluster_id=cluster_id, index=applied.index, term=applied.term, membership=membership
     )
 
 
-def snapshot_chunks(txn: ReadTxn, head: SnapshotHead, *, chunk_bytes_max: int) -> Iterator[bytes]:
+def snapshot_chunks(txn: ReadTxn, head: SnapshotHeader, *, chunk_bytes_max: int) -> Iterator[bytes]:
     """Yield a snapshot of everything that `txn` sees; the caller closes `txn` afterwards.
 
     Only the header chunk (membership and tree names) may exceed `chunk_bytes_max`.
@@ -135,7 +135,7 @@ class SnapshotBuilder:
         self._cluster_id = cluster_id
         self._value_bytes_max = value_bytes_max
         self._crc = 0
-        self._head: SnapshotHead | None = None
+        self._head: SnapshotHeader | None = None
         self._missing: list[tuple[Tree, int]] = []
         """The remaining non-empty trees in order, each with its number of missing items."""
         self._last_key = b""
@@ -148,7 +148,7 @@ class SnapshotBuilder:
         self._is_complete = False
 
     @property
-    def head(self) -> SnapshotHead | None:
+    def head(self) -> SnapshotHeader | None:
         """The snapshot header, once the first chunk has arrived."""
         return self._head
 
@@ -162,7 +162,7 @@ class SnapshotBuilder:
         """The CRC of all chunks so far."""
         return self._crc
 
-    def require_complete(self) -> SnapshotHead:
+    def require_complete(self) -> SnapshotHeader:
         """Return the header of the complete snapshot.
 
         Raises:
@@ -292,7 +292,7 @@ def _seal(kind: int, body: bytes, previous: int) -> tuple[bytes, int]:
     return _CHUNK.pack(kind, crc) + body, crc
 
 
-def _encode_header(txn: ReadTxn, head: SnapshotHead) -> bytes:
+def _encode_header(txn: ReadTxn, head: SnapshotHeader) -> bytes:
     parts = [
         _HEADER.pack(
             _MAGIC,
@@ -310,7 +310,7 @@ def _encode_header(txn: ReadTxn, head: SnapshotHead) -> bytes:
     return b"".join(parts)
 
 
-def _decode_header(body: bytes) -> tuple[SnapshotHead, list[tuple[Tree, int]]]:
+def _decode_header(body: bytes) -> tuple[SnapshotHeader, list[tuple[Tree, int]]]:
     """Return the header, and the number of items in each non-empty tree."""
     if len(body) < _HEADER.size or not body.startswith(_MAGIC):
         raise CorruptSnapshot("not a snapshot")
@@ -318,7 +318,7 @@ def _decode_header(body: bytes) -> tuple[SnapshotHead, list[tuple[Tree, int]]]:
     if version != FORMAT_VERSION:
         raise CorruptSnapshot(f"format version {version}; this version reads {FORMAT_VERSION}")
     offset = _HEADER.size + membership_bytes
-    head = SnapshotHead(
+    head = SnapshotHeader(
         cluster_id=ClusterId(cluster),
         index=LogIndex(index),
         term=Term(term),

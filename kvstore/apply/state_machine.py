@@ -41,7 +41,7 @@ _AS_USER: Final = int(OperationKind.AS_USER)
 
 
 @dataclass(slots=True)
-class AppliedTurn:
+class ApplyResult:
     """The results of one apply transaction, for clients and watchers."""
 
     batches: list[tuple[BatchId, list[Sequence[Outcome]]]] = field(default_factory=list)
@@ -77,14 +77,14 @@ class StateMachine:
         assert copy.applied == self.applied, f"copy at {copy.applied}, not {self.applied}"
         self.backend, self.store = copy.backend, copy.store
 
-    def begin_turn(
+    def begin_apply(
         self,
         entry_bytes: int,
         changes: int,
         *,
         is_short: bool = False,
         is_awaited: Callable[[BatchId], bool] = lambda _: True,
-    ) -> "Turn":
+    ) -> "ApplyTxn":
         """Begin an apply transaction for entries of the given size and number of changes.
 
         With `is_short`, the transaction commits before any other read, and `changes` is an upper
@@ -95,11 +95,11 @@ class StateMachine:
         Raises:
             StorageFull: the disk cannot hold the changes; nothing was written.
         """
-        self.backend.reserve(entry_bytes, changes, is_promised=True)
-        return Turn(self, is_short=is_short, is_awaited=is_awaited)
+        self.backend.reserve(entry_bytes, changes, may_use_reserve=True)
+        return ApplyTxn(self, is_short=is_short, is_awaited=is_awaited)
 
 
-class Turn:
+class ApplyTxn:
     """An apply transaction: applies consecutive entries in one backend transaction.
 
     `apply` is a generator. Long requests yield between slices, and other code may read, but not
@@ -119,7 +119,7 @@ class Turn:
             if machine.has_fast_paths
             else None
         )
-        self._result = AppliedTurn()
+        self._result = ApplyResult()
         self._applied = machine.applied
         # Handler tables, built on first use because the batch path does not need them. `commit`
         # drops them: they form a reference cycle, which would keep the transaction's data alive
@@ -161,7 +161,7 @@ class Turn:
             if self._machine.attributes.pop(member, None) is not None:
                 self._txn.delete(Tree.MEMBERS, _MEMBER_ID.pack(member))
 
-    def commit(self) -> AppliedTurn:
+    def commit(self) -> ApplyResult:
         """Commit the transaction, and return its results."""
         machine, result = self._machine, self._result
         meta.set_applied(self._txn, self._applied)
@@ -299,9 +299,9 @@ class Turn:
 
 def _general_form(kind: int, payload: bytes) -> tuple[int, bytes]:
     """Convert a simple put or a mapped transaction to an ordinary `PUT` or `TXN`."""
-    if kind == OperationKind.PLAIN_PUT:
+    if kind == OperationKind.SIMPLE_PUT:
         return OperationKind.PUT, payload
-    if kind == OperationKind.PLAIN_TXN:
+    if kind == OperationKind.MAPPED_TXN:
         return OperationKind.TXN, without_map(payload)
     return kind, payload
 

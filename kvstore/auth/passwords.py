@@ -43,7 +43,7 @@ def matches(password: str, stored: bytes) -> bool:
         return False
 
 
-class ProvenPasswords:
+class VerifiedPasswords:
     """A cache of verified passwords, so that a repeated login does not need bcrypt.
 
     Only HMAC digests are kept, in memory. Each is keyed with the bcrypt hash that the password

@@ -123,7 +123,7 @@ class Backend(Protocol):
         """
         ...
 
-    def look(self) -> ReadTxn:
+    def peek(self) -> ReadTxn:
         """Return a transient view of all commits, valid until the next short write begins."""
         ...
 
@@ -148,7 +148,7 @@ class Backend(Protocol):
         ...
 
     def reserve(
-        self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
+        self, upcoming_bytes: int, changes: int, *, removals: int = 0, may_use_reserve: bool = False
     ) -> None:
         """Reserve disk space so that the next transaction cannot run out of it.
 

@@ -90,7 +90,11 @@ class Budget:
         return footprint.estimate(self._paths[work], self._page_bytes, size, changes, deletes)
 
     def reserve(
-        self, txn: "lmdb.Transaction[bytes] | None", upcoming: Pages, *, is_promised: bool = False
+        self,
+        txn: "lmdb.Transaction[bytes] | None",
+        upcoming: Pages,
+        *,
+        may_use_reserve: bool = False,
     ) -> None:
         """Reserve space for `upcoming` and for the open transaction `txn`.
 
@@ -102,7 +106,7 @@ class Budget:
             return
         if txn is not None:
             self._measure(txn)
-        self._require(_sum(self._taken, upcoming), 0 if is_promised else self._reserve_bytes)
+        self._require(_sum(self._taken, upcoming), 0 if may_use_reserve else self._reserve_bytes)
 
     def take_reserved(self) -> None:
         """Count the last reservation as used by the open transaction, until it is measured."""

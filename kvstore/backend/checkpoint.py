@@ -38,8 +38,8 @@ from kvstore.backend.lmdb_file import (
 )
 from kvstore.base import failpoint, system_calls
 from kvstore.base.clock import SystemClock
-from kvstore.base.errors import CorruptKeyspace, MemberFailed, RoomLost
-from kvstore.base.full_disk import MAKE_SPACE, is_full, refusing_full
+from kvstore.base.errors import CorruptKeyspace, DiskSpaceLost, MemberFailed
+from kvstore.base.full_disk import MAKE_SPACE, is_full, translate_disk_full
 from kvstore.base.write_back import sync_in_steps, write_back
 
 CHECKPOINT_FILE = "checkpoint"
@@ -137,7 +137,7 @@ class Checkpointer:
             _write_durably(self.directory / FAILED_FILE, self._failure.encode())
         except OSError as second:
             self._failure += f" (and it could not be recorded: {second})"
-        return RoomLost(self._failure) if is_full(error) else MemberFailed(self._failure)
+        return DiskSpaceLost(self._failure) if is_full(error) else MemberFailed(self._failure)
 
     def _fill_up(self, meta: Meta) -> None:
         """Extend the data file to cover its last page.
@@ -181,7 +181,7 @@ class PinnedCheckpoint:
             meta = parse_meta(self._page, number=self._slot)
             sync_in_steps(owner.data_file, meta.page_bytes * (meta.last_page + 1), SystemClock())
             failpoint.hit("checkpoint_before_save")
-            with refusing_full():
+            with translate_disk_full():
                 _replace(owner.directory / CHECKPOINT_FILE, _encode_checkpoint(self._page))
             _sync_directory(owner.directory)
             failpoint.hit("checkpoint_after_save")
@@ -274,7 +274,7 @@ def _rewind(data_file: Path, saved: bytes) -> None:
             page = _PAGE_NUMBER.pack(number) + saved[_PAGE_NUMBER.size :]
             offset = number * meta.page_bytes
             if os.pread(file.fileno(), meta.page_bytes, offset) != page:
-                with refusing_full(f"{data_file}: {MAKE_SPACE}"):
+                with translate_disk_full(f"{data_file}: {MAKE_SPACE}"):
                     os.pwrite(file.fileno(), page, offset)
 
 

@@ -20,7 +20,7 @@ from struct import Struct
 from typing import BinaryIO, Final
 
 from kvstore.base import system_calls
-from kvstore.base.full_disk import refusing_full
+from kvstore.base.full_disk import translate_disk_full
 from kvstore.base.limits import MIB
 from kvstore.base.write_back import c_library, write_back
 
@@ -153,7 +153,7 @@ def free_bytes(descriptor: int) -> int:
 
 def _raise(number: int) -> None:
     if number:
-        with refusing_full():
+        with translate_disk_full():
             raise OSError(number, os.strerror(number))
 
 

@@ -31,8 +31,8 @@ from kvstore.backend.lmdb_file import DATA_FILE, read_metas
 from kvstore.backend.lmdb_txn import LmdbReadTxn, LmdbWriteTxn, Trees
 from kvstore.backend.prefetch import prefetch
 from kvstore.backend.schema import Tree
-from kvstore.base.errors import CheckpointPending, MemberFailed, RoomLost, StorageFull
-from kvstore.base.full_disk import FULL, refusing_full
+from kvstore.base.errors import CheckpointPending, DiskSpaceLost, MemberFailed, StorageFull
+from kvstore.base.full_disk import FULL, translate_disk_full
 from kvstore.base.limits import GIB
 
 _ENGINE: Final = 0
@@ -147,7 +147,7 @@ class LmdbBackend:
         self.commit_shared()
         return LmdbReadTxn(self.env.begin(), self._trees)
 
-    def look(self) -> LmdbReadTxn:
+    def peek(self) -> LmdbReadTxn:
         """Return a transient view, into the shared transaction if there is one."""
         self._check_usable()
         if self._shared is None:
@@ -197,7 +197,7 @@ class LmdbBackend:
         return checkpoint
 
     def reserve(
-        self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
+        self, upcoming_bytes: int, changes: int, *, removals: int = 0, may_use_reserve: bool = False
     ) -> None:
         """Reserve space for the next transaction, in addition to the open one.
 
@@ -207,9 +207,11 @@ class LmdbBackend:
         """
         budget = self._budget
         self._reserved_bytes, self._reserved_changes = upcoming_bytes, changes + removals
-        if is_promised and budget.awaits_checkpoint(is_under_way=self._checkpointer.is_under_way):
+        if may_use_reserve and budget.awaits_checkpoint(
+            is_under_way=self._checkpointer.is_under_way
+        ):
             raise CheckpointPending("the disk is nearly full")
-        if is_promised and self._writing is None and not self._can_share():
+        if may_use_reserve and self._writing is None and not self._can_share():
             self.commit_shared()  # first: the estimate is capped by the size of the committed trees
         txn = self._shared if self._writing is None else self._engine_txn
         try:
@@ -222,7 +224,7 @@ class LmdbBackend:
                 self._throttle.close()
                 txn = None
             upcoming = budget.estimate(upcoming_bytes, changes, removals=removals)
-            budget.reserve(txn, upcoming, is_promised=is_promised)
+            budget.reserve(txn, upcoming, may_use_reserve=may_use_reserve)
 
     def reserve_written(self) -> None:
         """Reserve space for the changes of the open transaction.
@@ -311,7 +313,7 @@ class LmdbBackend:
             self.env.copy(str(directory), compact=True)
         except lmdb.Error as error:
             raise _refusal(error) from error
-        with refusing_full():
+        with translate_disk_full():
             adopt(directory)
         # LMDB bypasses the page cache for the copy; prefetch it so that it opens quickly.
         with (directory / DATA_FILE).open("rb") as file:
@@ -412,7 +414,7 @@ class LmdbBackend:
         except lmdb.Error as error:
             for view in views:
                 view.close()
-            kind = RoomLost if _is_disk_full_error(error) else MemberFailed
+            kind = DiskSpaceLost if _is_disk_full_error(error) else MemberFailed
             self._failure = kind(f"the keyspace could not be written: {error}")
             raise self._failure from error
         for view in views:

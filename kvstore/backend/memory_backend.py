@@ -259,7 +259,7 @@ class MemoryBackend:
         self.commit_shared()
         return MemoryReadTxn(self._trees)
 
-    def look(self) -> MemoryReadTxn:
+    def peek(self) -> MemoryReadTxn:
         """Return a transient view, valid until the next short write."""
         self._check_usable()
         view = MemoryReadTxn(self._trees)
@@ -286,7 +286,7 @@ class MemoryBackend:
         self.committed = self._trees
 
     def reserve(
-        self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
+        self, upcoming_bytes: int, changes: int, *, removals: int = 0, may_use_reserve: bool = False
     ) -> None:
         """Do nothing: there is no disk."""
 

@@ -48,7 +48,7 @@ def pem_blocks(content: bytes, source: str, *, kind: bytes) -> list[bytes]:
     raise _error(f"{source}: {why}")
 
 
-def identify(
+def load_key_pair(
     context: ssl.SSLContext, *, certificate: bytes, key: bytes, sources: tuple[str, str]
 ) -> None:
     """Load a certificate chain and its key into `context`; `sources` names the two in errors.
@@ -72,7 +72,7 @@ def identify(
             raise _error(f"{sources[0]}, {sources[1]}: {problem}") from problem
 
 
-def identify_by_files(
+def load_key_pair_files(
     context: ssl.SSLContext, certificate: str | PathLike[str], key: str | PathLike[str] | None
 ) -> None:
     """Load a certificate chain and its key from files; without `key`, one file holds both.
@@ -81,7 +81,7 @@ def identify_by_files(
         OSError: a file is unreadable or invalid.
     """
     key = key or certificate
-    identify(
+    load_key_pair(
         context,
         certificate=Path(certificate).read_bytes(),
         key=Path(key).read_bytes(),

@@ -466,7 +466,7 @@ class WalFailed(MemberFailed):
     """A write or sync of the write-ahead log failed; it is never retried."""
 
 
-class RoomLost(MemberFailed):
+class DiskSpaceLost(MemberFailed):
     """The disk ran out of space for a WAL record, although a check had just found enough.
 
     It is unknown how much reached the disk, so the member restarts from its last checkpoint.

@@ -19,7 +19,7 @@ def is_full(error: OSError) -> bool:
 
 
 @contextmanager
-def refusing_full(what: str = "") -> Iterator[None]:
+def translate_disk_full(what: str = "") -> Iterator[None]:
     """Translate out-of-space errors into `StorageFull`. Use only around steps that can be retried.
 
     `what` is prefixed to the system's message.

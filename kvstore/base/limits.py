@@ -28,7 +28,7 @@ class Limits:
     """The longest pause between two parts of a request."""
     idle_http1_timeout_s: float = 3600.0
     """How long an HTTP/1.1 connection may be idle; clients close idle connections sooner."""
-    unread_answer_timeout_s: float = 600.0
+    unread_response_timeout_s: float = 600.0
     """A range or snapshot stream is aborted if its client reads nothing for this long.
 
     Such a stream pins old pages of the backend. Watches have no such timeout.

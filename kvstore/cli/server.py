@@ -14,7 +14,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
-from kvstore.base.errors import MemberFailed, MemberRemoved, RoomLost, StorageFull
+from kvstore.base.errors import DiskSpaceLost, MemberFailed, MemberRemoved, StorageFull
 from kvstore.base.full_disk import is_full
 from kvstore.base.version import ETCD_VERSION
 from kvstore.server.config import parser
@@ -127,7 +127,7 @@ def _serve(config: ServerConfig) -> int:
 
 
 def _failed(problem: MemberFailed | StorageFull | OSError) -> int:
-    if isinstance(problem, RoomLost | StorageFull) or (
+    if isinstance(problem, DiskSpaceLost | StorageFull) or (
         isinstance(problem, OSError) and is_full(problem)
     ):
         logger.error(

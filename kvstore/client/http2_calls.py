@@ -21,7 +21,7 @@ from kvstore.client.endpoints import Endpoint, Metadata
 from kvstore.client.errors import AttemptFailed
 from kvstore.wire.http2 import frames
 from kvstore.wire.http2.errors import ErrorCode
-from kvstore.wire.http2.frames import FRAME_HEAD, FRAME_HEAD_BYTES, Setting
+from kvstore.wire.http2.frames import FRAME_HEADER, FRAME_HEADER_BYTES, Setting
 from kvstore.wire.http2.header_decoder import HeaderDecoder
 from kvstore.wire.http2.header_encoder import Fields, HeaderEncoder, RawField
 
@@ -283,12 +283,12 @@ class Http2Calls:
         """
         data = self._rest + data if self._rest else data
         at, size = 0, len(data)
-        while size - at >= FRAME_HEAD_BYTES:
-            length_and_kind, flags, number = FRAME_HEAD.unpack_from(data, at)
+        while size - at >= FRAME_HEADER_BYTES:
+            length_and_kind, flags, number = FRAME_HEADER.unpack_from(data, at)
             length, kind = length_and_kind >> 8, length_and_kind & 0xFF
             if length > frames.FRAME_BYTES_MAX:
                 raise ProtocolError("not HTTP/2, or frame too large")
-            start = at + FRAME_HEAD_BYTES
+            start = at + FRAME_HEADER_BYTES
             if size < start + length:
                 break
             at = start + length

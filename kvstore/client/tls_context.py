@@ -2,7 +2,7 @@
 
 import ssl
 
-from kvstore.base.certificate_files import identify
+from kvstore.base.certificate_files import load_key_pair
 from kvstore.base.trust import client_context
 from kvstore.client.endpoints import Tls
 
@@ -22,5 +22,5 @@ def tls_context(tls: Tls) -> ssl.SSLContext:
     context.set_alpn_protocols(["h2"])
     if tls.certificate and tls.key:
         sources = ("the certificate", "its key")
-        identify(context, certificate=tls.certificate, key=tls.key, sources=sources)
+        load_key_pair(context, certificate=tls.certificate, key=tls.key, sources=sources)
     return context

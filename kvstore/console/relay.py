@@ -14,7 +14,7 @@ import h11
 
 from kvstore.base.errors import Code
 from kvstore.client.endpoints import Endpoint, Rotation
-from kvstore.member.guarded import request_failed
+from kvstore.member.failures import request_failed
 from kvstore.rpc.gateway.routes import ROUTES
 from kvstore.wire.http import HttpRequest, HttpResponse, Respond
 

@@ -14,8 +14,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from kvstore.base.atomic_file import write_atomically
 from kvstore.base.saved_text import text_of
-from kvstore.base.whole_file import write_whole
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}", re.ASCII)
 _NAME_MAX: Final = 100
@@ -107,7 +107,7 @@ class Contexts:
 
     def _save(self, file: Path, text: str) -> None:
         file.parent.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
-        write_whole(file, text.encode(), is_secret=True)
+        write_atomically(file, text.encode(), is_secret=True)
 
 
 def _local_name(directory: Path) -> str:

@@ -75,7 +75,7 @@ class Settings:
         """Return the TLS context for HTTPS requests to the members."""
         import ssl
 
-        from kvstore.base.certificate_files import identify_by_files
+        from kvstore.base.certificate_files import load_key_pair_files
         from kvstore.base.trust import client_context
 
         context = client_context(file=self.ca_file)
@@ -83,7 +83,7 @@ class Settings:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         if self.certificate_file:
-            identify_by_files(context, self.certificate_file, self.key_file)
+            load_key_pair_files(context, self.certificate_file, self.key_file)
         return context
 
 

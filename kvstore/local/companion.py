@@ -16,7 +16,7 @@ from pathlib import Path
 
 import click
 
-from kvstore.base.whole_file import write_whole
+from kvstore.base.atomic_file import write_atomically
 from kvstore.local import extras
 from kvstore.local.supervision import (
     LIST_FILE,
@@ -232,7 +232,7 @@ def _state(directory: Path) -> dict[str, int]:
 
 
 def _remember(directory: Path, pids: dict[str, int]) -> None:
-    write_whole(directory / STATE_FILE, f"{json.dumps(pids)}\n".encode())
+    write_atomically(directory / STATE_FILE, f"{json.dumps(pids)}\n".encode())
 
 
 def _is_of(directory: Path, pid: int) -> bool:

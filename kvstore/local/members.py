@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from kvstore.base.certificate_files import identify_by_files
+from kvstore.base.atomic_file import write_atomically
+from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.trust import client_context
-from kvstore.base.whole_file import write_whole
 from kvstore.local.removal import Membership, move_aside, query_membership
 from kvstore.local.supervision import SupervisedProcess, command_line, stop_processes
 from kvstore.local.tls_directory import TlsDirectory
@@ -162,7 +162,7 @@ def _connection(member: MemberPlan) -> http.client.HTTPConnection:
         return http.client.HTTPConnection(HOST, member.client_port, timeout=HEALTH_TIMEOUT_S)
     files = TlsDirectory(member.tls_directory).client()
     context = client_context(file=files["cacert"])
-    identify_by_files(context, files["cert"], files["key"])
+    load_key_pair_files(context, files["cert"], files["key"])
     return http.client.HTTPSConnection(
         HOST, member.client_port, timeout=HEALTH_TIMEOUT_S, context=context
     )
@@ -192,7 +192,7 @@ def write_state(state: LocalState) -> None:
     """Write the state file atomically."""
     directory = state.topology.directory
     directory.mkdir(parents=True, exist_ok=True)
-    write_whole(directory / STATE_FILE, f"{state.to_json()}\n".encode())
+    write_atomically(directory / STATE_FILE, f"{state.to_json()}\n".encode())
 
 
 def running_members(state: LocalState) -> dict[str, int]:

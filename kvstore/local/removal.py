@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from kvstore.base.certificate_files import identify_by_files
+from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.trust import client_context
 from kvstore.local.tls_directory import TlsDirectory
 from kvstore.local.topology import MemberPlan
@@ -78,5 +78,5 @@ def _context(member: MemberPlan, address: "PeerAddress") -> ssl.SSLContext | Non
         return None
     files = TlsDirectory(member.tls_directory).client()
     context = client_context(file=files["cacert"])
-    identify_by_files(context, files["cert"], files["key"])
+    load_key_pair_files(context, files["cert"], files["key"])
     return context

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from kvstore.base.whole_file import write_whole
+from kvstore.base.atomic_file import write_atomically
 
 _WAIT_FIRST_S = 1.0
 _WAIT_MAX_S = 10.0
@@ -100,7 +100,7 @@ class ProcessInfo(NamedTuple):
 def write_list(file: Path, children: Mapping[str, SupervisedProcess]) -> None:
     """Write the process list atomically."""
     listed = {name: [one.process.pid, one.restarts] for name, one in children.items()}
-    write_whole(file, f"{json.dumps(listed)}\n".encode())
+    write_atomically(file, f"{json.dumps(listed)}\n".encode())
 
 
 def read_list(file: Path) -> list[ProcessInfo]:

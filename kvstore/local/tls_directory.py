@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import click
 
-from kvstore.base.whole_file import write_whole
+from kvstore.base.atomic_file import write_atomically
 
 CA_NAME = "ca"
 
@@ -119,7 +119,7 @@ class TlsDirectory:
             listed = x509.load_pem_x509_crl(self.crl.read_bytes())
             serials |= {revoked.serial_number for revoked in listed}
         made = revocations(by, sorted(serials), now=now, days=days)
-        write_whole(self.crl, made.public_bytes(Encoding.PEM))
+        write_atomically(self.crl, made.public_bytes(Encoding.PEM))
         return len(serials)
 
     def member_flags(self) -> list[str]:

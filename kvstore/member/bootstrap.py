@@ -19,8 +19,8 @@ from kvstore.base.entropy import Entropy
 from kvstore.base.errors import CorruptKeyspace, WrongDataDirectory
 from kvstore.base.ids import ClusterId, LogIndex, MemberId
 from kvstore.base.limits import Limits
-from kvstore.member.ports import Keyspaces
-from kvstore.member.roster import stored_membership
+from kvstore.member.cluster import stored_membership
+from kvstore.member.interfaces import Keyspaces
 from kvstore.mvcc import meta as keyspace_meta
 from kvstore.raft.consensus import Entry, EntryKind, Membership
 from kvstore.raft.journal import FIRST_INDEX, Applied, Journal
@@ -42,7 +42,7 @@ class Identity:
     member_id: MemberId
     birth: int
     """A random nonzero number, chosen when the directory was created."""
-    founders: str = ""
+    initial_members: str = ""
     """The initial members in `--initial-cluster` syntax, if they came from discovery.
 
     They initialize the log if an earlier start failed before doing so.
@@ -80,7 +80,7 @@ def stored_identity(data_directory: Path) -> Identity | None:
             cluster_id=ClusterId(int(content["cluster_id"], 16)),
             member_id=MemberId(int(content["member_id"], 16)),
             birth=int(content["birth"], 16),
-            founders=str(content.get("founders", "")),
+            initial_members=str(content.get("founders", "")),
             # Version 0.1.0 does not write this field, and must still be able to read the keyspace.
             keyspace_format=int(content.get("keyspace_format", OLDEST_FORMAT_VERSION)),
         )
@@ -103,7 +103,7 @@ def store_identity(data_directory: Path, identity: Identity) -> None:
         "cluster_id": f"{identity.cluster_id:x}",
         "member_id": f"{identity.member_id:x}",
         "birth": f"{identity.birth:x}",
-        "founders": identity.founders,
+        "founders": identity.initial_members,
         "keyspace_format": identity.keyspace_format,
     }
     disk, path = RealDisk(), directory / "identity.json"
@@ -123,12 +123,12 @@ def open_member(  # noqa: PLR0913
     wal_directory: Path,
     *,
     disk: Disk,
-    founders: Membership,
+    initial_members: Membership,
     limits: Limits,
     entropy: Entropy,
     is_alone: bool = False,
 ) -> OpenedMember:
-    """Open or create a member's storage. `founders` is the membership of a new log.
+    """Open or create a member's storage. `initial_members` is the membership of a new log.
 
     `is_alone` is etcd's --force-new-cluster: all other members are removed, and the whole log
     counts as committed.
@@ -143,7 +143,7 @@ def open_member(  # noqa: PLR0913
     )
     if recovered.is_new or recovered.base.index == 0:
         _refuse_orphans(keyspaces)
-        begun = Journal.begin_new(wal, founders, generation=_FIRST_GENERATION)
+        begun = Journal.begin_new(wal, initial_members, generation=_FIRST_GENERATION)
         recovered = replace(begun, failure=recovered.failure, notes=recovered.notes)
     for note in recovered.notes:
         logger.warning("recovered the write-ahead log", extra={"note": note})
@@ -151,7 +151,7 @@ def open_member(  # noqa: PLR0913
     generation = recovered.base.generation
     _remove_other_generations(keyspaces, generation)
     if is_alone:
-        _force_new_cluster(wal, journal, identity.member_id, founders)
+        _force_new_cluster(wal, journal, identity.member_id, initial_members)
     if recovered.failure:
         logger.warning("an earlier run ended with a failed sync", extra={"why": recovered.failure})
     backend = keyspaces.open(generation)
@@ -174,13 +174,13 @@ def open_member(  # noqa: PLR0913
 
 
 def _force_new_cluster(
-    wal: WriteAheadLog, journal: Journal, member: MemberId, founders: Membership
+    wal: WriteAheadLog, journal: Journal, member: MemberId, initial_members: Membership
 ) -> None:
     """Append a membership that has only this member, and bars the others permanently."""
     now = journal.membership
     if now.members == {member} and now.voters:
         return
-    peer_urls = {**founders.peer_urls, **now.peer_urls}
+    peer_urls = {**initial_members.peer_urls, **now.peer_urls}
     alone = Membership(
         voters=frozenset({member}),
         removed=now.removed | now.members - {member},
@@ -194,7 +194,7 @@ def _force_new_cluster(
     )
     journal.append(entry)
     wal.sync()
-    journal.note_durable()
+    journal.refresh_durable_index()
     logger.warning(
         "forcing a new cluster: all other members are removed",
         extra={"removed": [f"{other:x}" for other in sorted(alone.removed)]},

@@ -78,7 +78,7 @@ class Keyspace:
         if self.is_behind:
             self._apply()
         if self._view is None:
-            self._view = self.machine.store.look()
+            self._view = self.machine.store.peek()
         return self._view
 
     def applied_view(self) -> ReadView:
@@ -87,7 +87,7 @@ class Keyspace:
         This is for the watch hub: applying would publish changes to the hub while it reads.
         """
         if self._view is None:
-            self._view = self.machine.store.look()
+            self._view = self.machine.store.peek()
         return self._view
 
     def trees(self) -> ReadTxn:
@@ -95,7 +95,7 @@ class Keyspace:
         if self.is_behind:
             self._apply()
         if self._trees is None:
-            self._trees = self.machine.backend.look()
+            self._trees = self.machine.backend.peek()
         return self._trees
 
     @property

@@ -168,7 +168,7 @@ class LeaseKeeper:
                 if isinstance(ttl_s, NotPrimaryLessor):
                     request.done(ttl_s)
                 else:
-                    self._member.meters.leases_renewed += ttl_s > 0
+                    self._member.metrics.leases_renewed += ttl_s > 0
                     request.done(TimeToLive(ttl_s, ttl_s))
 
             lessor.renew(request.lease, now, renewed)

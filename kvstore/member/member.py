@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from kvstore.apply import AppliedTurn, Outcome, StateMachine
+from kvstore.apply import ApplyResult, Outcome, StateMachine
 from kvstore.base.clock import Clock
 from kvstore.base.errors import (
     ProposalConnectionLost,
@@ -24,8 +24,10 @@ from kvstore.base.errors import (
     TooManyRequests,
 )
 from kvstore.base.ids import MemberId, Term
+from kvstore.member.cluster import ClusterState, stored_membership
 from kvstore.member.config import MemberConfig
-from kvstore.member.guarded import GuardedScheduler, GuardedWorker
+from kvstore.member.failures import FailStopScheduler, FailStopWorker
+from kvstore.member.interfaces import PeerLinks, Scheduler, Worker
 from kvstore.member.keyspace import Keyspace
 from kvstore.member.loop.admission import Admission
 from kvstore.member.loop.applier import Applier
@@ -38,9 +40,7 @@ from kvstore.member.loop.reads import Read, Reads
 from kvstore.member.loop.ready import ReadyPoller
 from kvstore.member.loop.stalls import StallDetector
 from kvstore.member.loop.syncer import Syncer
-from kvstore.member.meters import Meters
-from kvstore.member.ports import PeerLinks, Scheduler, Worker
-from kvstore.member.roster import Roster, stored_membership
+from kvstore.member.metrics import MemberMetrics
 from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost, Entry, Membership
 from kvstore.raft.raft import Raft
@@ -85,7 +85,7 @@ class Member(ConsensusHost):
         self._unapplied_max = config.limits.unapplied_entries_max
         self.incarnation = incarnation
         self.links = links
-        self.scheduler: Scheduler = GuardedScheduler(scheduler, self)
+        self.scheduler: Scheduler = FailStopScheduler(scheduler, self)
         self._wal = wal
         self._stopped = stopped
         self._failure: BaseException | None = None
@@ -94,7 +94,7 @@ class Member(ConsensusHost):
         self._flush_responses = flush_responses
         self.keyspace = Keyspace(machine, self._apply_deferred)
         """All reads of keys, leases, alarms and users go through this."""
-        self.roster = Roster(
+        self.cluster = ClusterState(
             config,
             stored_membership(machine.backend),
             links=links,
@@ -105,15 +105,15 @@ class Member(ConsensusHost):
         self._no_leader_since: float | None = clock.monotonic()
         self._term = Term(0)
         self.leader_changes = 0
-        self.meters = Meters()
+        self.metrics = MemberMetrics()
         self._applier = Applier(
             config.limits.slice_s,
             clock=clock,
             scheduler=self.scheduler,
-            meters=self.meters,
+            metrics=self.metrics,
             is_awaited=self._proposals.is_own,
             applied=self._applied,
-            ended=self.schedule_turn,
+            ended=self.schedule_iteration,
         )
         self.publisher = Publisher(
             clock=clock,
@@ -127,7 +127,7 @@ class Member(ConsensusHost):
         self._snapshot_listeners: list[Callable[[MemberId], None]] = []
         self.consensus = consensus(self)
         self._announcer = CommitAnnouncer(
-            self.consensus, self.roster, links=links, scheduler=self.scheduler
+            self.consensus, self.cluster, links=links, scheduler=self.scheduler
         )
         self._admission = Admission(
             clock, config.limits.request_bytes_max, transfer_leadership=self._on_disk_full
@@ -146,10 +146,10 @@ class Member(ConsensusHost):
         )
         self._syncer = Syncer(
             wal,
-            GuardedWorker(log_worker, self),
+            FailStopWorker(log_worker, self),
             clock=clock,
             scheduler=self.scheduler,
-            meters=self.meters,
+            metrics=self.metrics,
             synced=self._log_synced,
             disk_full=self._on_disk_full,
             failed=self.stop,
@@ -164,7 +164,7 @@ class Member(ConsensusHost):
             lambda: self.keyspace.machine.applied.index,
             links=links,
             scheduler=self.scheduler,
-            schedule_turn=self.schedule_turn,
+            schedule_iteration=self.schedule_iteration,
             flush_responses=flush_responses,
             round_confirmed=round_confirmed,
         )
@@ -205,7 +205,7 @@ class Member(ConsensusHost):
         if on_snapshot_needed is not None:
             self._snapshot_listeners.append(on_snapshot_needed)
         if on_removed is not None:
-            self.roster.removal_listeners.append(on_removed)
+            self.cluster.removal_listeners.append(on_removed)
 
     # --- for the services
 
@@ -217,7 +217,7 @@ class Member(ConsensusHost):
     @property
     def is_learner(self) -> bool:
         """Whether clients see this member as a learner, which serves few methods."""
-        return self.roster.is_learner
+        return self.cluster.is_learner
 
     @property
     def machine(self) -> StateMachine:
@@ -312,7 +312,7 @@ class Member(ConsensusHost):
                 self.propose_each(kind, [payload], done_one, leader_only=leader_only)
             return
         if not self._syncer.is_under_way or not self.consensus.is_leader:
-            self.schedule_turn()  # otherwise the completed sync starts one
+            self.schedule_iteration()  # otherwise the completed sync starts one
 
     def read(self, read: Read) -> None:
         """Call `read` with None once a linearizable read is possible, or else with an error."""
@@ -321,7 +321,7 @@ class Member(ConsensusHost):
             return
         self._reads.join(read, deadline=self._monotonic() + self._request_timeout_s)
 
-    def read_anyway(self, read: Callable[[], None]) -> None:
+    def read_best_effort(self, read: Callable[[], None]) -> None:
         """Call `read` once this member has applied all writes acknowledged so far.
 
         Without a quorum, `read` is called after a timeout and sees only the local state: backups
@@ -331,16 +331,16 @@ class Member(ConsensusHost):
         def done(is_confirmed: bool) -> None:  # noqa: FBT001
             if not is_confirmed:
                 logger.warning("no quorum: a backup or hash may lack the latest writes")
-                self.meters.unconfirmed_reads += 1
+                self.metrics.unconfirmed_reads += 1
             read()
 
         election_s = self.config.election_timeout_s
         if self.seconds_without_leader() > election_s:
             done(False)  # noqa: FBT003
         else:
-            self.apply_answered(done, patience_s=_QUORUM_WAIT_ELECTIONS * election_s)
+            self.wait_until_applied(done, timeout_s=_QUORUM_WAIT_ELECTIONS * election_s)
 
-    def apply_answered(self, done: Callable[[bool], None], *, patience_s: float) -> None:
+    def wait_until_applied(self, done: Callable[[bool], None], *, timeout_s: float) -> None:
         """Call `done(True)` once this member has applied all writes acknowledged so far.
 
         That needs a quorum. Without one, `done(False)` is called after the timeout.
@@ -364,9 +364,9 @@ class Member(ConsensusHost):
                 done(False)  # noqa: FBT003
 
         self.read(confirmed)
-        self.scheduler.later(patience_s, give_up)
+        self.scheduler.later(timeout_s, give_up)
 
-    def before_turn(self, flush: Callable[[], None]) -> None:
+    def before_iteration(self, flush: Callable[[], None]) -> None:
         """Call `flush` once at the start of the next iteration.
 
         A service uses this to propose the requests that it has collected as one batch.
@@ -375,7 +375,7 @@ class Member(ConsensusHost):
             flush()
             return
         self._gathered.append(flush)
-        self.schedule_turn()
+        self.schedule_iteration()
 
     def seconds_without_leader(self) -> float:
         """Return how long this member has been without a known leader; 0 if it has one."""
@@ -383,7 +383,7 @@ class Member(ConsensusHost):
             return 0.0
         return self._monotonic() - self._no_leader_since
 
-    def schedule_turn(self) -> None:
+    def schedule_iteration(self) -> None:
         """Schedule a call of `iterate`, unless one is already scheduled."""
         if not self._is_scheduled:
             self._is_scheduled = True
@@ -431,7 +431,7 @@ class Member(ConsensusHost):
             self.stop(failure)
             return
         if self._ready.poll(prefers_sync=True).has_work:
-            self.schedule_turn()
+            self.schedule_iteration()
 
     def stop(self, failure: BaseException) -> None:
         """Stop this member: fail the pending requests, and write and send nothing more."""
@@ -454,8 +454,8 @@ class Member(ConsensusHost):
         self.publisher.flush()  # before the hub switches to the new history
         self.keyspace.replace(machine)
         self._proposals.lose(ProposalConnectionLost)
-        self.schedule_turn()
-        self.roster.set_applied(membership)
+        self.schedule_iteration()
+        self.cluster.set_applied(membership)
 
     def move_machine(self, copy: StateMachine) -> None:
         """Switch to a copy of the keyspace that has applied the same entries."""
@@ -517,19 +517,19 @@ class Member(ConsensusHost):
             self.stop(failure)
             return
         if has_work:
-            self.schedule_turn()
+            self.schedule_iteration()
 
     def peer_connected(self, member: MemberId) -> None:
         """Handle a new link to `member`."""
-        self.roster.linked_since[member] = self._monotonic()
+        self.cluster.linked_since[member] = self._monotonic()
         self.consensus.peer_connected(member)
         self._quorum_space.peer_connected(member)
-        self.schedule_turn()
+        self.schedule_iteration()
 
     def peer_disconnected(self, member: MemberId) -> None:
         """Handle a lost link to `member`: forwarded batches may or may not have arrived."""
-        self.roster.linked_since.pop(member, None)
-        self.meters.lost_links[member] += 1
+        self.cluster.linked_since.pop(member, None)
+        self.metrics.lost_links[member] += 1
         self.consensus.peer_disconnected(member)
         self._proposals.lose(ProposalConnectionLost, sent_to=member)
 
@@ -546,10 +546,10 @@ class Member(ConsensusHost):
         self._flush_responses()  # so that clients continue during the apply
         return self._applier.begin(self.keyspace.machine, entries)
 
-    def _applied(self, applied: AppliedTurn, membership: Membership | None) -> None:
+    def _applied(self, applied: ApplyResult, membership: Membership | None) -> None:
         self.keyspace.changed()
         if membership is not None:
-            self.roster.set_applied(membership)
+            self.cluster.set_applied(membership)
         self.publisher.publish(applied.changes)
         for batch_id, outcomes in applied.batches:
             self._admission.release(batch_id)
@@ -560,7 +560,7 @@ class Member(ConsensusHost):
     def send(self, member: MemberId, message: bytes) -> None:
         """Send a Raft message to `member`."""
         if not self.links.send(member, Channel.RAFT, message):
-            self.meters.dropped_messages[member] += 1
+            self.metrics.dropped_messages[member] += 1
 
     def leader_changed(self, leader: MemberId | None, term: Term) -> None:
         """Fail the batches of earlier terms, and notify the services."""
@@ -579,11 +579,11 @@ class Member(ConsensusHost):
             self._proposals.withdraw()
         for listener in self._leadership_listeners:
             listener(leader == self.id)
-        self.schedule_turn()
+        self.schedule_iteration()
 
     def membership_changed(self, membership: Membership) -> None:
         """Update the peer links to match the active membership."""
-        self.roster.follow(membership)
+        self.cluster.follow(membership)
 
     def snapshot_wanted(self, member: MemberId) -> None:
         """Request a snapshot for `member`, whose next entry is no longer in the log."""

@@ -11,7 +11,8 @@ from kvstore.base.ids import LogIndex
 from kvstore.base.key_range import KeyRange
 from kvstore.member.bootstrap import OpenedMember
 from kvstore.member.config import MemberConfig
-from kvstore.member.guarded import GuardedWorker, request_failed, run_guarded
+from kvstore.member.failures import FailStopWorker, request_failed, run_or_stop
+from kvstore.member.interfaces import PeerLinks, Scheduler, Worker
 from kvstore.member.lease_keeper import LeaseKeeper
 from kvstore.member.maintenance.auto_compaction import AutoCompaction
 from kvstore.member.maintenance.corruption import CorruptionCheck
@@ -20,7 +21,6 @@ from kvstore.member.maintenance.housekeeping import Housekeeping
 from kvstore.member.maintenance.snapshots import Snapshots
 from kvstore.member.maintenance.timekeeper import Timekeeper
 from kvstore.member.member import Member
-from kvstore.member.ports import PeerLinks, Scheduler, Worker
 from kvstore.member.reconfiguration import Reconfiguration
 from kvstore.mvcc import Changes
 from kvstore.raft.consensus import ConsensusHost
@@ -114,7 +114,7 @@ class Node:
             wake=self._watchers_fell_behind,
             flush=member.publisher.flush,
         )
-        worker = GuardedWorker(disk_worker, member)
+        worker = FailStopWorker(disk_worker, member)
         self.keeper = LeaseKeeper(member)
         self.reconfiguration = Reconfiguration(member)
         self._auto_compaction = AutoCompaction(member, config.auto_compaction)
@@ -138,7 +138,7 @@ class Node:
             opened.journal,
             self._snapshots,
             self.housekeeping,
-            GuardedWorker(copy_worker or disk_worker, member),
+            FailStopWorker(copy_worker or disk_worker, member),
         )
 
     @property
@@ -148,12 +148,12 @@ class Node:
 
     def start(self) -> None:
         """Connect to the peers. The caller must then call `tick` a few times per heartbeat."""
-        self.member.links.refuse(self.member.roster.applied.removed)
+        self.member.links.refuse(self.member.cluster.applied.removed)
         self.member.membership_changed(self.member.consensus.membership)
 
     def tick(self) -> None:
         """Run the timers: elections, lease expiry, watch progress and maintenance."""
-        run_guarded(self.member, self._tick)
+        run_or_stop(self.member, self._tick)
 
     def stop(self) -> None:
         """Stop serving. Workers may still have running jobs."""

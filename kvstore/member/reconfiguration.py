@@ -174,13 +174,13 @@ class Reconfiguration:
         now = member.clock.monotonic()
         healthy = {
             other
-            for other, since in member.roster.linked_since.items()
+            for other, since in member.cluster.linked_since.items()
             if now - since >= HEALTH_INTERVAL_S
         }
         return Health(
             membership=member.consensus.membership,
             started=frozenset(member.machine.attributes),
-            active=frozenset(member.roster.linked_since) | {member.id},
+            active=frozenset(member.cluster.linked_since) | {member.id},
             healthy=frozenset(healthy) | {member.id},
         )
 
@@ -219,7 +219,7 @@ class Reconfiguration:
         if proposed is not None and proposed.index <= applied:
             self._proposed = None
             proposed.queued.respond(proposed.index)
-            self._member.schedule_turn()
+            self._member.schedule_iteration()
 
     def _removed(self) -> None:
         """Complete the requests to remove this member, which has just applied its removal."""
@@ -281,7 +281,7 @@ class Reconfiguration:
             else:
                 self._queue.popleft()
                 self._proposed = _ProposedChange(queued, index, consensus.term)
-                self._member.schedule_turn()
+                self._member.schedule_iteration()
 
     def _target_membership(self, change: Change) -> Membership:
         member = self._member
@@ -320,7 +320,7 @@ class Reconfiguration:
         except (TooManyRequests, NotLeader):
             return  # retried on a later tick
         logger.info("a new voter has caught up", extra={"member": f"{joining:x}"})
-        member.schedule_turn()
+        member.schedule_iteration()
 
     # --- peer messages
 

@@ -36,14 +36,14 @@ class Store:
         """Return a view of the last commit."""
         return self._view(self._backend.begin_read())
 
-    def look(self) -> ReadView:
+    def peek(self) -> ReadView:
         """Return a transient view of the last commit, valid until the next write."""
-        return self._view(self._backend.look())
+        return self._view(self._backend.peek())
 
     def removal(self) -> Removal | None:
         """Return the `Removal` of compacted history, or None if there is nothing to remove."""
         if self._removed_revision < self.compact_revision:
-            txn = self._backend.look()
+            txn = self._backend.peek()
             self._removed_revision = meta.get(txn, meta.REMOVED_REVISION, NEVER_COMPACTED)
             txn.close()
         return self._removal if self._removed_revision < self.compact_revision else None
@@ -66,7 +66,7 @@ class Store:
             self._cache.advance(writer.revision, writer.changed)
 
     def _key_value_at(self, main: int, sub: int) -> bytes | None:
-        txn = self._backend.look()
+        txn = self._backend.peek()
         try:
             return find_key_value(txn, main, sub, main)
         finally:

@@ -15,7 +15,7 @@ from bisect import bisect_right
 from dataclasses import dataclass
 from typing import Final
 
-from kvstore.base.errors import CorruptKeyspace, RoomLost, StorageFull
+from kvstore.base.errors import CorruptKeyspace, DiskSpaceLost, StorageFull
 from kvstore.base.ids import LogIndex, MemberId, Term
 from kvstore.base.limits import Limits
 from kvstore.raft.consensus import Entry, EntryKind, Membership
@@ -202,9 +202,9 @@ class Journal:
         self._wal.append_hard_state(term, vote or 0)
         self._wal.sync()
         self.term, self.vote = term, vote
-        self.note_durable()
+        self.refresh_durable_index()
 
-    def note_durable(self) -> None:
+    def refresh_durable_index(self) -> None:
         """Advance `durable_index` to the last synced entry."""
         known = bisect_right(self._sequences, self._wal.durable_sequence)
         if known:
@@ -250,7 +250,7 @@ class Journal:
         self._reserve(_STATE_BYTES + len(encode_membership(self._memberships[0][1])))
         self._wal.append_generation(generation)
         self._sync_reserved()
-        self.note_durable()
+        self.refresh_durable_index()
 
     def agree_with(self, applied: Applied) -> None:
         """At startup, check the log against the keyspace, and reset it if the keyspace is ahead.
@@ -273,14 +273,14 @@ class Journal:
     def _reserve(self, data_bytes: int) -> None:
         if self.is_stalled:
             raise StorageFull("the log cannot be written: an earlier sync has not returned")
-        self._wal.make_room(data_bytes)
+        self._wal.ensure_space(data_bytes)
 
     def _sync_reserved(self) -> None:
         """Sync records that cannot be rolled back, and whose space has just been reserved."""
         try:
             self._wal.sync()
         except StorageFull as problem:
-            raise RoomLost(str(problem)) from problem
+            raise DiskSpaceLost(str(problem)) from problem
 
     def _begin(self, index: LogIndex, term: Term, membership: Membership) -> None:
         self._log = [Entry(index, term, EntryKind.NOOP, b"")]

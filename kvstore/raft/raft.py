@@ -410,7 +410,7 @@ class Raft(State):
     def log_durable(self) -> bool:
         """Acknowledge or commit the synced entries; return whether a `turn` is due."""
         self._enter()
-        self.journal.note_durable()
+        self.journal.refresh_durable_index()
         self.settle_commit()
         if not self.is_leader:
             self._follower_rules.acknowledge()

@@ -47,7 +47,7 @@ class UnaryCall(Protocol):
         ...
 
 
-class WholeReply:
+class BufferedBody:
     """A `Body` for calls that cannot stream: it buffers the chunks and responds at the end."""
 
     unsent_bytes = 0

@@ -149,7 +149,7 @@ class ListReplies:
             except StopIteration as end:
                 if not body.is_whole:
                     return False
-                member.meters.ranges.observe(member.clock.monotonic() - started)
+                member.metrics.ranges.observe(member.clock.monotonic() - started)
                 call.reply(self._headers.field(end.value, member.consensus.term) + body.whole())
                 return True
             self._queue.spend()
@@ -249,7 +249,7 @@ class _LongReply:
         self._queue.soon(self._measure, self._fail)
 
     def _begin_sending(self, revision: int) -> None:
-        self._member.meters.ranges.observe(self._member.clock.monotonic() - self._started)
+        self._member.metrics.ranges.observe(self._member.clock.monotonic() - self._started)
         header = self._headers.field(revision, self._member.consensus.term)
         size = len(header) + self._measured.size_bytes
         if size > MESSAGE_BYTES_MAX:

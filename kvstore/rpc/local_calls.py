@@ -11,9 +11,9 @@ from typing import Protocol, TypeVar
 from google.protobuf.message import Message
 
 from kvstore.base.errors import Code, RequestRefused, RpcError
-from kvstore.member.guarded import request_failed, tell_request
-from kvstore.member.ports import Scheduler
-from kvstore.rpc.call import Method, StreamHandler, StreamMethod, UnaryMethod, WholeReply
+from kvstore.member.failures import deliver_result, request_failed
+from kvstore.member.interfaces import Scheduler
+from kvstore.rpc.call import BufferedBody, Method, StreamHandler, StreamMethod, UnaryMethod
 from kvstore.wire.http import Body, BodyEvents
 
 _Reply = TypeVar("_Reply", bound=Message)
@@ -63,7 +63,7 @@ class LocalCalls:
         assert isinstance(method, UnaryMethod)
 
         def finished(message: bytes | RpcError) -> None:
-            tell_request(
+            deliver_result(
                 done, message if isinstance(message, RpcError) else reply.FromString(message)
             )
 
@@ -118,7 +118,7 @@ class _UnaryCall:
         self._complete(message)
 
     def begin(self, message_bytes: int, events: BodyEvents) -> Body:
-        return WholeReply(self.reply)
+        return BufferedBody(self.reply)
 
     def fail(self, code: int, text: str) -> None:
         self._complete(CallFailed(code, text))
@@ -196,8 +196,8 @@ class _StreamCall:
             self._received(message)
         except Exception as cause:  # an error fails only this call
             self.close()
-            tell_request(self._ended, request_failed(cause))
+            deliver_result(self._ended, request_failed(cause))
 
     def _end(self, error: RpcError | None) -> None:
         if not self._is_closed:
-            tell_request(self._ended, error)
+            deliver_result(self._ended, error)

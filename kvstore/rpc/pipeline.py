@@ -16,7 +16,7 @@ from kvstore.base.errors import (
     NoLeader,
     RpcError,
 )
-from kvstore.member.guarded import request_failed
+from kvstore.member.failures import request_failed
 from kvstore.rpc.access import AccessControl, Need
 from kvstore.rpc.call import (
     StreamCall,

@@ -23,7 +23,7 @@ class StallDetector:
 
     def __init__(self, member: Member) -> None:
         self._clock = member.clock
-        self._timeout_s = member.config.limits.unread_answer_timeout_s
+        self._timeout_s = member.config.limits.unread_response_timeout_s
         self._unsent_bytes = -1
         self._since = 0.0
 

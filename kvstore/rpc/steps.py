@@ -8,8 +8,8 @@ from collections.abc import Callable
 from functools import partial
 
 from kvstore.base.errors import RpcError
-from kvstore.member.guarded import request_failed
-from kvstore.member.ports import Scheduler
+from kvstore.member.failures import request_failed
+from kvstore.member.interfaces import Scheduler
 
 Step = Callable[[], None]
 Failed = Callable[[RpcError], None]

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from kvstore.base.errors import NoLeader, RpcError, Stopped
-from kvstore.member.guarded import tell_request
+from kvstore.member.failures import deliver_result
 from kvstore.rpc.call import StreamCall
 from kvstore.rpc.pipeline import MemberStatus, Pipeline
 
@@ -46,12 +46,12 @@ class StreamRegistry:
         """Fail the streams that require a leader if there has been none for too long."""
         if self._member.seconds_without_leader() >= self._no_leader_timeout_s:
             for fail in [fail for fail, needs_leader in self._open.items() if needs_leader]:
-                tell_request(fail, NoLeader())
+                deliver_result(fail, NoLeader())
 
     def stop(self) -> None:
         """Fail every stream because this member is stopping."""
         for fail in list(self._open):
-            tell_request(fail, Stopped())
+            deliver_result(fail, Stopped())
 
     def _unregister(self, fail: FailStream) -> None:
         self._open.pop(fail, None)

@@ -11,7 +11,7 @@ from typing import Final
 
 from kvstore.base import system_calls
 from kvstore.base.clock import Clock
-from kvstore.member.ports import Scheduler
+from kvstore.member.interfaces import Scheduler
 
 ROUNDS_IN_A_ROW: Final = 8
 """Fewer rounds may be close together by chance."""

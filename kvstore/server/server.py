@@ -29,7 +29,7 @@ from kvstore.base.urls import Url, cluster_urls, url_texts
 from kvstore.console.page import Page
 from kvstore.member import MemberConfig
 from kvstore.member.bootstrap import Identity, open_member, store_identity, stored_identity
-from kvstore.member.guarded import GuardedWorker
+from kvstore.member.failures import FailStopWorker
 from kvstore.member.lmdb_keyspaces import LmdbKeyspaces
 from kvstore.member.node import Node
 from kvstore.raft.consensus import Membership
@@ -149,7 +149,7 @@ class Server:
             LmdbKeyspaces(directory, config.limits),
             config.wal_directory,
             disk=RealDisk(),
-            founders=initial,
+            initial_members=initial,
             limits=config.limits,
             entropy=self._entropy,
             is_alone=config.cluster.is_forced_alone,
@@ -209,7 +209,7 @@ class Server:
         )
         self._member = self._node.member
         self.peer_message = self._member.receive  # bound directly, to save a call per message
-        if identity.member_id in self._member.roster.applied.removed:
+        if identity.member_id in self._member.cluster.applied.removed:
             raise MemberRemoved("this member was removed from the cluster")
         self._transport.describe = self._description
         self._transport.documents = peer_documents(self._member)
@@ -228,7 +228,7 @@ class Server:
             headers,
             self._entropy,
             auth=config.auth,
-            auth_worker=GuardedWorker(self._auth_worker, self._member),
+            auth_worker=FailStopWorker(self._auth_worker, self._member),
         )
         self._node.start()
         self._tick_due = self._clock.monotonic()
@@ -354,7 +354,7 @@ class Server:
         after a timeout, as in etcd.
         """
         replayed: asyncio.Future[bool] = self._loop.create_future()
-        self._member.apply_answered(replayed.set_result, patience_s=_REPLAY_TIMEOUT_S)
+        self._member.wait_until_applied(replayed.set_result, timeout_s=_REPLAY_TIMEOUT_S)
         await asyncio.wait((replayed, self._ended), return_when=asyncio.FIRST_COMPLETED)
 
     async def _check_initial_hashes(self) -> None:
@@ -395,7 +395,7 @@ class Server:
         """Load or create the member's identity; return it with the initial membership."""
         config = self._config
         stored = stored_identity(config.data_dir)
-        found = "" if stored is None else stored.founders
+        found = "" if stored is None else stored.initial_members
         if stored is None and config.cluster.discovery.is_wanted:
             found = await self._discover()
         if found:
@@ -423,7 +423,7 @@ class Server:
             cluster_id=cluster,
             member_id=own_id,
             birth=self._entropy.bits(_BIRTH_BITS) or 1,
-            founders=found,
+            initial_members=found,
         )
         store_identity(config.data_dir, identity)
         return identity, initial
@@ -476,7 +476,7 @@ class Server:
             self._grpc_listener.flush()
 
     def _description(self) -> bytes:
-        membership = self._member.roster.applied
+        membership = self._member.cluster.applied
         return ClusterDescription(self._member.config.cluster_id, membership).encode()
 
     def _birth_of(self, member: MemberId) -> int:
@@ -538,7 +538,7 @@ class Server:
         deposed = asyncio.Event()
         member.register(on_leader_change=lambda is_leader: None if is_leader else deposed.set())
         member.consensus.transfer_leadership()
-        member.schedule_turn()
+        member.schedule_iteration()
         with contextlib.suppress(TimeoutError):  # no successor: the others will hold an election
             async with asyncio.timeout(member.config.election_timeout_s):
                 await deposed.wait()

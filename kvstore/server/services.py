@@ -6,8 +6,8 @@ from functools import partial
 from kvstore.base import fast_paths
 from kvstore.base.entropy import Entropy
 from kvstore.lease import minimum_ttl_s
+from kvstore.member.interfaces import Worker
 from kvstore.member.node import Node
-from kvstore.member.ports import Worker
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method
 from kvstore.rpc.fast.kv import FastKvService

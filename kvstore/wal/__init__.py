@@ -20,7 +20,7 @@ Reading order: `disk` (the interface), `record` (pure), `directory`, `segment`, 
 """
 
 from kvstore.wal.disk import Disk, DiskFile, RealDisk
-from kvstore.wal.jobs import SyncJob, UpkeepJob
+from kvstore.wal.jobs import MaintenanceJob, SyncJob
 from kvstore.wal.recovery import WalBase, WalEntry
 from kvstore.wal.segment import WalIdentity
 from kvstore.wal.write_ahead_log import Recovered, WriteAheadLog
@@ -28,10 +28,10 @@ from kvstore.wal.write_ahead_log import Recovered, WriteAheadLog
 __all__ = [
     "Disk",
     "DiskFile",
+    "MaintenanceJob",
     "RealDisk",
     "Recovered",
     "SyncJob",
-    "UpkeepJob",
     "WalBase",
     "WalEntry",
     "WalIdentity",

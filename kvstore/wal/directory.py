@@ -36,7 +36,7 @@ class LogDirectory:
         if not self.failure:
             self.failure = failure
             try:
-                note_failure(self.disk, self.path, failure)
+                record_failure(self.disk, self.path, failure)
             except OSError as second:
                 failure = f"{failure} (and it could not be recorded: {second})"
         return WalFailed(failure)
@@ -54,7 +54,7 @@ class LogDirectory:
         self.disk.sync_directory(self.path)
 
 
-def note_failure(disk: Disk, directory: Path, text: str) -> None:
+def record_failure(disk: Disk, directory: Path, text: str) -> None:
     """Durably record in `directory` that a write or fsync there failed."""
     file = disk.create(directory / FAILURE_NAME)
     try:

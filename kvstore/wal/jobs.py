@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from kvstore.base import failpoint
 from kvstore.base.errors import StorageFull
-from kvstore.base.full_disk import is_full, refusing_full
+from kvstore.base.full_disk import is_full, translate_disk_full
 from kvstore.wal.directory import LogDirectory
 from kvstore.wal.segment import Segment, blank_again, make_blank
 
@@ -211,7 +211,7 @@ def make_fresh(directory: LogDirectory, name: str, capacity: int) -> Path:
     return blank
 
 
-class UpkeepJob:
+class MaintenanceJob:
     """Removes segments that are no longer needed, and prepares a spare for the next segment."""
 
     __slots__ = (
@@ -304,7 +304,7 @@ class UpkeepJob:
     def _make_spare(self) -> None:
         zeroing = self._directory.path / _ZEROING_NAME
         failpoint.hit("wal_before_create")
-        with refusing_full():
+        with translate_disk_full():
             make_blank(self._directory.disk, zeroing, self._capacity, in_steps=True)
             self._keep_spare(zeroing)
 

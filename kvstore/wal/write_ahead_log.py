@@ -14,7 +14,7 @@ from typing import Final
 from kvstore.base import failpoint
 from kvstore.base.entropy import Entropy
 from kvstore.base.errors import StorageFull
-from kvstore.base.full_disk import MAKE_SPACE, is_full, refusing_full
+from kvstore.base.full_disk import MAKE_SPACE, is_full, translate_disk_full
 from kvstore.base.limits import KIB, Limits
 from kvstore.wal.directory import LogDirectory
 from kvstore.wal.disk import Disk
@@ -22,10 +22,10 @@ from kvstore.wal.jobs import (
     BLANK_SUFFIX,
     KEPT_NAME,
     SPARES_MAX,
+    MaintenanceJob,
     Piece,
     Spare,
     SyncJob,
-    UpkeepJob,
     make_fresh,
 )
 from kvstore.wal.record import (
@@ -101,7 +101,7 @@ class WriteAheadLog:
         self._spares: deque[Spare] = deque()
         self.is_full = False
         """Whether the last attempt to create a spare segment found the disk full."""
-        self._maintenance: UpkeepJob | None = None
+        self._maintenance: MaintenanceJob | None = None
         self._maintenance_count = 0
 
     @classmethod
@@ -127,7 +127,7 @@ class WriteAheadLog:
         place = LogDirectory(directory, disk)
         wal = cls(place, limits, identity, entropy)
         try:
-            with refusing_full(f"{directory}: {MAKE_SPACE}"):
+            with translate_disk_full(f"{directory}: {MAKE_SPACE}"):
                 return wal, wal._open()
         except OSError as error:
             raise place.fail(error) from error
@@ -230,7 +230,7 @@ class WriteAheadLog:
                 self._buffers = self._pieces[-1].buffers
             raise
 
-    def make_room(self, data_bytes: int) -> None:
+    def ensure_space(self, data_bytes: int) -> None:
         """Make all appended records durable, and ensure that there is space for one more.
 
         This is for records that must be written synchronously and cannot wait for the sync thread.
@@ -251,7 +251,7 @@ class WriteAheadLog:
         if self.is_full:
             raise StorageFull(f"{self._directory.path}: no space for the next segment")
         try:
-            with refusing_full():
+            with translate_disk_full():
                 capacity = self._next_capacity()
                 blank = make_fresh(self._directory, KEPT_NAME, capacity)
                 self._spares.append(Spare(blank, capacity))
@@ -275,7 +275,7 @@ class WriteAheadLog:
 
     # --- space
 
-    def begin_upkeep(self) -> UpkeepJob | None:
+    def begin_maintenance(self) -> MaintenanceJob | None:
         """Return a job that removes and prepares segments, or None if there is nothing to do.
 
         At most one runs at a time. Without it, released segments are not removed, and an append
@@ -285,7 +285,7 @@ class WriteAheadLog:
         if self._maintenance is not None or (self._spares and not self._retired):
             return None
         self._maintenance_count += 1
-        self._maintenance = UpkeepJob(
+        self._maintenance = MaintenanceJob(
             self._directory,
             retired=self._retired,
             spares=len(self._spares),
@@ -295,7 +295,7 @@ class WriteAheadLog:
         self._retired = []
         return self._maintenance
 
-    def finish_upkeep(self, job: UpkeepJob) -> None:
+    def finish_maintenance(self, job: MaintenanceJob) -> None:
         """Finish a maintenance job that has run, whether or not it raised `StorageFull`."""
         self._directory.check_usable()
         assert job is self._maintenance
@@ -305,7 +305,7 @@ class WriteAheadLog:
         # Appends may have used the last spare meanwhile, which does not mean the disk is full.
         self.is_full = job.lacks_space and not self._spares
 
-    def require_room(self, data_bytes: int) -> None:
+    def require_space(self, data_bytes: int) -> None:
         """Check that there appears to be space for an entry, without reserving it.
 
         Raises:

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.kube_answers import answers, differences
+from tests.support.kube_answers import differences, responses
 from tests.support.kube_process import kube_cluster
 
 pytestmark = pytest.mark.slow
@@ -78,7 +78,7 @@ def actual(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]
     with kube_cluster(tmp_path_factory.mktemp("kube")) as kube:
         connection = http.client.HTTPConnection(urlsplit(kube.url).netloc)
         with closing(connection):
-            yield {case.name: response for case, response in answers(connection, {})}
+            yield {case.name: response for case, response in responses(connection, {})}
 
 
 def _glob(pattern: str) -> str:

@@ -48,7 +48,7 @@ class SpecRecorder(Proxy):
             body = _as_json(body)
         return {"Authorization": f"Bearer {TOKEN}"} | headers, body
 
-    def note(
+    def record(
         self, handler: Any, body: bytes, response: http.client.HTTPResponse, answered: bytes
     ) -> None:
         """Record a step."""

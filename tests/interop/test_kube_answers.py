@@ -15,7 +15,7 @@ from tests.conformance.test_kube_conversation import RECORDING as CONVERSATION
 from tests.conformance.test_kube_guards import RECORDING as GUARDS
 from tests.conformance.test_kube_roles import RECORDING as ROLES
 from tests.support.etcd_process import real_etcd
-from tests.support.kube_answers import answers, default_roles
+from tests.support.kube_answers import default_roles, responses
 from tests.support.kube_conversation import conversation, write_tokens
 from tests.support.kube_guards import Guards
 from tests.support.real_kube_apiserver import TOKEN, real_api_server, unverified
@@ -45,9 +45,9 @@ def test_the_recorded_responses_are_those_of_a_real_server(tmp_path: Path) -> No
                 connection.request("POST", path, account, headers | json_type)
                 connection.getresponse().read()
                 roles = default_roles(connection, headers)
-                found = {case.name: answer for case, answer in answers(connection, headers)}
+                found = {case.name: answer for case, answer in responses(connection, headers)}
                 said = dict(conversation(connection))
-                guarded = dict(Guards(connection).answers())
+                guarded = dict(Guards(connection).responses())
     compare(roles, ROLES)
     compare(found, RECORDING)
     compare(said, CONVERSATION)

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support import kube_recording
 from tests.support.etcd_process import real_etcd
-from tests.support.kubectl_story import NAMES, STORIES, recording_of, told_again
+from tests.support.kubectl_story import NAMES, STORIES, recording_of, run_story
 from tests.support.real_kube_apiserver import real_api_server
 
 BINARIES = os.environ.get("KVSTORE_KUBERNETES", "")
@@ -36,7 +36,7 @@ def test_a_recorded_session_matches_a_real_server(
 ) -> None:
     """KVSTORE_RECORD=1 updates the recorded output and kubectl's requests."""
     path = STORIES / f"{name}.txt"
-    now, recorded = told_again(name, f"{BINARIES}/kubectl", real_server, tmp_path)
+    now, recorded = run_story(name, f"{BINARIES}/kubectl", real_server, tmp_path)
     if os.environ.get("KVSTORE_RECORD"):
         path.write_text(now)
         kube_recording.write(recording_of(name), recorded)

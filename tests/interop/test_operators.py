@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from kvstore_kube.informer.connection import from_kubeconfig
 from kvstore_kube.kube_api.yaml_text import load_yaml
 from tests.support.kube_nodes import local, processes, until
-from tests.support.kube_process import Answer, KubeClient
+from tests.support.kube_process import KubeClient, Response
 from tests.support.ports import free_base_port
 from tests.support.readme import ROOT
 
@@ -105,9 +105,9 @@ class ControlPlane:
         assert response.code == http.HTTPStatus.OK, response.body
         return {one["metadata"]["name"]: one for one in response.json["items"]}
 
-    def _response(self, method: str, path: str, body: dict[str, Any] | None = None) -> Answer:
+    def _response(self, method: str, path: str, body: dict[str, Any] | None = None) -> Response:
         """Retry a request until a server is available."""
-        answers: list[Answer] = []
+        answers: list[Response] = []
 
         def has_response() -> bool:
             try:

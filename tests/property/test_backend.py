@@ -132,7 +132,7 @@ class BackendMachine(RuleBasedStateMachine):
 
     @rule()
     def begin_peek(self) -> None:
-        self.peeks.append(self.backend.look())
+        self.peeks.append(self.backend.peek())
 
     @rule()
     def commit_shared(self) -> None:

@@ -155,7 +155,7 @@ def test_a_cluster_scoped_object_with_a_namespaced_owner_is_not_collected() -> N
         world.api.put(NAMESPACES, whole)
         world.settle()
         assert world.api.objects(NAMESPACES)
-        assert ("whole", "OwnerRefInvalidNamespace") in [note[:2] for note in world.recorder.notes]
+        assert ("whole", "OwnerRefInvalidNamespace") in [note[:2] for note in world.recorder.events]
 
 
 def test_an_owner_may_be_named_by_any_version() -> None:

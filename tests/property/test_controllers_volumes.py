@@ -161,7 +161,7 @@ def test_a_claim_without_a_matching_volume_reports_the_reason() -> None:
         world.api.put(PERSISTENT_VOLUME_CLAIMS, claim("unknown", storage_class="gold"))
         world.settle()
         assert pairs(world) == {}
-        reasons = {(name, reason) for name, reason, _ in world.recorder.notes}
+        reasons = {(name, reason) for name, reason, _ in world.recorder.events}
         assert reasons == {("none", "FailedBinding"), ("unknown", "ProvisioningFailed")}
 
 

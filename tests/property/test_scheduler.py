@@ -13,7 +13,7 @@ from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.scheduler.decision import decide
 from kvstore_kube.scheduler.pod_info import CPU, PodInfo, amounts
 from kvstore_kube.scheduler.scheduler import Scheduler
-from tests.support.kube_api_twin import ApiTwin, SettableClock
+from tests.support.kube_fake_api import FakeApi, SettableClock
 from tests.support.kube_objects import node, pod
 from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
 
@@ -25,7 +25,7 @@ class Harness:
 
     def __init__(self, seed: int) -> None:
         self.clock = SettableClock()
-        self.api = ApiTwin(self.clock)
+        self.api = FakeApi(self.clock)
         self.rng = random.Random(seed)
         self.restart()
 

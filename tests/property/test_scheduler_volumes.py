@@ -22,7 +22,7 @@ from kvstore_kube.informer.resources import (
 )
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.scheduler.scheduler import Scheduler
-from tests.support.kube_api_twin import ApiTwin, SettableClock
+from tests.support.kube_fake_api import FakeApi, SettableClock
 from tests.support.kube_objects import node, pod
 from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
 
@@ -60,7 +60,7 @@ class Machine:
 
     def __init__(self, seed: int) -> None:
         self.clock = SettableClock()
-        self.api = ApiTwin(self.clock)
+        self.api = FakeApi(self.clock)
         self.rng = random.Random(seed)
         self.start()
 

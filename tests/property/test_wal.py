@@ -192,7 +192,7 @@ class LogUnderFaults(RuleBasedStateMachine):
                 if needed_bytes is None:
                     wal.sync()
                 else:
-                    wal.make_room(needed_bytes)
+                    wal.ensure_space(needed_bytes)
             except StorageFull:
                 return  # the next sync writes it all
             finally:
@@ -209,7 +209,7 @@ class LogUnderFaults(RuleBasedStateMachine):
                 wal.sync()
                 self.promised = len(self.history) - 1
                 self.jobs.clear()
-            job = wal.begin_upkeep()
+            job = wal.begin_maintenance()
             if job is None:
                 return
             self.disk.free_bytes = 0 if is_full else None
@@ -219,7 +219,7 @@ class LogUnderFaults(RuleBasedStateMachine):
                 assert is_full
             finally:
                 self.disk.free_bytes = None
-            wal.finish_upkeep(job)
+            wal.finish_maintenance(job)
 
         self.attempt(step)
 
@@ -314,7 +314,7 @@ class LogUnderFaults(RuleBasedStateMachine):
         self.history.append(after)
 
     def check_failure_is_final(self) -> None:
-        for call in (self.wal.sync, self.wal.begin_sync, self.wal.begin_upkeep):
+        for call in (self.wal.sync, self.wal.begin_sync, self.wal.begin_maintenance):
             try:
                 call()
             except WalFailed:

@@ -95,8 +95,8 @@ class _CountingBackend:
     def begin_read(self) -> _CountingTxn:
         return _CountingTxn(self._backend.begin_read(), self._work)
 
-    def look(self) -> _CountingTxn:
-        return _CountingTxn(self._backend.look(), self._work)
+    def peek(self) -> _CountingTxn:
+        return _CountingTxn(self._backend.peek(), self._work)
 
     def begin_write(self, **options: bool) -> _CountingTxn:
         return _CountingTxn(self._backend.begin_write(**options), self._work)

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from kvstore.rpc.call import WholeReply
+from kvstore.rpc.call import BufferedBody
 from kvstore.wire.http import Body, BodyEvents
 
 
@@ -23,7 +23,7 @@ class FakeUnaryCall:
         self.status = (0, "")
 
     def begin(self, message_bytes: int, events: BodyEvents) -> Body:
-        return WholeReply(self.reply)
+        return BufferedBody(self.reply)
 
     def fail(self, code: int, text: str) -> None:
         assert self.status is None, "responded twice"

@@ -38,8 +38,8 @@ from kvstore.wire.http2.frames import (
     END_HEADERS,
     END_STREAM,
     FRAME_BYTES_MAX,
-    FRAME_HEAD,
-    FRAME_HEAD_BYTES,
+    FRAME_HEADER,
+    FRAME_HEADER_BYTES,
     HEADERS,
     PREFACE,
     Setting,
@@ -209,7 +209,7 @@ class HotPath:
             LmdbKeyspaces(directory, limits),
             directory / "wal",
             disk=RealDisk(),
-            founders=Membership(voters=frozenset((ME, *OTHERS)), peer_urls={}),
+            initial_members=Membership(voters=frozenset((ME, *OTHERS)), peer_urls={}),
             limits=limits,
             entropy=entropy,
         )
@@ -321,8 +321,8 @@ class HotPath:
         responses: dict[int, Answer] = {}
         position = 0
         while position < len(data):
-            length_kind, _, stream = FRAME_HEAD.unpack_from(data, position)
-            start = position + FRAME_HEAD_BYTES
+            length_kind, _, stream = FRAME_HEADER.unpack_from(data, position)
+            start = position + FRAME_HEADER_BYTES
             position = start + (length_kind >> 8)
             response = responses.setdefault(stream, Answer())
             if length_kind & 0xFF == HEADERS:

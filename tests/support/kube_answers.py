@@ -92,7 +92,7 @@ def _at(value: Any, place: tuple[str | int, ...]) -> Any:
     return value
 
 
-def answers(
+def responses(
     connection: http.client.HTTPConnection, headers: Mapping[str, str]
 ) -> Iterator[tuple[Case, Any]]:
     """Yield a server's response to each case: the object, or the error's code and message."""

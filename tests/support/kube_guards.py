@@ -34,7 +34,7 @@ class Guards:
         self._connection = connection
         self._listed = yaml.safe_load(LISTED.read_text())
 
-    def answers(self) -> Iterator[tuple[str, Any]]:
+    def responses(self) -> Iterator[tuple[str, Any]]:
         """Yield each check with its result: the allowed users, or the error's code and message."""
         self._make_holders()
         self._make_namespaces()

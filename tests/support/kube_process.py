@@ -21,7 +21,7 @@ PROGRAM = Program("kvstore", (sys.executable, "-m", "kvstore.cli.umbrella"))
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     """An HTTP response."""
 
     code: int
@@ -62,7 +62,7 @@ class KubeClient:
         *,
         headers: Mapping[str, str] | None = None,
         **query: str,
-    ) -> Answer:
+    ) -> Response:
         """Send a request. A bytes body is sent unchanged, and any other body as JSON."""
         sent = body if isinstance(body, bytes | None) else json.dumps(body).encode()
         with contextlib.closing(self._connection()) as connection:
@@ -71,7 +71,7 @@ class KubeClient:
             )
             response = connection.getresponse()
             warnings = response.headers.get_all("Warning") or []
-            return Answer(response.status, dict(response.headers), response.read(), warnings)
+            return Response(response.status, dict(response.headers), response.read(), warnings)
 
     def get(self, path: str, **query: str) -> Any:
         """Return the object or list at `path`; fails if there is none."""
@@ -102,7 +102,7 @@ def _with_query(path: str, query: Mapping[str, str]) -> str:
     return f"{path}?{urlencode(query)}" if query else path
 
 
-def _succeeded(response: Answer) -> Any:
+def _succeeded(response: Response) -> Any:
     assert response.code < 300, response.body.decode()
     return response.json
 

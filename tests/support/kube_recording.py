@@ -79,7 +79,7 @@ class _Handler(BaseHTTPRequestHandler):
                 payload = response.read()
                 self.send_header("Content-Length", str(len(payload)))
                 self.end_headers()
-                self.server.note(self, body, response, payload)
+                self.server.record(self, body, response, payload)
                 self.wfile.write(payload)
 
     def _stream(self, response: http.client.HTTPResponse) -> None:
@@ -113,7 +113,7 @@ class Proxy(ThreadingHTTPServer):
         """Return the headers and body to forward, with the administrator's credentials."""
         return headers | _AUTHORIZATION, body
 
-    def note(
+    def record(
         self, handler: _Handler, body: bytes, response: http.client.HTTPResponse, payload: bytes
     ) -> None:
         """Record a request, unless it only revalidates the client's cache."""

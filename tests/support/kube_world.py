@@ -18,7 +18,7 @@ from kvstore_kube.informer.store import Change, Store, key_of, split_key
 from kvstore_kube.kube_api.objects import JsonObject, object_at, string_at
 from kvstore_kube.kube_api.resource import Resource
 from kvstore_kube.kube_api.times import timestamp
-from tests.support.kube_api_twin import ApiTwin, SettableClock
+from tests.support.kube_fake_api import FakeApi, SettableClock
 
 PASSES_MAX = 400
 
@@ -41,10 +41,10 @@ class SilentRecorder:
     """Collects the events that controllers record."""
 
     def __init__(self) -> None:
-        self.notes: list[tuple[str, str, str]] = []
+        self.events: list[tuple[str, str, str]] = []
 
     def normal(self, involved: JsonObject, reason: str, message: str) -> None:
-        self.notes.append((string_at(involved, "metadata", "name"), reason, message))
+        self.events.append((string_at(involved, "metadata", "name"), reason, message))
 
     warning = normal
 
@@ -60,7 +60,7 @@ class _Followed:
 class LateInformers:
     """Informers whose stores advance only when the test delivers an event."""
 
-    def __init__(self, api: ApiTwin) -> None:
+    def __init__(self, api: FakeApi) -> None:
         self._api = api
         self._followed: dict[tuple[str, str], _Followed] = {}
 
@@ -111,7 +111,7 @@ class World:
 
     def __init__(self, make: Callable[[Environment], Sequence[Controller]]) -> None:
         self.clock = SettableClock()
-        self.api = ApiTwin(self.clock)
+        self.api = FakeApi(self.clock)
         self.recorder = SilentRecorder()
         self._make = make
         self._runner = asyncio.Runner()

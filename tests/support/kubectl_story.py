@@ -59,9 +59,7 @@ def recording_of(name: str) -> Path:
     return STORIES / "recorded" / f"{name}.jsonl.gz"
 
 
-def told_again(
-    name: str, program: str, address: str, directory: Path
-) -> tuple[str, list[Recorded]]:
+def run_story(name: str, program: str, address: str, directory: Path) -> tuple[str, list[Recorded]]:
     """Run a story against the server at `address`; return the transcript and the requests.
 
     `directory` holds kubectl's configuration and cache.

@@ -46,10 +46,10 @@ def append(wal: WriteAheadLog, first: int, count: int, size: int = 100) -> None:
 
 
 def upkeep(wal: WriteAheadLog) -> None:
-    job = wal.begin_upkeep()
+    job = wal.begin_maintenance()
     assert job is not None
     job.run()
-    wal.finish_upkeep(job)
+    wal.finish_maintenance(job)
 
 
 def indexes(recovered: Recovered) -> list[int]:

@@ -115,7 +115,7 @@ class MemoryLog:
         self._jobs -= 1
         self.durable_sequence = max(self.durable_sequence, job.sequence)
 
-    def make_room(self, data_bytes: int) -> None:
+    def ensure_space(self, data_bytes: int) -> None:
         """Space is unlimited."""
 
     def sync(self) -> None:

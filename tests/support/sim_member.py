@@ -70,7 +70,7 @@ class SimBackend(MemoryBackend):
         self.syncs_fail = False
 
     def reserve(
-        self, upcoming_bytes: int, changes: int, *, removals: int = 0, is_promised: bool = False
+        self, upcoming_bytes: int, changes: int, *, removals: int = 0, may_use_reserve: bool = False
     ) -> None:
         self.reserve_written()
 

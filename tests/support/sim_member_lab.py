@@ -96,7 +96,7 @@ class MemberLab:
 
     def join(self, member_id: MemberId) -> Machine:
         """Start an added member with the leader's applied membership."""
-        membership = self.leader().node.member.roster.applied
+        membership = self.leader().node.member.cluster.applied
         machine = Machine(
             member_id, self.world, self.network, self.oracle, self._profile, membership
         )

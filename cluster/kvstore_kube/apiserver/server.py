@@ -15,7 +15,7 @@ from aiohttp.abc import AbstractStreamWriter
 from aiohttp.http_parser import RawRequestMessage
 from aiohttp.web_protocol import RequestHandler
 
-from kvstore.base.certificate_files import identify_by_files
+from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.clock import Clock, SystemClock
 from kvstore.base.entropy import Entropy, SystemEntropy
 from kvstore.base.trust import client_context, trust
@@ -325,7 +325,7 @@ def _ssl_context(config: Config) -> ssl.SSLContext | None:
         return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    identify_by_files(context, config.tls.certificate, config.tls.key)
+    load_key_pair_files(context, config.tls.certificate, config.tls.key)
     if config.tls.client_ca is not None:
         trust(context, file=config.tls.client_ca)
         context.verify_mode = ssl.CERT_OPTIONAL
@@ -334,5 +334,5 @@ def _ssl_context(config: Config) -> ssl.SSLContext | None:
 
 def _kubelet_tls(files: TlsFiles) -> ssl.SSLContext:
     context = client_context(file=files.client_ca)
-    identify_by_files(context, files.certificate, files.key)
+    load_key_pair_files(context, files.certificate, files.key)
     return context

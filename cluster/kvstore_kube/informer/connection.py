@@ -10,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from kvstore.base.certificate_files import identify
+from kvstore.base.certificate_files import load_key_pair
 from kvstore.base.saved_text import NotText, text_of
 from kvstore.base.trust import client_context
 from kvstore_kube.kube_api.objects import JsonObject, list_at, member, object_at, string_at
@@ -113,7 +113,7 @@ def _tls(cluster: JsonObject, user: JsonObject, folder: Path) -> ssl.SSLContext:
     key = _material(user, "client-key", folder)
     if certificate and key:
         sources = ("the user's certificate", "its key")
-        identify(context, certificate=certificate, key=key, sources=sources)
+        load_key_pair(context, certificate=certificate, key=key, sources=sources)
     return context
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import yaml
 
-from kvstore.base.whole_file import write_whole
+from kvstore.base.atomic_file import write_atomically
 from kvstore_kube.launcher.pki import Pair
 
 Document = dict[str, Any]
@@ -53,4 +53,4 @@ def write(path: Path, document: Document) -> None:
     """Write a kubeconfig atomically, readable only by its owner."""
     path.parent.mkdir(parents=True, exist_ok=True)
     text: str = yaml.dump(document, Dumper=yaml.CSafeDumper, sort_keys=False)
-    write_whole(path, text.encode(), is_secret=True)
+    write_atomically(path, text.encode(), is_secret=True)

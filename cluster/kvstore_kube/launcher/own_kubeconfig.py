@@ -16,8 +16,8 @@ from ruamel.yaml.error import YAMLError
 from ruamel.yaml.resolver import VersionedResolver
 from ruamel.yaml.scalarstring import SingleQuotedScalarString
 
+from kvstore.base.atomic_file import write_atomically
 from kvstore.base.saved_text import NotText, encoding_of, text_of
-from kvstore.base.whole_file import write_whole
 from kvstore_kube.launcher.kubeconfig import Document
 
 _SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
@@ -110,10 +110,12 @@ class OwnKubeconfig:
         path = self.path.resolve()
         path.parent.mkdir(parents=True, exist_ok=True)
         if path.exists():
-            write_whole(path.with_name(path.name + COPY_SUFFIX), path.read_bytes(), is_secret=True)
+            write_atomically(
+                path.with_name(path.name + COPY_SUFFIX), path.read_bytes(), is_secret=True
+            )
         written = StringIO()
         self.yaml.dump(self.document, written)
-        write_whole(path, written.getvalue().encode(self.encoding), is_secret=True)
+        write_atomically(path, written.getvalue().encode(self.encoding), is_secret=True)
 
     def _entries(self, section: str) -> list[Any]:
         return self.document.get(section) or []

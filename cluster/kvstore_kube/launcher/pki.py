@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import NameOID
 
-from kvstore.base.whole_file import write_whole
+from kvstore.base.atomic_file import write_atomically
 from kvstore.server.tls.certificates import Key, KeyPair, authority, signed
 
 _DAYS = 3650
@@ -81,7 +81,7 @@ def kept_rsa_key(path: Path) -> rsa.RSAPrivateKey:
     """Load the RSA key from a file, generating the file if it is missing."""
     if not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True)
-        write_whole(path, _key_pem(rsa_key()), is_secret=True)
+        write_atomically(path, _key_pem(rsa_key()), is_secret=True)
     key = serialization.load_pem_private_key(path.read_bytes(), None)
     assert isinstance(key, rsa.RSAPrivateKey), f"{path} holds an RSA key"
     return key
@@ -131,11 +131,11 @@ def ensure(directory: Path, hosts: Sequence[str]) -> tuple[Files, Authority]:
         directory.mkdir(parents=True, exist_ok=True)
         ca = Authority.make()
         server = ca.server(hosts)
-        write_whole(files.ca, ca.pair.certificate, is_secret=True)
-        write_whole(files.ca_key, ca.pair.key, is_secret=True)
-        write_whole(files.server, server.certificate, is_secret=True)
-        write_whole(files.server_key, server.key, is_secret=True)
-        write_whole(files.signing_key, signing_key(), is_secret=True)
+        write_atomically(files.ca, ca.pair.certificate, is_secret=True)
+        write_atomically(files.ca_key, ca.pair.key, is_secret=True)
+        write_atomically(files.server, server.certificate, is_secret=True)
+        write_atomically(files.server_key, server.key, is_secret=True)
+        write_atomically(files.signing_key, signing_key(), is_secret=True)
         return files, ca
     return files, Authority(Pair(files.ca.read_bytes(), files.ca_key.read_bytes()))
 
@@ -176,6 +176,6 @@ def keep(stem: Path, make: Callable[[], Pair]) -> KeptPair:
     kept = KeptPair(stem.with_name(f"{stem.name}.crt"), stem.with_name(f"{stem.name}.key"))
     if not (kept.certificate.exists() and kept.key.exists()):
         pair = make()
-        write_whole(kept.certificate, pair.certificate, is_secret=True)
-        write_whole(kept.key, pair.key, is_secret=True)
+        write_atomically(kept.certificate, pair.certificate, is_secret=True)
+        write_atomically(kept.key, pair.key, is_secret=True)
     return kept

@@ -22,7 +22,7 @@ class Run:
         self.user = user
         self.kind = kind
         self.requests = requests
-        self.are_simple_puts = kind == OperationKind.PLAIN_PUT or (
+        self.are_simple_puts = kind == OperationKind.SIMPLE_PUT or (
             kind == OperationKind.PUT and are_simple_puts(requests)
         )
         self.plans: list[Plan | None]

@@ -209,7 +209,7 @@ def restore(  # noqa: PLR0913, PLR0917 - etcdutl's flags
             restored = restore_from(path, plan, progress)
     except (ValueError, CorruptSnapshot, RestoreRefused, KvstoreError) as problem:
         raise Stop(Exit.ERROR, str(problem)) from problem
-    for member, addresses in sorted(plan.founders.peer_urls.items()):
+    for member, addresses in sorted(plan.initial_members.peer_urls.items()):
         click.echo(
             f"added member {member:x} [{' '.join(addresses)}] to cluster {restored.cluster_id:x}",
             err=True,

@@ -32,7 +32,7 @@ from kvstore.wal import WriteAheadLog
 
 logger = logging.getLogger(__name__)
 
-_PLAIN_PUT: Final = int(OperationKind.PLAIN_PUT)
+_PLAIN_PUT: Final = int(OperationKind.SIMPLE_PUT)
 _BYTES_PER_BYTE: Final = 6
 _BYTES_PER_CHANGE: Final = 64 * KIB
 """A generous upper bound on the disk usage of a write, which is cheap to compute."""
@@ -205,7 +205,7 @@ class Admission:
 
     def _look_up(self, backend: Backend, demand: Demand, *, counts_deletes: bool) -> None:
         """Size `demand` by reading the keyspace, or assume the worst case if over budget."""
-        txn = backend.look()
+        txn = backend.peek()
         try:
             pending_bytes = max(self._held_longest, default=0)
             if not self._reads_all(demand.look_up_kept_values(txn, pending_bytes)):
@@ -293,7 +293,7 @@ class EntryReservations:
         operations = count_operations(entry)
         changes = self._operations + operations
         if self._wal.is_full:
-            self._wal.require_room(len(entry))
+            self._wal.require_space(len(entry))
         size, backend = self._bytes + len(entry), machine.backend
         try:
             backend.reserve(size, changes + _SPARE_CHANGES)
@@ -303,7 +303,7 @@ class EntryReservations:
             if not backend.has_space(size, changes, 0, frees_space=True):
                 if size > _LAST_RESORT_BYTES:
                     raise
-                backend.reserve(size, changes, is_promised=True)
+                backend.reserve(size, changes, may_use_reserve=True)
         return operations
 
     def add(self, index: LogIndex, size: int, operations: int) -> None:

@@ -4,7 +4,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from kvstore.apply import AppliedTurn, StateMachine, Turn, meta
+from kvstore.apply import ApplyResult, ApplyTxn, StateMachine, meta
 from kvstore.apply.command import BatchId, count_operations
 from kvstore.apply.fast.short import ShortEntry, read_short
 from kvstore.backend.backend import Backend
@@ -13,8 +13,8 @@ from kvstore.base.clock import Clock
 from kvstore.base.errors import CheckpointPending, StorageFull
 from kvstore.base.ids import LogIndex
 from kvstore.base.limits import MIB
-from kvstore.member.meters import SLOW_APPLY_S, Meters
-from kvstore.member.ports import Scheduler
+from kvstore.member.interfaces import Scheduler
+from kvstore.member.metrics import SLOW_APPLY_S, MemberMetrics
 from kvstore.raft.consensus import Entry, EntryKind, Membership
 from kvstore.raft.membership import decode_membership
 
@@ -40,9 +40,9 @@ class Applier:
         *,
         clock: Clock,
         scheduler: Scheduler,
-        meters: Meters,
+        metrics: MemberMetrics,
         is_awaited: Callable[[BatchId], bool],
-        applied: Callable[[AppliedTurn, Membership | None], None],
+        applied: Callable[[ApplyResult, Membership | None], None],
         ended: Callable[[], None],
     ) -> None:
         """Set the time limit of a slice, and the callbacks.
@@ -58,7 +58,7 @@ class Applier:
         self._has_fast_paths = fast_paths.ARE_ON
         self._clock = clock
         self._scheduler = scheduler
-        self._meters = meters
+        self._metrics = metrics
         self._is_awaited = is_awaited
         self._is_logged = False
         self._applied = applied
@@ -80,7 +80,7 @@ class Applier:
             txn = None if read is None else self._begin_short(machine, size, read)
             is_one_step = txn is not None
             if txn is None:
-                txn = machine.begin_turn(size, operations, is_awaited=self._is_awaited)
+                txn = machine.begin_apply(size, operations, is_awaited=self._is_awaited)
         except StorageFull as problem:
             self._report_full_disk(problem)
             return False
@@ -97,13 +97,13 @@ class Applier:
 
     def _begin_short(
         self, machine: StateMachine, size: int, read: Mapping[LogIndex, ShortEntry]
-    ) -> Turn | None:
+    ) -> ApplyTxn | None:
         """Begin a single-step transaction; None if it could take too much time or space."""
         changes = sum([entry.changes for entry in read.values()])
         if changes > _SHORT_CHANGES_MAX:
             return None
         try:
-            return machine.begin_turn(size, changes, is_short=True, is_awaited=self._is_awaited)
+            return machine.begin_apply(size, changes, is_short=True, is_awaited=self._is_awaited)
         except StorageFull:
             return None
 
@@ -150,11 +150,11 @@ class Applier:
             )
 
     def _steps(
-        self, txn: Turn, entries: Sequence[Entry], read: Mapping[LogIndex, ShortEntry]
+        self, txn: ApplyTxn, entries: Sequence[Entry], read: Mapping[LogIndex, ShortEntry]
     ) -> Iterator[bool]:
         """Yield False between steps, and True once just before the commit."""
         membership = None
-        clock, meters = self._clock.monotonic, self._meters
+        clock, metrics = self._clock.monotonic, self._metrics
         started = clock()
         for entry in entries:
             if entry.kind is EntryKind.COMMAND:
@@ -170,12 +170,12 @@ class Applier:
         committing = clock()
         applied = txn.commit()
         now = clock()
-        meters.backend_commit.observe(now - committing)
-        meters.apply.observe(now - started)
-        meters.slow_applies += now - started > SLOW_APPLY_S
-        meters.counts.add(applied.counts)
+        metrics.backend_commit.observe(now - committing)
+        metrics.apply.observe(now - started)
+        metrics.slow_applies += now - started > SLOW_APPLY_S
+        metrics.counts.add(applied.counts)
         for ttl_s in applied.granted_ttls_s:
-            meters.lease_ttl.observe(ttl_s)
+            metrics.lease_ttl.observe(ttl_s)
         self._applied(applied, membership)
 
 

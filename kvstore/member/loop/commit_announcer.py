@@ -6,8 +6,8 @@ Every append carries the commit index, so under load no extra message is needed.
 from typing import Final
 
 from kvstore.base.ids import LogIndex
-from kvstore.member.ports import PeerLinks, Scheduler
-from kvstore.member.roster import Roster
+from kvstore.member.cluster import ClusterState
+from kvstore.member.interfaces import PeerLinks, Scheduler
 from kvstore.raft.raft import Raft
 
 _DELAY_S: Final = 0.002
@@ -17,10 +17,10 @@ class CommitAnnouncer:
     """Decides when a leader sends its commit index in a message of its own."""
 
     def __init__(
-        self, consensus: Raft, roster: Roster, *, links: PeerLinks, scheduler: Scheduler
+        self, consensus: Raft, cluster: ClusterState, *, links: PeerLinks, scheduler: Scheduler
     ) -> None:
         self._consensus = consensus
-        self._roster = roster
+        self._cluster = cluster
         self._links = links
         self._scheduler = scheduler
         self.awaited_index = LogIndex(0)
@@ -32,7 +32,7 @@ class CommitAnnouncer:
     def poll(self) -> None:
         """Announce a new commit index, or start the timer for it."""
         commit, pending = self._consensus.commit_index, self._pending_commit
-        if commit == pending or not self._roster.peers or not self._consensus.is_leader:
+        if commit == pending or not self._cluster.peers or not self._consensus.is_leader:
             return
         if self.awaited_index > pending:
             self._pending_commit = commit

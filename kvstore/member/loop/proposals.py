@@ -27,7 +27,7 @@ from kvstore.base.errors import (
 )
 from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
-from kvstore.member.guarded import fail_request
+from kvstore.member.failures import fail_request
 
 _new: Final = tuple.__new__
 """Builds a named tuple faster than calling its class."""
@@ -115,7 +115,7 @@ class Proposals:
         """The number of requests that timed out or ended with an unknown outcome."""
 
     @property
-    def unanswered(self) -> int:
+    def outstanding(self) -> int:
         """The number of requests that have no response yet."""
         waiting = sum(len(one.payloads) for one in self._waiting)
         return waiting + sum(

@@ -7,6 +7,7 @@ from kvstore.apply.command import BATCH_OVERHEAD_BYTES, batch_id_of, encode_entr
 from kvstore.base.errors import SpaceExceeded, StorageFull
 from kvstore.base.ids import MemberId
 from kvstore.member.config import MemberConfig
+from kvstore.member.interfaces import PeerLinks
 from kvstore.member.keyspace import Keyspace
 from kvstore.member.loop import forwarding
 from kvstore.member.loop.admission import Admission, EntryReservations, adds_data
@@ -14,7 +15,6 @@ from kvstore.member.loop.commit_announcer import CommitAnnouncer
 from kvstore.member.loop.forwarding import NoSpace, Relay, SpaceReport
 from kvstore.member.loop.proposals import Proposals
 from kvstore.member.loop.quorum_space import QuorumSpace
-from kvstore.member.ports import PeerLinks
 from kvstore.raft.raft import Raft
 from kvstore.transport.session import Channel
 from kvstore.wal import WriteAheadLog

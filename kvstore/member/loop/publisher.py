@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from kvstore.base.clock import Clock
-from kvstore.member.ports import Scheduler
+from kvstore.member.interfaces import Scheduler
 from kvstore.mvcc import Changes
 
 _SLOW_FAN_OUT_S: Final = 0.0005

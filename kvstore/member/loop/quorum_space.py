@@ -16,9 +16,9 @@ from kvstore.backend.backend import Backend
 from kvstore.base.clock import Clock
 from kvstore.base.ids import LogIndex, MemberId
 from kvstore.base.limits import KIB
+from kvstore.member.interfaces import PeerLinks
 from kvstore.member.loop.admission import AMPLE_BYTES
 from kvstore.member.loop.forwarding import SpaceReport, space_message
-from kvstore.member.ports import PeerLinks
 from kvstore.raft.raft import Raft
 from kvstore.transport.session import Channel
 

@@ -10,8 +10,8 @@ from typing import Final
 
 from kvstore.base.errors import ApplyTooSlow, ReadTimedOut, RpcError
 from kvstore.base.ids import LogIndex
-from kvstore.member.guarded import fail_request
-from kvstore.member.ports import PeerLinks, Scheduler
+from kvstore.member.failures import fail_request
+from kvstore.member.interfaces import PeerLinks, Scheduler
 from kvstore.raft.consensus import ReadIndexCallback
 
 Read = Callable[[RpcError | None], None]
@@ -51,7 +51,7 @@ class Reads:
         *,
         links: PeerLinks,
         scheduler: Scheduler,
-        schedule_turn: Callable[[], None],
+        schedule_iteration: Callable[[], None],
         flush_responses: Callable[[], None],
         round_confirmed: Callable[[], None] | None,
     ) -> None:
@@ -59,7 +59,7 @@ class Reads:
         self._applied_index = applied_index
         self._links = links
         self._scheduler = scheduler
-        self._schedule_iteration = schedule_turn
+        self._schedule_iteration = schedule_iteration
         self._flush_responses = flush_responses
         self._round_confirmed = round_confirmed
         self._is_due = False

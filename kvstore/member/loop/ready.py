@@ -9,6 +9,7 @@ from typing import Final
 
 from kvstore.base import fast_paths
 from kvstore.base.limits import KIB, Limits
+from kvstore.member.interfaces import PeerLinks
 from kvstore.member.keyspace import Keyspace
 from kvstore.member.loop.applier import Applier
 from kvstore.member.loop.proposals import Proposals
@@ -16,7 +17,6 @@ from kvstore.member.loop.proposer import Proposer
 from kvstore.member.loop.publisher import Publisher
 from kvstore.member.loop.reads import Reads
 from kvstore.member.loop.syncer import Syncer
-from kvstore.member.ports import PeerLinks
 from kvstore.raft.raft import Raft
 from kvstore.wal import WriteAheadLog
 

@@ -7,8 +7,8 @@ from typing import Final
 
 from kvstore.base.clock import Clock
 from kvstore.base.errors import StorageFull
-from kvstore.member.meters import Meters
-from kvstore.member.ports import Scheduler, Worker
+from kvstore.member.interfaces import Scheduler, Worker
+from kvstore.member.metrics import MemberMetrics
 from kvstore.wal import SyncJob, WriteAheadLog
 
 logger = logging.getLogger(__name__)
@@ -29,7 +29,7 @@ class Syncer:
         *,
         clock: Clock,
         scheduler: Scheduler,
-        meters: Meters,
+        metrics: MemberMetrics,
         synced: Callable[[], None],
         disk_full: Callable[[], None],
         failed: Callable[[BaseException], None],
@@ -46,7 +46,7 @@ class Syncer:
         self._worker = worker
         self._clock = clock
         self._scheduler = scheduler
-        self._meters = meters
+        self._metrics = metrics
         self._synced = synced
         self._disk_full = disk_full
         self._failed = failed
@@ -75,7 +75,7 @@ class Syncer:
         if isinstance(result, BaseException):
             self._failed(result)
             return
-        self._meters.wal_sync.observe(result)
+        self._metrics.wal_sync.observe(result)
         self._wal.finish_sync(job)
         self._synced()
 

@@ -17,10 +17,10 @@ from kvstore.base import failpoint
 from kvstore.base.errors import RpcError, SpaceExceeded, Stopped, StorageFull, Unavailable
 from kvstore.base.ids import LogIndex
 from kvstore.base.limits import MIB
+from kvstore.member.interfaces import Keyspaces, Worker
 from kvstore.member.maintenance.housekeeping import Housekeeping
 from kvstore.member.maintenance.snapshots import Snapshots
 from kvstore.member.member import Member
-from kvstore.member.ports import Keyspaces, Worker
 from kvstore.raft.consensus import EntryKind
 from kvstore.raft.journal import Journal
 from kvstore.raft.membership import decode_membership
@@ -171,7 +171,7 @@ class Defragmentation:
         entries = self._journal.batch(since, _ENTRIES_BYTES, upto=upto)
         size = sum(len(entry.data) for entry in entries)
         commands = [entry.data for entry in entries if entry.kind is EntryKind.COMMAND]
-        apply_txn = copy.begin_turn(
+        apply_txn = copy.begin_apply(
             size, sum(map(count_operations, commands)), is_awaited=lambda _: False
         )
         for entry in entries:
@@ -239,7 +239,7 @@ class Defragmentation:
             unused.close()
             self._keyspaces.remove(self._generation)
         now = self._member.clock.monotonic()
-        self._member.meters.defragmentation.observe(now - self._started)
+        self._member.metrics.defragmentation.observe(now - self._started)
         if error is not None:
             logger.warning("defragmentation ended", extra={"why": str(error)})
         self._generation = 0

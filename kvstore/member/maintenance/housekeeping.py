@@ -9,11 +9,11 @@ from collections.abc import Callable
 from kvstore.base.errors import CheckpointPending, StorageFull
 from kvstore.base.ids import LogIndex
 from kvstore.base.limits import KIB, MIB
+from kvstore.member.interfaces import Worker
 from kvstore.member.member import Member
-from kvstore.member.ports import Worker
 from kvstore.mvcc import Removal
 from kvstore.raft.journal import Journal
-from kvstore.wal import UpkeepJob, WriteAheadLog
+from kvstore.wal import MaintenanceJob, WriteAheadLog
 
 logger = logging.getLogger(__name__)
 
@@ -94,7 +94,7 @@ class Housekeeping:
             self._member.machine.backend.release_unused()
         if now < self._wal_job_not_before:
             return
-        job = self._wal.begin_upkeep()
+        job = self._wal.begin_maintenance()
         if job is not None:
             self._disk.submit(job.run, lambda result: self._finish_wal_job(job, result))
 
@@ -194,14 +194,14 @@ class Housekeeping:
         if point > first:
             self._member.consensus.compact(point)
 
-    def _finish_wal_job(self, job: UpkeepJob, result: object) -> None:
+    def _finish_wal_job(self, job: MaintenanceJob, result: object) -> None:
         if isinstance(result, StorageFull):
             self._wal_job_not_before = self._member.clock.monotonic() + _FULL_DISK_RETRY_S
             self._report_full_disk("no disk space for the next log segment", result)
         elif isinstance(result, BaseException):
             self._member.stop(result)
             return
-        self._wal.finish_upkeep(job)
+        self._wal.finish_maintenance(job)
 
     def _report_full_disk(self, what: str, problem: StorageFull) -> None:
         """Log only the first failure: the work is retried until there is space."""
@@ -229,7 +229,7 @@ class Housekeeping:
         if self._member.is_applying or self._member.machine.backend.needs_checkpoint:
             self._member.scheduler.later(_RETRY_S, self._schedule_removal)
             return
-        clock, meters = self._member.clock, self._member.meters
+        clock, metrics = self._member.clock, self._member.metrics
         started = clock.monotonic()
         if self._removing_since is None:
             self._removing_since = started
@@ -242,11 +242,11 @@ class Housekeeping:
             return
         self._member.keyspace.changed()
         now = clock.monotonic()
-        meters.removal_slices_ms.observe(1000 * (now - started))
+        metrics.removal_slices_ms.observe(1000 * (now - started))
         if is_done:
             self._removal = None
-            meters.removals_ms.observe(1000 * (now - self._removing_since))
-            meters.removed_unix_s = clock.unix()
+            metrics.removals_ms.observe(1000 * (now - self._removing_since))
+            metrics.removed_unix_s = clock.unix()
             self._removing_since = None
             logger.info("finished scheduled compaction")
             self._schedule_removal()
@@ -264,11 +264,11 @@ class Housekeeping:
         deadline = clock.monotonic() + self._limits.slice_s
         for _ in range(0, self._limits.compaction_batch, _REMOVED_PER_STEP):
             # May use the disk reserve, because removal is what frees space on a full disk.
-            backend.reserve(0, 0, removals=_REMOVED_PER_STEP, is_promised=True)
+            backend.reserve(0, 0, removals=_REMOVED_PER_STEP, may_use_reserve=True)
             txn = backend.begin_write(is_short=True)
             is_done = removal.step(txn, _REMOVED_PER_STEP)
             txn.commit()
-            self._member.meters.removal_records += _REMOVED_PER_STEP
+            self._member.metrics.removal_records += _REMOVED_PER_STEP
             if is_done:
                 return True
             if clock.monotonic() >= deadline:

@@ -24,9 +24,9 @@ from kvstore.backend.backend import Backend, ReadTxn
 from kvstore.base import failpoint
 from kvstore.base.errors import ProtocolError, StorageFull
 from kvstore.base.ids import LogIndex, MemberId
+from kvstore.member.interfaces import Keyspaces, Worker
 from kvstore.member.maintenance.housekeeping import Housekeeping
 from kvstore.member.member import Member
-from kvstore.member.ports import Keyspaces, Worker
 from kvstore.raft.membership import decode_membership
 from kvstore.transport.session import Channel
 
@@ -139,14 +139,14 @@ class Snapshots:
         now = self._member.clock.monotonic()
         for to, outgoing in list(self._outgoing.items()):
             is_silent = now - outgoing.last_message_at > _SILENCE_MAX_S
-            has_link = self._member.roster.linked_since.get(to) == outgoing.linked_since
+            has_link = self._member.cluster.linked_since.get(to) == outgoing.linked_since
             if not self._member.is_leader or is_silent or not has_link:
                 self._end_outgoing(to)
             else:
                 self._send_chunks(to, outgoing)
         for to, backoff in list(self._backoffs.items()):
             # After a restart, the member may have a larger disk.
-            has_link = self._member.roster.linked_since.get(to) == backoff.failed.linked_since
+            has_link = self._member.cluster.linked_since.get(to) == backoff.failed.linked_since
             if not has_link or self._member.consensus.match_index(to) >= backoff.failed.index:
                 del self._backoffs[to]
         incoming = self._incoming
@@ -187,10 +187,10 @@ class Snapshots:
             head.index,
             txn,
             snapshot_chunks(txn, head, chunk_bytes_max=chunk_bytes),
-            self._member.roster.linked_since.get(to),
+            self._member.cluster.linked_since.get(to),
             last_message_at=self._member.clock.monotonic(),
         )
-        self._member.meters.snapshots_sent.begin(to, outgoing.last_message_at)
+        self._member.metrics.snapshots_sent.begin(to, outgoing.last_message_at)
         logger.info("sending a snapshot", extra={"to": f"{to:x}", "index": head.index})
         self._send_chunks(to, outgoing)
 
@@ -243,7 +243,7 @@ class Snapshots:
             return
         self._send_chunks(to, outgoing)
         if outgoing.is_all_sent and outgoing.acked >= outgoing.sent:
-            self._member.meters.snapshots_sent.end(to, outgoing.last_message_at, has_arrived=True)
+            self._member.metrics.snapshots_sent.end(to, outgoing.last_message_at, has_arrived=True)
 
     def _back_off(self, to: MemberId, failed: _Outgoing) -> None:
         last = self._backoffs.get(to)
@@ -258,7 +258,7 @@ class Snapshots:
     def _end_outgoing(self, to: MemberId) -> None:
         self._close(self._outgoing.pop(to))
         now = self._member.clock.monotonic()
-        self._member.meters.snapshots_sent.end(to, now, has_arrived=False)
+        self._member.metrics.snapshots_sent.end(to, now, has_arrived=False)
 
     def _close(self, outgoing: _Outgoing) -> None:
         """Close the transfer's read transaction, if it is still open."""
@@ -332,7 +332,7 @@ class Snapshots:
         )
         logger.info("receiving a snapshot", extra={"from": f"{sender:x}"})
         now = self._member.clock.monotonic()
-        self._member.meters.snapshots_received.begin(sender, now)
+        self._member.metrics.snapshots_received.begin(sender, now)
         return _Incoming(stream, sender, generation, backend, builder, last_message_at=now)
 
     def _make_durable(self, incoming: _Incoming) -> None:
@@ -373,7 +373,7 @@ class Snapshots:
         self._is_no_space_logged = False
         self._incoming = None
         now = member.clock.monotonic()
-        member.meters.snapshots_received.end(incoming.sender, now, has_arrived=is_installed)
+        member.metrics.snapshots_received.end(incoming.sender, now, has_arrived=is_installed)
         if not is_installed:
             logger.info("discarded a snapshot: the log has caught up", extra={"index": head.index})
             self._discard(incoming)
@@ -420,7 +420,7 @@ class Snapshots:
         assert incoming is not None
         self._incoming = None
         now = self._member.clock.monotonic()
-        self._member.meters.snapshots_received.end(incoming.sender, now, has_arrived=False)
+        self._member.metrics.snapshots_received.end(incoming.sender, now, has_arrived=False)
         self._discard(incoming)
 
     def _discard(self, incoming: _Incoming) -> None:

@@ -9,7 +9,7 @@ from functools import partial
 
 from kvstore.base.errors import RpcError
 from kvstore.member import Member
-from kvstore.member.guarded import request_failed
+from kvstore.member.failures import request_failed
 from kvstore.rpc.call import UnaryCall, UnaryCalls
 
 _NO_METADATA: Mapping[str, str] = {}
@@ -86,7 +86,7 @@ class GatheredWrites:
         group.payloads.append(payload)
         group.changes += changes
         if is_first:
-            self._member.before_turn(self.flush)
+            self._member.before_iteration(self.flush)
 
     def flush(self) -> None:
         """Propose the collected writes. Call it before any write that must not overtake them."""

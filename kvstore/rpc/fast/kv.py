@@ -16,7 +16,7 @@ from kvstore.auth import ANONYMOUS
 from kvstore.base.errors import RpcError
 from kvstore.base.key_range import KeyRange
 from kvstore.member import Housekeeping, Member
-from kvstore.member.guarded import request_failed
+from kvstore.member.failures import request_failed
 from kvstore.mvcc.fast.plan import Plan
 from kvstore.rpc import kv_checks
 from kvstore.rpc.access import PROPOSAL_OVERHEAD_BYTES, AccessControl
@@ -175,7 +175,7 @@ class FastKvService(KvService):
         if self._fits(len(raw)):
             if are_simple_puts((raw,)):
                 self._quota.check(PUT_COST_BYTES + len(raw))
-                self._gather(call, OperationKind.PLAIN_PUT, raw, 1, adds_data=True)
+                self._gather(call, OperationKind.SIMPLE_PUT, raw, 1, adds_data=True)
                 return
             plan = requests.checked_put_plan(raw)
             if plan is not None:
@@ -190,7 +190,7 @@ class FastKvService(KvService):
             _one_by_one(calls, raw, self._put)
             return
         self._quota.check(PUT_COST_BYTES * len(raw) + sum(map(len, raw)))
-        self._propose_now(calls, OperationKind.PLAIN_PUT, raw, len(raw))
+        self._propose_now(calls, OperationKind.SIMPLE_PUT, raw, len(raw))
 
     def _txn(self, call: UnaryCall, raw: bytes) -> None:
         ops_max = self._limits.txn_ops_max
@@ -247,7 +247,7 @@ class FastKvService(KvService):
         user = self._access.identity(call)
         if user is ANONYMOUS:
             return kind, raw
-        if kind == OperationKind.PLAIN_PUT:
+        if kind == OperationKind.SIMPLE_PUT:
             kind = OperationKind.PUT  # released versions do not accept it inside AS_USER
         return OperationKind.AS_USER, [as_user(user, kind, request) for request in raw]
 

@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from kvstore.base.errors import Code, RpcError
-from kvstore.member.ports import Scheduler
-from kvstore.rpc.call import StreamHandler, StreamMethod, WholeReply
+from kvstore.member.interfaces import Scheduler
+from kvstore.rpc.call import BufferedBody, StreamHandler, StreamMethod
 from kvstore.rpc.gateway.protojson import json_of, json_text
 from kvstore.rpc.gateway.responses import SLICE_BYTES, JsonWriter
 from kvstore.rpc.gateway.routes import GatewayRoute
@@ -99,11 +99,11 @@ class JsonUnaryCall:
     def begin(self, message_bytes: int, events: BodyEvents) -> Body:
         """Start an OK response whose message is written in chunks."""
         if message_bytes <= SLICE_BYTES:
-            return WholeReply(self.reply)
+            return BufferedBody(self.reply)
         self._end(Code.OK)
         if not self.is_open:
             self._context.scheduler.soon(events.closed)
-            return WholeReply(lambda _: None)
+            return BufferedBody(lambda _: None)
         self._source = events
         return self._begin_chunks(message_bytes)
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from kvstore.base.errors import Code, RpcError
-from kvstore.member.ports import Scheduler
+from kvstore.member.interfaces import Scheduler
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method, UnaryMethod
 from kvstore.rpc.gateway.calls import (

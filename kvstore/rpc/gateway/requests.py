@@ -6,8 +6,8 @@ from typing import Final
 
 from kvstore.base.errors import Code, RpcError
 from kvstore.base.limits import KIB
-from kvstore.member.guarded import request_failed, tell_request
-from kvstore.member.ports import Scheduler
+from kvstore.member.failures import deliver_result, request_failed
+from kvstore.member.interfaces import Scheduler
 from kvstore.rpc.gateway.protojson import SPACE, read_message, work_of
 from kvstore.rpc.gateway.routes import GatewayRoute
 from kvstore.rpc.local_calls import CallFailed
@@ -41,7 +41,7 @@ class RequestParser:
         if len(body) <= _SHORT_BODY_BYTES:
             while (outcome := _advance(parsing)) is None:
                 pass
-            tell_request(done, outcome)
+            deliver_result(done, outcome)
             return
         if not self._queue:
             self._scheduler.soon(self._step)
@@ -56,7 +56,7 @@ class RequestParser:
         if self._queue:
             self._scheduler.soon(self._step)
         if outcome is not None:
-            tell_request(done, outcome)
+            deliver_result(done, outcome)
 
     def _requests(self, route: GatewayRoute, body: bytes) -> _ParseJob:
         """Parse the requests in a body: one for a unary RPC, any number for a stream.

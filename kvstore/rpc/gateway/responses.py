@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from kvstore.base.limits import KIB, Limits
-from kvstore.member.ports import Scheduler
+from kvstore.member.interfaces import Scheduler
 from kvstore.rpc.gateway.protojson import dict_of, json_text
 from kvstore.rpc.steps import Failed, step_soon
 from kvstore.wire.http import Body

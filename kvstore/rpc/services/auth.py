@@ -17,7 +17,7 @@ from kvstore.apply.command import OperationKind
 from kvstore.auth import Identity
 from kvstore.auth.passwords import (
     PasswordTooLong,
-    ProvenPasswords,
+    VerifiedPasswords,
     encode_hash,
     hashed,
     matches,
@@ -30,7 +30,7 @@ from kvstore.base.errors import (
     TooManyRequests,
 )
 from kvstore.member import Member
-from kvstore.member.ports import Worker
+from kvstore.member.interfaces import Worker
 from kvstore.rpc.access import AccessControl
 from kvstore.rpc.call import Method, UnaryCall
 from kvstore.rpc.header import ResponseHeaders
@@ -91,7 +91,7 @@ class AuthService:
         self._worker = worker
         self._bcrypt_cost = bcrypt_cost
         self._passwords_pending = 0
-        self._proven = ProvenPasswords()
+        self._proven = VerifiedPasswords()
 
     def methods(self) -> dict[str, Method]:
         """Return the routes of this service."""

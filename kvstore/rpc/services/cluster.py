@@ -77,7 +77,7 @@ class ClusterService:
     def _update(self, call: UnaryCall, raw: bytes) -> None:
         request = decoded(rpc_pb2.MemberUpdateRequest, raw)
         member = MemberId(request.ID)
-        if member not in self._member.roster.applied.members:
+        if member not in self._member.cluster.applied.members:
             raise MemberNotFound  # takes precedence over invalid URLs
         change = Change(
             kind=ChangeKind.UPDATE,
@@ -92,11 +92,11 @@ class ClusterService:
         self._reconfiguration.change(change, partial(self._promoted, call))
 
     def _promoted(self, call: UnaryCall, error: RpcError | None) -> None:
-        meters = self._member.meters
+        metrics = self._member.metrics
         if error is None:
-            meters.promotions += 1
+            metrics.promotions += 1
         else:
-            meters.refused_promotions[error.message] += 1
+            metrics.refused_promotions[error.message] += 1
         self._reply(call, _list_body, error)
 
     def _reply(self, call: UnaryCall, body: _Body, error: RpcError | None) -> None:
@@ -124,7 +124,7 @@ def _peer_urls(texts: Sequence[str]) -> tuple[str, ...]:
 
 def members(member: Member) -> list[rpc_pb2.Member]:
     """Return the members sorted by id; an unstarted member has no name or client URLs."""
-    membership, attributes = member.roster.applied, member.keyspace.tables.attributes
+    membership, attributes = member.cluster.applied, member.keyspace.tables.attributes
     learners = shown_learners(membership)
     found = []
     for member_id_ in sorted(membership.members):

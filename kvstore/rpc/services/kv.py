@@ -56,8 +56,8 @@ class KvService:
         self._quota = quota
         self._housekeeping = housekeeping
         self._limits = member.config.limits
-        self._counts = member.meters.counts
-        self._read_times = member.meters.ranges
+        self._counts = member.metrics.counts
+        self._read_times = member.metrics.ranges
         self._monotonic = member.clock.monotonic
         self.queue = StepQueue(member)
         """Shared by all KV requests that take several steps."""
@@ -171,7 +171,7 @@ class KvService:
         published = self._keyspace.tables.attributes
         return all(
             member in published and published[member].txn_depth_max >= TXN_DEPTH_MAX
-            for member in self._member.roster.applied.members
+            for member in self._member.cluster.applied.members
         )
 
     def _check_quota(self, cost: int) -> None:

@@ -84,7 +84,7 @@ class MaintenanceService:
         request = decoded(rpc_pb2.HashKVRequest, raw)
 
         def done(found: HashResult, seconds: float) -> None:
-            self._member.meters.hash_at_revision.observe(seconds)
+            self._member.metrics.hash_at_revision.observe(seconds)
             body = rpc_pb2.HashKVResponse(
                 hash=found.crc,
                 compact_revision=found.compact_revision,
@@ -98,7 +98,7 @@ class MaintenanceService:
         decoded(rpc_pb2.HashRequest, raw)
 
         def done(found: int, seconds: float) -> None:
-            self._member.meters.hash.observe(seconds)
+            self._member.metrics.hash.observe(seconds)
             call.reply(self._header() + rpc_pb2.HashResponse(hash=found).SerializeToString())
 
         _HashJob(self._member, call, ReadView.hash_all, done).begin()
@@ -123,7 +123,7 @@ class MaintenanceService:
             call.reply(b"")
             return
         member.consensus.transfer_leadership(target)
-        member.schedule_turn()
+        member.schedule_iteration()
         deadline = member.clock.monotonic() + _TRANSFER_ELECTIONS * member.config.election_timeout_s
 
         def poll() -> None:
@@ -197,7 +197,7 @@ class _HashJob(Generic[_Hash]):
 
     def begin(self) -> None:
         """Catch up with the writes that other members have acknowledged, then start hashing."""
-        self._member.read_anyway(partial(run_step, self._open, self._fail))
+        self._member.read_best_effort(partial(run_step, self._open, self._fail))
 
     def _open(self) -> None:
         self._started = self._member.clock.monotonic()

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from kvstore.base.errors import Code, RequestRefused, RpcError
 from kvstore.base.key_range import prefix_end
-from kvstore.member.guarded import tell_request
+from kvstore.member.failures import deliver_result
 from kvstore.rpc.call import UnaryCall
 from kvstore.rpc.local_calls import Client, LocalCalls
 from kvstore.wire.pb import kv_pb2, rpc_pb2
@@ -231,7 +231,7 @@ class _Wait:
         self._recipes.ended(self)
         if self._close is not None:
             self._close()
-        tell_request(then, error)
+        deliver_result(then, error)
 
     def _received(self, response: rpc_pb2.WatchResponse) -> None:
         if any(event.type == kv_pb2.Event.DELETE for event in response.events):

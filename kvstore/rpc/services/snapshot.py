@@ -70,7 +70,7 @@ class _Backup:
             raise InvalidMessage(str(error)) from error
         if not self._has_begun and not self._is_closed:
             self._has_begun = True
-            self._member.read_anyway(partial(run_step, self._begin, self._fail))
+            self._member.read_best_effort(partial(run_step, self._begin, self._fail))
 
     def _begin(self) -> None:
         if self._is_closed:
@@ -130,7 +130,7 @@ class _Backup:
     def _pause_s(self) -> float:
         """Return the pause before the next slice; longer if other requests were served."""
         member, before = self._member, self._work_done
-        self._work_done = (member.consensus.commit_index, member.meters.counts.ranges)
+        self._work_done = (member.consensus.commit_index, member.metrics.counts.ranges)
         return _IDLE_PAUSE_S if self._work_done == before else _PAUSE_S
 
     def _fail(self, error: RpcError) -> None:
@@ -145,4 +145,4 @@ class _Backup:
             self._pieces = None
             self._member.keyspace.close(self._txn)
             took_s = self._member.clock.monotonic() - self._started
-            self._member.meters.backup.observe(took_s)
+            self._member.metrics.backup.observe(took_s)

@@ -8,7 +8,7 @@ from kvstore.base.errors import Code, InvalidMessage, RpcError
 from kvstore.base.ids import WatchId
 from kvstore.base.key_range import KeyRange
 from kvstore.base.limits import MIB
-from kvstore.member.guarded import request_failed
+from kvstore.member.failures import request_failed
 from kvstore.rpc.access import Caller
 from kvstore.rpc.call import Method, StreamCall, StreamHandler
 from kvstore.rpc.pipeline import Pipeline

@@ -28,7 +28,7 @@ class WorkCollector(Collector):
         yield from self._leases()
 
     def _operations(self) -> Iterable[Metric]:
-        hub, counts = self._node.hub, self._node.member.meters.counts
+        hub, counts = self._node.hub, self._node.member.metrics.counts
         for name, help_text, value in (
             ("etcd_mvcc_put_total", "Number of puts, including those in txns.", counts.puts),
             (
@@ -54,16 +54,16 @@ class WorkCollector(Collector):
 
     def _requests(self) -> Iterable[Metric]:
         member = self._node.member
-        meters, proposals = member.meters, member.proposals
+        metrics, proposals = member.metrics, member.proposals
         yield gauge(
-            "etcd_server_proposals_pending", "Number of pending proposals.", proposals.unanswered
+            "etcd_server_proposals_pending", "Number of pending proposals.", proposals.outstanding
         )
         for name, help_text, value in (
             ("etcd_server_proposals_failed_total", "Number of failed proposals.", proposals.failed),
             (
                 "etcd_server_slow_apply_total",
                 "Number of apply batches that took over 100 ms.",
-                meters.slow_applies,
+                metrics.slow_applies,
             ),
             (
                 "etcd_server_read_indexes_failed_total",
@@ -78,12 +78,12 @@ class WorkCollector(Collector):
             (
                 "etcd_server_heartbeat_send_failures_total",
                 "Number of Raft messages dropped because a send queue was full.",
-                meters.dropped_messages.total(),
+                metrics.dropped_messages.total(),
             ),
             (
                 "etcd_server_learner_promote_successes",
                 "Number of learners promoted.",
-                meters.promotions,
+                metrics.promotions,
             ),
         ):
             yield counter(name, help_text, value)
@@ -91,7 +91,7 @@ class WorkCollector(Collector):
             "etcd_server_learner_promote_failures",
             "Number of rejected learner promotions, by reason.",
             ("Reason",),
-            [((why,), count) for why, count in sorted(meters.refused_promotions.items())],
+            [((why,), count) for why, count in sorted(metrics.refused_promotions.items())],
         )
         yield gauge(
             "etcd_server_snapshot_apply_in_progress_total",
@@ -102,18 +102,18 @@ class WorkCollector(Collector):
             "etcd_server_range_duration_seconds",
             "Latency of range reads; the ranges of a batch share its duration.",
             ("success",),
-            [(("true",), meters.ranges)],
+            [(("true",), metrics.ranges)],
         )
         yield histograms(
             "etcd_server_apply_duration_seconds",
             "Latency of applying one batch of committed entries.",
             ("version", "op", "success"),
-            [(("v3", "Turn", "true"), meters.apply)],
+            [(("v3", "Turn", "true"), metrics.apply)],
         )
 
     def _disk(self) -> Iterable[Metric]:
         node = self._node
-        member, meters = node.member, node.member.meters
+        member, metrics = node.member, node.member.metrics
         yield gauge(
             "etcd_disk_wal_write_bytes_total", "Size of the WAL in bytes.", member.log_bytes
         )
@@ -131,65 +131,65 @@ class WorkCollector(Collector):
             (
                 "etcd_disk_wal_fsync_duration_seconds",
                 "Latency of WAL writes including their fsync.",
-                meters.wal_sync,
+                metrics.wal_sync,
             ),
             (
                 "etcd_disk_wal_write_duration_seconds",
                 "Same as wal_fsync_duration_seconds: WAL writes are synchronous.",
-                meters.wal_sync,
+                metrics.wal_sync,
             ),
             (
                 "etcd_disk_backend_commit_duration_seconds",
                 "Latency of backend commits, which do not fsync.",
-                meters.backend_commit,
+                metrics.backend_commit,
             ),
             (
                 "etcd_debugging_disk_backend_commit_write_duration_seconds",
                 "Same as backend_commit_duration_seconds: a commit has no other phase.",
-                meters.backend_commit,
+                metrics.backend_commit,
             ),
             (
                 "etcd_disk_backend_defrag_duration_seconds",
                 "Duration of defragmentations.",
-                meters.defragmentation,
+                metrics.defragmentation,
             ),
             (
                 "etcd_disk_backend_snapshot_duration_seconds",
                 "Duration of snapshot saves.",
-                meters.backup,
+                metrics.backup,
             ),
-            ("etcd_mvcc_hash_duration_seconds", "Duration of Hash requests.", meters.hash),
+            ("etcd_mvcc_hash_duration_seconds", "Duration of Hash requests.", metrics.hash),
             (
                 "etcd_mvcc_hash_rev_duration_seconds",
                 "Duration of HashKV requests.",
-                meters.hash_at_revision,
+                metrics.hash_at_revision,
             ),
         ):
             yield histogram(name, help_text, found)
         yield from self._compaction()
 
     def _compaction(self) -> Iterable[Metric]:
-        meters = self._node.member.meters
+        metrics = self._node.member.metrics
         yield counter(
             "etcd_debugging_mvcc_db_compaction_keys_total",
             "Number of records scanned by compactions.",
-            meters.removal_records,
+            metrics.removal_records,
         )
         yield gauge(
             "etcd_debugging_mvcc_db_compaction_last",
             "Unix time at which the last compaction finished.",
-            meters.removed_unix_s,
+            metrics.removed_unix_s,
         )
         for name, help_text, found in (
-            ("pause", "Duration of each step of a compaction.", meters.removal_slices_ms),
-            ("total", "Total duration of each compaction.", meters.removals_ms),
+            ("pause", "Duration of each step of a compaction.", metrics.removal_slices_ms),
+            ("total", "Total duration of each compaction.", metrics.removals_ms),
         ):
             full_name = f"etcd_debugging_mvcc_db_compaction_{name}_duration_milliseconds"
             yield histogram(full_name, help_text, found)
 
     def _leases(self) -> Iterable[Metric]:
-        meters = self._node.member.meters
-        counts = meters.counts
+        metrics = self._node.member.metrics
+        counts = metrics.counts
         for name, help_text, value in (
             (
                 "etcd_debugging_lease_granted_total",
@@ -204,7 +204,7 @@ class WorkCollector(Collector):
             (
                 "etcd_debugging_lease_renewed_total",
                 "Number of leases renewed by this member as the leader.",
-                meters.leases_renewed,
+                metrics.leases_renewed,
             ),
             (
                 "etcd_debugging_server_lease_expired_total",
@@ -216,5 +216,5 @@ class WorkCollector(Collector):
         yield histogram(
             "etcd_debugging_lease_ttl_total",
             "TTLs of granted leases, in seconds.",
-            meters.lease_ttl,
+            metrics.lease_ttl,
         )

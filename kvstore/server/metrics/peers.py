@@ -7,7 +7,7 @@ from prometheus_client.registry import Collector
 
 from kvstore.base.ids import MemberId
 from kvstore.member import Member
-from kvstore.member.meters import Transfers
+from kvstore.member.metrics import Transfers
 from kvstore.server.metrics.families import Samples, counters, gauges, histograms
 from kvstore.transport.transport import PeerTransport
 
@@ -20,17 +20,17 @@ class PeerCollector(Collector):
         self._transport = transport
 
     def collect(self) -> Iterable[Metric]:
-        meters, transport = self._member.meters, self._transport
+        metrics, transport = self._member.metrics, self._transport
         own = f"{self._member.id:x}"
         yield counters(
             "etcd_network_disconnected_peers_total",
             "Number of times that a peer disconnected.",
             ("Local", "Remote"),
-            [((own, *labels), count) for labels, count in _by_member(meters.lost_links)],
+            [((own, *labels), count) for labels, count in _by_member(metrics.lost_links)],
         )
         # Nothing is sent to a member that is down, but etcd's etcdMembersDown alert needs this
         # count to rise meanwhile, so failed dials count too.
-        unsent = meters.dropped_messages + transport.failed_dials
+        unsent = metrics.dropped_messages + transport.failed_dials
         for direction, label, help_text, failures in (
             (
                 "received",
@@ -58,8 +58,8 @@ class PeerCollector(Collector):
             ("To",),
             [((f"{other:x}",), found) for other, found in sorted(transport.round_trips.items())],
         )
-        yield from _transfers("send", "To", meters.snapshots_sent)
-        yield from _transfers("receive", "From", meters.snapshots_received)
+        yield from _transfers("send", "To", metrics.snapshots_sent)
+        yield from _transfers("receive", "From", metrics.snapshots_received)
 
 
 def _transfers(way: str, label: str, found: Transfers) -> Iterable[Metric]:

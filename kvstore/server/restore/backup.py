@@ -15,7 +15,7 @@ from pathlib import Path
 
 from kvstore.apply import meta
 from kvstore.apply.backup_file import Progress, check_digest, chunks_of
-from kvstore.apply.snapshot import SnapshotBuilder, SnapshotHead
+from kvstore.apply.snapshot import SnapshotBuilder, SnapshotHeader
 from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.directory_lock import KeyspaceInUse, lock_directory
 from kvstore.backend.lmdb_backend import LmdbBackend
@@ -59,7 +59,7 @@ class Plan:
 
     data_dir: Path
     wal_dir: Path | None
-    founders: Membership
+    initial_members: Membership
     member_id: MemberId
     skips_hash_check: bool = False
     revision_bump: int = 0
@@ -107,7 +107,7 @@ class Plan:
         return cls(
             data_dir=data_dir,
             wal_dir=wal_dir,
-            founders=Membership(voters=frozenset(peer_urls), peer_urls=peer_urls),
+            initial_members=Membership(voters=frozenset(peer_urls), peer_urls=peer_urls),
             member_id=member_id(url_texts(members[name]), token=token),
             skips_hash_check=skips_hash_check,
             revision_bump=revision_bump,
@@ -220,7 +220,7 @@ def _remove_if_empty(directory: Path) -> None:
 
 def _build(path: Path, plan: Plan, directory: Path, progress: Progress) -> Restored:
     entropy = SystemEntropy()
-    cluster = cluster_id(plan.founders.voters)
+    cluster = cluster_id(plan.initial_members.voters)
     birth = entropy.bits(_BIRTH_BITS) or 1
     store_identity(directory, Identity(cluster_id=cluster, member_id=plan.member_id, birth=birth))
     keyspace = directory / "member" / f"keyspace.{GENERATION}"
@@ -252,7 +252,7 @@ def _build(path: Path, plan: Plan, directory: Path, progress: Progress) -> Resto
 
 def fill_keyspace(
     path: Path, plan: Plan, backend: Backend, progress: Progress
-) -> tuple[SnapshotHead, int]:
+) -> tuple[SnapshotHeader, int]:
     """Durably load a backup into an empty keyspace; return its header and the revision.
 
     Raises:
@@ -278,7 +278,7 @@ def fill_keyspace(
 
 def _adopt(txn: WriteTxn, plan: Plan) -> int:
     """Replace the keyspace's membership with the new cluster's; return the revision."""
-    meta.set_membership(txn, encode_membership(plan.founders))
+    meta.set_membership(txn, encode_membership(plan.initial_members))
     for key in [key for key, _ in txn.scan(Tree.MEMBERS)]:
         if not holds_times(key):
             txn.delete(Tree.MEMBERS, key)
@@ -293,12 +293,12 @@ def _adopt(txn: WriteTxn, plan: Plan) -> int:
     return revision
 
 
-def begin_log(wal: WriteAheadLog, plan: Plan, head: SnapshotHead) -> None:
+def begin_log(wal: WriteAheadLog, plan: Plan, head: SnapshotHeader) -> None:
     """Durably initialize an empty WAL at the keyspace's applied index, and close it."""
     try:
         # The new cluster's first term must be higher than every term in the backup.
         wal.append_hard_state(head.term, 0)
-        wal.append_reset(head.index, head.term, encode_membership(plan.founders), GENERATION)
+        wal.append_reset(head.index, head.term, encode_membership(plan.initial_members), GENERATION)
         wal.sync()
     finally:
         wal.close()

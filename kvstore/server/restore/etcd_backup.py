@@ -24,7 +24,7 @@ from google.protobuf.message import DecodeError
 
 from kvstore.apply import meta
 from kvstore.apply.backup_file import Progress
-from kvstore.apply.snapshot import CorruptSnapshot, SnapshotHead
+from kvstore.apply.snapshot import CorruptSnapshot, SnapshotHeader
 from kvstore.auth.store import AuthStore
 from kvstore.backend.backend import Backend, WriteTxn
 from kvstore.backend.schema import FORMAT_VERSION, REVISIONS
@@ -69,7 +69,7 @@ class _Record(NamedTuple):
     bytes: int
 
 
-def fill_from_etcd(path: Path, backend: Backend, progress: Progress) -> SnapshotHead:
+def fill_from_etcd(path: Path, backend: Backend, progress: Progress) -> SnapshotHeader:
     """Import an etcd backup into an empty keyspace; return its applied position.
 
     Raises:
@@ -123,7 +123,7 @@ def summary_of_etcd(path: Path, progress: Progress) -> EtcdSummary:
         return EtcdSummary(crc, revision, len(live), file.size_bytes, version)
 
 
-def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHead:
+def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHeader:
     revision = FRESH_REVISION
     for batch in _batches(_records(file)):
         size = sum(record.bytes for record in batch)
@@ -139,7 +139,7 @@ def _fill(file: BoltFile, backend: Backend, progress: Progress) -> SnapshotHead:
         _revision(single[name])[0].main if name in single else NEVER_COMPACTED
         for name in _COMPACTIONS
     )
-    head = SnapshotHead(
+    head = SnapshotHeader(
         cluster_id=ClusterId(0),
         index=LogIndex(max(_number(single, b"consistent_index"), meta.FIRST_INDEX)),
         term=Term(max(_number(single, b"term"), 1)),

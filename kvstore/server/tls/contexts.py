@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kvstore.base.certificate_files import identify_by_files
+from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.trust import trust
 from kvstore.server.tls.verification import VerifyingContext
 
@@ -158,7 +158,7 @@ def server_context(
     """
     context = _listening_context(files, rules)
     context.revoked = revoked
-    identify_by_files(context, files.certificate, files.key)
+    load_key_pair_files(context, files.certificate, files.key)
     if files.verifies_clients:
         trust(context, file=files.trusted_ca, purpose=ssl.Purpose.CLIENT_AUTH)
     context.set_alpn_protocols(["h2", "http/1.1"])
@@ -176,9 +176,9 @@ def client_context(
     context = VerifyingContext.new(ssl.PROTOCOL_TLS_CLIENT)
     context.revoked = revoked
     if files.client_certificate:
-        identify_by_files(context, files.client_certificate, files.client_key)
+        load_key_pair_files(context, files.client_certificate, files.client_key)
     else:
-        identify_by_files(context, files.certificate, files.key)
+        load_key_pair_files(context, files.certificate, files.key)
     if files.is_automatic:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

@@ -7,7 +7,7 @@ from typing import Final
 from kvstore.wire.grpc.framing import PREFIX, PREFIX_BYTES
 from kvstore.wire.grpc.metadata import percent_encoded
 from kvstore.wire.http2.errors import ErrorCode
-from kvstore.wire.http2.frames import END_HEADERS, END_STREAM, FRAME_HEAD_BYTES, HEADERS
+from kvstore.wire.http2.frames import END_HEADERS, END_STREAM, FRAME_HEADER_BYTES, HEADERS
 from kvstore.wire.http2.header_encoder import Fields, HeaderEncoder
 from kvstore.wire.http2.sender import UNFLUSHED_BYTES_MAX, Sender
 from kvstore.wire.http2.stream import Stream
@@ -116,7 +116,7 @@ _HEADERS_START: Final = _FRAME_START.pack(len(_RESPONSE_BLOCK) << 8 | HEADERS, E
 _TRAILERS_START: Final = _FRAME_START.pack(
     len(_TRAILERS_BLOCK) << 8 | HEADERS, END_HEADERS | END_STREAM
 )
-_FRAMES_BYTES: Final = 3 * FRAME_HEAD_BYTES + len(_RESPONSE_BLOCK) + len(_TRAILERS_BLOCK)
+_FRAMES_BYTES: Final = 3 * FRAME_HEADER_BYTES + len(_RESPONSE_BLOCK) + len(_TRAILERS_BLOCK)
 """The size of a response, excluding the payload of its DATA frame."""
 
 

@@ -22,8 +22,8 @@ from kvstore.wire.http2.frames import (
     END_HEADERS,
     END_STREAM,
     FRAME_BYTES_MAX,
-    FRAME_HEAD,
-    FRAME_HEAD_BYTES,
+    FRAME_HEADER,
+    FRAME_HEADER_BYTES,
     HEADERS,
     PADDED,
     PING,
@@ -248,9 +248,9 @@ class ServerConnection:
         length_kind: int  # typed, so that compiled code compares integers, not objects
         flags: int
         stream_id: int
-        while end - position >= FRAME_HEAD_BYTES:
-            length_kind, flags, stream_id = FRAME_HEAD.unpack_from(data, position)
-            start = position + FRAME_HEAD_BYTES
+        while end - position >= FRAME_HEADER_BYTES:
+            length_kind, flags, stream_id = FRAME_HEADER.unpack_from(data, position)
+            start = position + FRAME_HEADER_BYTES
             stop = start + (length_kind >> 8)
             if stop - start > FRAME_BYTES_MAX:
                 raise ConnectionFailed(ErrorCode.FRAME_SIZE_ERROR, "frame too long")

@@ -17,10 +17,10 @@ from kvstore.wire.http2.frames import (
     END_HEADERS,
     END_STREAM,
     FRAME_BYTES_MAX,
-    FRAME_HEAD_BYTES,
+    FRAME_HEADER_BYTES,
     HEADERS,
     STREAM_ID_MASK,
-    unpack_frame_head,
+    unpack_frame_header,
 )
 from kvstore.wire.http2.header_encoder import RawField
 from kvstore.wire.http2.request_head import RequestHead
@@ -58,9 +58,9 @@ class FastConnection(ServerConnection):
         sender, batch, heads, decoder = self.sender, self._batch, blocks.heads, blocks.decoder
         position = 0
         headers_start = headers_stop = -1
-        while end - position >= FRAME_HEAD_BYTES:
-            length_kind, flags, stream_id = unpack_frame_head(data, position)
-            start = position + FRAME_HEAD_BYTES
+        while end - position >= FRAME_HEADER_BYTES:
+            length_kind, flags, stream_id = unpack_frame_header(data, position)
+            start = position + FRAME_HEADER_BYTES
             stop = start + (length_kind >> 8)
             if stop - start > FRAME_BYTES_MAX:
                 batch.serve()
@@ -127,7 +127,7 @@ class FastConnection(ServerConnection):
         window, content_length = self.sender.initial_window, head.content_length
         unpack = _pair_unpacker(len(block))
         headers_length_kind = len(block) << 8 | HEADERS
-        body_offset = len(block) + 2 * FRAME_HEAD_BYTES
+        body_offset = len(block) + 2 * FRAME_HEADER_BYTES
         for _ in range(min(self._streams_max - len(streams), (STREAM_ID_MASK - ids.last) // 2)):
             body = position + body_offset
             if body > end:

@@ -14,7 +14,7 @@ from kvstore.wire.http2.errors import ConnectionFailed, ErrorCode
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 """The connection preface that every client sends first (RFC 9113 §3.4)."""
 
-FRAME_HEAD_BYTES: Final = 9
+FRAME_HEADER_BYTES: Final = 9
 FRAME_BYTES_MAX: Final = 16_384
 """The largest payload we accept: the protocol's default, never raised by our SETTINGS."""
 WINDOW_MAX: Final = 2**31 - 1
@@ -37,9 +37,9 @@ END_HEADERS: Final = 0x04
 PADDED: Final = 0x08
 PRIORITY_FLAG: Final = 0x20
 
-FRAME_HEAD: Final = Struct(">IBI")
+FRAME_HEADER: Final = Struct(">IBI")
 """`length << 8 | type`, flags, stream id."""
-unpack_frame_head: Final[Callable[[bytes, int], tuple[int, int, int]]] = FRAME_HEAD.unpack_from
+unpack_frame_header: Final[Callable[[bytes, int], tuple[int, int, int]]] = FRAME_HEADER.unpack_from
 
 _FRAME_WITH_U32: Final = Struct(">IBII")
 _GOAWAY: Final = Struct(">IBIII")
@@ -59,7 +59,7 @@ class Setting(IntEnum):
 
 def frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
     """Return one frame."""
-    return FRAME_HEAD.pack(len(payload) << 8 | kind, flags, stream_id) + payload
+    return FRAME_HEADER.pack(len(payload) << 8 | kind, flags, stream_id) + payload
 
 
 def settings_frame(values: Mapping[Setting, int]) -> bytes:

@@ -14,7 +14,7 @@ from kvstore.wire.http2.frames import (
     DATA,
     END_STREAM,
     FRAME_BYTES_MAX,
-    FRAME_HEAD,
+    FRAME_HEADER,
     WINDOW_MAX,
     header_frames,
     rst_stream_frame,
@@ -147,7 +147,7 @@ class Sender:
             self.has_responded = True
             self.window -= size
             stream.window -= size
-            self.out.append(FRAME_HEAD.pack(size << 8, 0, stream.id))
+            self.out.append(FRAME_HEADER.pack(size << 8, 0, stream.id))
             self.out.append(payload)
             self.unflushed_bytes += size
             self.wake()
@@ -333,7 +333,7 @@ class Sender:
         stream.window -= size
         stream.queued_bytes -= size
         self.queued_bytes -= size
-        self.put(FRAME_HEAD.pack(size << 8 | DATA, flags, stream.id))
+        self.put(FRAME_HEADER.pack(size << 8 | DATA, flags, stream.id))
         self.out += pieces  # `take` joins everything once
         self.unflushed_bytes += size
         if flags:
@@ -349,7 +349,7 @@ class Sender:
         if trailers:
             self._header_frames(stream, trailers, end_stream=True)
         else:
-            self.put(FRAME_HEAD.pack(DATA, END_STREAM, stream.id))
+            self.put(FRAME_HEADER.pack(DATA, END_STREAM, stream.id))
         self.close(stream)
 
     def _header_frames(self, stream: Stream, fields: Fields, *, end_stream: bool) -> None:

@@ -5,7 +5,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.support.kube_process import Answer, KubeClient
+from tests.support.kube_process import KubeClient, Response
 from tests.support.kube_webhook import Respond, webhook
 
 
@@ -15,7 +15,7 @@ def create_and_see(kube: KubeClient, path: str, body: dict[str, Any]) -> None:
     kube.get(path)
 
 
-def refusal(response: Answer) -> str:
+def refusal(response: Response) -> str:
     assert response.code == 403, response.body
     return str(response.json["message"])
 
@@ -88,7 +88,7 @@ def test_pod_security_rejects_pods_with_host_access(kube: KubeClient, namespace:
     privileged = {"securityContext": {"privileged": True}}
     create_and_see(kube, path, pod("before", **privileged))
 
-    def label(**levels: str) -> Answer:
+    def label(**levels: str) -> Response:
         labels = {f"pod-security.kubernetes.io/{mode}": level for mode, level in levels.items()}
         return kube.request("PATCH", own, {"metadata": {"labels": labels}}, headers=merge)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.kubectl import kubectl_program
-from tests.support.kubectl_story import NAMES, STORIES, VERSION, steps, told_again
+from tests.support.kubectl_story import NAMES, STORIES, VERSION, run_story, steps
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -41,7 +41,7 @@ def program() -> str:
 def test_kubectl_prints_what_it_does_with_a_real_server(
     new_kube: str, program: str, tmp_path: Path, name: str
 ) -> None:
-    now, _ = told_again(name, program, new_kube, tmp_path)
+    now, _ = run_story(name, program, new_kube, tmp_path)
     pairs = zip(steps((STORIES / f"{name}.txt").read_text()), steps(now), strict=True)
     differing = {
         command: _difference(then, now) for (command, then), (_, now) in pairs if then != now

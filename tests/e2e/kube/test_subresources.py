@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.kube_process import Answer, KubeClient
+from tests.support.kube_process import KubeClient, Response
 
 pytestmark = pytest.mark.slow
 
@@ -46,7 +46,7 @@ def test_applying_a_scale_that_another_manager_owns_requires_force(
     spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template}
     kube.create(path, {"metadata": {"name": "web"}, "spec": spec}, fieldManager="author")
 
-    def apply(replicas: int, manager: str, **query: str) -> Answer:
+    def apply(replicas: int, manager: str, **query: str) -> Response:
         scale = {
             "apiVersion": "autoscaling/v1",
             "kind": "Scale",

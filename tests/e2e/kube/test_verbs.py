@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.kube_process import Answer, KubeClient
+from tests.support.kube_process import KubeClient, Response
 
 pytestmark = pytest.mark.slow
 
@@ -188,7 +188,7 @@ def test_a_duplicate_yaml_key_is_reported_as_for_json(kube: KubeClient, namespac
     why = 'yaml: unmarshal errors:\n  line 7: key "key" already set in map'
     headers = {"Content-Type": "application/yaml"}
 
-    def create(validation: str) -> Answer:
+    def create(validation: str) -> Response:
         return kube.request(
             "POST", maps(namespace), YAML, headers=headers, fieldValidation=validation
         )

@@ -72,7 +72,7 @@ class Addresses:
         self._recorder.send("mover", "/etcdserverpb.Cluster/MemberList", request, listed)
 
     def _can_dial(self, one: MemberId, two: MemberId) -> bool:
-        known = self._machines[one].node.member.roster.peers.get(two, ())
+        known = self._machines[one].node.member.cluster.peers.get(two, ())
         return not known or two not in self._true or self._true[two] in known
 
     def _update(self, member: MemberId, url: str) -> None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from kvstore.base.errors import Code
-from kvstore.rpc.call import StreamMethod, UnaryMethod, WholeReply
+from kvstore.rpc.call import BufferedBody, StreamMethod, UnaryMethod
 from kvstore.wire.http import Body, BodyEvents
 from tests.simulation.members.machine import Machine
 from tests.support.world import World
@@ -76,7 +76,7 @@ class UnaryRequest:
         self._respond(message)
 
     def begin(self, message_bytes: int, events: BodyEvents) -> Body:
-        return WholeReply(self.reply)
+        return BufferedBody(self.reply)
 
     def fail(self, code: int, text: str) -> None:
         self._respond(Status(Code(code), text))

@@ -345,7 +345,7 @@ class Cluster:
                 member.consensus.transfer_leadership(target)
             except RpcError as refusal:
                 self.oracle.record(f"transfer refused: {refusal.message}")
-            member.schedule_turn()
+            member.schedule_iteration()
 
     def _defragment(self) -> None:
         victim = self._victim()
@@ -417,7 +417,7 @@ class Cluster:
     def _serve_a_last_time(self) -> None:
         """Write and read through every member, in every watched range."""
         (leader,) = self._leaders
-        voters = leader.node.member.roster.applied.voters
+        voters = leader.node.member.cluster.applied.voters
         pending = {(member, key) for member in voters for key in _FINAL_KEYS}
 
         def submit(member: MemberId, key: bytes, attempt: int) -> None:
@@ -469,7 +469,7 @@ class Cluster:
             txn = member.machine.backend.begin_read()
             trees = [list(txn.scan(tree)) for tree in _EQUAL_TREES]
             txn.close()
-            members = member.roster.applied
+            members = member.cluster.applied
             contents[machine.id] = (store.revision, store.compact_revision, hashed, trees, members)
         first, *others = contents.values()
         if any(other != first for other in others):

@@ -39,7 +39,7 @@ class PendingInspection:
     def _majority(self) -> tuple[Node | None, int]:
         if not self._machine.is_alive:
             return None, 0
-        return self._machine.node, self._machine.node.member.meters.unconfirmed_reads
+        return self._machine.node, self._machine.node.member.metrics.unconfirmed_reads
 
 
 def backup_revision(backup: bytes) -> int:

@@ -91,7 +91,7 @@ class Machine:
         network: SimNetwork,
         oracle: Oracle,
         profile: Profile,
-        founders: Membership,
+        initial_members: Membership,
         keyspaces: SimKeyspaces | None = None,
     ) -> None:
         self.id = member_id
@@ -106,7 +106,7 @@ class Machine:
         self._network = network
         self._oracle = oracle
         self._profile = profile
-        self._initial_members = founders
+        self._initial_members = initial_members
         self._disk = SimDisk()
         self.keyspaces = keyspaces or SimKeyspaces()
         self._rate = 1.0 + world.rng.uniform(-profile.drift, profile.drift)
@@ -164,7 +164,10 @@ class Machine:
     def restore(self, backup: Path) -> None:
         """Restore a backup onto the empty disk, as an initial member of a new cluster."""
         plan = Plan(
-            data_dir=_WAL.parent, wal_dir=None, founders=self._initial_members, member_id=self.id
+            data_dir=_WAL.parent,
+            wal_dir=None,
+            initial_members=self._initial_members,
+            member_id=self.id,
         )
         backend = self.keyspaces.open(GENERATION)
         head, _ = fill_keyspace(backup, plan, backend, lambda _: None)
@@ -335,7 +338,7 @@ class Machine:
             self.keyspaces,
             _WAL,
             disk=self._disk,
-            founders=self._initial_members,
+            initial_members=self._initial_members,
             limits=profile.limits,
             entropy=entropy,
         )

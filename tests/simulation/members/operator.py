@@ -61,7 +61,7 @@ class Operator:
         """Start the added members that are not running yet, with the queried member's view."""
         if not queried.is_alive:
             return
-        membership = queried.node.member.roster.applied
+        membership = queried.node.member.cluster.applied
         for member in present:
             if member in membership.members and member not in self._cluster.machines:
                 self._cluster.join(member, membership)

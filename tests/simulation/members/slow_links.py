@@ -40,7 +40,7 @@ class SlowLinks:
         another, ahead of its acknowledgments. That one needs two transfers, and may time out.
         """
         member, oracle = leader.node.member, self._cluster.oracle
-        followers = sorted(member.roster.applied.voters - {leader.id})
+        followers = sorted(member.cluster.applied.voters - {leader.id})
         if not self._is_enabled or not followers:
             return
         election_s, term = self._cluster.profile.timing.election_s, member.consensus.term

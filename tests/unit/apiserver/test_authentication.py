@@ -14,7 +14,7 @@ from kvstore_kube.kube_api.catalogue import BUILT_IN
 from kvstore_kube.kube_api.errors import ApiError
 from kvstore_kube.kube_api.times import timestamp
 from kvstore_kube.launcher.pki import signing_key
-from tests.support.kube_api_twin import SettableClock
+from tests.support.kube_fake_api import SettableClock
 from tests.support.kube_rights import ROOT, Rights
 
 ISSUER = "https://cluster.example.com"

@@ -25,8 +25,8 @@ numbers = st.integers(0, 2**64 - 1)
 batch_ids = st.builds(BatchId, numbers.map(MemberId), numbers, numbers)
 ANY_PAYLOAD = set(OperationKind) - {
     OperationKind.AS_USER,
-    OperationKind.PLAIN_PUT,
-    OperationKind.PLAIN_TXN,
+    OperationKind.SIMPLE_PUT,
+    OperationKind.MAPPED_TXN,
 }
 operations = st.lists(
     st.tuples(
@@ -116,8 +116,8 @@ TXN.success.add().request_put.CopyFrom(PUT)
 def test_simple_puts_and_mapped_txns_from_a_peer_are_accepted() -> None:
     (mapped,) = mapped_txns([TXN.SerializeToString()]) or []
     simple = [
-        (int(OperationKind.PLAIN_PUT), [PUT.SerializeToString()] * 2),
-        (int(OperationKind.PLAIN_TXN), [mapped]),
+        (int(OperationKind.SIMPLE_PUT), [PUT.SerializeToString()] * 2),
+        (int(OperationKind.MAPPED_TXN), [mapped]),
     ]
     batch_id = BatchId(MemberId(1), 1, 1)
 
@@ -127,25 +127,25 @@ def test_simple_puts_and_mapped_txns_from_a_peer_are_accepted() -> None:
 @pytest.mark.parametrize(
     ("kind", "payload"),
     [
-        (OperationKind.PLAIN_PUT, rpc_pb2.PutRequest(key=b"k").SerializeToString()),
-        (OperationKind.PLAIN_PUT, b""),
-        (OperationKind.PLAIN_TXN, TXN.SerializeToString()),
-        (OperationKind.PLAIN_TXN, bytes(30) + TXN.SerializeToString()),
-        (OperationKind.PLAIN_TXN, b""),
+        (OperationKind.SIMPLE_PUT, rpc_pb2.PutRequest(key=b"k").SerializeToString()),
+        (OperationKind.SIMPLE_PUT, b""),
+        (OperationKind.MAPPED_TXN, TXN.SerializeToString()),
+        (OperationKind.MAPPED_TXN, bytes(30) + TXN.SerializeToString()),
+        (OperationKind.MAPPED_TXN, b""),
     ],
 )
 def test_a_peers_request_that_does_not_match_its_kind_is_refused(
     kind: OperationKind, payload: bytes
 ) -> None:
     simple = rpc_pb2.PutRequest(key=b"k", value=b"v").SerializeToString()
-    payloads = [payload] if kind is OperationKind.PLAIN_TXN else [simple, payload]
+    payloads = [payload] if kind is OperationKind.MAPPED_TXN else [simple, payload]
 
     with pytest.raises(ValueError, match=r"malformed simple put|does not match its map"):
         check_batch(encode_batch(BatchId(MemberId(1), 1, 1), [(kind, payloads)]))
 
 
 @pytest.mark.parametrize(
-    ("key_bytes", "kind"), [(127, OperationKind.PLAIN_PUT), (128, OperationKind.PUT)]
+    ("key_bytes", "kind"), [(127, OperationKind.SIMPLE_PUT), (128, OperationKind.PUT)]
 )
 def test_a_simple_put_with_a_long_key_is_logged_in_a_form_that_older_members_accept(
     key_bytes: int, kind: OperationKind
@@ -153,4 +153,4 @@ def test_a_simple_put_with_a_long_key_is_logged_in_a_form_that_older_members_acc
     short = rpc_pb2.PutRequest(key=b"k", value=b"v").SerializeToString()
     other = rpc_pb2.PutRequest(key=b"k" * key_bytes, value=b"v").SerializeToString()
 
-    assert stored_kind(OperationKind.PLAIN_PUT, [short, other]) == kind
+    assert stored_kind(OperationKind.SIMPLE_PUT, [short, other]) == kind

@@ -44,7 +44,7 @@ def apply(machine: StateMachine, entry: bytes) -> int:
     """Apply `entry`; return the bound on the file's size that was known before the commit."""
     backend, read = machine.backend, read_short(entry)
     changes = count_operations(entry) if read is None else read.changes
-    applying = machine.begin_turn(len(entry), changes, is_short=read is not None)
+    applying = machine.begin_apply(len(entry), changes, is_short=read is not None)
     space = space_of(backend)
     for _ in applying.apply(LogIndex(machine.applied.index + 1), Term(1), entry):
         pass

@@ -307,7 +307,7 @@ def apply(machine: StateMachine, batches: list[list[Step_]]) -> list[object]:
     seen: list[object] = []
     for batch in [[(OperationKind.LEASE_GRANT, lease)], *batches]:
         index = LogIndex(machine.applied.index + 1)
-        applying = machine.begin_turn(0, len(batch))
+        applying = machine.begin_apply(0, len(batch))
         groups = [
             (kind, [payload for _, payload in group])
             for kind, group in groupby(batch, lambda step: step[0])
@@ -316,7 +316,7 @@ def apply(machine: StateMachine, batches: list[list[Step_]]) -> list[object]:
         for _ in applying.apply(index, Term(1), encode_entry([encoded])):
             pass
         result = applying.commit()
-        view = machine.store.look()
+        view = machine.store.peek()
         outcomes = [with_body(one, view) for one in joined(result.batches[0][1])]
         view.close()
         seen.append((outcomes, with_previous(result.changes), result.counts))
@@ -435,7 +435,7 @@ def test_a_change_of_roles_between_proposal_and_apply_refuses_the_later_puts() -
     puts = [by(Identity("user", AUTH_REVISION), put)] * 2
     payloads = [payload for _, payload in [*puts, by(ROOT, grant(b"a", "READ")), *puts]]
     batch = encode_batch(BatchId(MemberId(7), 1, 1), [(OperationKind.AS_USER, payloads)])
-    applying = machine.begin_turn(0, len(payloads))
+    applying = machine.begin_apply(0, len(payloads))
     list(applying.apply(LogIndex(machine.applied.index + 1), Term(1), encode_entry([batch])))
 
     batched, _, refused = applying.commit().batches[0][1]
@@ -486,7 +486,7 @@ def test_a_batch_does_not_hold_the_long_values_that_it_compares_or_replaces(
 
     tracemalloc.start()
     try:
-        applying = machine.begin_turn(0, len(steps))
+        applying = machine.begin_apply(0, len(steps))
         list(applying.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
         changes = list(applying.commit().changes)
         _, peak = tracemalloc.get_traced_memory()
@@ -556,7 +556,7 @@ def test_plans_that_read_one_long_value_share_it() -> None:
     apply(machine, [[(OperationKind.PUT, put.SerializeToString())]])
     plan = Plan([], [Step(READ, b"a", wants_previous=False)], [])
 
-    batch = WriteBatch(machine.backend.look(), 2, Counts())
+    batch = WriteBatch(machine.backend.peek(), 2, Counts())
     first, second = (execute(plan, batch, bool) for _ in range(2))
 
     assert first.found[0] is not None
@@ -568,14 +568,14 @@ def test_reads_beyond_the_budget_of_an_apply_transaction_are_deferred() -> None:
     delete = rpc_pb2.DeleteRangeRequest(key=b"a", prev_kv=True).SerializeToString()
     batch = [*[(OperationKind.PUT, put)] * 8, (OperationKind.DELETE_RANGE, delete)]
     machine = StateMachine(MemoryBackend())
-    applying = machine.begin_turn(0, len(batch))
+    applying = machine.begin_apply(0, len(batch))
     entry = encode_entry([batch_of(BatchId(MemberId(7), 1, 1), batch)])
     list(applying.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
 
     replies = [one for one in joined(applying.commit().batches[0][1]) if isinstance(one, Reply)]
 
     assert [bool(reply.parts) for reply in replies] == [False] * 6 + [True] * 3
-    view = machine.store.look()
+    view = machine.store.peek()
     *_, last_put, deleted = (with_body(reply, view) for reply in replies)
     assert isinstance(last_put, Reply)
     assert isinstance(deleted, Reply)
@@ -597,7 +597,7 @@ def test_a_read_only_plan_returns_the_same_response_as_the_slow_path(
 ) -> None:
     machine = StateMachine(MemoryBackend())
     apply(machine, batches)
-    view = machine.store.look()
+    view = machine.store.peek()
     plan = plan_txn(request.SerializeToString())
     assert plan is not None
     assert not plan.is_write
@@ -640,6 +640,6 @@ def test_mapped_transactions_of_older_members_apply_like_ordinary_ones(txns: lis
     behind_maps = mapped_txns(txns)
     assert behind_maps is not None
 
-    older = applied([[(OperationKind.PLAIN_TXN, txn) for txn in behind_maps]])
+    older = applied([[(OperationKind.MAPPED_TXN, txn) for txn in behind_maps]])
 
     assert older == applied([[(OperationKind.TXN, txn) for txn in txns]])

@@ -35,7 +35,7 @@ def txn_of(*requests: Message) -> bytes:
 
 SHORT = {
     "a put": (OperationKind.PUT, PUT.SerializeToString()),
-    "a simple put": (OperationKind.PLAIN_PUT, PUT.SerializeToString()),
+    "a simple put": (OperationKind.SIMPLE_PUT, PUT.SerializeToString()),
     "a delete": (OperationKind.DELETE_RANGE, DELETE.SerializeToString()),
     "a transaction": (OperationKind.TXN, txn_of(PUT, DELETE)),
     "a compaction": (OperationKind.COMPACT, b""),

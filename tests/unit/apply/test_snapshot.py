@@ -9,7 +9,7 @@ from kvstore.apply import meta
 from kvstore.apply.snapshot import (
     CorruptSnapshot,
     SnapshotBuilder,
-    SnapshotHead,
+    SnapshotHeader,
     head_of,
     snapshot_chunks,
 )
@@ -82,7 +82,7 @@ def test_a_keyspace_round_trips_in_chunks_of_any_size(
 
 def test_the_header_identifies_the_state_of_the_snapshot() -> None:
     builder, _ = build(stream(filled(SAMPLE))[:1])
-    assert builder.head == SnapshotHead(
+    assert builder.head == SnapshotHeader(
         cluster_id=CLUSTER, index=LogIndex(70), term=Term(3), membership=b"members"
     )
     assert not builder.is_complete
@@ -183,7 +183,7 @@ def test_a_value_beyond_the_limit_is_refused_before_it_is_buffered() -> None:
 def test_a_header_whose_index_differs_from_the_content_is_refused() -> None:
     source = filled(SAMPLE)
     txn = source.begin_read()
-    head = SnapshotHead(cluster_id=CLUSTER, index=LogIndex(71), term=Term(3), membership=b"")
+    head = SnapshotHeader(cluster_id=CLUSTER, index=LogIndex(71), term=Term(3), membership=b"")
     chunks = list(snapshot_chunks(txn, head, chunk_bytes_max=256))
     txn.close()
     with pytest.raises(CorruptSnapshot, match="announced at 71, holds the state at 70"):

@@ -37,7 +37,7 @@ class Harness:
             for kind, request in operations
         ]
         index = LogIndex(self.machine.applied.index + 1)
-        applying = self.machine.begin_turn(0, 1)
+        applying = self.machine.begin_apply(0, 1)
         for _ in applying.apply(index, Term(1), encode_entry([batch_of(BATCH, payloads)])):
             pass
         self.applied = applying.commit()
@@ -97,7 +97,7 @@ def test_the_applied_index_is_stored_with_the_change_itself(harness: Harness) ->
 def test_an_entry_is_never_applied_twice(harness: Harness) -> None:
     harness.put(b"k")
     entry = encode_entry([encode_batch(BATCH, [])])
-    applying = harness.machine.begin_turn(0, 1)
+    applying = harness.machine.begin_apply(0, 1)
 
     with pytest.raises(AssertionError, match="2 applied after 2"):
         list(applying.apply(LogIndex(2), Term(1), entry))
@@ -242,10 +242,10 @@ def test_later_requests_in_a_transaction_see_its_simple_puts(harness: Harness) -
     put = rpc_pb2.PutRequest(key=b"k", value=b"v")
 
     *puts, deleted, again = harness.apply(
-        (OperationKind.PLAIN_PUT, put),
-        (OperationKind.PLAIN_PUT, put),
+        (OperationKind.SIMPLE_PUT, put),
+        (OperationKind.SIMPLE_PUT, put),
         (OperationKind.DELETE_RANGE, rpc_pb2.DeleteRangeRequest(key=b"k")),
-        (OperationKind.PLAIN_PUT, put),
+        (OperationKind.SIMPLE_PUT, put),
     )
 
     assert puts == [Reply(2, b""), Reply(3, b"")]
@@ -261,7 +261,9 @@ def test_a_simple_put_is_refused_under_the_nospace_alarm(harness: Harness) -> No
     put = rpc_pb2.PutRequest(key=b"k", value=b"v")
 
     before, _, refused = harness.apply(
-        (OperationKind.PLAIN_PUT, put), (OperationKind.ALARM, alarm), (OperationKind.PLAIN_PUT, put)
+        (OperationKind.SIMPLE_PUT, put),
+        (OperationKind.ALARM, alarm),
+        (OperationKind.SIMPLE_PUT, put),
     )
 
     assert before == Reply(2, b"")
@@ -272,7 +274,7 @@ def test_a_long_delete_pauses_between_slices_and_is_one_revision(harness: Harnes
     for number in range(600):
         harness.put(b"k%03d" % number)
     request = rpc_pb2.DeleteRangeRequest(key=b"k", range_end=b"l").SerializeToString()
-    applying = harness.machine.begin_turn(0, 1)
+    applying = harness.machine.begin_apply(0, 1)
     entry = encode_entry([encode_batch(BATCH, [(OperationKind.DELETE_RANGE, [request])])])
 
     pauses = sum(1 for _ in applying.apply(LogIndex(602), Term(1), entry))
@@ -286,7 +288,7 @@ def test_a_long_delete_pauses_between_slices_and_is_one_revision(harness: Harnes
 def test_a_committed_apply_transaction_is_freed_without_the_garbage_collector(
     harness: Harness,
 ) -> None:
-    applying = harness.machine.begin_turn(0, 1)
+    applying = harness.machine.begin_apply(0, 1)
     delete = rpc_pb2.DeleteRangeRequest(key=b"k", prev_kv=True).SerializeToString()
     put = rpc_pb2.PutRequest(key=b"k", prev_kv=True).SerializeToString()
     payloads = [(int(OperationKind.PUT), put), (int(OperationKind.DELETE_RANGE), delete)]

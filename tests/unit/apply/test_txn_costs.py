@@ -32,7 +32,7 @@ def apply(request: TxnRequest, *, is_awaited: bool) -> tuple[Outcome, Work, int]
     keyspace.compact(10)
     machine = StateMachine(counting(keyspace.backend, work))
     batch = batch_of(BatchId(MemberId(1), 1, 1), [(OperationKind.TXN, request.SerializeToString())])
-    applying = machine.begin_turn(0, 1, is_awaited=lambda _: is_awaited)
+    applying = machine.begin_apply(0, 1, is_awaited=lambda _: is_awaited)
     list(applying.apply(LogIndex(machine.applied.index + 1), Term(1), encode_entry([batch])))
     ((_, outcomes),) = applying.commit().batches
     view = Store(keyspace.backend).view()

@@ -72,10 +72,10 @@ def test_free_pages_count_once_a_checkpoint_has_released_them(
     assert backend.has_space(0, 100, 0), "a request is admitted, and waits"
     assert backend.needs_checkpoint
     with pytest.raises(CheckpointPending):
-        backend.reserve(0, 1, is_promised=True)
+        backend.reserve(0, 1, may_use_reserve=True)
     checkpoint(backend)
     size = backend.size_bytes
-    backend.reserve(0, 1, is_promised=True)
+    backend.reserve(0, 1, may_use_reserve=True)
     write(backend, KEYS)
     assert backend.size_bytes == size
 
@@ -86,7 +86,7 @@ def test_a_checkpoint_releases_the_pages_of_the_last_commit_too(backend: LmdbBac
     size = backend.size_bytes
     write(backend, KEYS)
     assert backend.size_bytes < size + MIB
-    assert backend.look().count(Tree.META) == 0
+    assert backend.peek().count(Tree.META) == 0
 
 
 def test_pages_that_a_reader_pins_do_not_count(backend: LmdbBackend, disk: LimitedDisk) -> None:
@@ -197,7 +197,7 @@ def test_a_short_write_that_ends_the_shared_transaction_has_its_space(tmp_path: 
     txn.put_many(Tree.KEYS, [(key, bytes(1500)) for key in keys])
     backend.reserve_written()
     txn.commit()
-    backend.reserve(50_000, 4000, is_promised=True)
+    backend.reserve(50_000, 4000, may_use_reserve=True)
     reserved = allocated(backend)
     txn = backend.begin_write(is_short=True)
     txn.put_many(Tree.KEYS, [(key, b"") for key in keys[:8000:2]])
@@ -213,7 +213,7 @@ def test_a_delete_does_not_rely_on_pages_that_may_be_released_after_it_begins(
     write(backend, KEYS[:5000])
     fill(disk, backend)
     disk.capacity += 4 * MIB
-    backend.reserve(0, 1, is_promised=True)
+    backend.reserve(0, 1, may_use_reserve=True)
     assert not backend.has_space(0, 0, len(KEYS))
     checkpoint(backend)
     assert backend.has_space(0, 0, len(KEYS))
@@ -264,7 +264,7 @@ def test_writes_that_are_admitted_one_by_one_leave_the_reserve(
     while backend.has_space(100_000, 1, 0):
         if backend.needs_checkpoint:
             checkpoint(backend)
-        backend.reserve(200_000, 2, is_promised=True)  # several are applied together
+        backend.reserve(200_000, 2, may_use_reserve=True)  # several are applied together
         write(backend, [next(keys)], bytes(100_000))
     assert 8 * MIB < allocated(backend) < 12 * MIB
     backend.close()

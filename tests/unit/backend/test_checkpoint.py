@@ -15,7 +15,7 @@ from kvstore.backend.lmdb_backend import LmdbBackend
 from kvstore.backend.lmdb_file import DATA_FILE, read_metas
 from kvstore.backend.schema import Tree
 from kvstore.base import failpoint
-from kvstore.base.errors import CorruptKeyspace, MemberFailed, RoomLost, StorageFull
+from kvstore.base.errors import CorruptKeyspace, DiskSpaceLost, MemberFailed, StorageFull
 from kvstore.base.limits import GIB
 from tests.support.data_files import trusted_by_former_versions
 
@@ -167,7 +167,7 @@ def test_a_sync_that_finds_the_disk_full_lets_the_member_restart(
     put(backend, b"lost")
     fail_at("checkpoint_before_sync", errno.EDQUOT)
     try:
-        with pytest.raises(RoomLost, match="quota"):
+        with pytest.raises(DiskSpaceLost, match="quota"):
             backend.begin_checkpoint().make_durable()
     finally:
         failpoint.disarm("checkpoint_before_sync")

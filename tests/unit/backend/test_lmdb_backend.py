@@ -214,7 +214,7 @@ def test_committed_entries_may_use_the_disk_reserve(tmp_path: Path) -> None:
     backend = LmdbBackend(tmp_path, quota_bytes=MIB, reserve_bytes=1 << 60)
     with pytest.raises(StorageFull):
         backend.reserve(100 * MIB, 1)
-    backend.reserve(100 * MIB, 1, is_promised=True)
+    backend.reserve(100 * MIB, 1, may_use_reserve=True)
     backend.close()
 
 

@@ -38,7 +38,7 @@ def commits_of(backend: LmdbBackend) -> int:
 
 def test_every_view_sees_short_writes_and_stays_unchanged(backend: Backend) -> None:
     put(backend, b"a")
-    peeked = backend.look()
+    peeked = backend.peek()
     assert peeked.get(Tree.KEYS, b"a") == b"v"
     view = backend.begin_read()
     assert peeked.get(Tree.KEYS, b"a") == b"v", "a transient view survives the commit"
@@ -46,14 +46,14 @@ def test_every_view_sees_short_writes_and_stays_unchanged(backend: Backend) -> N
     put(backend, b"b")
     assert view.get(Tree.KEYS, b"b") is None
     view.close()
-    for later in (backend.look(), backend.begin_read()):
+    for later in (backend.peek(), backend.begin_read()):
         assert [key for key, _ in later.scan(Tree.KEYS)] == [b"a", b"b"]
         later.close()
 
 
 def test_a_transient_view_is_closed_by_the_next_short_write(backend: Backend) -> None:
     put(backend, b"a")
-    peeked = backend.look()
+    peeked = backend.peek()
     put(backend, b"b")
     with pytest.raises((AttributeError, KeyError)):
         peeked.get(Tree.KEYS, b"a")
@@ -61,10 +61,10 @@ def test_a_transient_view_is_closed_by_the_next_short_write(backend: Backend) ->
 
 def test_readers_see_the_previous_state_during_a_long_write(backend: Backend) -> None:
     put(backend, b"a")
-    peeked = backend.look()
+    peeked = backend.peek()
     txn = backend.begin_write()
     txn.delete(Tree.KEYS, b"a")
-    for reader in (peeked, backend.look(), backend.begin_read()):
+    for reader in (peeked, backend.peek(), backend.begin_read()):
         assert reader.get(Tree.KEYS, b"a") == b"v"
         reader.close()
     txn.abort()
@@ -81,7 +81,7 @@ def test_a_partial_short_write_is_never_visible(backend: Backend, *, is_aborted:
     txn.put(Tree.KEYS, b"b", b"")
     if is_aborted:
         txn.abort()
-    for use in (backend.look, backend.begin_read, backend.begin_checkpoint, backend.commit_shared):
+    for use in (backend.peek, backend.begin_read, backend.begin_checkpoint, backend.commit_shared):
         with pytest.raises(MemberFailed):
             use()
     if not is_aborted:
@@ -96,7 +96,7 @@ def test_uncommitted_short_writes_are_discarded_on_close(tmp_path: Path) -> None
     backend.begin_write(is_short=True).put(Tree.KEYS, b"half", b"")
     backend.close()
     backend = open_at(tmp_path)
-    assert [key for key, _ in backend.look().scan(Tree.KEYS)] == [b"saved"]
+    assert [key for key, _ in backend.peek().scan(Tree.KEYS)] == [b"saved"]
     backend.close()
 
 
@@ -134,8 +134,8 @@ def test_a_copy_by_another_thread_does_not_touch_the_shared_transaction(tmp_path
     thread.join()
     put(backend, b"c")
     copy = open_at(tmp_path / "2")
-    assert [key for key, _ in copy.look().scan(Tree.KEYS)] == [b"a"]
-    assert backend.look().count(Tree.KEYS) == 3
+    assert [key for key, _ in copy.peek().scan(Tree.KEYS)] == [b"a"]
+    assert backend.peek().count(Tree.KEYS) == 3
     copy.close()
     backend.close()
 

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import (
     PrivateFormat,
 )
 
-from kvstore.base.certificate_files import identify_by_files
+from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.trust import client_context
 from kvstore.server.tls.certificates import KeyPair, authority
 
@@ -59,14 +59,14 @@ def test_common_encodings_and_line_endings_are_accepted(
 ) -> None:
     for path in files:
         path.write_bytes(saved(path.read_bytes()))
-    identify_by_files(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), *files)
+    load_key_pair_files(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), *files)
     assert client_context(file=files[0]).cert_store_stats()["x509"] == 1
 
 
 def test_the_key_may_be_in_the_certificate_file(files: tuple[Path, Path]) -> None:
     certificate, key = files
     certificate.write_bytes(key.read_bytes() + certificate.read_bytes())
-    identify_by_files(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, None)
+    load_key_pair_files(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, None)
 
 
 def test_an_unusable_file_is_named_with_the_fix(files: tuple[Path, Path], pair: KeyPair) -> None:
@@ -83,5 +83,5 @@ def test_an_unusable_file_is_named_with_the_fix(files: tuple[Path, Path], pair: 
     ):
         path.write_bytes(content)
         with pytest.raises(ssl.SSLError, match=expected):
-            identify_by_files(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
+            load_key_pair_files(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
         path.write_bytes(good[path])

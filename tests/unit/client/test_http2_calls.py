@@ -29,9 +29,9 @@ GOOD = headers((b"grpc-status", b"0"), is_end=True)
 def sent(data: bytes) -> Iterator[tuple[int, int, bytes]]:
     """Yield kind, flags and payload of each frame."""
     while data:
-        size_and_kind, flags, _ = frames.FRAME_HEAD.unpack_from(data)
-        end = frames.FRAME_HEAD_BYTES + (size_and_kind >> 8)
-        yield size_and_kind & 0xFF, flags, data[frames.FRAME_HEAD_BYTES : end]
+        size_and_kind, flags, _ = frames.FRAME_HEADER.unpack_from(data)
+        end = frames.FRAME_HEADER_BYTES + (size_and_kind >> 8)
+        yield size_and_kind & 0xFF, flags, data[frames.FRAME_HEADER_BYTES : end]
         data = data[end:]
 
 

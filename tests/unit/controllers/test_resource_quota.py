@@ -7,7 +7,7 @@ from kvstore_kube.controllers.policy.resource_quota import ResourceQuotaControll
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.resources import DEPLOYMENTS, RESOURCE_QUOTAS
 from kvstore_kube.kube_api.resource import Resource
-from tests.support.kube_api_twin import ApiTwin, SettableClock
+from tests.support.kube_fake_api import FakeApi, SettableClock
 from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
 
 
@@ -16,7 +16,7 @@ async def test_deleting_an_object_of_any_resource_releases_quota_immediately() -
         return [DEPLOYMENTS]
 
     clock = SettableClock()
-    api = ApiTwin(clock)
+    api = FakeApi(clock)
     informers = LateInformers(api)
     environment = Environment(api, informers, SilentRecorder(), clock, CountingEntropy())
     controller = ResourceQuotaController(environment, discover)

@@ -16,7 +16,7 @@ from kvstore_kube.informer.leader_election import (
 from kvstore_kube.informer.resources import LEASES
 from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.resource import Resource
-from tests.support.kube_api_twin import ApiTwin, SettableClock
+from tests.support.kube_fake_api import FakeApi, SettableClock
 
 TIMES = ElectionTimes(lease_s=15, renew_within_s=10, retry_s=2)
 
@@ -64,7 +64,7 @@ def test_the_lease_of_an_exited_process_is_acquired_immediately() -> None:
 
 async def test_a_leader_works_and_releases_the_lease() -> None:
     clock = SettableClock()
-    candidate = Candidate(ApiTwin(clock), clock, "me", "controller", times=TIMES)
+    candidate = Candidate(FakeApi(clock), clock, "me", "controller", times=TIMES)
     holders = []
 
     async def work() -> None:
@@ -79,7 +79,7 @@ async def test_a_leader_works_and_releases_the_lease() -> None:
 
 async def test_a_leader_that_cannot_renew_stops_working() -> None:
     clock = SettableClock()
-    api = ApiTwin(clock)
+    api = FakeApi(clock)
     times = ElectionTimes(lease_s=0.3, renew_within_s=0.02, retry_s=0.01)
     candidate = Candidate(api, clock, "me", "controller", times=times)
     cancelled = asyncio.Event()
@@ -100,7 +100,7 @@ async def test_a_leader_that_cannot_renew_stops_working() -> None:
     assert api.objects(LEASES)
 
 
-class _HangingApi(ApiTwin):
+class _HangingApi(FakeApi):
     """Rejects the first renewal, and hangs on later ones."""
 
     renewals = 0
@@ -128,7 +128,7 @@ async def test_a_hanging_renewal_is_abandoned_at_the_deadline() -> None:
 
 async def test_the_lease_is_released_despite_a_concurrent_renewal() -> None:
     clock = SettableClock()
-    candidate = Candidate(ApiTwin(clock), clock, "me", "controller", times=TIMES)
+    candidate = Candidate(FakeApi(clock), clock, "me", "controller", times=TIMES)
     update = candidate.api.update
 
     async def late(resource: Resource, body: JsonObject) -> JsonObject:

@@ -10,7 +10,7 @@ from kvstore_kube.informer.store import Change, Store
 from kvstore_kube.kube_api import errors
 from kvstore_kube.kube_api.objects import JsonObject
 from kvstore_kube.kube_api.resource import Resource
-from tests.support.kube_api_twin import ApiTwin, SettableClock
+from tests.support.kube_fake_api import FakeApi, SettableClock
 from tests.support.kube_world import CountingEntropy
 
 
@@ -19,7 +19,7 @@ def pod(name: str, version: int) -> JsonObject:
     return {"metadata": metadata}
 
 
-class ScriptedApi(ApiTwin):
+class ScriptedApi(FakeApi):
     """Serves scripted lists and watches, then blocks forever."""
 
     def __init__(self, lists: list[ObjectList | Exception], watches: list[list[object]]) -> None:

@@ -20,7 +20,7 @@ from kvstore_kube.kubelet.runtime.interface import ContainerId
 from kvstore_kube.kubelet.sandbox.images import Images
 from kvstore_kube.kubelet.sandbox.preparation import NodePreparation
 from tests.support.idle_runtime import IdleRuntime
-from tests.support.kube_api_twin import ApiTwin, SettableClock
+from tests.support.kube_fake_api import FakeApi, SettableClock
 from tests.support.kube_objects import node, pod
 from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
 
@@ -43,7 +43,7 @@ class Machine:
 
     def __init__(self, directory: Path, pod_cidr: str = "127.20.1.0/24") -> None:
         self.clock = SettableClock()
-        self.api = ApiTwin(self.clock)
+        self.api = FakeApi(self.clock)
         self.runtime = HookedRuntime(directory)
         self.config = NodeConfig(
             name="n1",
@@ -271,7 +271,7 @@ async def test_an_event_reports_why_a_container_restarts(tmp_path: Path) -> None
     machine.api.put(PODS, one)
 
     def messages() -> list[str]:
-        return [text for _, reason, text in machine.recorder.notes if reason == "Killing"]
+        return [text for _, reason, text in machine.recorder.events if reason == "Killing"]
 
     def image() -> str:
         (found,) = machine.status("web").get("containerStatuses") or [{}]

@@ -48,7 +48,7 @@ class Store:
         pairs = [(int(kind), request.SerializeToString()) for kind, request in operations]
         entry = encode_entry([batch_of(BatchId(MemberId(1), 1, 1), pairs)])
         machine = StateMachine(self.backend)
-        turn = machine.begin_turn(0, 0)
+        turn = machine.begin_apply(0, 0)
         list(turn.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
         turn.commit()
 
@@ -136,7 +136,7 @@ def test_only_a_full_disk_transfers_leadership_and_not_on_every_refusal(store: S
 def admit_simple_puts(store: Store, payloads: list[bytes]) -> DoneEach | None:
     try:
         return store.admission.admit(
-            store.backend, OperationKind.PLAIN_PUT, payloads, None, lambda *_: None
+            store.backend, OperationKind.SIMPLE_PUT, payloads, None, lambda *_: None
         )
     except SpaceExceeded:
         return None
@@ -219,7 +219,7 @@ def test_the_demand_of_a_delete_covers_the_tombstones_of_long_keys(
     writer.finish()
     txn.commit()
     demand = Demand(OperationKind.DELETE_RANGE, [delete(b"k", b"l").SerializeToString()])
-    look = backend.look()
+    look = backend.peek()
     if is_looked_up:
         list(demand.look_up_deletes(look))
     else:

@@ -18,7 +18,7 @@ from kvstore.member.bootstrap import (
 )
 from kvstore.raft.consensus import Entry, EntryKind, Membership
 from kvstore.raft.membership import encode_membership
-from kvstore.wal.directory import note_failure
+from kvstore.wal.directory import record_failure
 from tests.support.sim_disk import SimDisk
 from tests.support.sim_member import PowerCut, SimKeyspaces
 from tests.support.world import SeededEntropy
@@ -38,7 +38,7 @@ class Bench:
 
     def open(
         self,
-        founders: Membership = INITIAL_MEMBERS,
+        initial_members: Membership = INITIAL_MEMBERS,
         *,
         identity: Identity = IDENTITY,
         **limits: int,
@@ -48,7 +48,7 @@ class Bench:
             self.keyspaces,
             WAL,
             disk=self.disk,
-            founders=founders,
+            initial_members=initial_members,
             limits=Limits(wal_segment_bytes=4000, **limits),
             entropy=SeededEntropy(Random(1)),
         )
@@ -199,7 +199,7 @@ def test_a_recorded_sync_failure_is_logged_once(
     bench: Bench, caplog: pytest.LogCaptureFixture
 ) -> None:
     bench.open()
-    note_failure(bench.disk, WAL, "a sync failed")
+    record_failure(bench.disk, WAL, "a sync failed")
     bench.open()
     bench.open()
     logged = [record.message for record in caplog.records]

@@ -119,7 +119,7 @@ def test_a_put_under_an_alarm_is_refused_though_a_disarm_and_a_long_delete_follo
         ("KV/DeleteRange", LONG_DELETE),
     )
     run_until(lab, lambda: lab.leader().node.member.is_applying)
-    lab.leader().node.member.schedule_turn()  # as any other request would
+    lab.leader().node.member.schedule_iteration()  # as any other request would
     lab.elapse(1.0)
 
     assert put == [Status(SpaceExceeded.code, SpaceExceeded.message)]

@@ -17,7 +17,7 @@ def unapplied(follower: Machine) -> int:
 
 
 def commits(follower: Machine) -> int:
-    return sum(follower.node.member.meters.backend_commit.counts)
+    return sum(follower.node.member.metrics.backend_commit.counts)
 
 
 def put_until_unapplied(lab: MemberLab, follower: Machine) -> bytes:
@@ -57,7 +57,7 @@ def test_a_leader_has_applied_a_put_when_it_responds() -> None:
     for number in range(20):
         put = rpc_pb2.PutRequest(key=b"k", value=b"%d" % number).SerializeToString()
         member.propose(
-            OperationKind.PLAIN_PUT, put, lambda _: revisions.append(member.machine.store.revision)
+            OperationKind.SIMPLE_PUT, put, lambda _: revisions.append(member.machine.store.revision)
         )
         lab.elapse(0.01)
 

@@ -3,7 +3,7 @@
 import pytest
 
 from kvstore.apply import StateMachine
-from kvstore.apply.state_machine import Turn
+from kvstore.apply.state_machine import ApplyTxn
 from kvstore.backend.memory_backend import MemoryBackend
 from kvstore.backend.schema import KEYS
 from kvstore.base.errors import MemberFailed
@@ -80,17 +80,17 @@ def test_an_exception_in_apply_stops_the_member_and_discards_the_entrys_changes(
     lab = MemberLab(1)
     alone = lab.leader()
     machine: StateMachine = alone.node.member.machine
-    commit = Turn.commit
+    commit = ApplyTxn.commit
 
-    def fail(turn: Turn) -> None:
+    def fail(turn: ApplyTxn) -> None:
         raise ZeroDivisionError
 
-    monkeypatch.setattr(Turn, "commit", fail)
+    monkeypatch.setattr(ApplyTxn, "commit", fail)
     lab.submit(alone, "KV/Put", PUT, [])
     with pytest.raises(ZeroDivisionError):  # a machine re-raises unexpected errors
         lab.elapse(0.1)
     assert isinstance(alone.node.member.failure, ZeroDivisionError)
-    monkeypatch.setattr(Turn, "commit", commit)
+    monkeypatch.setattr(ApplyTxn, "commit", commit)
     lab.elapse(1.0)
     assert machine.applied.index < alone.node.member.consensus.commit_index
     with pytest.raises(MemberFailed):

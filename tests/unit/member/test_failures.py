@@ -1,7 +1,7 @@
 from collections.abc import Callable
 from typing import TypeVar
 
-from kvstore.member.guarded import GuardedScheduler, GuardedWorker
+from kvstore.member.failures import FailStopScheduler, FailStopWorker
 
 _Result = TypeVar("_Result")
 
@@ -40,14 +40,14 @@ def fail(*_: object) -> None:
 
 def test_a_step_that_fails_stops_its_member() -> None:
     owner, loop = Owner(), Loop()
-    GuardedScheduler(loop, owner).soon(fail)
+    FailStopScheduler(loop, owner).soon(fail)
     loop.steps[0]()
     assert isinstance(owner.failure, ValueError)
 
 
 def test_scheduled_callbacks_do_not_run_after_a_stop() -> None:
     owner, loop, ran = Owner(), Loop(), list[int]()
-    scheduler = GuardedScheduler(loop, owner)
+    scheduler = FailStopScheduler(loop, owner)
     scheduler.soon(lambda: ran.append(1))
     scheduler.later(1.0, lambda: ran.append(2))
     loop.steps[0]()
@@ -58,7 +58,7 @@ def test_scheduled_callbacks_do_not_run_after_a_stop() -> None:
 
 def test_a_workers_callback_runs_after_a_stop_and_stops_the_member_if_it_raises() -> None:
     owner, ran = Owner(), list[object]()
-    worker = GuardedWorker(InlineWorker(), owner)
+    worker = FailStopWorker(InlineWorker(), owner)
     worker.submit(lambda: 5, fail)
     assert isinstance(owner.failure, ValueError)
     worker.submit(lambda: 6, ran.append)

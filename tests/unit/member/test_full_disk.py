@@ -161,9 +161,9 @@ def test_a_leader_accepts_only_entries_that_fit_with_all_unapplied_ones(
     requested: list[tuple[int, int]] = []
 
     def reserve(
-        backend: SimBackend, upcoming_bytes: int, changes: int, *, is_promised: bool = False
+        backend: SimBackend, upcoming_bytes: int, changes: int, *, may_use_reserve: bool = False
     ) -> None:
-        if not is_promised:
+        if not may_use_reserve:
             requested.append((upcoming_bytes, changes))
 
     monkeypatch.setattr(SimBackend, "reserve", reserve)

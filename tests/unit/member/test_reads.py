@@ -34,7 +34,7 @@ class World:
             lambda: self.applied,
             links=self,  # type: ignore[arg-type]
             scheduler=self,
-            schedule_turn=self.schedule_turn,
+            schedule_iteration=self.schedule_iteration,
             flush_responses=lambda: self.sent.append(len(self.completed)),
             round_confirmed=lambda: self.confirmed.append(len(self.rounds.requested)),
         )
@@ -51,7 +51,7 @@ class World:
     def later(self, delay_s: float, action: Callable[[], None]) -> None:
         raise AssertionError("reads wait for no timer")
 
-    def schedule_turn(self) -> None:
+    def schedule_iteration(self) -> None:
         self.iterations += 1
 
     def join(self, name: str, deadline: float = 10.0) -> None:

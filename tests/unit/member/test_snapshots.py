@@ -39,7 +39,7 @@ def snapshots_of(lab: MemberLab) -> int:
 
 def wait_for_a_transfer(lab: MemberLab) -> None:
     """Run until a snapshot transfer is in progress."""
-    while not lab.leader().node.member.meters.snapshots_sent.under_way:
+    while not lab.leader().node.member.metrics.snapshots_sent.under_way:
         lab.elapse(0.005)
     assert not snapshots_of(lab)
 
@@ -50,8 +50,8 @@ def test_a_member_that_lags_beyond_the_log_catches_up_by_a_snapshot() -> None:
     lab.elapse(3.0)
     assert snapshots_of(lab) == 1
     leader = lab.leader().node.member
-    meters = (leader.meters.snapshots_sent, follower.node.member.meters.snapshots_received)
-    for found, other in zip(meters, (follower.node.member.id, leader.id), strict=True):
+    metrics = (leader.metrics.snapshots_sent, follower.node.member.metrics.snapshots_received)
+    for found, other in zip(metrics, (follower.node.member.id, leader.id), strict=True):
         assert {member: sum(took.counts) for member, took in found.seconds.items()} == {other: 1}
         assert not found.failures
         assert not found.under_way
@@ -152,7 +152,7 @@ def test_a_receiver_without_space_survives_and_accepts_a_later_snapshot() -> Non
     lab.elapse(3.0)
     assert follower.is_alive
     assert not snapshots_of(lab)
-    assert lab.leader().node.member.meters.snapshots_sent.failures[follower.node.member.id]
+    assert lab.leader().node.member.metrics.snapshots_sent.failures[follower.node.member.id]
     follower.free_disk()
     lab.elapse(3.0)
     assert snapshots_of(lab) == 1
@@ -186,7 +186,7 @@ def test_forwarded_requests_end_as_unknown_at_the_switch() -> None:
     lab.elapse(0.5)
     assert not results
     # The member cannot know whether the snapshot includes the request.
-    member.replace_machine(member.machine, member.roster.applied)
+    member.replace_machine(member.machine, member.cluster.applied)
     lab.elapse(0.01)
     assert results == [Status(Code.UNAVAILABLE, ProposalConnectionLost.message)]
 

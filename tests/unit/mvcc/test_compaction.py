@@ -156,7 +156,7 @@ def test_a_removal_that_an_earlier_release_has_begun_leaves_nothing_behind(
     txn.commit()
     keyspace.remove()
     assert stored(keyspace, Tree.REVISIONS) == 1
-    assert keyspace.backend.look().get(Tree.META, meta.REMOVAL) is None
+    assert keyspace.backend.peek().get(Tree.META, meta.REMOVAL) is None
 
 
 @pytest.mark.slow

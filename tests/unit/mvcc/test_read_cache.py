@@ -80,14 +80,14 @@ def test_a_key_is_looked_up_once() -> None:
     keyspace = Keyspace(MemoryBackend())
     keyspace.put(b"k")
     keyspace.put(b"other")
-    view = keyspace.store.look()
+    view = keyspace.store.peek()
     first = view.key_value(b"k")
     assert view.key_value(b"k") is first
     keyspace.put(b"other")
-    view = keyspace.store.look()
+    view = keyspace.store.peek()
     assert view.key_value(b"k") is first
     keyspace.put(b"k")
-    assert keyspace.store.look().key_value(b"k") != first
+    assert keyspace.store.peek().key_value(b"k") != first
 
 
 @needs_fast_paths
@@ -95,11 +95,11 @@ def test_a_key_is_looked_up_once() -> None:
 def test_a_write_updates_a_cached_key(way: str, monkeypatch: pytest.MonkeyPatch) -> None:
     keyspace = Keyspace(MemoryBackend())
     keyspace.put(b"k", b"old")
-    assert keyspace.store.look().key_value(b"k")
+    assert keyspace.store.peek().key_value(b"k")
     write(keyspace, way, b"k", b"new")
     stored = found_one_by_one(keyspace, [b"k"])
     monkeypatch.delattr(read_cache, "live_key_values")
-    assert keyspace.store.look().key_values([b"k"]) == stored
+    assert keyspace.store.peek().key_values([b"k"]) == stored
 
 
 @pytest.mark.parametrize(("value_bytes", "known"), [(10, 100), (1800, 49), (100_000, 0)])
@@ -109,13 +109,13 @@ def test_values_that_grow_stay_within_the_bounds(value_bytes: int, known: int) -
     for key in keys:
         keyspace.put(key, b"v")
     cache = ReadCache(keyspace.store.revision, bytes_max=100_000)
-    cache.key_values(keyspace.backend.look(), keys)
+    cache.key_values(keyspace.backend.peek(), keys)
     with keyspace.request() as writer:
         for key in [*keys, b"never read"]:
             writer.put(key, b"v" * value_bytes, 0)
     cache.advance(writer.revision, writer.changed)
     assert len(cache) == known
-    txn = keyspace.backend.look()
+    txn = keyspace.backend.peek()
     assert cache.key_values(txn, keys) == live_key_values(txn, keys)
 
 
@@ -127,7 +127,7 @@ def test_writes_and_reads_have_the_same_size_limit_for_caching(value_bytes: int)
     with keyspace.request() as writer:
         writer.put(b"k", bytes(value_bytes), 0)
     written.advance(writer.revision, writer.changed)
-    read.key_values(keyspace.backend.look(), [b"k"])
+    read.key_values(keyspace.backend.peek(), [b"k"])
     assert len(written) == len(read)
 
 
@@ -152,4 +152,4 @@ def stored(keys: list[bytes]) -> tuple[Keyspace, Reader]:
     with keyspace.request() as writer:
         for key in keys:
             writer.put(key, b"v", 0)
-    return keyspace, keyspace.backend.look()
+    return keyspace, keyspace.backend.peek()

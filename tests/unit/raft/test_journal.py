@@ -85,7 +85,7 @@ def test_a_truncation_lowers_the_durable_index_immediately() -> None:
     journal.truncate(LogIndex(3))
     assert journal.durable_index == 2
     journal.append(command(3, term=2))
-    journal.note_durable()
+    journal.refresh_durable_index()
     assert journal.durable_index == 2
 
 

@@ -4,7 +4,7 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.auth import passwords
-from kvstore.auth.passwords import ProvenPasswords, hashed, matches
+from kvstore.auth.passwords import VerifiedPasswords, hashed, matches
 from kvstore.base.errors import AuthenticationFailed
 from kvstore.wire.pb import rpc_pb2
 from tests.simulation.members.calls import Status
@@ -68,7 +68,7 @@ def test_a_verified_password_is_cached_until_it_changes(
 
 def test_the_password_cache_evicts_its_oldest_entries(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(passwords, "PROVEN_MAX", 2)
-    proven = ProvenPasswords()
+    proven = VerifiedPasswords()
     stored = hashed("a", cost=4)
     for password in ("a", "b", "c"):
         proven.add(password, stored)

@@ -38,7 +38,9 @@ class SlowReader:
 def test_a_slow_reader_gets_everything_and_a_stalled_one_times_out(
     path: str, request_: Message, message_s: float
 ) -> None:
-    lab = MemberLab(1, limits=Limits(unread_answer_timeout_s=TIMEOUT_S, request_bytes_max=200_000))
+    lab = MemberLab(
+        1, limits=Limits(unread_response_timeout_s=TIMEOUT_S, request_bytes_max=200_000)
+    )
     for number in range(40):
         lab.put(lab.leader(), b"k%02d" % number, b"v" * 100_000)
     keyspace = lab.leader().node.member.keyspace

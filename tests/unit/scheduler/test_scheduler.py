@@ -11,7 +11,7 @@ from kvstore_kube.kube_api.selectors import LabelSelector, Operator, Requirement
 from kvstore_kube.scheduler.node_info import NodeInfo
 from kvstore_kube.scheduler.pod_info import PodInfo
 from kvstore_kube.scheduler.scheduler import Scheduler
-from tests.support.kube_api_twin import ApiTwin, SettableClock
+from tests.support.kube_fake_api import FakeApi, SettableClock
 from tests.support.kube_objects import node, pod
 from tests.support.kube_world import CountingEntropy, LateInformers, SilentRecorder
 
@@ -32,7 +32,7 @@ def test_a_long_queue_does_not_starve_other_tasks() -> None:
 
     async def scenario() -> int:
         clock = SettableClock()
-        api = ApiTwin(clock)
+        api = FakeApi(clock)
         informers = LateInformers(api)
         recorder = SilentRecorder()
         scheduler = Scheduler(Environment(api, informers, recorder, clock, CountingEntropy()))

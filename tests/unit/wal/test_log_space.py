@@ -42,7 +42,7 @@ def test_a_restart_reuses_the_spare_of_the_last_run(bench: Bench) -> None:
         bench.disk.create(path)
     wal, _ = bench.open()
     assert bench.blanks() == spares
-    assert wal.begin_upkeep() is None
+    assert wal.begin_maintenance() is None
     made: list[Path] = []
     bench.disk.fault = lambda step, path: made.append(path) if step == "create" else None
     append(wal, 1, 20)
@@ -100,9 +100,9 @@ def test_in_steady_state_segments_are_reused_and_no_file_is_created(bench: Bench
     bench.disk.fault = lambda step, path: made.append(path) if step == "create" else None
 
     def run_all_maintenance() -> None:
-        while (job := wal.begin_upkeep()) is not None:
+        while (job := wal.begin_maintenance()) is not None:
             job.run()
-            wal.finish_upkeep(job)
+            wal.finish_maintenance(job)
 
     for begin in range(1, 1001, 10):
         made_before = len(made)
@@ -130,11 +130,11 @@ def test_a_segment_that_cannot_be_reused_on_a_full_disk_is_removed(
             raise OSError(errno.ENOSPC, "no space left")
 
     bench.disk.fault = refuse
-    job = wal.begin_upkeep()
+    job = wal.begin_maintenance()
     assert job is not None
     with pytest.raises(StorageFull):
         job.run()
-    wal.finish_upkeep(job)
+    wal.finish_maintenance(job)
     assert len(bench.paths()) == 1
     assert bench.blanks() == []
     bench.disk.fault = None
@@ -165,7 +165,7 @@ def test_a_segment_is_kept_until_the_release_is_durable(bench: Bench) -> None:
     paths = bench.paths()
     upkeep(wal)
     wal.release(40, 1, b"")
-    assert wal.begin_upkeep() is None
+    assert wal.begin_maintenance() is None
     assert bench.paths() == paths
 
 
@@ -197,11 +197,11 @@ def test_after_a_truncation_only_segments_that_the_base_covers_are_released(
 def test_a_full_disk_refuses_the_spare_but_not_the_log(bench: Bench) -> None:
     wal, _ = bench.open()
     bench.disk.free_bytes = 10
-    job = wal.begin_upkeep()
+    job = wal.begin_maintenance()
     assert job is not None
     with pytest.raises(StorageFull):
         job.run()
-    wal.finish_upkeep(job)
+    wal.finish_maintenance(job)
     append(wal, 1, 1)
     wal.sync()
     bench.disk.free_bytes = None
@@ -293,7 +293,7 @@ def test_lack_of_space_is_reported_before_a_synchronous_record_is_appended(bench
     sequence = wal.sequence
     bench.disk.free_bytes = 10
     with pytest.raises(StorageFull):
-        wal.make_room(1 << 20)
+        wal.ensure_space(1 << 20)
     append(wal, 1, 100)
     job = wal.begin_sync()
     assert job is not None
@@ -301,13 +301,13 @@ def test_lack_of_space_is_reported_before_a_synchronous_record_is_appended(bench
         job.run()
     operations = bench.disk.operations
     with pytest.raises(StorageFull, match="appended records are waiting"):
-        wal.make_room(0)
+        wal.ensure_space(0)
     assert bench.disk.operations == operations, "nothing is tried in vain"
     assert wal.sequence == sequence + 100
     bench.disk.free_bytes = None
     job.run()
     wal.finish_sync(job)
-    wal.make_room(0)
+    wal.ensure_space(0)
     bench.disk.free_bytes = 10
     wal.append_hard_state(7, 1)
     wal.sync()
@@ -317,7 +317,7 @@ def test_lack_of_space_is_reported_before_a_synchronous_record_is_appended(bench
 
 def test_a_record_larger_than_a_segment_leaves_the_prepared_spare(bench: Bench) -> None:
     wal, _ = bench.open()
-    wal.make_room(bench.limits.wal_segment_bytes)
+    wal.ensure_space(bench.limits.wal_segment_bytes)
     for index, size in enumerate((2 * bench.limits.wal_segment_bytes, 100, 100), 1):
         append(wal, index, 1, size)
         wal.sync()
@@ -327,24 +327,24 @@ def test_a_record_larger_than_a_segment_leaves_the_prepared_spare(bench: Bench) 
 
 def test_without_space_for_a_segment_the_rest_of_the_last_is_kept_for_votes(bench: Bench) -> None:
     wal, _ = bench.open()
-    wal.require_room(1 << 20)  # the disk is not known to be full yet
+    wal.require_space(1 << 20)  # the disk is not known to be full yet
     bench.disk.free_bytes = 10
-    job = wal.begin_upkeep()
+    job = wal.begin_maintenance()
     assert job is not None
     with pytest.raises(StorageFull):
         job.run()
-    wal.finish_upkeep(job)
+    wal.finish_maintenance(job)
     append(wal, 1, 10)
-    wal.require_room(100)
+    wal.require_space(100)
     append(wal, 11, 1)
     with pytest.raises(StorageFull, match="no space for the next segment"):
-        wal.require_room(100)
+        wal.require_space(100)
     for term in range(1, 6):
         wal.append_hard_state(term, 1)
         wal.sync()
     bench.disk.free_bytes = None
     upkeep(wal)
-    wal.require_room(100)
+    wal.require_space(100)
 
 
 def test_a_spare_that_is_used_during_maintenance_does_not_mean_a_full_disk(bench: Bench) -> None:
@@ -356,14 +356,14 @@ def test_a_spare_that_is_used_during_maintenance_does_not_mean_a_full_disk(bench
     wal.sync()
     for segment in wal._retired:
         segment.capacity += 1  # as while segments still grow: it is removed, not reused
-    job = wal.begin_upkeep()
+    job = wal.begin_maintenance()
     assert job is not None
     append(wal, 41, 20)
     wal.sync()
     job.run()
-    wal.finish_upkeep(job)
+    wal.finish_maintenance(job)
     assert not bench.blanks()
-    wal.require_room(bench.limits.wal_segment_bytes)
+    wal.require_space(bench.limits.wal_segment_bytes)
 
 
 def test_an_entry_larger_than_a_segment_gets_one_of_its_own_size(bench: Bench) -> None:

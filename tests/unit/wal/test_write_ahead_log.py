@@ -291,7 +291,7 @@ def test_the_first_failure_is_permanent_and_recorded(bench: Bench, point: str) -
             wal.sync()
     finally:
         failpoint.disarm(point)
-    for call in (wal.sync, wal.begin_sync, wal.begin_upkeep, lambda: append(wal, 41, 1)):
+    for call in (wal.sync, wal.begin_sync, wal.begin_maintenance, lambda: append(wal, 41, 1)):
         with pytest.raises(WalFailed, match="gone"):
             call()
     assert FAILURE_NAME in bench.disk.names(DIRECTORY)

@@ -17,7 +17,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from kvstore.base.certificate_files import identify_by_files
+from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.trust import client_context
 from kvstore_kube.apiserver.bootstrap import MANAGER, write
 from kvstore_kube.apiserver.config import AggregatorFiles, Config
@@ -133,7 +133,7 @@ class Aggregation:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         if self._identity is not None:
-            identify_by_files(context, self._identity.certificate, self._identity.key)
+            load_key_pair_files(context, self._identity.certificate, self._identity.key)
         return context
 
     # --- availability and discovery ---

@@ -12,7 +12,7 @@ from typing import Any
 
 from aiohttp import web
 
-from kvstore.base.certificate_files import identify_by_files
+from kvstore.base.certificate_files import load_key_pair_files
 from kvstore.base.clock import Clock
 from kvstore.base.trust import trust
 from kvstore_kube.kube_api.objects import string_at
@@ -173,7 +173,7 @@ class KubeletServer:
 def _tls(files: ServingFiles) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     trust(context, file=files.client_ca)
-    identify_by_files(context, files.certificate, files.key)
+    load_key_pair_files(context, files.certificate, files.key)
     context.verify_mode = ssl.CERT_REQUIRED
     return context
 

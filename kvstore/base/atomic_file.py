@@ -3,7 +3,7 @@
 from pathlib import Path
 
 
-def write_whole(path: Path, content: bytes, *, is_secret: bool = False) -> None:
+def write_atomically(path: Path, content: bytes, *, is_secret: bool = False) -> None:
     """Replace a file atomically: a reader sees either the old or the new content.
 
     With `is_secret`, the file is created readable only by its owner.

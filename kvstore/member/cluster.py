@@ -9,14 +9,14 @@ from kvstore.base.errors import MemberRemoved
 from kvstore.base.ids import MemberId
 from kvstore.member.changes import applied_changes, shown_learners
 from kvstore.member.config import MemberConfig
-from kvstore.member.ports import PeerLinks, Scheduler
+from kvstore.member.interfaces import PeerLinks, Scheduler
 from kvstore.raft.consensus import Membership
 from kvstore.raft.membership import decode_membership
 
 logger = logging.getLogger(__name__)
 
 
-class Roster:
+class ClusterState:
     """Tracks the current and the removed members, and keeps the peer links in step."""
 
     def __init__(

@@ -52,7 +52,7 @@ class Transfers:
 
 
 @dataclass(slots=True)
-class Meters:
+class MemberMetrics:
     """The metrics of one member, updated by all its parts."""
 
     counts: Counts = field(default_factory=Counts)

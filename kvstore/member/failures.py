@@ -14,7 +14,7 @@ from functools import partial
 from typing import Protocol, TypeVar
 
 from kvstore.base.errors import RequestFailed, RpcError
-from kvstore.member.ports import Scheduler, Worker
+from kvstore.member.interfaces import Scheduler, Worker
 
 logger = logging.getLogger(__name__)
 
@@ -29,7 +29,7 @@ def request_failed(cause: Exception) -> RpcError:
     return RequestFailed()
 
 
-def tell_request(done: Callable[[_Result | RpcError], None], result: _Result | RpcError) -> None:
+def deliver_result(done: Callable[[_Result | RpcError], None], result: _Result | RpcError) -> None:
     """Call `done` with `result`. If it raises, call it again with the resulting error."""
     try:
         done(result)
@@ -55,7 +55,7 @@ class Stoppable(Protocol):
     def stop(self, failure: BaseException) -> None: ...
 
 
-def run_guarded(owner: Stoppable, step: Callable[[], None]) -> None:
+def run_or_stop(owner: Stoppable, step: Callable[[], None]) -> None:
     """Run `step` unless `owner` has stopped; stop `owner` if it raises."""
     if owner.failure is not None:
         return
@@ -65,7 +65,7 @@ def run_guarded(owner: Stoppable, step: Callable[[], None]) -> None:
         owner.stop(failure)
 
 
-class GuardedScheduler:
+class FailStopScheduler:
     """A `Scheduler` that stops the member if a callback raises, and runs none after that."""
 
     def __init__(self, scheduler: Scheduler, owner: Stoppable) -> None:
@@ -74,14 +74,14 @@ class GuardedScheduler:
 
     def soon(self, action: Callable[[], None]) -> None:
         """Run `action` in the next iteration."""
-        self._scheduler.soon(partial(run_guarded, self._owner, action))
+        self._scheduler.soon(partial(run_or_stop, self._owner, action))
 
     def later(self, delay_s: float, action: Callable[[], None]) -> None:
         """Run `action` after a delay."""
-        self._scheduler.later(delay_s, partial(run_guarded, self._owner, action))
+        self._scheduler.later(delay_s, partial(run_or_stop, self._owner, action))
 
 
-class GuardedWorker:
+class FailStopWorker:
     """A `Worker` that stops the member if a `done` callback raises."""
 
     def __init__(self, worker: Worker, owner: Stoppable) -> None:

@@ -57,7 +57,7 @@ def _no_fault(_verb: str, _resource: Resource) -> str:
     return ""
 
 
-class ApiTwin:
+class FakeApi:
     """An in-memory `Api` whose calls complete immediately."""
 
     def __init__(self, clock: SettableClock) -> None:
