@@ -97,7 +97,7 @@ def test_the_script_in_the_documentation_runs() -> None:
 @pytest.mark.parametrize(
     ("line", "why"),
     [
-        ("partition m7", "there are m1, and `leader`"),
+        ("partition m7", "choose from m1, and `leader`"),
         ("melt m1", "unknown command 'melt'"),
         ("slow-disk m1 fast", "not a number of seconds"),
         ("slow-disk m1 -1", "not a number of seconds"),

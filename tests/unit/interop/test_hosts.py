@@ -22,7 +22,7 @@ PASSED = {
         ({}, []),
         ({"verdicts": {"watch": ""}}, ["watch: not validated"]),
         ({"verdicts": {"linearization": "Timeout"}}, ["linearization: Timeout"]),
-        ({"controls": {"stale read": False}}, ["a planted stale read was missed"]),
+        ({"controls": {"stale read": False}}, ["an injected stale read was missed"]),
         ({"ended": ["m2"]}, ["m2 ended by itself"]),
         ({"succeeded": 3}, ["too few requests succeeded"]),
     ],
