@@ -1,4 +1,4 @@
-# One member, as a user of its own: see "In a container" in docs/install.md.
+# One member, as a user of its own: see "In a container" in docs/guides/install.md.
 #
 # BASE has Python 3.11 or later and Debian's packages.
 ARG BASE=docker.io/library/python:3.13-slim

@@ -151,8 +151,8 @@ def run_manual_commands(wheel: str, directory: Path) -> None:
     They get their own home directory, and git maps the repository's URL to this checkout. The
     container commands need a registry and are skipped; tests/unit/docs checks their flags.
     """
-    first, extras, from_file, _containers, removal = shell_blocks("docs/install.md")
-    for_a_service, *_ = shell_blocks("docs/operations.md")
+    first, extras, from_file, _containers, removal = shell_blocks("docs/guides/install.md")
+    for_a_service, *_ = shell_blocks("docs/guides/operations.md")
     system = for_a_service.replace("/opt/", "~/opt/").replace("/usr/local/bin/", "~/bin/")
     system = re.sub(r"^useradd .*\n", "", system, flags=re.MULTILINE)  # do not create a user
     shutil.copy(wheel, directory)

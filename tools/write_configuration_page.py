@@ -6,7 +6,7 @@ from pathlib import Path
 from kvstore.server.config.file import GROUPS as FILE_GROUPS
 from kvstore.server.config.flags import GROUPS, Flag, Use
 
-PAGE = Path(__file__).resolve().parent.parent / "docs" / "configuration.md"
+PAGE = Path(__file__).resolve().parent.parent / "docs/reference/configuration.md"
 _BEGIN = "<!-- written by tools/write_configuration_page.py -->\n"
 _HEAD = "| flag | default | what it does |\n|---|---|---|\n"
 _TLS = {"client-transport-security": "", "peer-transport-security": "peer-"}

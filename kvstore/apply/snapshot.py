@@ -1,6 +1,6 @@
 """Snapshots: the whole state at one index as a stream of chunks, and the reverse conversion.
 
-    stream = header chunk, item chunks, end chunk          (docs/formats/snapshot.md)
+    stream = header chunk, item chunks, end chunk          (docs/internals/formats/snapshot.md)
 
 Each chunk's CRC32C continues from the previous one, so a lost, repeated, altered or reordered chunk
 is detected immediately. Both sides work one chunk at a time, so the event loop is not blocked.

@@ -11,7 +11,7 @@ whether the pages written since T are intact: a volume that was lost and remount
 restored from a snapshot, and a copy of a running member all look like the original file. A clean
 shutdown makes a final checkpoint, so that there is nothing to replay.
 
-Files next to `data.mdb` (docs/formats/checkpoint.md):
+Files next to `data.mdb` (docs/internals/formats/checkpoint.md):
 
     checkpoint   the saved meta page
     unfinished   the directory was never checkpointed, and can be discarded

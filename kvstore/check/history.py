@@ -1,7 +1,7 @@
 """Histories of client operations: the data types that all checks read, and their JSON lines.
 
-docs/formats/history.md describes the format. Timestamps are seconds on a single clock; only their
-order matters and, for leases, their differences.
+docs/reference/history_format.md describes the format. Timestamps are seconds on a single clock;
+only their order matters and, for leases, their differences.
 """
 
 import json

@@ -1,7 +1,7 @@
 """The reference model of the store: a map, a revision and a set of leases.
 
-Requests have the form described in docs/formats/history.md. A keyspace is immutable; `apply`
-returns a new one.
+Requests have the form described in docs/reference/history_format.md. A keyspace is immutable;
+`apply` returns a new one.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,4 @@
-"""Checks the watch guarantees of docs/guarantees.md against the replayed history.
+"""Checks the watch guarantees of docs/reference/guarantees.md against the replayed history.
 
 The replay is certain as far as it goes, since each of its steps was the only one possible. Beyond
 its end, watches are compared with each other: a change that one reported must be reported by all

@@ -8,7 +8,7 @@ import click
 from kvstore.base.clock import SystemClock
 from kvstore.base.saved_text import NotText, text_of
 from kvstore.check import CHECKS, Budget, MalformedHistory, Verdict, read_history, timeline
-from kvstore.check import check as judge
+from kvstore.check import check as check_history
 from kvstore.check.history import History
 from kvstore.check.jepsen import read_jepsen
 
@@ -58,7 +58,7 @@ def check(
     budget = Budget(steps=1 << 62, seconds=seconds, clock=SystemClock())
     try:
         history = _read(path)
-        report = judge(history, models=models, budget=budget)
+        report = check_history(history, models=models, budget=budget)
     except (MalformedHistory, NotText) as problem:
         raise click.UsageError(f"{path}: {problem}") from problem
     if not history.operations and not history.watches:

@@ -61,7 +61,7 @@ class PeerLinks(Protocol):
         """
         ...
 
-    def has_room(self, member: MemberId, channel: Channel) -> bool:
+    def has_capacity(self, member: MemberId, channel: Channel) -> bool:
         """Whether the channel's queue has capacity for bulk data."""
         ...
 

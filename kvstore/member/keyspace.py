@@ -1,6 +1,6 @@
 """Read access to a member's keys, leases, alarms and users.
 
-A follower defers applying committed entries while no client reads (docs/decisions/puts.md), so
+A follower defers applying committed entries while no client reads (docs/internals/writes.md), so
 every accessor here applies them first. All accesses within one event loop callback then see the
 same state: a permission check and the read that follows it cannot disagree.
 """

@@ -419,7 +419,7 @@ class Member(ConsensusHost):
                 self._proposer.propose()
             if ready.read_index:
                 self._reads.begin()
-            self.consensus.turn(announces_commit=False)
+            self.consensus.advance(announces_commit=False)
             self._announcer.poll()
             self.links.flush()  # peers work while this member applies
             if ready.apply:

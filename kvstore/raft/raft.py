@@ -5,7 +5,7 @@ member's call returns. Each call is one step. The clock is read once, and a new 
 is reported at the end, when the state is consistent again.
 
 pysyncobj runs the elections (see `pysyncobj_library`). This package works around its defects;
-docs/decisions/consensus.md lists each fix (F1-F23) and the failure that it prevents.
+docs/internals/consensus.md lists each fix (F1-F23) and the failure that it prevents.
 """
 
 from typing import Final
@@ -76,8 +76,8 @@ class Raft(State):
         self._leader_rules = Leader(self, self._transfer, limits)
         self._reads = ReadIndex(self, self._leader_rules, first_round=entropy.bits(62))
         self._is_applying = False
-        self._turned_commit = LogIndex(0)
-        """The commit index at the end of the last turn."""
+        self._advanced_commit = LogIndex(0)
+        """The commit index at the end of the last `advance`."""
         self._enter()
         self._library = Library(self)
         self._follower_rules = Follower(self, self._library, self._pre_votes)
@@ -122,7 +122,7 @@ class Raft(State):
         self._report()
 
     def receive(self, sender: MemberId, message: bytes) -> bool:
-        """Handle a Raft message from `sender`; return whether it left work for a `turn`.
+        """Handle a Raft message from `sender`; return whether it left work for `advance`.
 
         Raises:
             ProtocolError: the message is malformed; the caller must close the link to `sender`.
@@ -144,7 +144,7 @@ class Raft(State):
             return True
         self.sync_membership()
         self._report()
-        return not isinstance(decoded, wire.Ack) or self._is_turn_due()
+        return not isinstance(decoded, wire.Ack) or self._has_work()
 
     def _enter_term(self, sender: MemberId, message: wire.PeerMessage) -> bool:
         """Adopt a higher term from `message`, or notify `sender` that its term is stale.
@@ -258,7 +258,7 @@ class Raft(State):
     # --- leader operations (`leader.py` has the rules) ------------------------------------------
 
     def propose(self, command: bytes) -> LogIndex:
-        """Append a command to the leader's log; the next `turn` replicates it.
+        """Append a command to the leader's log; the next `advance` replicates it.
 
         Raises:
             NotLeader: this member is not the leader, or is transferring leadership.
@@ -358,12 +358,11 @@ class Raft(State):
 
     # --- operations in any role -----------------------------------------------------------------
 
-    def turn(self, *, announces_commit: bool = True) -> None:
+    def advance(self, *, announces_commit: bool = True) -> None:
         """Campaign, commit and send, as far as each is due. The caller calls `apply` afterwards.
 
-        Call it after taking the peers' messages and proposing. Followers learn a new commit index
-        from the next append. With `announces_commit`, those that miss nothing else are sent it at
-        once.
+        Call it after receiving messages and proposing. Followers learn a new commit index from the
+        next append; with `announces_commit`, those that are up to date receive it immediately.
         """
         assert not self._is_applying, "an earlier apply failed"
         self._enter()
@@ -388,7 +387,7 @@ class Raft(State):
             self._follower_rules.acknowledge()
             self._reads.request_index()
         self._leader_rules.is_announcement_due = False
-        self._turned_commit = self.commit_index
+        self._advanced_commit = self.commit_index
         self._report()
 
     def _on_timer(self) -> None:
@@ -399,22 +398,22 @@ class Raft(State):
         if self.is_leader:
             self._leader_rules.broadcast_heartbeat()
 
-    def _is_turn_due(self) -> bool:
-        """Commit; return whether a turn has anything else to do. Most acks leave nothing."""
+    def _has_work(self) -> bool:
+        """Commit; return whether `advance` has anything else to do. Most acks leave nothing."""
         if self.is_leader:
             self._leader_rules.commit()
             if self._transfer.is_under_way or self._leader_rules.is_due(announces_commit=False):
                 return True
-        return self.commit_index > self._turned_commit
+        return self.commit_index > self._advanced_commit
 
     def log_durable(self) -> bool:
-        """Acknowledge or commit the synced entries; return whether a `turn` is due."""
+        """Acknowledge or commit the synced entries; return whether `advance` is due."""
         self._enter()
         self.journal.refresh_durable_index()
         self.settle_commit()
         if not self.is_leader:
             self._follower_rules.acknowledge()
-        return self._is_turn_due()
+        return self._has_work()
 
     def read_index(self, callback: ReadIndexCallback) -> None:
         """Request the index to apply before a linearizable local read (thesis §6.4).

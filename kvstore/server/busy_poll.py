@@ -1,7 +1,7 @@
 """Busy polling between closely spaced linearizable reads (`--busy-poll`, off by default).
 
 A single read needs four process wakeups in sequence, two of them in this process. On idle CPUs the
-wakeups take longer than the work. See docs/decisions/reads.md.
+wakeups take longer than the work. See docs/internals/reads.md.
 """
 
 import sys

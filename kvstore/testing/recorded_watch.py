@@ -49,7 +49,7 @@ class RecordedWatch:
         self._keys = on_the_wire(keys)
         self._next_revision = start_revision
         self._wants_previous = previous
-        self._asks_progress = asks_progress
+        self._requests_progress = asks_progress
         self._connection = Connection(
             endpoints,
             tls=None,
@@ -118,7 +118,7 @@ class RecordedWatch:
         name = f"{self.name}.{self._number}"
         requests: queue.SimpleQueue[rpc_pb2.WatchRequest | None] = queue.SimpleQueue()
         requests.put(self._create_request())
-        if self._asks_progress:
+        if self._requests_progress:
             requests.put(PROGRESS_REQUEST)
         self._requests = requests
         recorded = self._recorded(name)

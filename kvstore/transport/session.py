@@ -311,7 +311,7 @@ class PeerSession:
         """Whether the peer presented the birth ID that its member has published."""
         return self.peer is not None and self._birth_of(self.peer) != 0
 
-    def has_room(self, channel: Channel) -> bool:
+    def has_capacity(self, channel: Channel) -> bool:
         """Whether the channel's queue can take a frame of maximum size."""
         queue = self._queues[channel]
         return not queue.frames or queue.bytes_queued + self._frame_bytes_max <= queue.bytes_max

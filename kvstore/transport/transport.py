@@ -165,11 +165,11 @@ class PeerTransport:
             asyncio.get_running_loop().call_soon(self.flush)
         return outgoing.session.send(channel, payload)
 
-    def has_room(self, member: MemberId, channel: Channel) -> bool:
+    def has_capacity(self, member: MemberId, channel: Channel) -> bool:
         """Whether bulk data may be queued now; if not, the caller should retry shortly."""
         link = self._links.get(member)
         outgoing = link.outgoing if link is not None else None
-        return outgoing is not None and outgoing.session.has_room(channel)
+        return outgoing is not None and outgoing.session.has_capacity(channel)
 
     def is_linked(self, member: MemberId) -> bool:
         """Whether the link to `member` is up."""

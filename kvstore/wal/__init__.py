@@ -1,4 +1,4 @@
-"""The write-ahead log (WAL), on which every write waits. Format: docs/formats/wal.md.
+"""The write-ahead log (WAL), on which every write waits. Format: docs/internals/formats/wal.md.
 
 Entries, term, vote and the log's base become durable here before anything is acknowledged.
 

@@ -1,4 +1,4 @@
-"""The WAL record format, and how damaged records are interpreted. See docs/formats/wal.md.
+"""The WAL record format, and the handling of damaged records: docs/internals/formats/wal.md.
 
 Every segment has a random ID. A record starts with four bytes of that ID (the marker), and its CRC
 is seeded with all of it, so neither a recycled file nor a client's value can be mistaken for a

@@ -279,7 +279,7 @@ def _history(scratch: Path, release: Release, folder: Path) -> None:
 
 def _examples(release: Release, folder: Path) -> None:
     """Save the code examples of the release's documentation, which users may have copied."""
-    pages = [release.tree / "README.md", *sorted((release.tree / "docs").glob("*.md"))]
+    pages = [release.tree / "README.md", *sorted((release.tree / "docs").rglob("*.md"))]
     found = {str(page.relative_to(release.tree)): blocks(page) for page in pages}
     written = json.dumps({name: examples for name, examples in found.items() if examples})
     (folder / "examples.json.xz").write_bytes(lzma.compress(written.encode(), preset=9))

@@ -3,7 +3,7 @@
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import auth_pb2, rpc_pb2
-from tests.support.any_rpc import Answer, AnyRpc, Metadata
+from tests.support.any_rpc import AnyRpc, CallResult, Metadata
 
 PASSWORD = "s3cret"
 READ, WRITE, READWRITE = (
@@ -29,7 +29,7 @@ USERS = {
 LEASE_FREE, LEASE_OF_K, LEASE_OF_X = 0x11, 0x12, 0x13
 
 
-def auth(rpc: AnyRpc, name: str, request: Message, metadata: Metadata = ()) -> Answer:
+def auth(rpc: AnyRpc, name: str, request: Message, metadata: Metadata = ()) -> CallResult:
     """Call one method of the Auth service."""
     return rpc.call(f"/etcdserverpb.Auth/{name}", request, metadata)
 
@@ -68,5 +68,5 @@ def token(rpc: AnyRpc, user: str, password: str = PASSWORD) -> Metadata:
     return (("token", response.message.token),)
 
 
-def _ok(response: Answer) -> None:
+def _ok(response: CallResult) -> None:
     assert response.code == "OK", response

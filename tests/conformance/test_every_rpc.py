@@ -13,7 +13,7 @@ from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import auth_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
-from tests.support.any_rpc import METHODS, Answer, AnyRpc
+from tests.support.any_rpc import METHODS, AnyRpc, CallResult
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
@@ -202,7 +202,7 @@ def run_scenario(endpoint: str) -> Iterator[tuple[str, object]]:
         rpc.close()
 
 
-def _learn(known: Context, response: Answer) -> str:
+def _learn(known: Context, response: CallResult) -> str:
     """Record the values that later steps need; return the token, if there is one."""
     match response.message:
         case rpc_pb2.MemberAddResponse():
@@ -219,7 +219,7 @@ def _learn(known: Context, response: Answer) -> str:
     return ""
 
 
-def shown(path: str, response: Answer) -> object:
+def shown(path: str, response: CallResult) -> object:
     if response.message is None:
         return response.decision
     found = MessageToDict(response.message, preserving_proto_field_name=True)

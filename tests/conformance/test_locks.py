@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.message import Message
 
 from kvstore.wire.pb import rpc_pb2, v3election_pb2, v3lock_pb2
-from tests.support.any_rpc import Answer, AnyRpc
+from tests.support.any_rpc import AnyRpc, CallResult
 from tests.support.cluster_process import ClusterProcess, Program
 
 pytestmark = [pytest.mark.etcd, pytest.mark.slow]
@@ -25,12 +25,12 @@ class Recorder:
         self.rpc = AnyRpc(endpoint)
         self.seen: Seen = []
 
-    def call(self, path: str, request: Message) -> Answer:
+    def call(self, path: str, request: Message) -> CallResult:
         response = self.rpc.call(path, request)
         self.record(path, response)
         return response
 
-    def record(self, what: str, response: Answer) -> None:
+    def record(self, what: str, response: CallResult) -> None:
         shown: object = response.decision
         if response.message is not None:
             message = type(response.message)()
@@ -41,8 +41,8 @@ class Recorder:
             shown = str(message)
         self.seen.append((what, shown))
 
-    def in_background(self, path: str, request: Message) -> "queue.SimpleQueue[Answer]":
-        responses: queue.SimpleQueue[Answer] = queue.SimpleQueue()
+    def in_background(self, path: str, request: Message) -> "queue.SimpleQueue[CallResult]":
+        responses: queue.SimpleQueue[CallResult] = queue.SimpleQueue()
         threading.Thread(
             target=lambda: responses.put(self.rpc.call(path, request)), daemon=True
         ).start()
@@ -126,16 +126,16 @@ def observers(recorder: Recorder) -> None:
         first = v3election_pb2.CampaignRequest(name=b"o", lease=0x301, value=b"one")
         won = recorder.rpc.call(ELECTION + "Campaign", first).message
         assert isinstance(won, v3election_pb2.CampaignResponse)
-        recorder.record("observed", Answer("OK", "", next(responses)))
+        recorder.record("observed", CallResult("OK", "", next(responses)))
         proclaim = v3election_pb2.ProclaimRequest(leader=won.leader, value=b"two")
         recorder.rpc.call(ELECTION + "Proclaim", proclaim)
-        recorder.record("observed", Answer("OK", "", next(responses)))
+        recorder.record("observed", CallResult("OK", "", next(responses)))
         second = v3election_pb2.CampaignRequest(name=b"o", lease=0x302, value=b"next")
         waiting = recorder.in_background(ELECTION + "Campaign", second)
         recorder.wait_for_keys(b"o/", 2)
         recorder.rpc.call(ELECTION + "Resign", v3election_pb2.ResignRequest(leader=won.leader))
         waiting.get(timeout=20)
-        recorder.record("observed", Answer("OK", "", next(responses)))
+        recorder.record("observed", CallResult("OK", "", next(responses)))
     finally:
         responses.close()
 

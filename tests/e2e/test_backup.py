@@ -148,7 +148,7 @@ def test_defragmentation_frees_space_while_writes_continue(cluster: ClusterProce
         printed = ctl("--endpoints", member.endpoint, "defrag")
         load.wait_for_progress()
     assert f"Finished defragmenting etcd member[{member.endpoint}]. took" in printed
-    assert not load.answers.failures
+    assert not load.outcomes.failures
     with Client(member.endpoint) as client:
         assert client.status().db_size < before / 2
         assert client.hash_kv(revision).hash == hash_before.hash

@@ -172,14 +172,14 @@ def test_a_hidden_tab_sends_no_requests(visit: Visit, store: Client) -> None:
     store.put("k", "seen")
     visit.row("k")
     visit.sees("seen", at=".key pre")
-    visit.is_looked_at(False)
+    visit.set_visible(False)
     visit.page.wait_for_timeout(500)  # let pending requests finish
     asked = len(visit.requests)
     store.put("k", "unseen")
     visit.page.wait_for_timeout(1500)
     assert visit.requests[asked:] == []
     assert _watchers(visit.url) == 0
-    visit.is_looked_at(True)
+    visit.set_visible(True)
     visit.sees("unseen", at=".key pre")
 
 

@@ -50,8 +50,8 @@ def test_acknowledged_writes_survive_kills(
                     time.sleep(DOWN_S)
                 cluster.start()
             load.wait_for_progress()
-        check_members_agree(target, load.answers)
-        print(f"{load.acknowledged} acknowledged, failures: {load.answers.failures}")
+        check_members_agree(target, load.outcomes)
+        print(f"{load.acknowledged} acknowledged, failures: {load.outcomes.failures}")
         target.close()
 
 

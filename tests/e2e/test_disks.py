@@ -65,7 +65,7 @@ def lose_a_volume(program: Program, directory: Path, seed: int) -> str:
             disk.mount()
             for _ in range(2):  # the second start checks what the first one recovered
                 cluster.start()
-                check_members_agree(target, load.answers)
+                check_members_agree(target, load.outcomes)
                 member.kill()
             target.close()
         except Exception as problem:  # reported together with the other runs

@@ -35,8 +35,8 @@ def test_no_write_fails_while_each_member_gets_a_wrong_address_and_its_own_back(
                 for url in (wrong_url(), wrong_url(), member.peer_url):
                     move(cluster, number_of[member.name], url, via)
                     load.wait_for_progress(puts=20, timeout_s=STEP_S)
-        assert not load.answers.unknown, load.answers.failures
-        check_members_agree(target, load.answers)
+        assert not load.outcomes.unknown, load.outcomes.failures
+        check_members_agree(target, load.outcomes)
         target.close()
 
 

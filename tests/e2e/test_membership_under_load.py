@@ -65,7 +65,7 @@ def test_no_acknowledged_write_is_lost_while_the_members_change(
             for name in [member.name for member in cluster.members[1:]]:
                 watched.shrink(name)
         last = Target("candidate", cluster.endpoints)
-        check_members_agree(last, load.answers)
-        assert not load.answers.unknown, load.answers.failures
+        check_members_agree(last, load.outcomes)
+        assert not load.outcomes.unknown, load.outcomes.failures
         print("steps:", [(what, round(seconds, 2)) for what, seconds in watched.steps])
         last.close()

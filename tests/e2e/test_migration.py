@@ -21,7 +21,7 @@ def test_data_moves_with_a_backup_and_with_a_mirror(
     reference_etcd: Program, tmp_path: Path
 ) -> None:
     saved, restored, mirrored = (
-        block.text for block in blocks(ROOT / "docs/coming_from.md") if block.language == "sh"
+        block.text for block in blocks(ROOT / "docs/guides/migration.md") if block.language == "sh"
     )
     with ClusterProcess(reference_etcd, 1) as theirs, ClusterProcess(KVSTORED, 1) as ours:
         addresses = {"old:2379": theirs.endpoints[0], "new:2379": ours.endpoints[0]}

@@ -139,7 +139,7 @@ def machines() -> Iterator[Machines]:
 
 def sections() -> dict[str, list[Block]]:
     """Return the guide's examples by section title."""
-    page = (ROOT / "docs/operations.md").read_text()
+    page = (ROOT / "docs/guides/operations.md").read_text()
     return {
         part.partition("\n")[0]: [
             Block(*match) for match in re.findall(r"```(\w+)\n(.*?)```", part, re.DOTALL)
@@ -150,9 +150,9 @@ def sections() -> dict[str, list[Block]]:
 
 def test_a_cluster_is_set_up_used_and_restored_as_documented(machines: Machines) -> None:
     page = sections()
-    (unit,) = (one.text for one in page["Three members"] if one.language == "ini")
+    (unit,) = (one.text for one in page["Deploying three members"] if one.language == "ini")
     _install, certificates, readable, variables = (
-        machines.text(one.text) for one in page["Three members"] if one.language == "sh"
+        machines.text(one.text) for one in page["Deploying three members"] if one.language == "sh"
     )
     machines.run(certificates + readable)
 
@@ -161,17 +161,17 @@ def test_a_cluster_is_set_up_used_and_restored_as_documented(machines: Machines)
 
     with machines.services(unit):
         # The doctor's exit code depends on this machine's disk and clock.
-        well = re.sub(r"(kvstore doctor .*)", r"\1 || test $? = 1", shell("Is it well?"))
+        well = re.sub(r"(kvstore doctor .*)", r"\1 || test $? = 1", shell("Monitoring"))
         assert machines.run(variables + well).count("│ https://localhost:") == 3
         responses = f"<<< $'{PASSWORD}\\n{PASSWORD}'"
-        users = re.sub(r"(user add \w+)", rf"\1 {responses}", shell("Users"))
+        users = re.sub(r"(user add \w+)", rf"\1 {responses}", shell("Authentication"))
         assert "Authentication Enabled" in machines.run(variables + users)
         variables += f"export ETCDCTL_USER=root:{PASSWORD}\n"
-        machines.run(variables + "kvstorectl put /app/colour blue\n" + shell("Backups"))
-        machines.run(variables + "kvstorectl put /app/colour red\n" + shell("Space"))
+        machines.run(variables + "kvstorectl put /app/colour blue\n" + shell("Backup and restore"))
+        machines.run(variables + "kvstorectl put /app/colour red\n" + shell("Space quota"))
     for machine in (1, 2, 3):
         (machines.directory / f"db{machine}" / "data").rename(machines.directory / f"old{machine}")
-        restore = [one.text for one in page["Backups"] if one.language == "sh"][1]
+        restore = [one.text for one in page["Backup and restore"] if one.language == "sh"][1]
         machines.run(machines.text(restore, machine))
     with machines.services(unit) as running:
         read = "kvstorectl get /app/colour --print-value-only"
@@ -188,9 +188,11 @@ def test_a_cluster_is_set_up_used_and_restored_as_documented(machines: Machines)
         running[2].kill()
         running.pop().wait()
         shutil.rmtree(machines.directory / "db3")
-        changed("A member is lost", "db3")
+        changed("Replacing a member", "db3")
         running.append(machines.service(unit, 3, "--initial-cluster-state", "existing"))
         machines.wait_until_ready()
         here = machines.text("https://db3.lan:2379", 3)
         assert machines.run(f"{variables}ETCDCTL_ENDPOINTS={here}\n{read}") == "blue\n"
-        assert machines.text("https://db1.new.lan:2380") in changed("A member moves", "db1")
+        assert machines.text("https://db1.new.lan:2380") in changed(
+            "Changing a member's address", "db1"
+        )

@@ -105,7 +105,7 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
         "XDG_CONFIG_HOME": str(tmp_path),
     }
     with cluster(tmp_path, base_port):
-        page = blocks(ROOT / "docs/kvstorectl.md")
+        page = blocks(ROOT / "docs/guides/kvstorectl.md")
         commands = [one.text for one in page if one.language == "sh"]
         shell = subprocess.run(
             ["bash", "-c", "\n".join(["set -eux", _WATCH_UNTIL_SEEN, *commands])],
@@ -121,11 +121,45 @@ def test_the_examples_of_the_manual_run(tmp_path: Path) -> None:
             assert expected in shell.stdout
 
         # Run the page as one script, since later blocks depend on earlier ones.
-        page = blocks(ROOT / "docs/python.md")
+        page = blocks(ROOT / "docs/guides/python.md")
         examples = [one.text for one in page if one.language == "python"]
         printed = python(on_ports("\n".join(examples), base_port), tmp_path)
         for expected in ("created: True\nchanged: True", "jobs/1 is waiting", "watched: python"):
             assert expected in printed
+
+
+def test_the_gateway_examples_run(tmp_path: Path) -> None:
+    base_port = free_base_port()
+    page = blocks(ROOT / "docs/guides/gateway.md")
+    commands = "".join(one.text for one in page if one.text.startswith("curl"))
+    with cluster(tmp_path, base_port):
+        printed = bash(on_ports(commands, base_port), tmp_path)
+    assert '"value":"aGVsbG8="}],"count":"1"}' in printed
+    assert '"succeeded":true' in printed
+    assert '"events":[{"kv":{"key":"Z3JlZXRpbmc="' in printed
+
+
+def test_the_local_cluster_example_runs(tmp_path: Path) -> None:
+    (example,) = blocks(ROOT / "docs/guides/local.md")
+    commands = example.text.replace("--detach", f"--detach --base-port {free_base_port()}")
+    printed = bash(f"trap 'kvstore local stop' ERR\n{commands}", tmp_path)
+    assert "\nOK\n" in printed
+    assert not (tmp_path / ".kvstore/local").exists()
+
+
+def bash(commands: str, directory: Path) -> str:
+    """Run shell commands, and return their output."""
+    done = subprocess.run(
+        ["bash", "-euxc", commands],
+        cwd=directory,
+        env={**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}"},
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
 
 
 def python(program: str, directory: Path) -> str:

@@ -78,7 +78,7 @@ def test_a_follower_returns_by_snapshot_and_its_watchers_miss_nothing(
             assert target.call("Put", rpc_pb2.PutRequest(key=b"missed/last"), leader).is_ok
             watch.check(until=target.barrier(away))
             assert has_installed_snapshot(member.log()), f"no snapshot in {member.log_file}"
-        check_members_agree(target, load.answers)
+        check_members_agree(target, load.outcomes)
         target.close()
 
 

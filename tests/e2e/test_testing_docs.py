@@ -26,7 +26,7 @@ class Page(NamedTuple):
     """Examples from the guides of released versions."""
 
 
-@pytest.fixture(params=editions("docs/testing.md"))
+@pytest.fixture(params=editions("docs/guides/testing.md"))
 def page(request: pytest.FixtureRequest) -> Page:
     return Page(*(block.text for block in request.param if block.language == "python"))
 

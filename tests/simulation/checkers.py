@@ -1,4 +1,4 @@
-"""Invariants that are checked after every step, named as in docs/guarantees.md."""
+"""Invariants that are checked after every step, named as in docs/reference/guarantees.md."""
 
 from collections import Counter
 from dataclasses import dataclass

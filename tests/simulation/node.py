@@ -413,7 +413,7 @@ class HashChainMember:
     def _iterate(self) -> None:
         if self.is_paused:
             return
-        self.engine.turn()
+        self.engine.advance()
         self.engine.apply()
         if self.engine.applied_index < self.engine.commit_index:
             self._schedule_iteration()

@@ -32,7 +32,7 @@ METHODS = all_methods()
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class CallResult:
     """The result of a call; for a stream, its first message."""
 
     code: str
@@ -56,7 +56,7 @@ class AnyRpc:
 
     def call(
         self, path: str, request: Message, metadata: Metadata = (), *, timeout_s: float = 20.0
-    ) -> Answer:
+    ) -> CallResult:
         """Send one request; for a stream, return the first message."""
         method = METHODS[path]
         if not method.server_streaming:
@@ -106,7 +106,7 @@ class AnyRpc:
         request: Message,
         metadata: Metadata,
         timeout_s: float,
-    ) -> Answer:
+    ) -> CallResult:
         call = self._channel.unary_unary(
             path,
             request_serializer=lambda message: message.SerializeToString(),
@@ -115,12 +115,12 @@ class AnyRpc:
         try:
             message = call(request, metadata=metadata, timeout=timeout_s, wait_for_ready=True)
         except grpc.RpcError as error:
-            return Answer(error.code().name, error.details() or "")
-        return Answer("OK", "", message)
+            return CallResult(error.code().name, error.details() or "")
+        return CallResult("OK", "", message)
 
     def _stream(
         self, method: MethodDescriptor, path: str, request: Message, metadata: Metadata
-    ) -> Answer:
+    ) -> CallResult:
         def requests() -> Iterator[Message]:
             yield request
 
@@ -140,12 +140,12 @@ class AnyRpc:
         try:
             message = next(iter(responses))
         except StopIteration:
-            return Answer("OK", "the stream ended")
+            return CallResult("OK", "the stream ended")
         except grpc.RpcError:
-            return Answer(responses.code().name, responses.details() or "")
+            return CallResult(responses.code().name, responses.details() or "")
         responses.cancel()
         reason = getattr(message, "cancel_reason", "")
-        return Answer("OK", f"canceled: {reason}" if reason else "", message)
+        return CallResult("OK", f"canceled: {reason}" if reason else "", message)
 
 
 class Responses:

@@ -51,7 +51,7 @@ class Visit:
         """The hosts that the window sent requests to."""
         return {url.split("/")[2] for url in self.requests if not url.startswith("blob:")}
 
-    def is_looked_at(self, is_it: bool) -> None:
+    def set_visible(self, is_it: bool) -> None:
         """Simulate the window being visible or hidden."""
         state = "visible" if is_it else "hidden"
         self.page.evaluate(

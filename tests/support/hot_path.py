@@ -76,7 +76,7 @@ class AgreeingPeers:
     def flush(self) -> None:
         pass
 
-    def has_room(self, member: MemberId, channel: Channel) -> bool:
+    def has_capacity(self, member: MemberId, channel: Channel) -> bool:
         return True
 
     def knows_disk_space(self, member: MemberId) -> bool:
@@ -172,7 +172,7 @@ class ClientSocket(asyncio.Transport):
         self.cut_off()
 
 
-class Answer:
+class CallResponse:
     """The response to one call."""
 
     def __init__(self) -> None:
@@ -311,20 +311,20 @@ class HotPath:
         await self._iterate()  # writes the responses
         return bytes(self.socket.received)
 
-    async def calls(self, path: str, messages: list[bytes]) -> list["Answer"]:
+    async def calls(self, path: str, messages: list[bytes]) -> list["CallResponse"]:
         """Send the calls in one read; return their responses in order."""
         first = self._next_stream
         responses = self._responses(await self.round(self.requests(path, messages)))
         return [responses[first + 2 * number] for number in range(len(messages))]
 
-    def _responses(self, data: bytes) -> dict[int, "Answer"]:
-        responses: dict[int, Answer] = {}
+    def _responses(self, data: bytes) -> dict[int, "CallResponse"]:
+        responses: dict[int, CallResponse] = {}
         position = 0
         while position < len(data):
             length_kind, _, stream = FRAME_HEADER.unpack_from(data, position)
             start = position + FRAME_HEADER_BYTES
             position = start + (length_kind >> 8)
-            response = responses.setdefault(stream, Answer())
+            response = responses.setdefault(stream, CallResponse())
             if length_kind & 0xFF == HEADERS:
                 response.headers |= {
                     str(name): str(value)

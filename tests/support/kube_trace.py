@@ -1,4 +1,4 @@
-"""Checks the trace and the example controller in docs/control_plane.md against a cluster."""
+"""Checks the trace and the example controller in docs/guides/control_plane.md against a cluster."""
 
 import subprocess
 import sys
@@ -10,7 +10,7 @@ from kubernetes.client.exceptions import ApiException
 from tests.support.kube_nodes import NAMESPACE, NodesCluster, until
 from tests.support.readme import ROOT, blocks
 
-PAGE = ROOT / "docs" / "control_plane.md"
+PAGE = ROOT / "docs/guides/control_plane.md"
 TRACE = next(one.text for one in blocks(PAGE) if one.language == "text")
 CONTROLLER = next(one.text for one in blocks(PAGE) if one.language == "python")
 NAME = "traced"

@@ -13,7 +13,7 @@ DIRECTORY = Path("/wal")
 IDENTITY = WalIdentity(ClusterId(0xC1), MemberId(0xA1))
 
 
-class Dice:
+class SeededRandom:
     def __init__(self, seed: int = 0) -> None:
         random = Random(seed)
         self.fraction = random.random
@@ -26,7 +26,7 @@ class Bench:
 
     disk: SimDisk = field(default_factory=SimDisk)
     limits: Limits = field(default_factory=lambda: Limits(wal_segment_bytes=2000))
-    rng: Dice = field(default_factory=Dice)
+    rng: SeededRandom = field(default_factory=SeededRandom)
 
     def open(self, identity: WalIdentity = IDENTITY) -> tuple[WriteAheadLog, Recovered]:
         return WriteAheadLog.open(
@@ -45,7 +45,7 @@ def append(wal: WriteAheadLog, first: int, count: int, size: int = 100) -> None:
         wal.append_entry(index, 1, 1, bytes([index % 256]) * size)
 
 
-def upkeep(wal: WriteAheadLog) -> None:
+def run_maintenance(wal: WriteAheadLog) -> None:
     job = wal.begin_maintenance()
     assert job is not None
     job.run()

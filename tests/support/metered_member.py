@@ -9,7 +9,7 @@ from typing import Final
 from kvstore.base.limits import KIB, Limits
 from kvstore.mvcc import Store
 from tests.support.counting_backend import Work, counting
-from tests.support.hot_path import Answer, HotPath
+from tests.support.hot_path import CallResponse, HotPath
 
 RECORDS_PER_SLICE: Final = 500
 """The amount of work that takes `Limits.slice_s` on the member's clock."""
@@ -53,10 +53,10 @@ class MeteredMember(HotPath):
         machine.store = Store(machine.backend)
         self.member.keyspace.changed()
 
-    async def measure(self, path: str, messages: list[bytes]) -> tuple[list[Answer], Cost]:
+    async def measure(self, path: str, messages: list[bytes]) -> tuple[list[CallResponse], Cost]:
         """Send the calls in one read. The client reads immediately, and discards the bodies."""
         first, requests = self._next_stream, self.requests(path, messages)
-        responses = {first + 2 * number: Answer() for number in range(len(messages))}
+        responses = {first + 2 * number: CallResponse() for number in range(len(messages))}
         cost = Cost()
         self.socket.received.clear()
         self.work.take()
@@ -75,7 +75,7 @@ class MeteredMember(HotPath):
             tracemalloc.stop()
         return list(responses.values()), cost
 
-    def _record_step(self, cost: Cost, responses: dict[int, Answer]) -> None:
+    def _record_step(self, cost: Cost, responses: dict[int, CallResponse]) -> None:
         done = self.work.take()
         work = done.records + done.value_bytes // KIB
         cost.work += work

@@ -84,9 +84,9 @@ class LabMember:
         """The commands in the log."""
         return [entry.data for entry in self.journal._log[1:] if entry.kind is EntryKind.COMMAND]
 
-    def turn(self, *, announces_commit: bool = True) -> None:
+    def advance(self, *, announces_commit: bool = True) -> None:
         """Run one iteration of the engine, and apply committed entries."""
-        self.engine.turn(announces_commit=announces_commit)
+        self.engine.advance(announces_commit=announces_commit)
         self.engine.apply()
 
     def sync(self) -> None:
@@ -152,20 +152,20 @@ class Lab:
         while queue and delivered != count:
             self[receiver].engine.receive(MemberId(sender), queue.popleft())
             delivered += 1
-        self.turn(receiver)
+        self.advance(receiver)
         return delivered
 
     def say(self, sender: int, receiver: int, message: wire.PeerMessage) -> None:
         """Deliver a forged or long-delayed message."""
         self[receiver].engine.receive(MemberId(sender), wire.encode(message))
 
-    def turn(self, *members: int) -> None:
+    def advance(self, *members: int) -> None:
         """Run one iteration of each given member."""
         for member in members:
-            self[member].turn()
+            self[member].advance()
             if self.syncs:
                 self[member].sync()
-                self[member].turn()
+                self[member].advance()
 
     def pass_time(self, seconds: float) -> None:
         """Advance the clock without running any member."""
@@ -176,7 +176,7 @@ class Lab:
         present = sorted(members or self.members)
         for _ in range(periods):
             self.pass_time(0.11)
-            self.turn(*present)
+            self.advance(*present)
             for _ in range(6):
                 for sender in present:
                     for receiver in present:
@@ -193,7 +193,7 @@ class Lab:
             self.lose(member, candidate)
         leader = self[candidate]
         for _ in range(3):
-            self.turn(candidate)
+            self.advance(candidate)
             for voter in chosen:
                 self.flow(candidate, voter)
                 self.flow(voter, candidate)
@@ -209,7 +209,7 @@ class Lab:
         """Propose one entry per command, and let the leader send them."""
         for command in commands:
             self[leader].engine.propose(command.encode())
-        self.turn(leader)
+        self.advance(leader)
 
 
 def led(members: int = 3, **limits: int) -> Lab:

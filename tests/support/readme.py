@@ -35,7 +35,9 @@ def editions(page: str) -> list[Any]:
     found = [pytest.param(today, id="today")]
     for release in sorted(RELEASES.iterdir()):
         pages = json.loads(lzma.decompress((release / "examples.json.xz").read_bytes()))
-        released = [Block(*block) for block in pages.get(page, ())]
+        # Releases before 0.2.0 kept all pages directly in docs/.
+        examples = pages.get(page) or pages.get(f"docs/{Path(page).name}", ())
+        released = [Block(*block) for block in examples]
         if released and _code(released) != _code(today):
             found.append(pytest.param(released, id=release.name))
     return found

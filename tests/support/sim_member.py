@@ -231,7 +231,7 @@ class SimLinks:
     def flush(self) -> None:
         """Do nothing: messages are sent immediately."""
 
-    def has_room(self, member: MemberId, channel: Channel) -> bool:
+    def has_capacity(self, member: MemberId, channel: Channel) -> bool:
         return True
 
     def is_linked(self, member: MemberId) -> bool:

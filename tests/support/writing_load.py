@@ -32,7 +32,7 @@ class WritingLoad:
     """A context manager that runs writer threads, each cycling through the members."""
 
     def __init__(self, target: Target, writers: int = 4) -> None:
-        self.answers = Outcomes()
+        self.outcomes = Outcomes()
         self._target = target
         self._stopping = threading.Event()
         self._lock = threading.Lock()
@@ -53,7 +53,7 @@ class WritingLoad:
     @property
     def acknowledged(self) -> int:
         """The number of puts acknowledged so far."""
-        return len(self.answers.acknowledged)
+        return len(self.outcomes.acknowledged)
 
     def wait_for_progress(self, puts: int = 20, timeout_s: float = 30.0) -> None:
         """Wait until `puts` more are acknowledged, so that a fault hits an active load."""
@@ -61,7 +61,7 @@ class WritingLoad:
         deadline = time.monotonic() + timeout_s
         while self.acknowledged < goal:
             if time.monotonic() > deadline:
-                raise TimeoutError(f"no progress in {timeout_s} s: {self.answers.failures}")
+                raise TimeoutError(f"no progress in {timeout_s} s: {self.outcomes.failures}")
             time.sleep(0.01)
 
     def _write(self, writer: int) -> None:
@@ -79,12 +79,12 @@ class WritingLoad:
             ).outcome()
             with self._lock:
                 if isinstance(outcome.response, rpc_pb2.PutResponse):
-                    self.answers.acknowledged[value] = outcome.response.header.revision
+                    self.outcomes.acknowledged[value] = outcome.response.header.revision
                     continue
                 # Even a refused connection counts as unknown, which only weakens the check.
-                self.answers.unknown.add(value)
+                self.outcomes.unknown.add(value)
                 failure = f"{outcome.code} {outcome.text}"[:80]
-                self.answers.failures[failure] = self.answers.failures.get(failure, 0) + 1
+                self.outcomes.failures[failure] = self.outcomes.failures.get(failure, 0) + 1
             member = (member + 1) % members
             time.sleep(0.02)
 
@@ -115,7 +115,7 @@ def read_history(target: Target, member: int, until: int) -> list[kv_pb2.Event]:
     return events
 
 
-def check_history(events: list[kv_pb2.Event], answers: Outcomes) -> None:
+def check_history(events: list[kv_pb2.Event], outcomes: Outcomes) -> None:
     """Check this module's invariants on one member's history."""
     revision_of: dict[bytes, int] = {}
     last = 0
@@ -127,20 +127,20 @@ def check_history(events: list[kv_pb2.Event], answers: Outcomes) -> None:
             f"{value!r} applied twice: {revision_of[value]}, {revision}"
         )
         revision_of[value] = revision
-    lost = answers.acknowledged.keys() - revision_of.keys()
+    lost = outcomes.acknowledged.keys() - revision_of.keys()
     assert not lost, f"{len(lost)} acknowledged puts lost, such as {sorted(lost)[:5]}"
-    for value, revision in answers.acknowledged.items():
+    for value, revision in outcomes.acknowledged.items():
         assert revision_of[value] == revision, f"{value!r} answered {revision}, is elsewhere"
-    invented = revision_of.keys() - answers.acknowledged.keys() - answers.unknown
+    invented = revision_of.keys() - outcomes.acknowledged.keys() - outcomes.unknown
     assert not invented, f"values that were never put: {sorted(invented)[:5]}"
 
 
-def check_members_agree(target: Target, answers: Outcomes) -> None:
+def check_members_agree(target: Target, outcomes: Outcomes) -> None:
     """Check every member's history and that their hashes at one revision are equal."""
     members = range(len(target.endpoints))
     revision = max(target.barrier(member) for member in members)
     for member in members:
-        check_history(read_history(target, member, _last_put(target)), answers)
+        check_history(read_history(target, member, _last_put(target)), outcomes)
     hashes = set()
     for member in members:
         target.barrier(member)

@@ -108,8 +108,8 @@ def kubelet(  # noqa: PLR0913  # one parameter per flag
 ) -> None:
     """Run a kubelet, which runs the pods bound to its node as local processes.
 
-    See docs/control_plane.md for how image names map to executables. A container should listen on
-    its pod's IP, which it can get in an environment variable with `fieldRef: status.podIP`.
+    See docs/guides/control_plane.md for how image names map to executables. A container should
+    listen on its pod's IP, which it gets in an environment variable with `fieldRef: status.podIP`.
     """
     files = None
     if (

@@ -6,7 +6,7 @@ from kvstore_kube.kube_api.objects import JsonObject, string_at
 from kvstore_kube.kube_api.times import timestamp
 
 
-def turned(new: JsonObject, old: JsonObject | None, now: float) -> JsonObject:
+def with_transition_time(new: JsonObject, old: JsonObject | None, now: float) -> JsonObject:
     """Return `new` with a `lastTransitionTime`, which is kept from `old` if the status is equal."""
     is_same = old is not None and string_at(old, "status") == string_at(new, "status")
     since = string_at(old or {}, "lastTransitionTime") if is_same else ""
@@ -20,5 +20,5 @@ def with_conditions(
     found = {string_at(one, "type"): one for one in before}
     for new in updates:
         kind = string_at(new, "type")
-        found[kind] = turned(new, found.get(kind), now)
+        found[kind] = with_transition_time(new, found.get(kind), now)
     return list(found.values())

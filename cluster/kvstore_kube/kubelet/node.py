@@ -99,7 +99,7 @@ def node_status(config: NodeConfig, before: JsonObject, now: float) -> JsonObjec
     conditions = []
     for kind, state, reason, message in specs:
         is_same = string_at(old.get(kind, {}), "status") == state
-        turned = string_at(old[kind], "lastTransitionTime") if is_same else stamp
+        with_transition_time = string_at(old[kind], "lastTransitionTime") if is_same else stamp
         conditions.append(
             {
                 "type": kind,
@@ -107,7 +107,7 @@ def node_status(config: NodeConfig, before: JsonObject, now: float) -> JsonObjec
                 "reason": reason,
                 "message": f"kubelet {message}",
                 "lastHeartbeatTime": stamp,
-                "lastTransitionTime": turned,
+                "lastTransitionTime": with_transition_time,
             }
         )
     return {

@@ -32,7 +32,7 @@ from kvstore.wal import WriteAheadLog
 
 logger = logging.getLogger(__name__)
 
-_PLAIN_PUT: Final = int(OperationKind.SIMPLE_PUT)
+_SIMPLE_PUT: Final = int(OperationKind.SIMPLE_PUT)
 _BYTES_PER_BYTE: Final = 6
 _BYTES_PER_CHANGE: Final = 64 * KIB
 """A generous upper bound on the disk usage of a write, which is cheap to compute."""
@@ -97,7 +97,7 @@ class Admission:
         """
         if self.quorum_bytes is not None and not self._quorum_admits([(kind, payloads)]):
             raise SpaceExceeded
-        if kind == _PLAIN_PUT:
+        if kind == _SIMPLE_PUT:
             changes = len(payloads)
         if changes is not None:
             size = sum(map(len, payloads))
@@ -105,7 +105,7 @@ class Admission:
                 if size <= SMALL_REQUEST_BYTES or max(map(len, payloads)) <= SMALL_REQUEST_BYTES:
                     return done
                 return self._holding(
-                    Demand(_PLAIN_PUT, payloads), done
+                    Demand(_SIMPLE_PUT, payloads), done
                 )  # tracks the value's length
         demand = Demand(kind, payloads)
         if not self._is_admitted(backend, demand):

@@ -167,7 +167,7 @@ class Housekeeping:
 
         A responsive peer needs the entries that it lacks, or will lack after a snapshot in flight.
         For other peers a fixed tail is kept. The limits on the log's size, on disk and in memory,
-        override both (docs/decisions/log.md).
+        override both (docs/internals/wal.md).
         """
         if self.holds_log:
             return

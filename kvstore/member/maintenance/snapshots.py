@@ -216,7 +216,7 @@ class Snapshots:
         while (
             not outgoing.is_all_sent
             and outgoing.sent - outgoing.acked < _CHUNKS_IN_FLIGHT_MAX
-            and links.has_room(to, Channel.SNAPSHOT)
+            and links.has_capacity(to, Channel.SNAPSHOT)
         ):
             chunk = next(outgoing.chunks, None)
             if chunk is None:

@@ -112,7 +112,7 @@ class Load:
         self.problems: list[str] = []
         """Problems outside the history."""
         self._cluster = cluster
-        self._asks_progress = asks_progress
+        self._requests_progress = asks_progress
         self._began = self.recorder.now()
         self._lasted_s = 0.0
         self._members = {
@@ -174,7 +174,7 @@ class Load:
             away_s=self._rng.choice(_AWAY_S), back=self._rng.choice(_BACK)
         )
         self._moves += 1
-        for watch in self._watches if self._asks_progress else ():
+        for watch in self._watches if self._requests_progress else ():
             watch.request_progress()
 
     def _stop_clients(self) -> None:

@@ -1,4 +1,4 @@
-"""Intended differences from etcd's responses; each is listed in docs/differences.md."""
+"""Intended differences from etcd's responses; each is listed in docs/reference/differences.md."""
 
 from collections.abc import Iterator
 from typing import Final

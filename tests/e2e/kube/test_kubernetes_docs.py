@@ -1,4 +1,4 @@
-"""The code and the commands of docs/kubernetes.md run, and the command of docs/control_plane.md."""
+"""The examples of the Kubernetes guides run."""
 
 import os
 import subprocess
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 
 class Page(NamedTuple):
-    """The examples of docs/kubernetes.md."""
+    """The examples of docs/guides/kubernetes.md."""
 
     fixture: str
     alone: str
@@ -25,7 +25,7 @@ class Page(NamedTuple):
     """Added after version 0.1.0."""
 
 
-@pytest.fixture(params=editions("docs/kubernetes.md"))
+@pytest.fixture(params=editions("docs/guides/kubernetes.md"))
 def page(request: pytest.FixtureRequest) -> Page:
     return Page(*(block.text for block in request.param if block.language == "python"))
 
@@ -49,11 +49,13 @@ def test_the_documented_commands_run(tmp_path: Path) -> None:
     start, use, *_, looking_back = (
         text
         for text in (
-            one.text for one in blocks(ROOT / "docs/kubernetes.md") if one.language == "sh"
+            one.text for one in blocks(ROOT / "docs/guides/kubernetes.md") if one.language == "sh"
         )
         if "kube-" not in text and "programs" not in text and "make " not in text
     )
-    (create,) = (one.text for one in blocks(ROOT / "docs/control_plane.md") if one.language == "sh")
+    (create,) = (
+        one.text for one in blocks(ROOT / "docs/guides/control_plane.md") if one.language == "sh"
+    )
     port = free_base_port()
     start = start.replace("local up", f"local up -d --base-port {port}")
     assert " --revision 62\n" in looking_back
@@ -113,7 +115,7 @@ def test_a_config_map_is_greeted(operator, kubeconfig, kube_namespace):
 
 
 def test_the_documented_fixture_runs_an_operator(pytester: pytest.Pytester) -> None:
-    page = blocks(ROOT / "docs/kubernetes.md")
+    page = blocks(ROOT / "docs/guides/kubernetes.md")
     operator = Page(*(block.text for block in page if block.language == "python")).operator
     pytester.makepyfile(handlers=HANDLERS, test_page=operator + GREETED)
     pytester.runpytest_subprocess("-p", "no:cacheprovider", timeout=240).assert_outcomes(passed=1)

@@ -1,4 +1,4 @@
-"""Scenarios of past etcd bugs, run on complete members. See docs/track_record.md.
+"""Scenarios of past etcd bugs, run on complete members. See docs/internals/etcd_regressions.md.
 
 Those that involve only the watch hub are in tests/unit/watch/test_track_record.py.
 """

@@ -9,11 +9,11 @@ from kvstore.check import CHECKS, check, read_history
 from kvstore.cli.umbrella import main
 from tests.support.readme import ROOT, Block, blocks, editions
 
-CHECKING = ROOT / "docs" / "checking.md"
-FORMAT = ROOT / "docs" / "formats" / "history.md"
+CHECKING = ROOT / "docs/guides/checking.md"
+FORMAT = ROOT / "docs/reference/history_format.md"
 
 
-@pytest.mark.parametrize("examples", editions("docs/checking.md"))
+@pytest.mark.parametrize("examples", editions("docs/guides/checking.md"))
 def test_the_code_examples_run_in_order(
     examples: list[Block],
     tmp_path: Path,

@@ -1,6 +1,6 @@
-"""README.md and the pages show commands that their programs take, and that some test runs.
+"""The commands that the documentation shows are accepted by their CLIs.
 
-What no test can run is in `NOT_RUN`, with the reason: the program's help has to name its flags.
+tests/e2e runs most of them. For those in `NOT_RUN`, the tool's help must list the flags.
 """
 
 import os
@@ -25,20 +25,16 @@ PROGRAMS = {"kvstore": main, "kvstorectl": root}
 NOT_RUN = {
     "podman build": "the base image comes from a registry",
     "podman run": "there is no image",
+    "grpcurl": "it is not a dependency",
     "useradd": "it would change this machine",
     "kube-apiserver": "only `make interop` has one; tests/interop/test_kube_apiserver.py",
     "kube-controller-manager": "the same; tests/interop/test_kube_control_plane.py",
     "kube-scheduler": "the same",
 }
-RUN_BY = [
-    *ROOT.glob("tests/e2e/**/test_*.py"),
-    ROOT / "tests/unit/check/test_documents.py",
-    ROOT / "tools/try_wheel.py",
-]
 _SHELL = {"sh", "console"}
 _INLINE = re.compile(r"`((?:kvstore|kvstorectl) [^`]+)`")
 _BEFORE_A_COMMAND = re.compile(r"^(\$ |timeout \d+ |podman exec \w+ )+")
-_REST_OF_A_DOCUMENT = re.compile(r"<<'END'\n.*?\nEND$", re.MULTILINE | re.DOTALL)
+_HERE_DOCUMENT = re.compile(r"<<'END'\n.*?\nEND$", re.MULTILINE | re.DOTALL)
 _ENDS_A_COMMAND = set("();<>|&")
 
 
@@ -46,7 +42,7 @@ def lines(page: str) -> Iterator[str]:
     """Yield the lines of a page's shell blocks, and the commands in its text."""
     for block in blocks(PAGES[page]):
         if block.language in _SHELL:
-            text = _REST_OF_A_DOCUMENT.sub("", block.text).replace("\\\n", "")
+            text = _HERE_DOCUMENT.sub("", block.text).replace("\\\n", "")
             yield from text.splitlines()
     yield from _INLINE.findall(re.sub(r"\s+", " ", PAGES[page].read_text()))
 
@@ -66,8 +62,8 @@ def commands(line: str, programs: Container[str] = PROGRAMS) -> Iterator[list[st
 
 
 @pytest.fixture
-def complaint(monkeypatch: pytest.MonkeyPatch) -> Callable[..., str]:
-    """Return what says why a program refuses a command line; nothing is carried out."""
+def usage_error(monkeypatch: pytest.MonkeyPatch) -> Callable[..., str]:
+    """Return a function that parses a command line, without running it, and returns the error."""
     found: list[click.Command] = []
     monkeypatch.setattr(click.Command, "invoke", lambda self, _context: found.append(self))
 
@@ -76,7 +72,7 @@ def complaint(monkeypatch: pytest.MonkeyPatch) -> Callable[..., str]:
         try:
             PROGRAMS[name].main(list(words), name, standalone_mode=False)
         except (click.BadParameter, click.exceptions.NoArgsIsHelpError):
-            return ""  # a file that the reader has and we have not; a command that is only named
+            return ""  # a file that only the reader has, or a command without its arguments
         except click.ClickException as error:
             return error.format_message()
         known = dict(walk(PROGRAMS[name])).values()
@@ -87,21 +83,23 @@ def complaint(monkeypatch: pytest.MonkeyPatch) -> Callable[..., str]:
 
 
 @pytest.mark.parametrize("page", PAGES)
-def test_our_programs_take_what_a_page_shows(page: str, complaint: Callable[..., str]) -> None:
+def test_our_commands_accept_the_documented_arguments(
+    page: str, usage_error: Callable[..., str]
+) -> None:
     shown = [command for line in lines(page) for command in commands(line)]
-    refused = {" ".join(command): why for command in shown if (why := complaint(*command))}
+    refused = {" ".join(command): why for command in shown if (why := usage_error(*command))}
     assert refused == {}
 
 
-def test_a_flag_or_a_command_that_is_not_there_is_noticed(complaint: Callable[..., str]) -> None:
+def test_an_unknown_flag_or_command_is_detected(usage_error: Callable[..., str]) -> None:
     ((program, *words),) = commands("x=$(kvstorectl get k --no-such-flag | cut -c 1)")
-    assert "--no-such-flag" in complaint(program, *words)
-    assert "lokal" in complaint("kvstore", "lokal", "up")
-    assert complaint("kvstorectl", "endpoint", "stats") == "no such command"
+    assert "--no-such-flag" in usage_error(program, *words)
+    assert "lokal" in usage_error("kvstore", "lokal", "up")
+    assert usage_error("kvstorectl", "endpoint", "stats") == "no such command"
 
 
 @pytest.mark.parametrize("command", NOT_RUN)
-def test_programs_of_others_have_the_flags_that_pages_give_them(command: str) -> None:
+def test_third_party_tools_have_the_documented_flags(command: str) -> None:
     name, *words = command.split()
     program = shutil.which(
         name, path=f"{os.environ['PATH']}:{os.environ.get('KVSTORE_KUBERNETES')}"
@@ -116,16 +114,11 @@ def test_programs_of_others_have_the_flags_that_pages_give_them(command: str) ->
         if found[1 : 1 + len(words)] == words
     ]
     assert shown
-    asked = [program, *words, "--help"]
-    told = subprocess.run(asked, capture_output=True, text=True, check=True, timeout=60).stdout
-    flags = {word.partition("=")[0] for found in shown for word in found if word.startswith("--")}
-    assert [flag for flag in sorted(flags) if not re.search(rf"{flag}\b", told)] == []
-
-
-def test_each_page_with_commands_is_run_by_a_test() -> None:
-    tests = "".join(path.read_text() for path in RUN_BY)
-    with_commands = [
-        page for page, path in PAGES.items() if _SHELL & {block.language for block in blocks(path)}
-    ]
-    assert with_commands
-    assert [page for page in with_commands if f'"{page}"' not in tests] == []
+    arguments = [program, *words, "--help"]
+    help_text = subprocess.run(arguments, capture_output=True, text=True, check=True, timeout=60)
+    flags = {word.partition("=")[0] for found in shown for word in found if word.startswith("-")}
+    assert [
+        flag
+        for flag in sorted(flags)
+        if not re.search(rf"{flag}\b", help_text.stdout + help_text.stderr)
+    ] == []

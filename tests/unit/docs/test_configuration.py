@@ -1,4 +1,4 @@
-"""docs/configuration.md has every setting, as the flags are now."""
+"""docs/reference/configuration.md has every setting, as the flags are now."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The service of docs/operations.md is one that systemd and kvstored accept."""
+"""The service of docs/guides/operations.md is one that systemd and kvstored accept."""
 
 import re
 import shlex
@@ -16,7 +16,9 @@ from tests.support.readme import ROOT, blocks
 
 
 def unit() -> str:
-    (text,) = (one.text for one in blocks(ROOT / "docs/operations.md") if one.language == "ini")
+    (text,) = (
+        one.text for one in blocks(ROOT / "docs/guides/operations.md") if one.language == "ini"
+    )
     return text
 
 

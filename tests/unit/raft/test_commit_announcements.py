@@ -27,7 +27,7 @@ def commits_sent(lab: Lab, receiver: int) -> list[LogIndex]:
 def test_the_commit_index_alone_is_sent_only_on_demand() -> None:
     lab = committed_by_two()
 
-    lab[1].turn(announces_commit=False)
+    lab[1].advance(announces_commit=False)
     assert commits_sent(lab, 2) == []
     lab[1].engine.announce_commit()
     lab[1].engine.announce_commit()
@@ -38,11 +38,11 @@ def test_the_commit_index_alone_is_sent_only_on_demand() -> None:
 
 def test_the_next_append_carries_the_commit() -> None:
     lab = committed_by_two()
-    lab[1].turn(announces_commit=False)
+    lab[1].advance(announces_commit=False)
     committed = lab[1].engine.commit_index
 
     lab[1].engine.propose(b"y")
-    lab[1].turn(announces_commit=False)
+    lab[1].advance(announces_commit=False)
     lab[1].engine.announce_commit()
 
     assert commits_sent(lab, 2) == [committed]
@@ -50,10 +50,10 @@ def test_the_next_append_carries_the_commit() -> None:
 
 def test_a_heartbeat_carries_the_commit_if_nothing_else_did() -> None:
     lab = committed_by_two()
-    lab[1].turn(announces_commit=False)
+    lab[1].advance(announces_commit=False)
 
     lab.pass_time(0.11)
-    lab[1].turn(announces_commit=False)
+    lab[1].advance(announces_commit=False)
 
     assert commits_sent(lab, 2) == [lab[1].engine.commit_index]
 
@@ -61,16 +61,16 @@ def test_a_heartbeat_carries_the_commit_if_nothing_else_did() -> None:
 def test_a_reading_follower_gets_the_commit_index_with_its_read_index() -> None:
     """Otherwise its read would wait for the next heartbeat."""
     lab = committed_by_two()
-    lab[1].turn(announces_commit=False)
+    lab[1].advance(announces_commit=False)
     responses: list[object] = []
     lab[2].engine.read_index(responses.append)
-    lab.turn(2)
+    lab.advance(2)
     for _ in range(3):
         for sender, receiver in ((2, 1), (1, 2), (1, 3), (3, 1)):
             queue = lab.queue(sender, receiver)
             while queue:
                 lab[receiver].engine.receive(lab.ids[sender - 1], queue.popleft())
-            lab[receiver].turn(announces_commit=False)
+            lab[receiver].advance(announces_commit=False)
 
     assert responses == [lab[1].engine.commit_index]
     assert lab[2].applied[-1].kind is EntryKind.COMMAND

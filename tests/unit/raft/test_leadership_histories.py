@@ -49,7 +49,7 @@ def test_f01_a_vote_survives_a_power_cut_right_after_it() -> None:
 def test_f01_a_term_survives_a_power_cut_right_after_its_campaign() -> None:
     lab = Lab(3, syncs=False)
     lab.pass_time(3)
-    lab.turn(1)
+    lab.advance(1)
     lab.flow(1, 2)
     lab.flow(2, 1)
     sent = [wire.decode(message) for message in lab.queue(1, 2)]
@@ -65,11 +65,11 @@ def candidate(members: int) -> Lab:
     """Member 1 campaigns, and has no responses yet."""
     lab = Lab(members)
     lab.pass_time(3)
-    lab.turn(1)
+    lab.advance(1)
     for voter in range(2, members + 1):
         lab.flow(1, voter)
         lab[1].engine.receive(MemberId(voter), lab.queue(voter, 1).popleft())
-    lab.turn(1)
+    lab.advance(1)
     assert lab[1].engine.role is Role.CANDIDATE
     return lab
 
@@ -100,7 +100,7 @@ def with_learner(lab: Lab) -> Membership:
 def test_f11_a_membership_takes_effect_as_soon_as_it_is_appended() -> None:
     lab = led()
     lab[1].engine.propose_membership(with_learner(lab))
-    lab.turn(1)
+    lab.advance(1)
     lab.flow(1, 2)
     assert lab[2].engine.membership == with_learner(lab)
 
@@ -108,7 +108,7 @@ def test_f11_a_membership_takes_effect_as_soon_as_it_is_appended() -> None:
 def test_f11_an_uncommitted_membership_is_in_effect_after_a_restart() -> None:
     lab = led()
     lab[1].engine.propose_membership(with_learner(lab))
-    lab.turn(1)
+    lab.advance(1)
     lab.flow(1, 2)
     restarted(lab, 2)
     assert lab[2].engine.membership == with_learner(lab)
@@ -117,7 +117,7 @@ def test_f11_an_uncommitted_membership_is_in_effect_after_a_restart() -> None:
 def test_f11_a_truncated_membership_is_rolled_back() -> None:
     lab = led()
     lab[1].engine.propose_membership(with_learner(lab))
-    lab.turn(1)
+    lab.advance(1)
     lab.lose(1, 2, 3)
     lab.elect(2, voters=[3])
     lab.put(2, "instead")
@@ -134,7 +134,7 @@ def test_f11_a_joining_member_learns_the_membership_from_the_log() -> None:
     lab.settle()
     assert joiner.engine.membership == with_learner(lab)
     lab.pass_time(60)
-    joiner.turn()
+    joiner.advance()
     assert joiner.engine.term == lab[1].engine.term, "a learner does not campaign"
 
 
@@ -175,7 +175,7 @@ def test_f22_a_removed_member_does_not_count_toward_the_quorum() -> None:
     lab.settle([1, 2])
     lab.put(1, "x")
     lab.say(3, 1, wire.Ack(lab[1].engine.term, lab[1].engine.last_index))
-    lab.turn(1)
+    lab.advance(1)
     assert b"x" not in lab[1].commands
 
 
@@ -190,7 +190,7 @@ def with_removal_cut_short(members: int) -> Lab:
     lab[1].engine.propose_membership(
         Membership(voters=lab.first.voters - {gone}, removed=frozenset({gone}))
     )
-    lab.turn(1)
+    lab.advance(1)
     lab.flow(1, gone)
     lab[gone].sync()
     for member in lab.ids:
@@ -216,10 +216,10 @@ def test_f23_a_member_that_alone_has_its_removal_leads_until_it_is_committed() -
 def test_f23_a_non_voting_candidate_does_not_count_itself() -> None:
     lab = with_removal_cut_short(3)
     lab.pass_time(3)
-    lab.turn(3)
+    lab.advance(3)
     lab.say(1, 3, wire.PreVote(lab[3].engine.term, lab[3].engine.term, granted=True))
     lab.say(2, 3, wire.PreVote(lab[3].engine.term, lab[3].engine.term, granted=True))
-    lab.turn(3)
+    lab.advance(3)
     assert lab[3].engine.role is Role.CANDIDATE
     lab.say(1, 3, wire.Vote(lab[3].engine.term))
     assert not lab[3].leads, "one of two voters is no majority"
@@ -238,7 +238,7 @@ def test_f23_a_member_whose_removal_is_committed_does_not_campaign() -> None:
     )
     sent = len(lab.queue(3, 1))
     lab.pass_time(60)
-    lab.turn(3)
+    lab.advance(3)
     assert len(lab.queue(3, 1)) == sent
 
 
@@ -251,7 +251,7 @@ def test_f13_a_partitioned_member_does_not_disrupt_the_leader() -> None:
     cut(lab, 3, 1, 2)
     for _ in range(30):
         lab.settle([1, 2], periods=1)
-        lab.turn(3)
+        lab.advance(3)
     lab.link(THREE)
     lab.settle()
     assert lab[1].leads
@@ -297,7 +297,7 @@ def test_f14_a_leader_without_a_quorum_steps_down() -> None:
     cut(lab, 1, 2, 3)
     for _ in range(12):
         lab.pass_time(0.1)
-        lab.turn(1)
+        lab.advance(1)
     assert not lab[1].leads
     assert lab[1].engine.leader is None
 
@@ -326,7 +326,7 @@ def test_f18_a_failed_apply_is_not_repeated() -> None:
     with pytest.raises(OSError, match="disk"):
         lab.flow(2, 1)
     with pytest.raises(AssertionError, match="earlier apply failed"):
-        lab.turn(1)
+        lab.advance(1)
     assert len(calls) == 1
 
 
@@ -352,7 +352,7 @@ def test_f19_unapplied_entries_are_not_assumed_committed_after_a_restart() -> No
     lab.flow(1, 2)
     restarted(lab, 2)
     assert lab[2].engine.commit_index == 1
-    lab[2].turn()
+    lab[2].advance()
     assert lab[2].commands == []
 
 

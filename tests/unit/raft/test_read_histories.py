@@ -44,7 +44,7 @@ def test_f15_an_isolated_leader_serves_no_read() -> None:
     reads = Reads()
     lab.queue(1, 2).clear()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     lab.lose(1, 2, 3)
     assert reads.outcomes == []
     lab.elect(2, voters=[3])
@@ -59,7 +59,7 @@ def test_f15_a_read_is_served_once_a_majority_confirms() -> None:
     lab.settle()
     reads = Reads()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     lab.flow(1, 2)
     lab.flow(2, 1)
     assert reads.outcomes == []
@@ -72,7 +72,7 @@ def pinged_in_a_round(lab: Lab, *, confirming: tuple[int, ...], took_s: float = 
     """Let `confirming` respond to a round of member 1; return all members that it pinged."""
     reads = Reads()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     pinged = [voter for voter in lab.ids if read_pings(lab, 1, voter)]
     lab.pass_time(took_s)
     for voter in confirming:
@@ -101,10 +101,10 @@ def test_a_round_without_a_response_pings_all_voters() -> None:
     pinged_in_a_round(lab, confirming=(2,))
     reads = Reads()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     lab.lose(1, 2, 3)
     lab.pass_time(lab[1].engine.timing.heartbeat_s / 2)
-    lab.turn(1)
+    lab.advance(1)
     assert [len(read_pings(lab, 1, voter)) for voter in (2, 3)] == [1, 1]
     lab.flow(1, 3)
     lab.flow(3, 1)
@@ -131,14 +131,14 @@ def test_f15_a_read_index_is_durable_on_the_leader() -> None:
     for follower in (2, 3):
         lab.flow(1, follower)
         lab[follower].sync()
-        lab.turn(follower)
+        lab.advance(follower)
         lab.flow(follower, 1)
     leader = lab[1]
     assert leader.journal.durable_index < leader.journal.last_index
     assert leader.engine.committed == leader.journal.last_index, "the followers have it"
     reads = Reads()
     leader.engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     lab.flow(1, 2)
     lab.flow(2, 1)
     assert reads.outcomes == [leader.journal.durable_index]
@@ -151,7 +151,7 @@ def test_f15_the_index_is_the_one_at_the_start_of_the_round() -> None:
     at_start = lab[1].engine.commit_index
     reads = Reads()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     lab.put(1, "later")
     lab.settle(periods=1)
     assert lab[1].engine.commit_index > at_start
@@ -162,7 +162,7 @@ def test_f15_a_pong_of_an_earlier_term_is_ignored() -> None:
     lab = led()
     reads = Reads()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     (ping,) = read_pings(lab, 1, 2)
     lab.say(2, 1, wire.ReadPong(Term(ping.term - 1), ping.round))
     assert reads.outcomes == []
@@ -174,7 +174,7 @@ def test_f15_only_current_voters_confirm_a_round() -> None:
     lab = led(5)
     reads = Reads()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     (ping,) = read_pings(lab, 1, 2)
     for stranger in (8, 9):
         lab.say(stranger, 1, wire.ReadPong(ping.term, ping.round))
@@ -185,7 +185,7 @@ def test_f15_a_pong_of_a_member_removed_since_does_not_count() -> None:
     lab = led(5)
     reads = Reads()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     (ping,) = read_pings(lab, 1, 2)
     lab.say(5, 1, wire.ReadPong(ping.term, ping.round))
     lab[1].engine.propose_membership(
@@ -203,13 +203,13 @@ def test_f15_a_response_to_an_earlier_round_is_ignored() -> None:
     lab = led()
     first, second = Reads(), Reads()
     lab[1].engine.read_index(first)
-    lab.turn(1)
+    lab.advance(1)
     lab.flow(1, 2)
     response = lab.queue(2, 1)[-1]
     lab.flow(2, 1)
     lab.lose(1, 2, 3)
     lab[1].engine.read_index(second)
-    lab.turn(1)
+    lab.advance(1)
     lab[1].engine.receive(TWO, response)
     assert (len(first.outcomes), second.outcomes) == (1, [])
 
@@ -219,7 +219,7 @@ def test_f15_a_new_leader_serves_reads_only_after_committing_in_its_term() -> No
     lab.elect(1, voters=[2])
     reads = Reads()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     assert not any(isinstance(wire.decode(message), wire.ReadPing) for message in lab.queue(1, 3))
     lab.settle(periods=2)
     assert reads.outcomes == [lab[1].journal.last_index]
@@ -230,7 +230,7 @@ def test_f15_a_follower_requests_a_read_index_and_retries() -> None:
     reads = Reads()
     lab[3].engine.read_index(reads)
     lab[3].engine.read_index(reads)
-    lab.turn(3)
+    lab.advance(3)
     assert len(lab.queue(3, 1)) == 1, "one question for all that wait"
     lab.lose(3, 1)
     lab.settle(periods=8)
@@ -241,7 +241,7 @@ def test_a_follower_of_three_needs_only_the_leaders_response() -> None:
     lab = led()
     reads = Reads()
     lab[3].engine.read_index(reads)
-    lab.turn(3)
+    lab.advance(3)
     lab.flow(3, 1)
     assert read_pings(lab, 1, 2) == []
     lab.flow(1, 3)
@@ -252,7 +252,7 @@ def test_f15_a_follower_of_five_is_served_once_a_majority_confirms() -> None:
     lab = led(5)
     reads = Reads()
     lab[5].engine.read_index(reads)
-    lab.turn(5)
+    lab.advance(5)
     lab.flow(5, 1)
     lab.flow(1, 5)
     assert reads.outcomes == []
@@ -281,15 +281,15 @@ def test_f15_a_read_without_a_quorum_times_out() -> None:
     lab[3].engine.read_index(reads)
     for _ in range(80):
         lab.pass_time(0.1)
-        lab.turn(3)
+        lab.advance(3)
     assert len(reads.outcomes) == 1
     assert isinstance(reads.outcomes[0], ReadLeaderChanged | ReadTimedOut)
 
 
 def test_f15_a_single_member_needs_no_confirmation() -> None:
     lab = Lab(1)
-    lab.turn(1)
+    lab.advance(1)
     reads = Reads()
     lab[1].engine.read_index(reads)
-    lab.turn(1)
+    lab.advance(1)
     assert reads.outcomes == [2]

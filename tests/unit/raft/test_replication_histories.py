@@ -48,13 +48,13 @@ def test_f02_a_follower_acknowledges_only_durable_entries() -> None:
 
 def test_f03_a_single_member_commits_only_durable_entries() -> None:
     lab = Lab(1)
-    lab.turn(1)
+    lab.advance(1)
     lab.syncs = False
     lab.put(1, "x")
-    lab.turn(1)
+    lab.advance(1)
     assert lab[1].commands == []
     lab[1].sync()
-    lab.turn(1)
+    lab.advance(1)
     assert lab[1].commands == [b"x"]
 
 
@@ -68,7 +68,7 @@ def test_f03_a_leader_counts_its_own_entries_only_once_durable() -> None:
         lab.flow(follower, 1)
     assert b"x" not in lab[1].commands, "on two disks of five"
     lab[1].sync()
-    lab.turn(1)
+    lab.advance(1)
     assert b"x" in lab[1].commands
 
 
@@ -81,7 +81,7 @@ def test_f04_an_ack_of_an_earlier_term_is_ignored() -> None:
     lab.put(1, "x")
     lab.lose(1, 2, 3)
     lab.say(2, 1, wire.Ack(before, lab[1].engine.last_index))
-    lab.turn(1)
+    lab.advance(1)
     assert b"x" not in lab[1].commands
 
 
@@ -89,7 +89,7 @@ def test_f05_an_ack_from_a_non_member_is_ignored() -> None:
     lab = led()
     lab.put(1, "x")
     lab.say(9, 1, wire.Ack(lab[1].engine.term, lab[1].engine.last_index))
-    lab.turn(1)
+    lab.advance(1)
     assert b"x" not in lab[1].commands
 
 
@@ -138,7 +138,7 @@ def test_f07_a_stale_tail_is_not_committed_by_a_leaders_higher_commit_index() ->
     assert common_term is not None
     commit = lab[1].engine.commit_index
     lab.say(1, 2, wire.Append(lab[1].engine.term, commit, 99, common, common_term, []))
-    lab.turn(2)
+    lab.advance(2)
     assert lab[2].commands == []
     assert lab[2].engine.commit_index <= common
 
@@ -180,7 +180,7 @@ def test_f08_a_conflict_of_many_entries_takes_few_round_trips() -> None:
         trips += 1
         assert trips < 10
         lab.pass_time(0.11)
-        lab.turn(1)
+        lab.advance(1)
         lab.flow(1, 2)
         lab.flow(2, 1)
 
@@ -217,9 +217,9 @@ def test_f09_a_peer_that_needs_a_snapshot_gets_one_message_a_heartbeat() -> None
     lab.settle(periods=2)
     lab.lose(1, 2)
     for _ in range(10):
-        lab.turn(1)
+        lab.advance(1)
     lab.pass_time(0.11)
-    lab.turn(1)
+    lab.advance(1)
     assert len(lab.queue(1, 2)) == 1
     assert TWO in lab[1].snapshots_wanted
 
@@ -254,7 +254,7 @@ def test_f10_a_snapshot_that_the_log_contains_only_moves_the_commit_index() -> N
     lab.flow(1, 2)
     engine = lab[2].engine
     assert not engine.install_snapshot(engine.last_index, engine.term, lab.first, generation=2)
-    lab.turn(2)
+    lab.advance(2)
     assert lab[2].commands == [b"a", b"b"]
 
 
@@ -282,13 +282,13 @@ def let_only_overtaking_messages_through(lab: Lab, *, periods: int) -> None:
     """Let heartbeat intervals pass while member 1's entries are stuck in flight."""
     for _ in range(periods):
         lab.pass_time(0.11)
-        lab.turn(1)
+        lab.advance(1)
         for follower in (2, 3):
             queue = lab.queue(1, follower)
             for message in [one for one in queue if wire.may_overtake(one)]:
                 queue.remove(message)
                 lab[follower].engine.receive(ONE, message)
-            lab.turn(follower)
+            lab.advance(follower)
             assert all(isinstance(wire.decode(one), wire.Ack) for one in lab.queue(follower, 1))
             lab.flow(follower, 1)
 

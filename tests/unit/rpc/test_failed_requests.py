@@ -19,7 +19,7 @@ from kvstore.server.net.listener import Connection
 from kvstore.wire.pb import rpc_pb2
 from tests.support.fake_calls import FakeStreamCall
 from tests.support.fast_paths import needs_fast_paths
-from tests.support.hot_path import Answer, ClientSocket, HotPath
+from tests.support.hot_path import CallResponse, ClientSocket, HotPath
 
 KV = "/etcdserverpb.KV/"
 HASH_KV, HASH = "/etcdserverpb.Maintenance/HashKV", "/etcdserverpb.Maintenance/Hash"
@@ -79,7 +79,7 @@ def run(directory: Path, test: Callable[[HotPath], Awaitable[None]]) -> None:
     asyncio.run(main())
 
 
-def status(response: Answer) -> int:
+def status(response: CallResponse) -> int:
     return int(response.headers["grpc-status"])
 
 

@@ -4,13 +4,13 @@ from collections.abc import Awaitable, Callable
 
 from kvstore.base.errors import MemberFailed
 from kvstore.wire.pb import rpc_pb2
-from tests.support.hot_path import Answer, HotPath
+from tests.support.hot_path import CallResponse, HotPath
 
 PUT, RANGE, TXN = (f"/etcdserverpb.KV/{name}" for name in ("Put", "Range", "Txn"))
 Run = Callable[[Callable[[HotPath], Awaitable[None]]], None]
 
 
-async def in_pieces(member: HotPath, calls: list[tuple[str, bytes]]) -> list[Answer]:
+async def in_pieces(member: HotPath, calls: list[tuple[str, bytes]]) -> list[CallResponse]:
     """Make calls that arrive separately within one loop iteration."""
     first = member._next_stream
     *others, last = [member.requests(path, [message]) for path, message in calls]

@@ -138,7 +138,7 @@ def test_a_queue_that_reports_capacity_takes_a_full_frame(first: int) -> None:
     one, _ = connected()
     assert one.send(Channel.SNAPSHOT, b"s" * first)
     sent = 1
-    while one.has_room(Channel.SNAPSHOT):
+    while one.has_capacity(Channel.SNAPSHOT):
         assert one.send(Channel.SNAPSHOT, b"s" * 1000)
         sent += 1
     assert sent > 2

@@ -11,7 +11,7 @@ from kvstore.base.limits import Limits
 from kvstore.wal import WalBase
 from kvstore.wal.directory import FAILURE_NAME
 from kvstore.wal.segment import HEADER_BYTES
-from tests.support.log_bench import DIRECTORY, Bench, append, indexes, upkeep
+from tests.support.log_bench import DIRECTORY, Bench, append, indexes, run_maintenance
 
 
 def test_a_released_segment_is_zeroed_and_becomes_the_next_one(bench: Bench) -> None:
@@ -21,7 +21,7 @@ def test_a_released_segment_is_zeroed_and_becomes_the_next_one(bench: Bench) -> 
     count = len(bench.paths())
     wal.release(40, 1, b"members")
     wal.sync()
-    upkeep(wal)
+    run_maintenance(wal)
     assert len(bench.paths()) < count
     (spare,) = bench.blanks()
     assert not bench.disk.read(spare).strip(b"\0")
@@ -35,7 +35,7 @@ def test_a_released_segment_is_zeroed_and_becomes_the_next_one(bench: Bench) -> 
 
 def test_a_restart_reuses_the_spare_of_the_last_run(bench: Bench) -> None:
     wal, _ = bench.open()
-    upkeep(wal)
+    run_maintenance(wal)
     spares = bench.blanks()
     strange = [DIRECTORY / f"{name}.blank" for name in ("fresh", "spare.2", "spare.x.2000")]
     for path in strange:
@@ -56,7 +56,7 @@ def test_a_spare_with_a_leftover_segment_header_is_still_used(
     bench: Bench,
 ) -> None:
     wal, _ = bench.open()
-    upkeep(wal)
+    run_maintenance(wal)
 
     def refuse(step: str, _path: Path) -> None:
         if step == "rename":
@@ -87,7 +87,7 @@ def test_a_new_log_is_small_and_its_segments_grow() -> None:
         append(wal, index, 1)
         wal.sync()
         if not bench.blanks():
-            upkeep(wal)
+            run_maintenance(wal)
     sizes = [len(bench.disk.read(path)) - HEADER_BYTES for path in bench.paths()]
     assert sizes == [1000, 4000, 10_000, 10_000, 10_000]
     assert indexes(bench.open()[1]) == list(range(1, 201))
@@ -138,7 +138,7 @@ def test_a_segment_that_cannot_be_reused_on_a_full_disk_is_removed(
     assert len(bench.paths()) == 1
     assert bench.blanks() == []
     bench.disk.fault = None
-    upkeep(wal)
+    run_maintenance(wal)
     assert indexes(bench.open()[1]) == []
 
 
@@ -146,10 +146,10 @@ def test_a_spare_that_waits_for_the_sync_thread_is_not_taken_for_the_next_one(
     bench: Bench,
 ) -> None:
     wal, _ = bench.open()
-    upkeep(wal)
+    run_maintenance(wal)
     append(wal, 1, 20)  # continues in the spare, which stays blank until the job has run
     waiting = wal.begin_sync()
-    upkeep(wal)
+    run_maintenance(wal)
     assert waiting is not None
     waiting.run()
     wal.finish_sync(waiting)
@@ -163,7 +163,7 @@ def test_a_segment_is_kept_until_the_release_is_durable(bench: Bench) -> None:
     append(wal, 1, 40)
     wal.sync()
     paths = bench.paths()
-    upkeep(wal)
+    run_maintenance(wal)
     wal.release(40, 1, b"")
     assert wal.begin_maintenance() is None
     assert bench.paths() == paths
@@ -182,13 +182,13 @@ def test_after_a_truncation_only_segments_that_the_base_covers_are_released(
         wal, _ = bench.open()
     wal.release(10, 1, b"")
     wal.sync()
-    upkeep(wal)
+    run_maintenance(wal)
     assert indexes(bench.open()[1]) == list(range(11, 91))
     wal, _ = bench.open()
     before = len(bench.paths())
     wal.release(40, 1, b"")
     wal.sync()
-    upkeep(wal)
+    run_maintenance(wal)
     # The truncated entries above 40 do not keep their segments.
     assert before - len(bench.paths()) == 4
     assert indexes(bench.open()[1]) == list(range(41, 91))
@@ -205,7 +205,7 @@ def test_a_full_disk_refuses_the_spare_but_not_the_log(bench: Bench) -> None:
     append(wal, 1, 1)
     wal.sync()
     bench.disk.free_bytes = None
-    upkeep(wal)
+    run_maintenance(wal)
     assert len(bench.blanks()) == 1
 
 
@@ -343,7 +343,7 @@ def test_without_space_for_a_segment_the_rest_of_the_last_is_kept_for_votes(benc
         wal.append_hard_state(term, 1)
         wal.sync()
     bench.disk.free_bytes = None
-    upkeep(wal)
+    run_maintenance(wal)
     wal.require_space(100)
 
 
@@ -351,7 +351,7 @@ def test_a_spare_that_is_used_during_maintenance_does_not_mean_a_full_disk(bench
     wal, _ = bench.open()
     append(wal, 1, 40)
     wal.sync()
-    upkeep(wal)
+    run_maintenance(wal)
     wal.release(40, 1, b"members")
     wal.sync()
     for segment in wal._retired:

@@ -13,7 +13,15 @@ from kvstore.wal.directory import FAILURE_NAME
 from kvstore.wal.disk import Disk
 from kvstore.wal.record import RecordType, Seal, encode
 from kvstore.wal.segment import FORMAT_VERSION, HEADER_BYTES
-from tests.support.log_bench import DIRECTORY, IDENTITY, Bench, Dice, append, indexes, upkeep
+from tests.support.log_bench import (
+    DIRECTORY,
+    IDENTITY,
+    Bench,
+    SeededRandom,
+    append,
+    indexes,
+    run_maintenance,
+)
 from tests.support.sim_disk import SimDisk
 
 
@@ -89,14 +97,14 @@ def work(wal: WriteAheadLog) -> Iterator[int]:
         if batch == 4:
             wal.release(max(0, index - 6), 1, b"m")
             wal.sync()
-            upkeep(wal)
+            run_maintenance(wal)
 
 
 @pytest.mark.slow
 def test_a_power_cut_at_any_disk_operation_keeps_all_durable_entries() -> None:
     """This includes power failures during recovery, and during the recovery after that."""
     for stop in range(0, 300, 2):
-        bench = Bench(rng=Dice(stop))
+        bench = Bench(rng=SeededRandom(stop))
         promised = 0
         bench.disk.fault = power_cut_after(stop)
         try:
@@ -361,7 +369,7 @@ def test_a_log_on_the_real_disk_can_be_reopened(place: tuple[Disk, Path]) -> Non
 
     def reopen() -> tuple[WriteAheadLog, Recovered]:
         return WriteAheadLog.open(
-            directory, disk=disk, limits=limits, identity=IDENTITY, entropy=Dice()
+            directory, disk=disk, limits=limits, identity=IDENTITY, entropy=SeededRandom()
         )
 
     wal, _ = reopen()
@@ -369,7 +377,7 @@ def test_a_log_on_the_real_disk_can_be_reopened(place: tuple[Disk, Path]) -> Non
     wal.sync()
     wal.release(50, 1, b"m")
     wal.sync()
-    upkeep(wal)
+    run_maintenance(wal)
     append(wal, 101, 50)
     wal.sync()
     wal.close()

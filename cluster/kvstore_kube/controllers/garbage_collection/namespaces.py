@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from kvstore_kube.controllers.common.pod_state import is_deleting
 from kvstore_kube.informer.api import ApiError, is_not_found
-from kvstore_kube.informer.conditions import turned
+from kvstore_kube.informer.conditions import with_transition_time
 from kvstore_kube.informer.controller import Controller
 from kvstore_kube.informer.discovery import IncompleteDiscovery
 from kvstore_kube.informer.environment import Environment
@@ -174,5 +174,5 @@ def _conditions(namespace: JsonObject, content: _Content, now: float) -> list[Js
             "reason": bad if problem else good,
             "message": problem or text,
         }
-        found.append(turned(new, before.get(kind), now))
+        found.append(with_transition_time(new, before.get(kind), now))
     return found

@@ -71,8 +71,8 @@ class NodeLifecycleController(Controller):
         ready = condition(pod, "Ready")
         if string_at(ready, "status") != "True":
             return
-        turned = {**ready, "status": "False", "lastTransitionTime": timestamp(unix)}
-        patch = {"status": {"conditions": [turned]}}
+        with_transition_time = {**ready, "status": "False", "lastTransitionTime": timestamp(unix)}
+        patch = {"status": {"conditions": [with_transition_time]}}
         try:
             await self._api.patch(
                 ref_to(PODS, pod), patch, kind=PatchKind.STRATEGIC, subresource="status"

@@ -156,9 +156,9 @@ def _set(
     is_same = all(old.get(name) == new.get(name) for name in ("status", "reason"))
     if is_same and not has_progressed:
         return
-    turned = old.get("status") != new["status"]
+    with_transition_time = old.get("status") != new["status"]
     conditions[kind] = {
         **new,
         "lastUpdateTime": stamp,
-        "lastTransitionTime": stamp if turned else old["lastTransitionTime"],
+        "lastTransitionTime": stamp if with_transition_time else old["lastTransitionTime"],
     }

@@ -6,7 +6,7 @@ from kvstore_kube.controllers.common.ownership import controller_of, controller_
 from kvstore_kube.controllers.common.pod_owner import Failure, PodOwnerController
 from kvstore_kube.controllers.common.pod_state import condition, from_template, is_deleting
 from kvstore_kube.controllers.workloads import replica_plan
-from kvstore_kube.informer.conditions import turned
+from kvstore_kube.informer.conditions import with_transition_time
 from kvstore_kube.informer.environment import Environment
 from kvstore_kube.informer.store import key_of
 from kvstore_kube.kube_api.objects import JsonObject, member, object_at, string_at
@@ -105,4 +105,4 @@ class ReplicaSetController(PodOwnerController):
             "reason": failure.reason,
             "message": str(failure.error),
         }
-        return turned(new_condition, None, self.clock.unix())
+        return with_transition_time(new_condition, None, self.clock.unix())

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from kvstore_kube.informer.conditions import turned
+from kvstore_kube.informer.conditions import with_transition_time
 from kvstore_kube.kube_api.objects import (
     JsonObject,
     integer_at,
@@ -243,7 +243,7 @@ class _Condition:
             "status": "True" if self.is_true else "False",
             "lastProbeTime": None,
         }
-        found = turned(new, before, now)
+        found = with_transition_time(new, before, now)
         if self.reason and not self.is_true:
             found["reason"] = self.reason
         if self.message and not self.is_true:

@@ -16,7 +16,7 @@ def test_only_the_acknowledgement_that_commits_is_worth_a_turn() -> None:
         lab.flow(1, follower)
 
     assert any(taken(lab, 2))
-    lab[1].turn()
+    lab[1].advance()
     assert lab[1].commands[-1] == b"x"
     assert not any(taken(lab, 3))
 
@@ -30,7 +30,7 @@ def test_an_acknowledgement_that_makes_room_for_more_is_worth_a_turn() -> None:
     lab[1].engine.apply()
 
     assert any(taken(lab, 3))
-    lab[1].turn()
+    lab[1].advance()
     assert lab.queue(1, 3)
 
 
