@@ -1,6 +1,6 @@
-# One member, as a user of its own: see "In a container" in docs/guides/install.md.
+# Runs one member as an unprivileged user: see "In a container" in docs/guides/install.md.
 #
-# BASE has Python 3.11 or later and Debian's packages.
+# BASE must be a Debian image with Python 3.11 or later.
 ARG BASE=docker.io/library/python:3.13-slim
 
 FROM ${BASE} AS build
@@ -11,7 +11,7 @@ RUN python3 -m venv /opt/kvstore && /opt/kvstore/bin/pip install --no-cache-dir 
 FROM ${BASE}
 RUN useradd --uid 10001 --user-group --home-dir /var/lib/kvstore --create-home kvstore
 COPY --from=build /opt/kvstore /opt/kvstore
-# Flags go before these variables. Probes have a listener that asks for no certificate.
+# Flags override these variables. Probes use a listener that requires no client certificate.
 ENV PATH=/opt/kvstore/bin:${PATH} \
     ETCD_DATA_DIR=/var/lib/kvstore/data \
     ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \

@@ -86,7 +86,7 @@ class Operator:
         request = rpc_pb2.MemberAddRequest(peerURLs=urls[:1], isLearner=True)
         response = self.call(through, members, "MemberAdd", request)
         known = {each.name: each.peerURLs[0] for each in response.members if each.name}
-        everybody = [f"{name}={url}" for name, url in {**known, "joined": urls[0]}.items()]
+        peers = [f"{name}={url}" for name, url in {**known, "joined": urls[0]}.items()]
         plan = MemberPlan(
             name="joined",
             directory=directory,
@@ -95,7 +95,7 @@ class Operator:
             user=ROOT,
             flags=(
                 f"--initial-advertise-peer-urls={urls[0]}",
-                f"--initial-cluster={','.join(everybody)}",
+                f"--initial-cluster={','.join(peers)}",
                 f"--initial-cluster-token={self._cluster.directory.name}",
                 "--initial-cluster-state=existing",
             ),

@@ -115,12 +115,12 @@ def follow_many_puts(release: Release, *, leading: Program, following: Program) 
 
 def longest_silence_s(history: History) -> float:
     """Return the longest gap between two acknowledged writes, of any client."""
-    answered = sorted(
+    completed = sorted(
         operation.returned
         for operation in history.operations
         if operation.outcome is Outcome.OK and operation.kind in {"put", "txn", "delete"}
     )
-    return max(later - earlier for earlier, later in pairwise(answered))
+    return max(later - earlier for earlier, later in pairwise(completed))
 
 
 class _Upgrade:

@@ -145,11 +145,11 @@ def test_an_etcd_backup_restores_to_a_cluster_with_the_same_history(
     world: World, tmp_path: Path
 ) -> None:
     ours = ClusterProcess(KVSTORED, 3)
-    founders = ",".join(f"{one.name}={one.peer_url}" for one in ours.members)
+    initial_cluster = ",".join(f"{one.name}={one.peer_url}" for one in ours.members)
     for member in ours.members:
         ctl(
             "snapshot", "restore", str(world.backup), "--data-dir", str(member.data_dir),
-            "--name", member.name, "--initial-cluster", founders,
+            "--name", member.name, "--initial-cluster", initial_cluster,
             "--initial-cluster-token", ours.directory.name,
             "--initial-advertise-peer-urls", member.peer_url,
         )  # fmt: skip

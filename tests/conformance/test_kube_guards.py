@@ -31,11 +31,11 @@ def test_authorization_matches_a_real_server(tmp_path: Path) -> None:
     with KubeCluster(flags=[f"--token-auth-file={write_tokens(tmp_path)}"]) as cluster:
         address = urlsplit(cluster.url).netloc
         with closing(http.client.HTTPSConnection(address, context=unverified())) as connection:
-            answered = dict(Guards(connection).responses())
-    assert answered.keys() == recorded.keys()
+            completed = dict(Guards(connection).responses())
+    assert completed.keys() == recorded.keys()
     differing = [
-        "\n  ".join([what, *differences(recorded[what], answered[what])])
+        "\n  ".join([what, *differences(recorded[what], completed[what])])
         for what in recorded
-        if recorded[what] != answered[what]
+        if recorded[what] != completed[what]
     ]
     assert not differing, "\n".join(differing)

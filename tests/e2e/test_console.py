@@ -70,7 +70,7 @@ def visit(browser: browsers.Browser, cluster: ClusterProcess, store: Client) -> 
     yield found
     context.close()
     assert found.errors == []
-    assert found.hosts == {cluster.endpoints[0]}, "the page spoke to somebody else"
+    assert found.hosts == {cluster.endpoints[0]}, "the UI contacted another origin"
 
 
 def test_keys_are_shown_as_a_tree_that_updates_live(visit: Visit, store: Client) -> None:
@@ -202,8 +202,10 @@ def test_a_key_is_written_and_deleted_by_keyboard(visit: Visit, store: Client) -
 def test_many_keys_are_loaded_as_they_scroll_into_view(visit: Visit, store: Client) -> None:
     for start in range(0, MANY, 1000):
         store.txn(success=[Put(f"many/in/{i:07}", "") for i in range(start, start + 1000)])
-    answers: list[int] = []
-    visit.page.on("response", lambda one: answers.append(int(one.headers.get("content-length", 0))))
+    responses: list[int] = []
+    visit.page.on(
+        "response", lambda one: responses.append(int(one.headers.get("content-length", 0)))
+    )
     visit.page.reload()
     visit.sees(f"{MANY:,}")
     visit.row("many/")
@@ -223,7 +225,7 @@ def test_many_keys_are_loaded_as_they_scroll_into_view(visit: Visit, store: Clie
     visit.page.goto(f"{visit.url}#/keys/many%2Fin%2F{MANY // 3:07}")
     visit.page.reload()
     visit.sees(f"{MANY // 3:07}", at=".row.chosen")
-    assert max(answers) < 200_000, "an answer held more than a slice of the keys"
+    assert max(responses) < 200_000, "a response held more than one page of keys"
 
 
 def test_a_deleted_folder_is_shown_in_the_past_and_restored(visit: Visit, store: Client) -> None:

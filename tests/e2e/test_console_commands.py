@@ -49,10 +49,10 @@ def test_the_shell_walks_through_keys(cluster: ClusterProcess, tmp_path: Path) -
     command = [*KVSTORE, "shell", "--endpoints", endpoint]
     with Terminal(command, environment=environment) as person:
 
-        def enter(line: str, *answers: str) -> None:
+        def enter(line: str, *responses: str) -> None:
             person.type(f"{line}\r")
-            for answer in answers:
-                person.wait_for(f"\n{answer}")
+            for response in responses:
+                person.wait_for(f"\n{response}")
 
         enter("ls", "app/", "top", "/>")
         enter("cd app", "app/>")

@@ -41,7 +41,7 @@ ALONE = {
 QUICK = ["--command-timeout", "100ms", "--dial-timeout", "100ms"]
 SLOWER = ["--command-timeout", "1s", "--dial-timeout", "1s"]
 """A longer limit, for a machine that stalled for as long as `QUICK` allows."""
-PATIENCE_S = 2.0
+TIMEOUT_S = 2.0
 """After this time, commands that rightly wait for a server are stopped."""
 WAITS = "Waiting for a server: "
 ADDRESS = re.compile(r"[\w.-]+:\d+")
@@ -136,7 +136,7 @@ def test_the_connection_is_refused(name: str, shell: CtlZygote) -> None:
         for limits in (QUICK, SLOWER):
             words = example(name, address, "--endpoints", address, *limits)
             code, said = shell.seen_at_terminal(
-                words, INPUT.get(name, ""), ends="SIGTERM", after_s=PATIENCE_S
+                words, INPUT.get(name, ""), ends="SIGTERM", after_s=TIMEOUT_S
             )
             if "connection refused" in said:
                 break
@@ -147,9 +147,7 @@ def test_the_connection_is_refused(name: str, shell: CtlZygote) -> None:
 def test_the_server_requires_tls(name: str, shell: CtlZygote) -> None:
     with listening("hangs up") as address:
         words = example(name, address, "--endpoints", address, *QUICK)
-        seen = shell.seen_at_terminal(
-            words, INPUT.get(name, ""), ends="SIGTERM", after_s=PATIENCE_S
-        )
+        seen = shell.seen_at_terminal(words, INPUT.get(name, ""), ends="SIGTERM", after_s=TIMEOUT_S)
     check(name, *seen, "closed", "reset", "deadline exceeded")
 
 
@@ -180,7 +178,7 @@ def test_the_certificate_is_from_another_ca(
             example(name, address, *flags, *patience),
             INPUT.get(name, ""),
             ends="SIGTERM",
-            after_s=PATIENCE_S,
+            after_s=TIMEOUT_S,
         )
     check(name, *seen, "pass --cacert with the CA")
 

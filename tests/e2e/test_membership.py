@@ -109,9 +109,9 @@ def test_one_member_grows_to_three_and_each_serves(alone: ClusterProcess) -> Non
     assert sorted(ids(alone)) == ["m0", "m1", "m2"]
     assert not any(member.isLearner for member in members(alone).values())
     if alone.program.name == KVSTORED.name:  # etcd's new members vote before they have caught up
-        founder = alone.members[0]
+        first_member = alone.members[0]
         wait_until(
-            lambda: founder.log().count("a new voter has caught up") == 2,
+            lambda: first_member.log().count("a new voter has caught up") == 2,
             STEP_S,
             "the newcomers do not vote",
         )

@@ -46,10 +46,10 @@ class Keeper:
             thread.join()
 
     def _keep_alive(self) -> None:
-        turn = 0
+        attempt = 0
         while not self._stopping.wait(0.3):
-            turn += 1
-            stream = self._target.keep_alive(self._members[turn % len(self._members)])
+            attempt += 1
+            stream = self._target.keep_alive(self._members[attempt % len(self._members)])
             stream.send(rpc_pb2.LeaseKeepAliveRequest(ID=LEASE))
             try:
                 stream.wait(lambda stream=stream: bool(stream.responses), "keep-alive", 1.0)  # type: ignore[misc]

@@ -45,7 +45,7 @@ def test_the_recorded_responses_are_those_of_a_real_server(tmp_path: Path) -> No
                 connection.request("POST", path, account, headers | json_type)
                 connection.getresponse().read()
                 roles = default_roles(connection, headers)
-                found = {case.name: answer for case, answer in responses(connection, headers)}
+                found = {case.name: response for case, response in responses(connection, headers)}
                 said = dict(conversation(connection))
                 guarded = dict(Guards(connection).responses())
     compare(roles, ROLES)

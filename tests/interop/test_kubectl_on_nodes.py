@@ -114,8 +114,8 @@ def test_port_forward_carries_many_connections(kubectl: Kubectl, pod: str) -> No
         assert process.stdout is not None
         port = process.stdout.readline().partition("127.0.0.1:")[2].split()[0]
         for _ in range(20):
-            with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=30) as answer:
-                assert answer.read().decode() == pod
+            with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=30) as response:
+                assert response.read().decode() == pod
         process.terminate()
 
 

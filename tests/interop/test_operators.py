@@ -107,17 +107,17 @@ class ControlPlane:
 
     def _response(self, method: str, path: str, body: dict[str, Any] | None = None) -> Response:
         """Retry a request until a server is available."""
-        answers: list[Response] = []
+        responses: list[Response] = []
 
         def has_response() -> bool:
             try:
-                answers.append(self._client.request(method, path, body))
+                responses.append(self._client.request(method, path, body))
             except (OSError, http.client.HTTPException):
                 return False
-            return answers[-1].code < http.HTTPStatus.INTERNAL_SERVER_ERROR
+            return responses[-1].code < http.HTTPStatus.INTERNAL_SERVER_ERROR
 
         until(f"{method} {path} gets a response", has_response)
-        return answers[-1]
+        return responses[-1]
 
 
 @pytest.fixture

@@ -140,7 +140,7 @@ def outcome(data: bytes, cuts: list[int]) -> tuple[object, ...]:
         server.sender.take(),
         server.is_closing,
         [request for _, request in service.calls],
-        [(stream.messages, stream.heard) for stream in service.streams],
+        [(stream.messages, stream.received_events) for stream in service.streams],
         service.http_requests,
     )
 

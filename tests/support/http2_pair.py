@@ -55,21 +55,21 @@ class EchoStream:
     def __init__(self, call: StreamCall) -> None:
         self.call = call
         self.messages: list[bytes] = []
-        self.heard: list[str] = []
+        self.received_events: list[str] = []
 
     def message_received(self, message: bytes) -> None:
         self.messages.append(message)
         self.call.send(message)
 
     def half_closed(self) -> None:
-        self.heard.append("half_closed")
+        self.received_events.append("half_closed")
         self.call.finish()
 
     def drained(self) -> None:
-        self.heard.append("drained")
+        self.received_events.append("drained")
 
     def closed(self) -> None:
-        self.heard.append("closed")
+        self.received_events.append("closed")
 
 
 class EchoService:

@@ -102,12 +102,12 @@ class ListHistory:
         assert until <= self.revision
         reached = min(until + 1, since + revisions_max)
         self.reads.append((since, reached))
-        turn = []
+        batch = []
         for revision, events in self.log[max(since - _FIRST, 0) : max(reached - _FIRST, 0)]:
             found = [self._aged(revision, event) for event in events if event.key in keys]
             if found:
-                turn.append((revision, found))
-        return turn, reached
+                batch.append((revision, found))
+        return batch, reached
 
     def _aged(self, revision: int, event: Event) -> Event:
         return event if revision > self.compact_revision else event._replace(previous=None)

@@ -113,7 +113,7 @@ class World:
                 status = client.status()
                 if status.leader == status.header.member_id:
                     return member
-        raise AssertionError("nobody leads")
+        raise AssertionError("no leader")
 
     def _leads_again(self, dead: MemberProcess) -> bool:
         other = next(member for member in self.store.members if member is not dead)
@@ -182,7 +182,7 @@ def more_is_written(writers: Sequence[Writer]) -> None:
         grown = zip(writers, before, strict=True)
         return all(len(one.written) >= past + WRITES_BETWEEN_FAULTS for one, past in grown)
 
-    wait_until(have_gone_on, DEADLINE_S, "the writers do not go on")
+    wait_until(have_gone_on, DEADLINE_S, "the writers do not resume")
 
 
 def compare_snapshots(client: Client, informers: Sequence[Informer]) -> int:
@@ -206,7 +206,7 @@ def held_by(client: Client, snapshot: Snapshot) -> dict[str, int]:
         except Compacted:
             raise
         except RpcError:
-            assert time.monotonic() < deadline, "the store does not answer"
+            assert time.monotonic() < deadline, "the store does not respond"
             continue
         return {kv.key.decode().removeprefix(KEYS): kv.mod_revision for kv in found.kvs}
 

@@ -135,6 +135,6 @@ def test_a_recorder_records_outcomes_and_times() -> None:
 def test_a_recorder_records_watches() -> None:
     recorder = Recorder(SystemClock())
     recorder.watch(Watch(name="w", client="a", key="k"))
-    told = WatchResponse(kind=ResponseKind.CREATED, time=recorder.now(), revision=5)
-    recorder.told("w", told)
+    created = WatchResponse(kind=ResponseKind.CREATED, time=recorder.now(), revision=5)
+    recorder.told("w", created)
     assert recorder.history().watches[0].created_revision == 5

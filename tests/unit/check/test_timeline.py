@@ -131,9 +131,9 @@ def test_a_watch_that_broke_a_guarantee_is_framed_and_linked() -> None:
 
 def test_the_streams_of_one_client_share_a_row() -> None:
     def stream(name: str, begin: float) -> Watch:
-        told = WatchResponse(kind=ResponseKind.CREATED, time=begin, revision=1)
+        created = WatchResponse(kind=ResponseKind.CREATED, time=begin, revision=1)
         last = WatchResponse(kind=ResponseKind.PROGRESS, time=begin + 1, revision=1)
-        return Watch(name=name, client="a", key="k", responses=(told, last))
+        return Watch(name=name, client="a", key="k", responses=(created, last))
 
     after, beside = [stream("w1", 0.0), stream("w2", 2.0)], [stream("w1", 0.0), stream("w2", 0.5)]
     for watches, rows in ((after, 1), (beside, 2)):

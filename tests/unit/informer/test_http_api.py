@@ -14,7 +14,7 @@ from kvstore_kube.informer.resources import CONFIG_MAPS, LEASES
 pytestmark = pytest.mark.slow
 
 MANY = 120
-PATIENCE_S = 30
+TIMEOUT_S = 30
 
 
 class Server:
@@ -52,7 +52,7 @@ async def server() -> AsyncIterator[tuple[Server, str]]:
 
 async def test_any_number_of_watches_does_not_block_requests(server: tuple[Server, str]) -> None:
     waits, url = server
-    async with HttpApi(Connection(url), field_manager="test") as api, asyncio.timeout(PATIENCE_S):
+    async with HttpApi(Connection(url), field_manager="test") as api, asyncio.timeout(TIMEOUT_S):
 
         async def follow() -> None:
             async for _ in api.watch(CONFIG_MAPS, resource_version="1"):
@@ -68,7 +68,7 @@ async def test_any_number_of_watches_does_not_block_requests(server: tuple[Serve
 
 async def test_a_lease_is_renewed_though_all_requests_wait(server: tuple[Server, str]) -> None:
     _, url = server
-    async with HttpApi(Connection(url), field_manager="test") as api, asyncio.timeout(PATIENCE_S):
+    async with HttpApi(Connection(url), field_manager="test") as api, asyncio.timeout(TIMEOUT_S):
         ref = Ref(CONFIG_MAPS, "default", "slow")
         requests = [asyncio.create_task(api.get(ref)) for _ in range(MANY)]
         await asyncio.sleep(0)

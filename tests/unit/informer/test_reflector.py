@@ -33,10 +33,10 @@ class ScriptedApi(FakeApi):
         self, resource: Resource, *, namespace: str = "", labels: str = "", fields: str = ""
     ) -> ObjectList:
         self.calls.append("list")
-        answer = self._lists.pop(0)
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        response = self._lists.pop(0)
+        if isinstance(response, Exception):
+            raise response
+        return response
 
     async def watch(
         self, resource: Resource, *, resource_version: str, labels: str = "", fields: str = ""

@@ -8,13 +8,13 @@ from kvstore_kube.kube_api.flow_control import RequestAttributes, levels, schema
 MADE = list(objects())
 SCHEMAS = schemas(one for one in MADE if one["kind"] == "FlowSchema")
 LEVELS = levels(one for one in MADE if one["kind"] == "PriorityLevelConfiguration")
-EVERYBODY = ("system:authenticated",)
-ACCOUNTS = ("system:serviceaccounts", *EVERYBODY)
+AUTHENTICATED = ("system:authenticated",)
+ACCOUNTS = ("system:serviceaccounts", *AUTHENTICATED)
 
 
 def request(
     user: str,
-    groups: tuple[str, ...] = EVERYBODY,
+    groups: tuple[str, ...] = AUTHENTICATED,
     what: str = "list pods",
     *,
     namespace: str = "default",
@@ -40,7 +40,7 @@ def request(
     [
         (request("root", ("system:masters",)), "exempt", ""),
         (request("system:anonymous", ("system:unauthenticated",), "get /readyz"), "probes", ""),
-        (request("bob", EVERYBODY, "get /version"), "global-default", "bob"),
+        (request("bob", AUTHENTICATED, "get /version"), "global-default", "bob"),
         (request("bob"), "global-default", "bob"),
         (request("bob", namespace=""), "global-default", "bob"),
         (request("x", ACCOUNTS, account="default"), "service-accounts", "x"),

@@ -99,7 +99,7 @@ class Machine:
             )
 
 
-TURNS = 100
+ITERATIONS = 100
 
 
 def placed(name: str) -> JsonObject:
@@ -129,7 +129,7 @@ async def test_a_stale_watch_event_does_not_change_the_pod_status(tmp_path: Path
         await machine.until(lambda: machine.status("web")["phase"] == "Running", notifies=False)
         written = machine.status("web")  # the event arrives after the kubelet's own write
         machine.clock.now += 5
-        for _ in range(TURNS):
+        for _ in range(ITERATIONS):
             for late in machine.informers.behind():
                 machine.informers.deliver(late)
             await asyncio.sleep(0)

@@ -19,16 +19,16 @@ class EchoCommand:
     """A fake command that echoes its stdin after EOF, then fails."""
 
     def __init__(self) -> None:
-        self._heard = b""
+        self._input = b""
         self._is_over = asyncio.Event()
 
     async def copy_output(self, sink: Sink) -> None:
         await self._is_over.wait()
-        await sink(Channel.STDOUT, self._heard)
+        await sink(Channel.STDOUT, self._input)
 
     async def write(self, data: bytes) -> None:
-        self._heard += data
-        if self._heard.endswith(b"\n"):
+        self._input += data
+        if self._input.endswith(b"\n"):
             self._is_over.set()
 
     async def end_input(self) -> None:

@@ -48,9 +48,9 @@ class Store:
         pairs = [(int(kind), request.SerializeToString()) for kind, request in operations]
         entry = encode_entry([batch_of(BatchId(MemberId(1), 1, 1), pairs)])
         machine = StateMachine(self.backend)
-        turn = machine.begin_apply(0, 0)
-        list(turn.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
-        turn.commit()
+        txn = machine.begin_apply(0, 0)
+        list(txn.apply(LogIndex(machine.applied.index + 1), Term(1), entry))
+        txn.commit()
 
     def leave(self, spare_bytes: int) -> None:
         """Leave `spare_bytes` free beyond the file and the reserve, and reset admission."""

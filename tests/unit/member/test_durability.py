@@ -82,7 +82,7 @@ def test_an_exception_in_apply_stops_the_member_and_discards_the_entrys_changes(
     machine: StateMachine = alone.node.member.machine
     commit = ApplyTxn.commit
 
-    def fail(turn: ApplyTxn) -> None:
+    def fail(txn: ApplyTxn) -> None:
         raise ZeroDivisionError
 
     monkeypatch.setattr(ApplyTxn, "commit", fail)

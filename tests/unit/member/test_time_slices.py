@@ -38,9 +38,9 @@ def test_a_long_delete_is_one_transaction_while_heartbeats_and_reads_continue() 
         assert not deleted, "it was applied without a pause"
         lab.elapse(0.00002)
     read: list[CallResult] = []
-    look = rpc_pb2.RangeRequest(key=b"many/", range_end=b"many0", count_only=True)
-    look.serializable = True
-    lab.submit(leader, "KV/Range", look, read)
+    count_request = rpc_pb2.RangeRequest(key=b"many/", range_end=b"many0", count_only=True)
+    count_request.serializable = True
+    lab.submit(leader, "KV/Range", count_request, read)
     slices = 0
     while member.is_applying:
         slices += 1
@@ -75,9 +75,9 @@ def test_a_long_delete_waits_for_space_if_the_disk_fills_up_meanwhile() -> None:
     leader.free_disk()
     lab.elapse(3.0)
     assert not member.is_applying
-    look = rpc_pb2.RangeRequest(key=b"many/", range_end=b"many0", count_only=True)
-    look.serializable = True
-    result = lab.call(leader, "KV/Range", look, rpc_pb2.RangeResponse)
+    count_request = rpc_pb2.RangeRequest(key=b"many/", range_end=b"many0", count_only=True)
+    count_request.serializable = True
+    result = lab.call(leader, "KV/Range", count_request, rpc_pb2.RangeResponse)
     assert isinstance(result, rpc_pb2.RangeResponse)
     assert result.count == 0
 

@@ -1,15 +1,15 @@
-"""Which news is worth a turn: most acknowledgements only confirm what is known."""
+"""Which events leave work for `Raft.advance`: most acknowledgements change nothing."""
 
 from tests.support.raft_lab import Lab, led
 
 
 def taken(lab: Lab, sender: int) -> list[bool]:
-    """Give the leader what `sender` answered; return whether a turn is due for each message."""
+    """Deliver the messages of `sender` to the leader; return whether each one left work."""
     queue = lab.queue(sender, 1)
     return [lab[1].engine.receive(lab.ids[sender - 1], queue.popleft()) for _ in range(len(queue))]
 
 
-def test_only_the_acknowledgement_that_commits_is_worth_a_turn() -> None:
+def test_only_the_acknowledgement_that_commits_leaves_work() -> None:
     lab = led()
     lab.put(1, "x")
     for follower in (2, 3):
@@ -21,7 +21,7 @@ def test_only_the_acknowledgement_that_commits_is_worth_a_turn() -> None:
     assert not any(taken(lab, 3))
 
 
-def test_an_acknowledgement_that_makes_room_for_more_is_worth_a_turn() -> None:
+def test_an_acknowledgement_that_opens_the_window_leaves_work() -> None:
     lab = led(peer_frame_bytes_max=100, peer_window_bytes=100)
     lab.put(1, *("x" * 90 for _ in range(4)))
     for follower in (2, 3):
@@ -34,7 +34,7 @@ def test_an_acknowledgement_that_makes_room_for_more_is_worth_a_turn() -> None:
     assert lab.queue(1, 3)
 
 
-def test_a_sync_that_commits_nothing_is_not_worth_a_turn() -> None:
+def test_a_sync_that_commits_nothing_leaves_no_work() -> None:
     lab = Lab(3, syncs=False)
     lab.elect(1)
     lab.settle()

@@ -16,7 +16,7 @@ async def in_pieces(member: HotPath, calls: list[tuple[str, bytes]]) -> list[Cal
     *others, last = [member.requests(path, [message]) for path, message in calls]
     for piece in others:
         member.connection.data_received(piece)
-    responses = member._answers(await member.round(last))
+    responses = member._responses(await member.round(last))
     return [responses[first + 2 * number] for number in range(len(calls))]
 
 
@@ -78,7 +78,7 @@ def test_batched_calls_fail_when_the_member_stops(run: Run) -> None:
         )
         member.connection.data_received(before)
         member.member.stop(MemberFailed("for this test"))
-        responses = member._answers(await member.round(after))
+        responses = member._responses(await member.round(after))
         refusals = [responses[first + 2 * number].refusal for number in range(2)]
         assert refusals == ["etcdserver: server stopped"] * 2
 

@@ -163,12 +163,12 @@ def test_while_no_reader_is_free_long_lists_wait_and_short_ones_are_served(
         await until(lambda: len(member._open_streams) == 2)
         for _ in range(100):
             await asyncio.sleep(0)
-        (short,) = member._answers(bytes(member.socket.received)).values()
+        (short,) = member._responses(bytes(member.socket.received)).values()
         assert rpc_pb2.RangeResponse.FromString(short.message).count == 10
 
         member.member.keyspace.close(held)
         member.scheduler.end_round()
-        long = member._answers(await member.round(b"")).values()
+        long = member._responses(await member.round(b"")).values()
         assert [rpc_pb2.RangeResponse.FromString(one.message).count for one in long] == [KEYS] * 2
 
     run(test)
@@ -237,7 +237,7 @@ def test_counting_many_keys_does_not_block_other_requests(
 
     async def test(member: HotPath) -> None:
         requests = [member.requests(RANGE, [one.SerializeToString()]) for one in (page, key)]
-        responses = [*member._answers(await member.round(b"".join(requests))).values()]
+        responses = [*member._responses(await member.round(b"".join(requests))).values()]
         found = [rpc_pb2.RangeResponse.FromString(response.message) for response in responses]
         # The response to the later request arrives first.
         assert [response.count for response in found] == [1, KEYS]

@@ -104,7 +104,7 @@ def test_ranges_see_earlier_writes_even_if_the_same_batch_compacts(tmp_path: Pat
         requests = member.requests(KV + "Txn", [request.SerializeToString()])
         requests += member.requests(KV + "Compact", [compaction.SerializeToString()])
 
-        results = member._answers(await member.round(requests))
+        results = member._responses(await member.round(requests))
 
         txn, compacted = (results[stream] for stream in sorted(results))
         assert compacted.message

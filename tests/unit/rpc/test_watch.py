@@ -95,7 +95,7 @@ def test_a_new_watch_starts_after_deferred_changes(world: World) -> None:
     handler.message_received(create(key=b"k"))
     world.put(b"k")
 
-    events = [event.kv.mod_revision for answer in received(call) for event in answer.events]
+    events = [event.kv.mod_revision for response in received(call) for event in response.events]
     assert events == [world.history.revision]
 
 

@@ -41,12 +41,12 @@ def test_a_long_queue_does_not_starve_other_tasks() -> None:
             api.put(PODS, pod(f"p{number}"))
         informers.relist()
         running = asyncio.create_task(scheduler.run())
-        turns = 0
+        iterations = 0
         while not all("nodeName" in one["spec"] for one in api.objects(PODS)):
             await asyncio.sleep(0)
-            turns += 1
+            iterations += 1
         running.cancel()
-        return turns
+        return iterations
 
     assert asyncio.run(scenario()) >= WAITING
 

@@ -67,7 +67,7 @@ def test_a_message_over_the_limit_is_refused_before_its_end(pair: Http2Pair) -> 
 def test_a_message_over_the_limit_ends_a_stream(pair: Http2Pair) -> None:
     response = call(pair, "/test.Echo/Stream", message(b"x" * 100_001))
     assert response.status == (8, "grpc: received message larger than max (100001 vs. 100000)")
-    assert pair.service.streams[0].heard == ["closed"]
+    assert pair.service.streams[0].received_events == ["closed"]
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_a_stream_receives_each_message_as_it_completes(pair: Http2Pair) -> None
     pair.client.send_data(1, data[11:], end_stream=True)
     pair.exchange()
     assert stream.messages == [b"one", b"two"]
-    assert stream.heard == ["half_closed"]
+    assert stream.received_events == ["half_closed"]
     assert response.body == data
     assert response.status == (0, "")
 
@@ -127,7 +127,7 @@ def test_a_canceled_stream_is_notified_once(pair: Http2Pair) -> None:
     pair.client.reset_stream(1)
     pair.exchange()
     stream = pair.service.streams[0]
-    assert stream.heard == ["closed"]
+    assert stream.received_events == ["closed"]
     assert not stream.call.is_open
     stream.call.send(b"late")
     stream.call.finish()
@@ -202,5 +202,5 @@ def test_a_failed_stream_with_queued_data_gets_no_more_events(pair: Http2Pair) -
     pair.client.end_stream(1)
     pair.exchange()
     pair.server.lost()
-    assert stream.heard == ["closed"]
+    assert stream.received_events == ["closed"]
     assert stream.messages == []

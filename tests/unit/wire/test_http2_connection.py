@@ -153,7 +153,7 @@ def test_a_lost_connection_aborts_every_stream(pair: Http2Pair) -> None:
     pair.service.responds_immediately = False
     pair.unary()
     pair.server.lost()
-    assert pair.service.streams[0].heard == ["closed"]
+    assert pair.service.streams[0].received_events == ["closed"]
     assert not pair.service.streams[0].call.is_open
     assert not pair.service.calls[0][0].is_open
 
@@ -258,13 +258,13 @@ def test_a_stream_is_notified_once_when_it_drains() -> None:
         stream.call.send(b"e" * 10_000)
     pair.exchange()
     assert stream.call.unsent_bytes == 20 * 10_005 - 65_535
-    assert stream.heard == []
+    assert stream.received_events == []
     for _ in range(8):
         pair.client.increment_flow_control_window(20_000)
         pair.client.increment_flow_control_window(20_000, stream_id=1)
         pair.exchange()
     assert stream.call.unsent_bytes == 0
-    assert stream.heard == ["drained"]
+    assert stream.received_events == ["drained"]
 
 
 # --- the order of frames
@@ -553,7 +553,7 @@ def test_a_thousand_simultaneous_cancellations_do_not_disturb_a_watch(pair: Http
     assert pair.goaway is None
     assert not pair.throttles
     assert watch.call.is_open
-    assert [stream.heard for stream in pair.service.streams[1:]] == [["closed"]] * 1000
+    assert [stream.received_events for stream in pair.service.streams[1:]] == [["closed"]] * 1000
 
 
 def test_a_client_that_cancels_too_many_calls_is_throttled() -> None:
@@ -654,7 +654,7 @@ def test_unread_streams_share_the_connection_buffer_limit() -> None:
 
     pair.client.increment_flow_control_window(2**30, 3)
     pair.exchange()
-    assert pair.service.streams[1].heard == ["drained"]
+    assert pair.service.streams[1].received_events == ["drained"]
     assert other.unsent_bytes == 0
     assert slow.unsent_bytes == 400_005 - 65_535
 

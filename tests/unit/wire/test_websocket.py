@@ -20,7 +20,7 @@ class Pair:
     socket: WebSocket
 
     def __init__(self) -> None:
-        self.heard: list[bytes | None] = []
+        self.received_events: list[bytes | None] = []
         """Messages; None for `closed`."""
         self.client = Connection(ConnectionType.CLIENT)
         self.server = Http1Connection(
@@ -33,13 +33,13 @@ class Pair:
             self.socket = socket
 
     def message_received(self, message: bytes) -> None:
-        self.heard.append(message)
+        self.received_events.append(message)
 
     def drained(self) -> None:
         pass
 
     def closed(self) -> None:
-        self.heard.append(None)
+        self.received_events.append(None)
 
     def raw(self, data: bytes) -> bytes:
         self.server.receive(data, 0.0)
@@ -74,7 +74,7 @@ def test_a_handshake_is_accepted_and_frames_that_follow_it_are_processed() -> No
     assert response.startswith(b"HTTP/1.1 101 Switching Protocols\r\n")
     assert b"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n" in response  # RFC 6455, 1.3
     pair.flush()
-    assert pair.heard == [b"early"]
+    assert pair.received_events == [b"early"]
 
 
 @pytest.mark.parametrize(
@@ -93,35 +93,43 @@ def test_fragments_are_joined_and_pings_between_them_get_pongs(pair: Pair) -> No
     pair.send(TextMessage("é", message_finished=False), Ping(b"p"), TextMessage("b"))
     pair.send(BytesMessage(b"\xff"))
     pair.socket.send("ü".encode())
-    assert pair.heard == ["éb".encode(), b"\xff"]
+    assert pair.received_events == ["éb".encode(), b"\xff"]
     assert pair.flush() == [Pong(b"p"), TextMessage("ü")]
 
 
 def test_the_close_of_a_client_is_echoed(pair: Pair) -> None:
     pair.send(CloseConnection(1001))
-    assert (pair.close_codes(), pair.heard, pair.server.is_closing) == ([1001], [None], True)
+    assert (pair.close_codes(), pair.received_events, pair.server.is_closing) == (
+        [1001],
+        [None],
+        True,
+    )
 
 
 def test_a_client_that_vanishes_is_reported_once(pair: Pair) -> None:
     pair.raw(b"")
     pair.server.lost()
-    assert pair.heard == [None]
+    assert pair.received_events == [None]
 
 
 def test_a_malformed_frame_closes(pair: Pair) -> None:
     pair.server.receive(b"\x81\x01a", 0.0)  # not masked
-    assert (pair.close_codes(), pair.heard, pair.server.is_closing) == ([1002], [None], True)
+    assert (pair.close_codes(), pair.received_events, pair.server.is_closing) == (
+        [1002],
+        [None],
+        True,
+    )
 
 
 def test_a_message_above_the_limit_closes_before_it_is_whole(pair: Pair) -> None:
     pair.send(TextMessage("x" * 1000), TextMessage("x" * 1001, message_finished=False))
-    assert (pair.close_codes(), pair.heard) == ([1009], [b"x" * 1000, None])
+    assert (pair.close_codes(), pair.received_events) == ([1009], [b"x" * 1000, None])
 
 
 def test_after_our_close_frame_the_socket_waits_briefly_for_the_clients(pair: Pair) -> None:
     pair.socket.close()
     pair.send(TextMessage("late"))
-    assert (pair.close_codes(), pair.heard, pair.server.is_closing) == ([1000], [], False)
+    assert (pair.close_codes(), pair.received_events, pair.server.is_closing) == ([1000], [], False)
     pair.tick(1.0, 3.0)
     assert pair.server.is_closing
 
@@ -131,22 +139,26 @@ def test_a_client_may_be_silent_between_messages_but_not_within_one(pair: Pair) 
     pair.send(TextMessage("x", message_finished=False))
     assert pair.close_codes() == []
     pair.tick(10_001.0, 10_031.0)
-    assert (pair.close_codes(), pair.heard, pair.server.is_closing) == ([1008], [None], True)
+    assert (pair.close_codes(), pair.received_events, pair.server.is_closing) == (
+        [1008],
+        [None],
+        True,
+    )
 
 
 def test_a_shutdown_closes_with_going_away(pair: Pair) -> None:
     pair.server.begin_shutdown()
-    assert (pair.close_codes(), pair.heard) == ([1001], [None])
+    assert (pair.close_codes(), pair.received_events) == ([1001], [None])
 
 
 def test_a_paused_handler_gets_nothing_and_the_socket_is_not_read(pair: Pair) -> None:
     pair.socket.pause_reading()
     pair.send(TextMessage("a"))
     pair.flush()
-    assert (pair.heard, pair.server.wants_input) == ([], False)
+    assert (pair.received_events, pair.server.wants_input) == ([], False)
     pair.socket.resume_reading()
     pair.flush()
-    assert (pair.heard, pair.server.wants_input) == ([b"a"], True)
+    assert (pair.received_events, pair.server.wants_input) == ([b"a"], True)
 
 
 def test_a_client_that_does_not_read_is_not_read(pair: Pair) -> None:
@@ -161,6 +173,6 @@ def test_a_client_that_does_not_read_is_not_read(pair: Pair) -> None:
 
 def test_many_frames_in_one_read_are_served_in_slices(pair: Pair) -> None:
     pair.send(*[TextMessage("a")] * 300)
-    assert len(pair.heard) == 256
+    assert len(pair.received_events) == 256
     pair.flush()
-    assert len(pair.heard) == 300
+    assert len(pair.received_events) == 300

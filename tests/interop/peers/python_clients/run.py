@@ -96,7 +96,7 @@ def etcdctl(directory: Path) -> Iterator[None]:
 @contextmanager
 def cluster(server: Sequence[str], directory: Path) -> Iterator[None]:
     """Run three members for the duration of one suite."""
-    everybody = ",".join(f"{name}=http://127.0.0.1:{port + 1}" for name, port in PORTS.items())
+    peers = ",".join(f"{name}=http://127.0.0.1:{port + 1}" for name, port in PORTS.items())
     members = []
     try:
         for name, port in PORTS.items():
@@ -105,7 +105,7 @@ def cluster(server: Sequence[str], directory: Path) -> Iterator[None]:
                 *(*server, "--name", name, "--data-dir", str(directory / name)),
                 *("--listen-client-urls", client, "--advertise-client-urls", client),
                 *("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer),
-                *("--initial-cluster", everybody),
+                *("--initial-cluster", peers),
             )
             with (directory / f"{name}.log").open("wb") as log:
                 members.append(subprocess.Popen(command, stdout=log, stderr=log))
