@@ -133,7 +133,7 @@ def run(  # noqa: PLR0913, PLR0917  # one per option
 )
 @click.option("--own-clocks", is_flag=True, help="Give each member its own clock, for `skew`.")
 def shell(members: int, etcd_path: str | None, disk_mib: int | None, *, own_clocks: bool) -> None:
-    """Start a temporary cluster and inject faults by commands read from standard input.
+    """Start a temporary cluster and read fault injection commands from standard input.
 
     Prints `ready: URL,URL,...` once all members respond, then reads one command per line. The
     cluster is stopped at the end of the input.

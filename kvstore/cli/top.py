@@ -150,7 +150,7 @@ class _Cluster:
     help="Refresh interval in seconds.",
 )  # fmt: skip
 def top(interval_s: float, **flags: str | None) -> None:
-    """Show the members, the leader, request rates and watchers live. Press q to quit.
+    """Monitor the members' status, request rates and watchers. Press q to quit.
 
     If the output is not a terminal, print one table after one interval and exit.
     """

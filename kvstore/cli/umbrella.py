@@ -24,7 +24,7 @@ BUILT_IN = {
     ),
     "shell": ("kvstore.cli.shell:shell", "Browse keys as folders in an interactive shell."),
     "tls": ("kvstore.cli.tls:tls", "Create a private CA and certificates."),
-    "top": ("kvstore.cli.top:top", "Show the status and request rates of the members live."),
+    "top": ("kvstore.cli.top:top", "Monitor the members' status and request rates."),
     "ui": ("kvstore.cli.ui:ui", "Serve the web UI for a kvstore or etcd cluster."),
 }
 
@@ -61,7 +61,7 @@ class LazyGroup(click.Group):
             if name in BUILT_IN:
                 rows.append((name, BUILT_IN[name][1]))
             elif (command := self.get_command(ctx, name)) is not None:
-                rows.append((name, command.get_short_help_str()))
+                rows.append((name, command.get_short_help_str(formatter.width)))
         with formatter.section("Commands"):
             formatter.write_dl(rows)
 

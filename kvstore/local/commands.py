@@ -267,7 +267,7 @@ def _wanted(
         raise click.ClickException(
             f"{directory} holds a cluster of {there.size} at base port {there.base_port}"
             f"{', with TLS' if there.is_tls else ''}; "
-            f"start it as it is, remove it (`kvstore local rm --dir {directory}`), "
+            f"omit -n, --base-port and --tls, remove it (`kvstore local rm --dir {directory}`), "
             "or choose another --dir"
         )
     return there

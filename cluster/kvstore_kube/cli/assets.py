@@ -15,7 +15,7 @@ from kvstore_kube.launcher import envtest_programs
     help="Directory to write to. Default: under the user's cache directory.",
 )
 def assets(directory: Path | None) -> None:
-    """Write etcd, kube-apiserver and kubectl for envtest, and print their directory.
+    """Create envtest's etcd, kube-apiserver and kubectl scripts, and print their directory.
 
     The etcd and kube-apiserver scripts run kvstore. The kubectl script runs the kubectl on your
     PATH.

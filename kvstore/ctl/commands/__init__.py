@@ -94,7 +94,11 @@ class _Root(GoGroup):
             found = [(name, self.get_command(ctx, name)) for name in section]
             with formatter.section(title):
                 formatter.write_dl(
-                    [(name, one.get_short_help_str(_SUMMARY)) for name, one in found if one]
+                    [
+                        (name, one.get_short_help_str(_SUMMARY).removesuffix("."))
+                        for name, one in found
+                        if one
+                    ]
                 )
 
 

@@ -174,9 +174,7 @@ def get_request(parameters: dict[str, object]) -> "rpc_pb2.RangeRequest":
 @click.option("--prefix", is_flag=True, help="Delete all keys that start with KEY")
 @click.option("--from-key", is_flag=True, help="Delete all keys from KEY onward, in byte order")
 @click.option("--prev-kv", is_flag=True, help="Print the deleted keys and values")
-@click.option(
-    "--range", "is_range", is_flag=True, help="Delete a range without the warning and delay"
-)
+@click.option("--range", "is_range", is_flag=True, help="Confirm that RANGE_END is intended")
 @click.pass_context
 def delete(context: click.Context, /, **parameters: object) -> None:
     from kvstore.client import calls

@@ -84,7 +84,7 @@ def validate(context: click.Context, words: tuple[str, ...]) -> None:
     _downgrade(context, rpc_pb2.DowngradeRequest.VALIDATE, _target(words), "validate")
 
 
-@downgrade.command(help="Start a downgrade", epilog="downgrade enable 3.5")
+@downgrade.command(help="Start a downgrade (etcd only)", epilog="downgrade enable 3.5")
 @click.argument("words", nargs=-1, metavar="TARGET_VERSION")
 @click.pass_context
 def enable(context: click.Context, words: tuple[str, ...]) -> None:
