@@ -23,7 +23,7 @@ SLOW_PATH_TESTS := tests/unit/rpc tests/unit/wire tests/simulation/test_members.
   tests/conformance/test_any_request.py tests/conformance/test_every_rpc.py
 
 # If there is a C compiler, the hot modules are compiled with mypyc, as in an installed package.
-# PLAIN=1 runs them uncompiled, which is 10 to 30% slower.
+# PLAIN=1 runs them uncompiled.
 COMPILED_TREE := build/compiled
 COMPILE := $(BIN)/python tools/compile_modules.py $(COMPILED_TREE)
 WITH_COMPILED := PYTHONSAFEPATH=1 PYTHONPATH=$(CURDIR)/$(COMPILED_TREE):$(CURDIR)
