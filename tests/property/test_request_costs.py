@@ -36,6 +36,7 @@ from kvstore.wire.pb.rpc_pb2 import (
     TxnRequest,
 )
 from tests.conftest import FULL
+from tests.support.hot_path import HotPath
 from tests.support.metered_member import RECORDS_PER_SLICE, MeteredMember
 
 DISK_MIB = 200
@@ -276,6 +277,26 @@ def test_a_request_is_refused_or_served_within_a_multiple_of_what_it_touches(
             await run.fill()
             for request in requests:
                 await run.check(request)
+        finally:
+            await member.close()
+
+    with TemporaryDirectory(dir=small_disk) as directory:
+        asyncio.run(main(Path(directory)))
+
+
+def test_many_small_transactions_that_arrive_together_fit_on_a_small_disk(small_disk: Path) -> None:
+    requests = [
+        txn_of([PutRequest(key=b"%d/%d" % (txn, n), value=b"v") for n in range(128)])
+        for txn in range(100)
+    ]
+
+    async def main(directory: Path) -> None:
+        member = HotPath(directory, limits=LIMITS)
+        await member.start()
+        try:
+            raw = [request.SerializeToString() for request in requests]
+            responses = await member.calls(_path(requests[0]), raw)
+            assert {response.headers["grpc-status"] for response in responses} == {"0"}
         finally:
             await member.close()
 
