@@ -58,6 +58,8 @@ class Http:
 
 
 _MASKS = (
+    # Go's protojson adds a space after commas or not, depending on a hash of the binary.
+    (re.compile(r'("(?:[^"\\]|\\.)*")|(,) (?=["{\[\d])'), r"\1\2"),
     (re.compile(r'"(cluster_id|member_id|ID|leader)":"\d{12,}"'), r'"\1":"N"'),
     (re.compile(r'"(raft_term|raftTerm|raftIndex|raftAppliedIndex)":"\d+"'), r'"\1":"N"'),
     (re.compile(r"127\.0\.0\.1:\d+"), "ENDPOINT"),

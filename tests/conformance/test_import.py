@@ -171,11 +171,8 @@ def test_the_status_of_an_etcd_backup_matches_etcdutl(world: World) -> None:
         capture_output=True, text=True, check=True,
     )  # fmt: skip
     ours = ctl("snapshot", "status", str(world.backup))
-    crc, revision, keys, size, version = ours.rstrip("\n").split(", ")
-    their_crc, their_revision, _, their_size, *_ = theirs.stdout.strip().split(", ")
-    assert (crc, revision, size) == (their_crc, their_revision, their_size)
-    # This etcdctl counts the records of all buckets, and its etcd stores no version.
-    assert (int(keys), version) == (world.keys, "")
+    assert ours.strip() == theirs.stdout.strip()
+    assert int(ours.split(", ")[2]) == world.keys
 
 
 @pytest.mark.parametrize("seed", [569, 833, *range(20)])

@@ -57,10 +57,10 @@ def after_full(target: Target) -> list[tuple[str, str, str]]:
 
 
 def status_errors(target: Target) -> list[str]:
-    """Return the errors in Status, without the member id or trailing space."""
+    """Return the errors in Status, without the member ID and Go's build-dependent spacing."""
     outcome = target.call("Status", rpc_pb2.StatusRequest())
     assert isinstance(outcome.response, rpc_pb2.StatusResponse)
-    return [error.partition(" ")[2].rstrip() for error in outcome.response.errors]
+    return [error.partition(" ")[2].strip() for error in outcome.response.errors]
 
 
 def alarms(target: Target) -> list[int]:

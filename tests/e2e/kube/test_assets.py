@@ -150,7 +150,7 @@ def test_unknown_flags_are_rejected_with_kube_apiservers_message(folder: Path) -
     [
         ("--authorization-mode=Webhook", "Webhook is not supported"),
         ("--disable-admission-plugins=Nobody", 'plugin "Nobody" is unknown'),
-        ("--service-cluster-ip-range=fd00::/108", "one of IPv4"),
+        ("--service-cluster-ip-range=fd00::/108", "must be an IPv4 CIDR"),
         ("--service-account-signing-key-file=/dev/null", "/dev/null: "),
         ("--cert-dir=/dev/null/x", "--cert-dir=/dev/null/x: Not a directory"),
     ],
@@ -172,7 +172,7 @@ def test_an_unwritable_directory_is_reported() -> None:
     )
     assert refused.returncode == 1
     assert refused.stderr == (
-        "Error: /dev/null/x: Not a directory; name another folder with --dir\n"
+        "Error: /dev/null/x: Not a directory; choose another directory with --dir\n"
     )
 
 
