@@ -3,8 +3,8 @@
     python tools/generate_sync_client.py           write the generated files
     python tools/generate_sync_client.py --check   exit 1, with a diff, if they are out of date
 
-Only modules that differ by `async` and `await` are generated. The transports, watches and leases
-use different concurrency primitives, and are written by hand.
+Every `async_X.py` under kvstore/client is the source of a `sync_X.py`, except for those in
+`BY_HAND`. Lines from `# begin asyncio only` to `# end asyncio only` are left out.
 """
 
 import argparse
@@ -15,22 +15,25 @@ import sys
 from pathlib import Path
 
 CLIENT = Path(__file__).resolve().parent.parent / "kvstore" / "client"
-MODULES = ("base_connection", "client")
+BY_HAND = ("channel", "connection", "lease", "runtime", "watch")
 
 # Applied in order, to code and docstrings alike.
 SUBSTITUTIONS = (
-    (
-        r"(\w+) = False\s+with contextlib\.suppress\(TimeoutError\):\s+"
-        r"\1 = await asyncio\.wait_for\((\S+)\.acquire\(\), (\S+)\)",
-        r"\1 = \2.acquire(timeout=\3)",
-    ),
+    (r"(?s) *# begin asyncio only\n.*?# end asyncio only\n", ""),
     (r"\basync (def|for|with)\b", r"\1"),
     (r"\bawait ", ""),
-    (r"\b__a(enter|exit)__\b", r"__\1__"),
-    (r"\bAsync(?=[A-Z])", ""),
+    (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
+    (r"\ba(iter|next|close|closing)\b", r"\1"),
+    (r"\basynccontextmanager\b", "contextmanager"),
+    (r"\benter_async_context\b", "enter_context"),
+    (r"\bpush_async_callback\b", "callback"),
+    (r"\bpush_async_exit\b", "push"),
+    (r"\b(Stop|Abstract)Async", r"\1"),
+    (r"\bAwaitable\[((?:[^][]|\[(?:[^][]|\[[^][]*\])*\])*)\]", r"\1"),
+    (r"\b([Aa])n (`?)Async(?=[^AEIOUa-z])", r"\1 \2"),
+    (r"(?<![A-Za-z0-9])Async(?=[A-Z])", ""),
     (r"\basync_", "sync_"),
     (r"\basyncio client\b", "blocking client"),
-    (r"\basyncio\b", "threading"),
     (r"Use it from one event loop only\.", "It is thread-safe."),
 )
 
@@ -55,12 +58,17 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="only check that it is up to date")
     is_check = parser.parse_args().check
     is_stale = False
-    for name in MODULES:
-        target = CLIENT / f"sync_{name}.py"
-        expected = generate(CLIENT / f"async_{name}.py", target)
+    for source in sorted(CLIENT.rglob("async_*.py")):
+        if source.parent == CLIENT and source.stem.removeprefix("async_") in BY_HAND:
+            continue
+        target = source.with_name(source.name.removeprefix("a"))
+        expected = generate(source, target)
+        actual = target.read_text(encoding="utf-8") if target.exists() else ""
+        if actual == expected:
+            continue
         if not is_check:
             target.write_text(expected, encoding="utf-8")
-        elif (actual := target.read_text(encoding="utf-8")) != expected:
+        else:
             is_stale = True
             old, new = actual.splitlines(keepends=True), expected.splitlines(keepends=True)
             sys.stdout.writelines(difflib.unified_diff(old, new, target.name, "generated"))

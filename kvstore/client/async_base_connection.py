@@ -1,7 +1,5 @@
 """Retries, failover and login for the asyncio client, independent of the transport."""
 
-import asyncio
-import contextlib
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import TypeVar
@@ -10,6 +8,7 @@ from google.protobuf.message import Message
 
 from kvstore.base.clock import Clock
 from kvstore.client import calls
+from kvstore.client.async_runtime import AsyncMutex
 from kvstore.client.calls import Call
 from kvstore.client.endpoints import (
     Attempts,
@@ -39,7 +38,7 @@ class AsyncBaseConnection(ConnectionState, ABC):
         clock: Clock,
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
-        self._login_lock = asyncio.Lock()
+        self._login_lock = AsyncMutex()
 
     @abstractmethod
     async def send(
@@ -92,9 +91,7 @@ class AsyncBaseConnection(ConnectionState, ABC):
             return self._token
         # Concurrent calls share one login, because password hashing is deliberately slow.
         began = self.clock.monotonic()
-        has_lock = False
-        with contextlib.suppress(TimeoutError):
-            has_lock = await asyncio.wait_for(self._login_lock.acquire(), self.timing.timeout_s)
+        has_lock = await self._login_lock.acquire(self.timing.timeout_s)
         left_s = self.timing.timeout_s - (self.clock.monotonic() - began)
         try:
             return self._token or await self._log_in(endpoint, max(left_s, 0.001), for_login)

@@ -1,7 +1,6 @@
 # Generated from async_base_connection.py by tools/generate_sync_client.py; do not edit.
 """Retries, failover and login for the blocking client, independent of the transport."""
 
-import threading
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import TypeVar
@@ -21,6 +20,7 @@ from kvstore.client.endpoints import (
     Tls,
 )
 from kvstore.client.errors import AttemptFailed, authentication_is_off
+from kvstore.client.sync_runtime import Mutex
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
@@ -39,7 +39,7 @@ class BaseConnection(ConnectionState, ABC):
         clock: Clock,
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
-        self._login_lock = threading.Lock()
+        self._login_lock = Mutex()
 
     @abstractmethod
     def send(
@@ -92,7 +92,7 @@ class BaseConnection(ConnectionState, ABC):
             return self._token
         # Concurrent calls share one login, because password hashing is deliberately slow.
         began = self.clock.monotonic()
-        has_lock = self._login_lock.acquire(timeout=self.timing.timeout_s)
+        has_lock = self._login_lock.acquire(self.timing.timeout_s)
         left_s = self.timing.timeout_s - (self.clock.monotonic() - began)
         try:
             return self._token or self._log_in(endpoint, max(left_s, 0.001), for_login)

@@ -1,0 +1,282 @@
+# Generated from async_keyspace.py by tools/generate_sync_client.py; do not edit.
+"""Keys, transactions, watches and leases for the blocking client."""
+
+import copy
+from collections.abc import Sequence
+from types import TracebackType
+from typing import Self, TypeVar
+
+from google.protobuf.message import Message
+
+from kvstore.base.clock import Clock, SystemClock
+from kvstore.client import calls, values
+from kvstore.client.calls import Call, SortTarget
+from kvstore.client.endpoints import Timing, Tls, split_endpoints
+from kvstore.client.keys import Keys, Text
+from kvstore.client.operations import Comparison, Get, Operation
+from kvstore.client.sync_connection import Connection
+from kvstore.client.sync_lease import Lease
+from kvstore.client.sync_watch import Watch
+from kvstore.client.watching import WatchOptions
+
+Reply = TypeVar("Reply", bound=Message)
+Result = TypeVar("Result")
+
+
+class Keyspace:
+    """The keys, transactions, watches and leases of a cluster: the base class of `Client`.
+
+    Recipes need nothing more, so they take this class. See `Client` for the arguments.
+    """
+
+    def __init__(  # noqa: PLR0913  # keyword-only options
+        self,
+        endpoints: str | Sequence[str] = "127.0.0.1:2379",
+        *,
+        tls: Tls | None = None,
+        user: str | None = None,
+        password: str = "",
+        token: str | None = None,
+        timing: Timing | None = None,
+        clock: Clock | None = None,
+    ) -> None:
+        timing = timing or Timing()
+        self._connection = Connection(
+            split_endpoints(endpoints),
+            tls=tls,
+            credentials=token if user is None else (user, password),
+            timing=timing,
+            clock=clock or SystemClock(),
+        )
+        self._timeout_s = timing.timeout_s
+
+    def __enter__(self) -> Self:
+        """Return the client, without connecting."""
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Close the client."""
+        self.close()
+
+    def close(self) -> None:
+        """Cancel all calls and watches and close the connections. Leases are left to expire."""
+        self._connection.close()
+
+    @property
+    def clock(self) -> Clock:
+        """The clock that timeouts and leases are measured with."""
+        return self._connection.clock
+
+    @property
+    def timeout_s(self) -> float:
+        """The timeout of one call, including its retries."""
+        return self._timeout_s
+
+    def within(self, timeout_s: float) -> Self:
+        """Return a client that shares these connections but times out after `timeout_s` seconds."""
+        other = copy.copy(self)
+        other._timeout_s = timeout_s  # noqa: SLF001  # the same class
+        return other
+
+    def _run(self, call: Call[Reply, Result]) -> Result:
+        return call.decode(self._connection.exchange(call, self._timeout_s))
+
+    def exchange(self, call: Call[Reply, Result]) -> Reply:
+        """Send a call built by `kvstore.client.calls`, and return the raw protobuf response."""
+        return self._connection.exchange(call, self._timeout_s)
+
+    # --- keys ---
+
+    def get(
+        self, key: Text, *, revision: int = 0, serializable: bool = False
+    ) -> values.KeyValue | None:
+        """Return one key with its value and metadata, or None if it does not exist.
+
+        Args:
+            key: the key to read.
+            revision: the revision to read at; 0 for the latest.
+            serializable: read the member's local state, which is faster but may be stale. By
+                default reads are linearizable.
+
+        Raises:
+            Compacted: `revision` has been compacted.
+            FutureRevision: `revision` is greater than the current revision.
+        """
+        return self._run(calls.get(key, revision=revision, serializable=serializable))
+
+    def range(  # noqa: PLR0913  # keyword-only options
+        self,
+        keys: Keys,
+        *,
+        limit: int = 0,
+        revision: int = 0,
+        keys_only: bool = False,
+        count_only: bool = False,
+        serializable: bool = False,
+        sort_by: SortTarget | None = None,
+        descending: bool = False,
+    ) -> values.RangeResult:
+        """Return the keys in a range, ordered by key unless `sort_by` is given.
+
+        Args:
+            keys: one key, `prefix(...)`, `between(...)`, `from_key(...)` or `EVERYTHING`.
+            limit: the maximum number of keys to return; 0 for no limit.
+            revision: the revision to read at; 0 for the latest.
+            keys_only: omit the values.
+            count_only: return only the number of keys.
+            serializable: read the member's local state, which is faster but may be stale.
+            sort_by: "key", "version", "create" (revision), "mod" (revision) or "value".
+            descending: reverse the order.
+
+        Raises:
+            Compacted: `revision` has been compacted.
+            FutureRevision: `revision` is greater than the current revision.
+        """
+        get = Get(keys, limit=limit, revision=revision, keys_only=keys_only, count_only=count_only)
+        request = calls.range_request(
+            get, serializable=serializable, sort_by=sort_by, descending=descending
+        )
+        return self._run(calls.range_call(request))
+
+    def put(
+        self, key: Text, value: Text, *, lease: int = 0, previous: bool = False
+    ) -> values.PutResult:
+        """Create or overwrite a key. The result's `header.revision` is the revision of the write.
+
+        Args:
+            key: the key to write; must not be empty.
+            value: the new value.
+            lease: the ID of the lease to attach the key to. 0 detaches it from its current lease.
+            previous: return the overwritten key-value pair in the result's `previous`.
+
+        Raises:
+            LeaseNotFound: `lease` does not exist or has expired.
+        """
+        return self._run(calls.put(key, value, lease=lease, previous=previous))
+
+    def delete(self, keys: Keys, *, previous: bool = False) -> values.DeleteResult:
+        """Delete keys atomically. The result's `deleted` is their number, which may be 0.
+
+        Args:
+            keys: one key or a range, as for `range`.
+            previous: return the deleted key-value pairs in the result's `previous`.
+        """
+        return self._run(calls.delete(keys, previous=previous))
+
+    def txn(
+        self,
+        compare: Sequence[Comparison] = (),
+        success: Sequence[Operation] = (),
+        failure: Sequence[Operation] = (),
+    ) -> values.TxnResult:
+        """Run a transaction atomically. All of its writes get the same revision.
+
+        Args:
+            compare: conditions such as `Version("k") == 0` or `Value("k") != "v"`.
+            success: the `Put`, `Get`, `Delete` and `Txn` operations to run if all conditions hold.
+            failure: the operations to run otherwise.
+
+        Returns:
+            Which branch ran (`succeeded`), and one result per operation of that branch.
+
+        Raises:
+            RequestRefused: a branch writes a key twice or has too many operations, or an operation
+                fails as the method of the same name would. Nothing is written.
+        """
+        return self._run(calls.txn(compare, success, failure))
+
+    def compact(self, revision: int, *, physical: bool = False) -> values.Header:
+        """Discard the history before a revision, and return the response header.
+
+        Args:
+            revision: the oldest revision that remains readable and watchable.
+            physical: wait until the old versions have been removed from the backend.
+
+        Raises:
+            Compacted: the store is already compacted to `revision` or beyond.
+            FutureRevision: `revision` is greater than the current revision.
+        """
+        return self._run(calls.compact(revision, physical=physical))
+
+    def watch(  # noqa: PLR0913  # keyword-only options
+        self,
+        keys: Keys,
+        *,
+        start_revision: int = 0,
+        previous: bool = False,
+        progress_notify: bool = False,
+        no_puts: bool = False,
+        no_deletes: bool = False,
+    ) -> Watch:
+        """Return a watch. Enter it as a context manager, then iterate over its events.
+
+        Once entered, it misses no change, even across reconnects and failover. See `Watch` for
+        its errors.
+
+        Args:
+            keys: one key or a range, as for `range`.
+            start_revision: the first revision to report; 0 for changes from now on.
+            previous: include the previous key-value pair in each event.
+            progress_notify: have the server send periodic empty batches (see `batches`).
+            no_puts: filter out put events.
+            no_deletes: filter out delete events.
+        """
+        options = WatchOptions(
+            start_revision=start_revision,
+            previous=previous,
+            progress_notify=progress_notify,
+            no_puts=no_puts,
+            no_deletes=no_deletes,
+        )
+        return Watch(self._connection, keys, options, open_timeout_s=self._timeout_s)
+
+    # --- leases ---
+
+    def lease(self, ttl_s: int, *, lease_id: int = 0) -> Lease:
+        """Return a context manager that grants a lease, keeps it alive, and revokes it on exit.
+
+        The arguments, and the errors raised on entry, are those of `grant`.
+        """
+        return Lease(self._connection, ttl_s, lease_id=lease_id, timeout_s=self._timeout_s)
+
+    def grant(self, ttl_s: int, *, lease_id: int = 0) -> values.GrantedLease:
+        """Create a lease and return its ID and TTL. The caller has to keep it alive.
+
+        Args:
+            ttl_s: the time to live in seconds. The server may raise it to its minimum.
+            lease_id: the ID to use; 0 lets the server choose.
+
+        Raises:
+            LeaseExists: `lease_id` is in use.
+        """
+        return self._run(calls.grant(ttl_s, lease_id=lease_id))
+
+    def revoke(self, lease_id: int) -> values.Header:
+        """Revoke a lease, delete the keys attached to it, and return the response header.
+
+        Raises:
+            LeaseNotFound: the lease does not exist or has expired.
+        """
+        return self._run(calls.revoke(lease_id))
+
+    def keep_alive_once(self, lease_id: int) -> int:
+        """Renew a lease once. Return its new TTL in seconds, or 0 if it does not exist."""
+        return self._run(calls.keep_alive(lease_id))
+
+    def time_to_live(self, lease_id: int, *, keys: bool = False) -> values.LeaseState:
+        """Return a lease's granted and remaining TTL; `ttl_s` is -1 if it does not exist.
+
+        Args:
+            lease_id: the lease to inspect.
+            keys: also list the keys attached to it.
+        """
+        return self._run(calls.time_to_live(lease_id, keys=keys))
+
+    def leases(self) -> tuple[int, ...]:
+        """Return the IDs of all leases."""
+        return self._run(calls.leases())
