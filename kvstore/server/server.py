@@ -22,7 +22,14 @@ from kvstore.apply.deep_txn import TXN_DEPTH_MAX
 from kvstore.backend.directory_lock import lock_directory
 from kvstore.base.clock import SystemClock
 from kvstore.base.entropy import SystemEntropy
-from kvstore.base.errors import MemberFailed, MemberRemoved, Stopped, WrongDataDirectory
+from kvstore.base.errors import (
+    MemberFailed,
+    MemberRemoved,
+    RpcError,
+    SpaceExceeded,
+    Stopped,
+    WrongDataDirectory,
+)
 from kvstore.base.etcd_ids import cluster_id, member_id
 from kvstore.base.ids import MemberId
 from kvstore.base.urls import Url, cluster_urls, url_texts
@@ -215,6 +222,7 @@ class Server:
         self._transport.documents = peer_documents(self._member)
         self._birth = identity.birth
         self._transport.birth_of = self._birth_of
+        self._has_announced_ready = False
         self._closers += [
             self._node.close,
             self._auth_worker.close,
@@ -513,17 +521,26 @@ class Server:
 
         def published(outcome: Outcome) -> None:
             if isinstance(outcome, Reply):
-                logger.info(
-                    "ready to serve client requests",
-                    extra={"member": f"{self._member.id:x}", "urls": list(config.client_urls)},
-                )
-                notify_systemd("READY=1")
+                self._announce_ready()
                 if worthwhile_bytes := self._config.defragments_above_bytes:
                     self._node.defragmentation.start_if_worthwhile(worthwhile_bytes)
             elif self._member.failure is None:
+                if isinstance(outcome, SpaceExceeded) and not self._has_announced_ready:
+                    # A member on a full disk serves reads, so systemd must not time out its start.
+                    self._member.read(self._announce_ready)
                 self._scheduler.later(_PUBLISH_RETRY_S, self._publish)
 
         self._member.propose(OperationKind.MEMBER_ATTRIBUTES, payload, published)
+
+    def _announce_ready(self, error: RpcError | None = None) -> None:
+        if error is None and not self._has_announced_ready:
+            self._has_announced_ready = True
+            urls = list(self._member.config.client_urls)
+            logger.info(
+                "ready to serve client requests",
+                extra={"member": f"{self._member.id:x}", "urls": urls},
+            )
+            notify_systemd("READY=1")
 
     async def _transfer_leadership(self) -> None:
         member = self._member

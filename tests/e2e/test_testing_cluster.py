@@ -149,6 +149,10 @@ def test_a_full_disk_refuses_writes_and_is_emptied_again() -> None:
                 return False
 
         wait_until(is_refused, timeout_s=60, what="a refusal")
+        member.kill()
+        member.start()
+        member.wait_until_ready()
+        assert is_refused()
         cluster.heal()
         assert can_write(member)
 
