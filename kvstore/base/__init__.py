@@ -4,6 +4,7 @@
   replace both. `failpoint` marks each durable step, so that a test can stop there.
 * `errors`, `limits`, `ids`, `etcd_ids`, `key_range` and `version` are the shared vocabulary.
 * `go_values` and `urls` parse flag values as etcd does; `saved_text` detects a file's encoding.
+* `client_flags` lists etcdctl's global flags, and `srv_records` finds members through DNS.
 * `trust` loads CA bundles, and `certificate_files` certificates and keys.
 * `system_calls` hides platform differences, `full_disk` recognizes out-of-space errors,
   `whole_file` replaces a file atomically, and `write_back` flushes a large file incrementally.

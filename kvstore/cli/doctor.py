@@ -23,10 +23,11 @@ import click
 from kvstore.base import system_calls
 from kvstore.cli import doctor_findings as findings
 from kvstore.cli.doctor_findings import Finding, Grade, MemberReport
+from kvstore.client.settings import Settings
 from kvstore.ctl.connecting import connection_options
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.session import Session
-from kvstore.ctl.settings import Settings, settings_from
+from kvstore.ctl.settings import settings_from
 from kvstore.local.ports import owner, taken_ports
 from kvstore.server.data_directory import unusable_because
 from kvstore.server.net.open_files import raise_limit

@@ -9,9 +9,10 @@ from functools import partial
 
 import click
 
+from kvstore.client.settings import Settings
 from kvstore.ctl.connecting import connection_options
 from kvstore.ctl.failure import Stop
-from kvstore.ctl.settings import Settings, settings_from
+from kvstore.ctl.settings import settings_from
 
 _HOST = "127.0.0.1"
 _PORT = 8379

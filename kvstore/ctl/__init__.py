@@ -3,8 +3,7 @@
     commands/     the command tree, with one module per group of commands
     output/       etcdctl's output formats, and the table printer for our own commands
     framework     click classes that parse flags as etcdctl does, and format usage errors
-    settings      global flags, ETCDCTL_* variables and profiles, resolved into one value
-    contexts      named connection profiles
+    settings      resolves the global flags, variables and contexts through the client library
     session       builds clients from the settings, and prints responses
     connecting    the same connection flags, for subcommands of `kvstore`
     failure       exit codes; `hints` suggests fixes for common errors

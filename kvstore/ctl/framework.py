@@ -8,10 +8,11 @@ from collections.abc import Callable, Container, Mapping, Sequence
 
 import click
 
-from kvstore.ctl.failure import Stop
+from kvstore.base import go_values
+from kvstore.base.client_flags import BOOLEANS, CONTEXT_HELP, STRINGS
 from kvstore.ctl.go_text import integer
 from kvstore.ctl.session import Session, write
-from kvstore.ctl.settings import BOOLEANS, STRINGS, boolean, settings_from
+from kvstore.ctl.settings import settings_from
 
 _SHORT = {"write-out": ["-w"], "discovery-srv": ["-d"]}
 _REPEATED = frozenset(("endpoints",))
@@ -75,7 +76,7 @@ def global_options(*, hidden: bool = True) -> list[click.Parameter]:
             multiple=name in _REPEATED,
             hidden=hidden,
         )
-        for name, (default, text) in STRINGS.items()
+        for name, (default, text) in {"context": ("NAME", CONTEXT_HELP), **STRINGS}.items()
     ]
     booleans = [
         click.Option(
@@ -230,9 +231,10 @@ def _without_truth_values(args: Sequence[str], flags: Mapping[str, str | None]) 
         if separator and name in flags:
             opposite = flags[name]
             try:
-                is_on = boolean(value)
-            except Stop as refusal:
-                error_message = f'invalid argument "{value}" for "{name}" flag: {refusal.message}'
+                is_on = go_values.boolean(value)
+            except ValueError as refusal:
+                reason = f'strconv.ParseBool: parsing "{value}": invalid syntax'
+                error_message = f'invalid argument "{value}" for "{name}" flag: {reason}'
                 raise click.UsageError(error_message) from refusal
             if is_on:
                 result.append(name)

@@ -9,21 +9,24 @@ import signal
 import sys
 import warnings
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, TypedDict, TypeVar
+from dataclasses import replace
+from typing import TYPE_CHECKING, TypeVar
 
 import click
 from google.protobuf.message import Message
 
+from kvstore.base.client_flags import FORMATS
 from kvstore.base.errors import AuthenticationFailed, Code, RpcError, Unavailable
-from kvstore.ctl.failure import Exit, Stop, text_of_file
-from kvstore.ctl.settings import FORMATS, Settings
+from kvstore.ctl.failure import Exit, Stop
+from kvstore.ctl.settings import aborting_on_invalid_settings
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from kvstore.client import Client, Timing, Tls
+    from kvstore.client import Client
     from kvstore.client.calls import Call
     from kvstore.client.direct_connection import DirectConnection
+    from kvstore.client.settings import ClientArguments, Settings
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
@@ -35,19 +38,8 @@ FOREVER_S = 10 * 365 * 86400.0
 """An effectively infinite timeout, for commands such as watch that wait out an outage."""
 
 
-class ClientArguments(TypedDict):
-    """The constructor arguments of `Client` and `AsyncClient`."""
-
-    endpoints: "Sequence[str]"
-    tls: "Tls | None"
-    user: str | None
-    password: str
-    token: str | None
-    timing: "Timing"
-
-
 def metrics_of(
-    settings: Settings, endpoint: str, timeout_s: float | None = None
+    settings: "Settings", endpoint: str, timeout_s: float | None = None
 ) -> dict[str, float]:
     """Scrape a member's unlabeled metrics, by name.
 
@@ -66,7 +58,7 @@ def metrics_of(
 class Session:
     """Connects and prints on behalf of one command, according to its settings."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: "Settings") -> None:
         if settings.write_out not in FORMATS:
             raise Stop(Exit.BAD_FEATURE, "unsupported output format")
         self.settings = settings
@@ -105,33 +97,11 @@ class Session:
 
     def client_arguments(self, *endpoints: str) -> "ClientArguments":
         """Return the arguments for a client of `endpoints` (default: all)."""
-        from kvstore.client import Timing
-
-        settings = self.settings
-        password = settings.password
-        if settings.user and not (password or settings.token):
-            password = prompted("Password: ")
-        return {
-            "endpoints": checked(endpoints or settings.endpoints),
-            "tls": tls_of(
-                ca=settings.ca_file,
-                certificate=settings.certificate_file,
-                key=settings.key_file,
-                verifies=not settings.skips_verification,
-                is_on=settings.is_tls,
-            ),
-            "user": None if settings.token else settings.user or None,
-            "password": password,
-            "token": settings.token or None,
-            "timing": Timing(
-                timeout_s=settings.command_timeout_s,
-                # A dial timeout of 0 falls back to the command timeout.
-                connect_timeout_s=settings.dial_timeout_s or settings.command_timeout_s,
-                # grpc-go enforces the same minimum.
-                keepalive_time_s=max(settings.keepalive_time_s, 10.0),
-                keepalive_timeout_s=settings.keepalive_timeout_s,
-            ),
-        }
+        if self.settings.needs_password:
+            self.settings = replace(self.settings, password=prompted("Password: "))
+        checked(endpoints or self.settings.endpoints)
+        with aborting_on_invalid_settings():
+            return self.settings.client_arguments(*endpoints)
 
     def exchange(self, call: "Call[Reply, Result]", *endpoints: str) -> Reply:
         """Send one call and return its response. Avoids grpcio, which is slow to import."""
@@ -204,32 +174,6 @@ def checked(endpoints: "Sequence[str]") -> "Sequence[str]":
     except ValueError as error:
         raise Stop(Exit.BAD_CONNECTION, f"{error}; it should be HOST:PORT") from error
     return endpoints
-
-
-def tls_of(*, ca: str, certificate: str, key: str, verifies: bool, is_on: bool) -> "Tls | None":
-    """Load and validate the TLS files. Return None if TLS is off.
-
-    Raises:
-        Stop: a file is unreadable or invalid.
-    """
-    from kvstore.client import Tls
-
-    try:
-        tls = Tls.from_files(ca=ca, certificate=certificate, key=key, verifies=verifies)
-        if ca or certificate or key:
-            from kvstore.client.tls_context import tls_context
-
-            tls_context(tls)
-    except OSError as problem:
-        if problem.filename is not None:
-            raise Stop(Exit.BAD_ARGS, text_of_file(problem)) from problem
-        files = ", ".join(file for file in (ca, certificate, key) if file)
-        raise Stop(
-            Exit.BAD_ARGS, f"{files}: not valid PEM, or the certificate and key do not match"
-        ) from problem
-    except ValueError as problem:
-        raise Stop(Exit.BAD_ARGS, f"{ca}: no PEM certificate found") from problem
-    return tls if is_on else None
 
 
 def _show_reason(error: RpcError) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from kvstore.ctl.contexts import Contexts
+from kvstore.client.contexts import Contexts
 from kvstore.local import companion
 from kvstore.local.members import (
     LOCK_FILE,

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import click
 
-from kvstore.ctl.contexts import Contexts
+from kvstore.client.contexts import Contexts
 from kvstore.ctl.output.terminal import live_display
 from kvstore.local import companion
 from kvstore.local.members import (

@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from kvstore.base.client_flags import PROFILE_VARIABLE
 from kvstore.ctl.output.terminal import format_table
-from kvstore.ctl.settings import PROFILE_VARIABLE
 from kvstore.local.supervision import ProcessInfo
 from kvstore.local.topology import MemberPlan
 

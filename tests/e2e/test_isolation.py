@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from kvstore.ctl.contexts import Contexts
-from kvstore.ctl.settings import PROFILE_DEFAULT, settings_from
+from kvstore.client.contexts import Contexts
+from kvstore.client.settings import PROFILE_DEFAULT
+from kvstore.ctl.settings import settings_from
 from kvstore.server.config import parser
 from kvstore_kube.launcher.own_kubeconfig import default_path
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import click
 
 from kvstore.ctl.failure import Stop
-from kvstore.ctl.settings import settings_from
-from kvstore_kube.apiserver.storage.store import RpcError, Tls
+from kvstore.ctl.settings import aborting_on_invalid_settings, settings_from
+from kvstore_kube.apiserver.storage.store import RpcError
 from kvstore_kube.cli import object_history
 from kvstore_kube.kube_api.objects import JsonObject
 
@@ -18,6 +18,9 @@ _PARAMETERS = (
     click.argument("name"),
     click.option(
         "-n", "--namespace", default="default", show_default=True, help="Namespace of the object."
+    ),
+    click.option(
+        "--context", metavar="NAME", help="Connect to the store with this kvstorectl context."
     ),
     click.option(
         "--endpoints",
@@ -40,6 +43,7 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
         resource: str,
         name: str,
         namespace: str,
+        context: str | None,
         endpoints: str | None,
         cacert: Path | None,
         cert: Path | None,
@@ -50,16 +54,12 @@ def _of_an_object(command: Callable[..., None]) -> Callable[..., None]:
             raise click.UsageError("--cert and --key must be used together")
         flags = {"endpoints": endpoints, "cacert": cacert, "cert": cert, "key": key}
         try:
-            found = settings_from({flag: str(value) for flag, value in flags.items() if value})
+            given = {flag: str(value) for flag, value in flags.items() if value}
+            found = settings_from(given if context is None else given | {"context": context})
+            with aborting_on_invalid_settings():
+                tls = found.tls()
         except Stop as refusal:
             raise click.ClickException(refusal.message) from refusal
-        ca, certificate, private_key = (
-            Path(file) if file else None
-            for file in (found.ca_file, found.certificate_file, found.key_file)
-        )
-        tls = None
-        if ca or certificate:
-            tls = Tls.from_files(ca=ca, certificate=certificate, key=private_key)
         try:
             versions = object_history.read(
                 ",".join(found.endpoints), tls, resource, namespace, name

@@ -15,7 +15,8 @@ from kvstore.base.key_range import KeyRange
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session, integer_option
 from kvstore.ctl.past import keys_at
-from kvstore.ctl.session import FOREVER_S, checked, prompted, text_of, tls_of, write
+from kvstore.ctl.session import FOREVER_S, checked, prompted, text_of, write
+from kvstore.ctl.settings import aborting_on_invalid_settings
 
 if TYPE_CHECKING:
     from kvstore.client import Client, Event
@@ -72,6 +73,7 @@ def make_mirror(  # noqa: PLR0913 - etcdctl's flags
     dest_password: str,
 ) -> None:
     from kvstore.client import Client
+    from kvstore.client.settings import load_tls
 
     if len(words) != 1:
         raise Stop(Exit.BAD_ARGS, "make-mirror takes one destination argument")
@@ -84,9 +86,8 @@ def make_mirror(  # noqa: PLR0913 - etcdctl's flags
     if user and not (password := dest_password or password):
         password = prompted("Destination Password: ")
     is_secure = bool(dest_cert or dest_key or dest_cacert or not dest_insecure_transport)
-    tls = tls_of(
-        ca=dest_cacert, certificate=dest_cert, key=dest_key, verifies=True, is_on=is_secure
-    )
+    with aborting_on_invalid_settings():
+        tls = load_tls(ca=dest_cacert, certificate=dest_cert, key=dest_key) if is_secure else None
     session = get_session(context)
     with (
         session.waiting_client() as source,

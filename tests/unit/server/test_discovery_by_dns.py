@@ -6,11 +6,11 @@ from collections.abc import Iterator
 import pytest
 
 from kvstore.base.ids import MemberId
+from kvstore.base.srv_records import DiscoveryFailed, urls_by_dns
 from kvstore.ctl.failure import Stop
 from kvstore.ctl.settings import settings_from
 from kvstore.server.config.discovery import DiscoveryRefused, DiscoverySettings
 from kvstore.server.discovery.initial_cluster import discover
-from kvstore.server.discovery.srv import urls_by_dns
 from tests.support.name_server import name_server
 
 RECORDS = {
@@ -55,7 +55,7 @@ async def test_a_member_that_the_domain_does_not_name_is_refused() -> None:
 
 def test_a_service_name_chooses_among_the_clusters_of_a_domain() -> None:
     assert urls_by_dns("server", "kv.test", "blue") == ["https://blue.kv.test:2380"]
-    with pytest.raises(DiscoveryRefused, match="no SRV records found"):
+    with pytest.raises(DiscoveryFailed, match="no SRV records found"):
         urls_by_dns("client", "kv.test", "blue")
 
 

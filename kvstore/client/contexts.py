@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from kvstore.base.atomic_file import write_atomically
-from kvstore.base.saved_text import text_of
+from kvstore.client.profiles import InvalidSettings, read_profile
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}", re.ASCII)
 _NAME_MAX: Final = 100
@@ -41,17 +41,20 @@ class Contexts:
         """Return the path of a context's file, which may not exist.
 
         Raises:
-            ValueError: `name` is not a valid context name.
+            InvalidSettings: `name` is not a valid context name.
         """
         if not _NAME.fullmatch(name):
-            raise ValueError(
+            raise InvalidSettings(
                 f'invalid context name "{name}": use letters, digits, dots, dashes and underscores'
             )
         return self.directory / "contexts" / f"{name}.json"
 
     def names(self) -> list[str]:
         """Return the names of all contexts."""
-        return sorted(file.stem for file in self.directory.glob("contexts/*.json"))
+        try:
+            return sorted(file.stem for file in self.directory.glob("contexts/*.json"))
+        except RuntimeError:  # no home directory
+            return []
 
     @property
     def current(self) -> str:
@@ -65,7 +68,7 @@ class Contexts:
         """Set the current context, or unset it if `name` is empty."""
         self._save(self.directory / "context", name + "\n")
 
-    def add(self, name: str, profile: Mapping[str, str]) -> None:
+    def add(self, name: str, profile: Mapping[str, str | bool]) -> None:
         """Save a profile as a context, in a file that only this user can read."""
         self._save(self.file(name), json.dumps(profile, indent=2) + "\n")
 
@@ -98,12 +101,22 @@ class Contexts:
         """Return a context's profile.
 
         Raises:
-            OSError, ValueError: the file is unreadable or is not a profile.
+            InvalidSettings: there is no such context, or its file is not a valid profile.
         """
-        content = json.loads(text_of(self.file(name).read_bytes()))
-        if not isinstance(content, dict):
-            raise ValueError("not a JSON object")  # noqa: TRY004
-        return {key: str(value) for key, value in content.items()}
+        self.require(name)
+        return read_profile(self.file(name))
+
+    def require(self, name: str) -> None:
+        """Check that a context exists.
+
+        Raises:
+            InvalidSettings: it does not. The message lists those that do.
+        """
+        if name not in (names := self.names()):
+            known = ", ".join(names) or "none"
+            raise InvalidSettings(
+                f'there is no context "{name}"; available: {known}', is_bad_argument=True
+            )
 
     def _save(self, file: Path, text: str) -> None:
         file.parent.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
