@@ -2,48 +2,83 @@
 
 It lets the UI show any cluster, including etcd, without the browser needing the cluster's addresses
 or certificates.
+
+A frozen member accepts connections and never responds, while a healthy one can be slow for good
+reasons. Probes tell them apart: an endpoint is probed while a request waits, and before a write,
+which cannot be retried once it has been sent.
 """
 
 import asyncio
 import json
 import logging
 import ssl
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Callable, Sequence
 
 import h11
 
 from kvstore.base.errors import Code
+from kvstore.base.limits import KIB, MIB
 from kvstore.client.endpoints import Endpoint, Rotation
+from kvstore.console import overview
+from kvstore.console.exchange import BROKEN
+from kvstore.console.upstream import Connection, Survey, Upstream
 from kvstore.member.failures import request_failed
 from kvstore.rpc.gateway.routes import ROUTES
-from kvstore.wire.http import HttpRequest, HttpResponse, Respond
+from kvstore.wire.http import Body, HttpRequest, HttpResponse, Respond
 
 logger = logging.getLogger(__name__)
 
-_CONNECT_TIMEOUT_S = 3.0
-_READ_BYTES = 64 * 1024
-_UNSENT_BYTES_MAX = 1024 * 1024
+_PROBE_INTERVAL_S = 1.0
+_STREAM_PROBE_INTERVAL_S = 3.0
+_RESPONSE_TIMEOUT_S = 60.0
+"""The deadline for a member that responds to probes, but not to the request."""
+_UNSENT_BYTES_MAX = MIB
 """Back-pressure: above this, reading from the cluster pauses until the browser catches up."""
 _FORWARDED_HEADERS = ("content-type", "authorization", "accept")
 _METRICS = "/metrics"
 _LIST = "/endpoints"
-"""Lists the endpoints. The UI addresses one of them by its index in the header below."""
+"""Lists the endpoints. A request can address one of them by its index in the header below."""
 _CHOICE = "kvstore-endpoint"
+_READS = frozenset(
+    {
+        "Range",
+        "Watch",
+        "LeaseTimeToLive",
+        "LeaseLeases",
+        "MemberList",
+        "Status",
+        "AuthStatus",
+        "UserGet",
+        "UserList",
+        "RoleGet",
+        "RoleList",
+        "Times",
+    }
+)
+_UNTIMED = frozenset({"Lock", "Campaign", "Defragment"})
+"""The unary methods that may take any time."""
+_PARSED_BYTES_MAX = 256 * KIB
+"""A larger transaction is treated as a write, without parsing it."""
 
 
 class Relay:
-    """Forwards only JSON gateway and metrics requests, to the first reachable endpoint."""
+    """Forwards only JSON gateway and metrics requests, to the first endpoint that responds."""
 
     def __init__(
         self,
         endpoints: Sequence[Endpoint],
         tls: ssl.SSLContext,
         tasks: asyncio.TaskGroup,
+        name: str = "",
     ) -> None:
-        """`tls` is used for TLS endpoints. Each request runs as a task in `tasks`."""
+        """`tls` is used for TLS endpoints. Each request runs as a task in `tasks`.
+
+        `name` is what the UI calls the cluster.
+        """
         self._rotation = Rotation(endpoints)
-        self._tls = tls
+        self._upstream = Upstream(tls)
         self._tasks = tasks
+        self._name = name
 
     def __call__(self, request: HttpRequest, respond: Respond) -> None:
         """Handle one request. A forwarded request gets its response asynchronously."""
@@ -52,7 +87,7 @@ class Relay:
         if request.path == _LIST:
             names = json.dumps([endpoint.name for endpoint in endpoints]).encode()
             respond(HttpResponse(status=200, body=names, content_type="application/json"))
-        elif request.path in ROUTES or request.path == _METRICS:
+        elif request.path in ROUTES or request.path in (_METRICS, overview.PATH):
             one = [endpoint for number, endpoint in enumerate(endpoints) if str(number) == chosen]
             rotation = Rotation(one) if one else self._rotation
             self._tasks.create_task(self._serve(request, respond, rotation))
@@ -61,7 +96,10 @@ class Relay:
 
     async def _serve(self, request: HttpRequest, respond: Respond, rotation: Rotation) -> None:
         try:
-            await self._forward(request, respond, rotation)
+            if request.path == overview.PATH:
+                respond(await self._overview(request))
+            else:
+                await self._forward(request, respond, rotation)
         except h11.LocalProtocolError as problem:
             text = f"this request is not valid in HTTP/1.1: {problem}"
             respond(_problem(400, Code.INVALID_ARGUMENT, text))
@@ -69,129 +107,155 @@ class Relay:
             failure = request_failed(cause)
             respond(_problem(500, failure.code, failure.message))
 
+    async def _overview(self, request: HttpRequest) -> HttpResponse:
+        survey = await self._upstream.survey(self._rotation.endpoints, _forwarded(request))
+        self._steer(survey)
+        if survey.members:
+            return overview.document(self._name, survey.members)
+        reasons = [f"{one.name}: {report.problem}" for one, report in survey.reports.items()]
+        return survey.refusal or _unreachable(reasons)
+
+    def _steer(self, survey: Survey) -> None:
+        """Move to an endpoint that can serve requests, if the current one cannot."""
+        rotation = self._rotation
+        able = [
+            endpoint
+            for endpoint in rotation.endpoints
+            if (status := survey.reports[endpoint].status)
+            and status.get("leader")
+            and not status.get("isLearner")
+        ]
+        while able and rotation.current not in able:
+            rotation.leave(rotation.current)
+
     async def _forward(self, request: HttpRequest, respond: Respond, rotation: Rotation) -> None:
-        reason = ""
-        for _ in rotation.endpoints:
-            endpoint = rotation.current
+        is_read = _is_read(request)
+        endpoints = rotation.endpoints
+        first = endpoints.index(rotation.current)
+        reasons = []
+        for endpoint in (*endpoints[first:], *endpoints[:first]):
+            was_sent = False
             try:
-                async with asyncio.timeout(_CONNECT_TIMEOUT_S):
-                    reader, writer = await self._connect(endpoint)
-            except (OSError, TimeoutError) as problem:
-                reason = f"{endpoint.name}: {str(problem) or 'timed out'}"
+                if not is_read and len(endpoints) > 1:
+                    await self._upstream.probe(endpoint)
+                async with self._upstream.connect(endpoint) as connection:
+                    connection.send(request.method, request.path, _forwarded(request), request.body)
+                    was_sent = True
+                    await self._relay(connection, request, respond)
+            except BROKEN as cause:
                 rotation.leave(endpoint)
-                continue
+                reasons.append(f"{endpoint.name}: {overview.reason_of(cause)}")
+                if was_sent and not is_read:
+                    text = f"{reasons[-1]}; the request may have been applied"
+                    respond(_problem(503, Code.UNAVAILABLE, text))
+                    return
+            else:
+                return
+        respond(_unreachable(reasons))
+
+    async def _relay(self, connection: Connection, request: HttpRequest, respond: Respond) -> None:
+        """Relay the response. Raise one of `BROKEN` if the endpoint fails before it has begun."""
+        is_stream = request.path in ROUTES and ROUTES[request.path].is_stream
+        is_timed = not is_stream and _method(request) not in _UNTIMED
+        interval_s = _STREAM_PROBE_INTERVAL_S if is_stream else _PROBE_INTERVAL_S
+        browser = _Browser(respond, connection.writer.close)
+        watchdog = self._tasks.create_task(self._watch(connection, browser, interval_s))
+        deadline = asyncio.timeout(_RESPONSE_TIMEOUT_S if is_timed else None)
+        try:
+            async with deadline:
+                if is_stream:
+                    await _copy(connection, browser)
+                else:
+                    respond(await connection.exchange.response())
+        except BROKEN:
+            if deadline.expired():
+                text = f"{connection.endpoint.name} took more than {_RESPONSE_TIMEOUT_S:g} s"
+                respond(_problem(504, Code.DEADLINE_EXCEEDED, text))
+            elif watchdog.done() and (cause := watchdog.result()) is not None:
+                raise cause from None
+            elif respond.is_open:
+                raise
+        finally:
+            watchdog.cancel()
+
+    async def _watch(
+        self, connection: Connection, browser: "_Browser", interval_s: float
+    ) -> Exception | None:
+        """Abort the connection once the browser has left, or a probe fails; return its error."""
+        while True:
+            await asyncio.sleep(interval_s)
+            failure = None
             try:
-                await _exchange(request, respond, endpoint, reader, writer)
-            except (OSError, h11.RemoteProtocolError) as problem:
-                rotation.leave(endpoint)
-                text = f"{endpoint.name} disconnected before responding: {problem}"
-                respond(_problem(503, Code.UNAVAILABLE, text))
-            finally:
-                writer.close()
-            return
-        respond(_problem(503, Code.UNAVAILABLE, f"no member is reachable; last error: {reason}"))
-
-    async def _connect(
-        self, endpoint: Endpoint
-    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        tls = self._tls if endpoint.is_tls else None
-        if endpoint.target.startswith("unix:"):
-            path = endpoint.target.removeprefix("unix:")
-            host = "localhost" if tls else None
-            return await asyncio.open_unix_connection(path, ssl=tls, server_hostname=host)
-        host, _, port = endpoint.target.rpartition(":")
-        return await asyncio.open_connection(host.strip("[]"), int(port), ssl=tls)
+                await self._upstream.probe(connection.endpoint)
+            except BROKEN as cause:
+                self._rotation.leave(connection.endpoint)
+                failure = cause
+            if failure is not None or browser.has_left:
+                connection.writer.transport.abort()
+                return failure
 
 
-async def _exchange(
-    request: HttpRequest,
-    respond: Respond,
-    endpoint: Endpoint,
-    reader: asyncio.StreamReader,
-    writer: asyncio.StreamWriter,
-) -> None:
-    """Forward one request, and relay the response."""
-    connection = h11.Connection(h11.CLIENT)
-    headers = [
-        (name, request.headers[name]) for name in _FORWARDED_HEADERS if name in request.headers
-    ]
-    headers += [
-        ("host", endpoint.target if not endpoint.target.startswith("unix:") else "localhost"),
-        ("content-length", str(len(request.body))),
-        ("connection", "close"),
-    ]
-    head = h11.Request(
-        # Our server decoded these as Latin-1, and h11 would encode a str as ASCII.
-        method=request.method.encode("latin-1"),
-        target=request.path,
-        headers=[(name.encode(), value.encode("latin-1")) for name, value in headers],
-    )
-    for event in (head, h11.Data(data=request.body), h11.EndOfMessage()):
-        writer.write(connection.send(event) or b"")
-    events = _events(connection, reader)
-    start = await anext(events)
-    assert isinstance(start, h11.Response)
-    content_type = dict(start.headers).get(b"content-type", b"text/plain").decode("latin-1")
-    if request.path != _METRICS and ROUTES[request.path].is_stream:
-        shown = HttpResponse(status=start.status_code, content_type=content_type)
-        await _copy(events, shown, respond, writer.close)
-        return
-    body = b"".join([bytes(event.data) async for event in events if isinstance(event, h11.Data)])
-    respond(HttpResponse(status=start.status_code, body=body, content_type=content_type))
+def _forwarded(request: HttpRequest) -> dict[str, str]:
+    return {name: request.headers[name] for name in _FORWARDED_HEADERS if name in request.headers}
 
 
-async def _events(
-    connection: h11.Connection, reader: asyncio.StreamReader
-) -> AsyncIterator[h11.Response | h11.Data]:
-    """Yield the response's headers, then the chunks of its body.
-
-    Raises:
-        h11.RemoteProtocolError: the response is truncated.
-    """
-    while True:
-        event = connection.next_event()
-        if event is h11.NEED_DATA:
-            connection.receive_data(await reader.read(_READ_BYTES))
-        elif isinstance(event, h11.Response | h11.Data):
-            yield event
-        elif not isinstance(event, h11.InformationalResponse):
-            return
+def _method(request: HttpRequest) -> str:
+    return ROUTES[request.path].method.rpartition("/")[2] if request.path in ROUTES else ""
 
 
-async def _copy(
-    events: AsyncIterator[h11.Response | h11.Data],
-    head: HttpResponse,
-    respond: Respond,
-    hang_up: Callable[[], None],
-) -> None:
-    """Relay a streaming response until the cluster ends it or the browser disconnects."""
-    if not respond.is_open:
-        return
-    browser = _Browser(hang_up)
-    body = respond.begin(head, browser)
+def _is_read(request: HttpRequest) -> bool:
+    """Whether the request can be sent twice without harm."""
+    if _method(request) != "Txn":
+        return request.path == _METRICS or _method(request) in _READS
+    if len(request.body) > _PARSED_BYTES_MAX:
+        return False
     try:
-        async for event in events:
-            assert isinstance(event, h11.Data)
-            body.write(bytes(event.data))
+        txn = json.loads(request.body)
+        operations = [*txn.get("success", ()), *txn.get("failure", ())]
+        return all(one.keys() == {"request_range"} for one in operations)
+    except (ValueError, TypeError, AttributeError, RecursionError):
+        return False  # the cluster reports what is wrong with it
+
+
+async def _copy(connection: Connection, browser: "_Browser") -> None:
+    """Relay a streaming response until the cluster ends it or the browser disconnects."""
+    head = await connection.exchange.head()
+    if browser.has_left:
+        return
+    body = browser.begin(head)
+    try:
+        async for chunk in connection.exchange.chunks():
+            body.write(chunk)
             if body.unsent_bytes > _UNSENT_BYTES_MAX:
                 browser.has_read.clear()
                 await browser.has_read.wait()
-    except (OSError, h11.RemoteProtocolError) as problem:
+    except BROKEN as problem:
         logger.debug("a stream ended: %s", problem)  # the UI notices, and reconnects
     body.end()
 
 
 class _Browser:
-    """The `BodyEvents` of a relayed stream."""
+    """The client of a relayed request, and the `BodyEvents` of its stream."""
 
-    def __init__(self, hang_up: Callable[[], None]) -> None:
+    def __init__(self, respond: Respond, hang_up: Callable[[], None]) -> None:
+        self._respond = respond
         self._hang_up = hang_up
+        self._is_streaming = False
         self.has_read = asyncio.Event()
+
+    @property
+    def has_left(self) -> bool:
+        return not self._is_streaming and not self._respond.is_open
+
+    def begin(self, head: HttpResponse) -> Body:
+        self._is_streaming = True
+        return self._respond.begin(head, self)
 
     def drained(self) -> None:
         self.has_read.set()
 
     def closed(self) -> None:
+        self._is_streaming = False
         self._hang_up()
         self.has_read.set()
 
@@ -199,3 +263,7 @@ class _Browser:
 def _problem(status: int, code: Code, text: str) -> HttpResponse:
     body = json.dumps({"code": int(code), "message": text}).encode()
     return HttpResponse(status=status, body=body, content_type="application/json")
+
+
+def _unreachable(reasons: Sequence[str]) -> HttpResponse:
+    return _problem(503, Code.UNAVAILABLE, f"no member is reachable ({'; '.join(reasons)})")

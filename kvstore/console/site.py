@@ -8,6 +8,7 @@ from collections.abc import Collection
 
 from kvstore.console.page import ROOT, Page
 from kvstore.rpc.http.host_whitelist import HostWhitelist
+from kvstore.rpc.http.same_origin import is_cross_origin
 from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
 _REDIRECT_TO_UI = HttpResponse(status=302, headers={"location": ROOT})
@@ -29,12 +30,7 @@ class Site:
     def _handle(self, request: HttpRequest, respond: Respond) -> None:
         if request.path == "/":
             respond(_REDIRECT_TO_UI)
-        elif _is_cross_origin(request):
+        elif is_cross_origin(request):
             respond(_CROSS_ORIGIN)
         else:
             self._cluster(request, respond)
-
-
-def _is_cross_origin(request: HttpRequest) -> bool:
-    origin = request.headers.get("origin")
-    return origin is not None and origin != f"http://{request.headers.get('host', '')}"

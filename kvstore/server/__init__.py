@@ -7,6 +7,7 @@ read `server`.
 * `server` builds a member and runs it. `services` assembles its RPC services, and `runtime` adapts
   the event loop and the worker threads.
 * `net`: listening sockets and client connections. `peer_documents` is HTTP on the peer port.
+  `http_guards` checks origins and hosts; `cluster_overview` queries the members for the web UI.
 * `tls`: certificates and TLS contexts, which `tls_setup` applies to a member's ports.
 * `discovery`: finding the initial members, or joining a running cluster.
 * `metrics` and `logs`: observability.

@@ -45,11 +45,11 @@ from kvstore.raft.timing import RaftTiming
 from kvstore.rpc.call import Method
 from kvstore.rpc.gateway.handler import Gateway
 from kvstore.rpc.header import ResponseHeaders
-from kvstore.rpc.http.cors import CrossOrigin
 from kvstore.rpc.http.endpoints import HttpRoutes
 from kvstore.rpc.http.health_checks import HealthChecks
-from kvstore.rpc.http.host_whitelist import HostWhitelist
+from kvstore.server import http_guards
 from kvstore.server.busy_poll import BusyPoller, has_processor_to_spare
+from kvstore.server.cluster_overview import ClusterOverview
 from kvstore.server.config.discovery import DiscoveryRefused
 from kvstore.server.config.settings import ClusterConfig, ConfigurationRefused, ServerConfig
 from kvstore.server.discovery.join import join_cluster
@@ -220,6 +220,10 @@ class Server:
             raise MemberRemoved("this member was removed from the cluster")
         self._transport.describe = self._description
         self._transport.documents = peer_documents(self._member)
+        self._transport.http_guard = http_guards.for_peers(config.listen)
+        self._overview = ClusterOverview(
+            self._member, config.listen.ui_cluster_name, self._transport_context
+        )
         self._birth = identity.birth
         self._transport.birth_of = self._birth_of
         self._has_announced_ready = False
@@ -265,15 +269,16 @@ class Server:
             gateway if config.listen.has_gateway else None,
         )
         listen = config.listen
-        handle = Page(http.handle) if listen.has_ui else http.handle
-        client_http = HostWhitelist(CrossOrigin(handle, listen.cors), listen.host_whitelist)
+        handle = Page(partial(self._overview.serve, http.handle)) if listen.has_ui else http.handle
+        client_http = http_guards.for_clients(handle, listen)
         if listen.client_http_urls:
             # HTTP has dedicated ports, so the others serve only gRPC.
             await self._serve_at(services.methods, HttpRoutes.refuse, listen.client_urls)
             await self._serve_at({}, client_http, listen.client_http_urls)
         else:
             await self._serve_at(services.methods, client_http, listen.client_urls)
-        await self._serve_at({}, http.handle_probe, listen.metrics_urls)
+        probes = http_guards.for_metrics(http.handle_probe, listen)
+        await self._serve_at({}, probes, listen.metrics_urls)
         self._closers.append(services.gate.stop)
         self._publish()
 
@@ -342,6 +347,7 @@ class Server:
             async with asyncio.TaskGroup() as tasks:
                 listen_urls = url_texts(self._config.listen.peer_urls)
                 peers = tasks.create_task(self._transport.run(listen_urls, self._sockets.at))
+                overview = tasks.create_task(self._overview.run())
                 if self._has_to_replay:
                     await self._replay()
                 if self._config.corruption.at_start:
@@ -351,6 +357,7 @@ class Server:
                 await self._ended
                 await self._transfer_leadership()
                 peers.cancel()
+                overview.cancel()
         except ExceptionGroup as group:
             # Only one task can fail here, and its exception is clearer than the group.
             raise group.exceptions[0] from None
@@ -449,7 +456,7 @@ class Server:
             raise ConfigurationRefused([str(problem)]) from problem
 
     def _transport_context(self, address: PeerAddress) -> ssl.SSLContext | None:
-        """Return the TLS context for querying a peer before the transport exists, or None."""
+        """Return the TLS context for querying a peer outside the transport, or None."""
         if not address.is_tls:
             return None
         if self._tls.peers is None:

@@ -13,9 +13,12 @@ from typing import Final
 import h11
 
 from kvstore.base.limits import KIB
+from kvstore.wire.http import HttpRequest, HttpResponse
 
 Documents = Mapping[str, Callable[[], object]]
 """For each path, a function that returns the current value of its JSON document."""
+Guard = Callable[[HttpRequest], HttpResponse | None]
+"""Returns the response that rejects a request, or None to serve it."""
 
 _HEADER_BYTES_MAX: Final = 16 * KIB
 
@@ -23,7 +26,8 @@ _HEADER_BYTES_MAX: Final = 16 * KIB
 class HttpExchange:
     """One request and its response."""
 
-    def __init__(self, documents: Documents) -> None:
+    def __init__(self, documents: Documents, guard: Guard | None = None) -> None:
+        self._guard = guard
         self._documents = documents
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEADER_BYTES_MAX)
 
@@ -36,7 +40,15 @@ class HttpExchange:
             return _error(HTTPStatus(problem.error_status_hint))
         if not isinstance(request, h11.Request):
             return b""
-        document = self._documents.get(request.target.partition(b"?")[0].decode("latin-1"))
+        path, _, query = request.target.decode("latin-1").partition("?")
+        headers = {name.decode(): value.decode("latin-1") for name, value in request.headers}
+        seen = HttpRequest(
+            method=request.method.decode(), path=path, query=query, headers=headers, body=b""
+        )
+        if self._guard is not None and (refusal := self._guard(seen)) is not None:
+            text = refusal.body.decode("ascii", "ignore")
+            return _response(HTTPStatus(refusal.status), refusal.content_type, text)
+        document = self._documents.get(path)
         if document is None:
             return _error(HTTPStatus.NOT_FOUND)
         if request.method != b"GET":

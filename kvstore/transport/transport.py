@@ -23,7 +23,7 @@ from kvstore.base.ids import MemberId
 from kvstore.base.limits import Limits
 from kvstore.transport.address import PeerAddress
 from kvstore.transport.connection import Connection, ControlEvent, PeerInbox
-from kvstore.transport.http import Documents, HttpExchange
+from kvstore.transport.http import Documents, Guard, HttpExchange
 from kvstore.transport.link import Link
 from kvstore.transport.session import (
     Bidirectional,
@@ -78,6 +78,7 @@ class PeerTransport:
         """Returns the cluster description for a joining member; see `discovery`."""
         self.documents: Documents = {}
         """The JSON documents that the peer port serves over HTTP."""
+        self.http_guard: Guard | None = None
         self._entropy = entropy
         self._tls = tls
         self._links: dict[MemberId, Link] = {}
@@ -226,7 +227,7 @@ class PeerTransport:
 
     def http_exchange(self) -> HttpExchange:
         """Return the handler for an accepted connection that speaks HTTP."""
-        return HttpExchange(self.documents)
+        return HttpExchange(self.documents, self.http_guard)
 
     def on_link_error(self, member: MemberId) -> None:
         """Count a timeout or protocol violation of `member`."""

@@ -2,5 +2,6 @@
 
 - `endpoints`: the route table, with `/health`, `/version`, `/metrics` and `/debug/vars`.
 - `health_checks`: the checks behind `/livez` and `/readyz`.
-- `cors`, `host_whitelist`: middleware for `--cors` and `--host-whitelist`.
+- `cors`, `same_origin`, `host_whitelist`: middleware for `--cors`, `--same-origin-only` and
+  `--host-whitelist`.
 """

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from dataclasses import replace
 
+from kvstore.rpc.http.same_origin import is_cross_origin
 from kvstore.wire.http import Body, BodyEvents, HttpHandler, HttpRequest, HttpResponse, Respond
 
 _ANY_ORIGIN = "*"
@@ -24,7 +25,7 @@ class CrossOrigin:
         origin = _ANY_ORIGIN if _ANY_ORIGIN in self._origins else request.headers.get("origin", "")
         if origin not in self._origins:
             # Browsers do not apply CORS to WebSockets, so the server must reject them.
-            if request.upgrade is not None and _is_foreign(origin, request):
+            if request.upgrade is not None and is_cross_origin(request):
                 respond(_FOREIGN_WEBSOCKET)
             else:
                 self._handle(request, respond)
@@ -34,12 +35,6 @@ class CrossOrigin:
             with_cors(HttpResponse(status=200))
         else:
             self._handle(request, with_cors)
-
-
-def _is_foreign(origin: str, request: HttpRequest) -> bool:
-    """Whether the request is cross-origin; non-browser clients send no origin, or the server's."""
-    host = request.headers.get("host", "")
-    return bool(origin) and origin.partition("://")[2].lower() != host.lower()
 
 
 class _CorsRespond:

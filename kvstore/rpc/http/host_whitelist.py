@@ -8,6 +8,7 @@ from collections.abc import Collection
 
 from kvstore.wire.http import HttpHandler, HttpRequest, HttpResponse, Respond
 
+LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 _ANY = "*"
 _STATUS = 421
 _TEXT = (
@@ -26,15 +27,21 @@ class HostWhitelist:
 
     def __call__(self, request: HttpRequest, respond: Respond) -> None:
         """Forward a request, or reject it because of its Host header."""
-        if not self._hosts or _ANY in self._hosts or request.is_secure:
-            self._handle(request, respond)
-            return
-        host = _without_port(request.headers.get("host", ""))
-        if host in self._hosts:
+        refusal = host_refusal(request, self._hosts)
+        if refusal is None:
             self._handle(request, respond)
         else:
-            text = _TEXT.format(host=host)
-            respond(HttpResponse(status=_STATUS, body=text.encode()))
+            respond(refusal)
+
+
+def host_refusal(request: HttpRequest, hosts: Collection[str]) -> HttpResponse | None:
+    """Return the response that rejects a request for another host; None if it is allowed."""
+    if not hosts or _ANY in hosts or request.is_secure:
+        return None
+    host = _without_port(request.headers.get("host", ""))
+    if any(host.lower() == allowed.lower() for allowed in hosts):
+        return None
+    return HttpResponse(status=_STATUS, body=_TEXT.format(host=host).encode())
 
 
 def _without_port(host: str) -> str:

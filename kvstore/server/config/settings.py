@@ -65,6 +65,9 @@ class ListenConfig:
     """Whether the JSON gateway is served."""
     has_ui: bool = False
     """Whether the web UI is served."""
+    ui_cluster_name: str = ""
+    is_same_origin_only: bool = False
+    """Whether all ports reject origins outside `cors`, and hosts outside `host_whitelist`."""
     cors: tuple[str, ...] = ("*",)
     """The origins that may make CORS requests."""
     host_whitelist: tuple[str, ...] = ("*",)
@@ -351,6 +354,7 @@ def _config(
     name = values.text("name")
     wal_dir = values.text("wal-dir")
     discovery = DiscoverySettings.of(values)
+    is_same_origin_only = values.boolean("same-origin-only")
     return ServerConfig(
         name=name,
         data_dir=Path(values.text("data-dir") or f"{name}.etcd"),
@@ -367,7 +371,9 @@ def _config(
             metrics_urls=values.urls_or_none("listen-metrics-urls"),
             has_gateway=values.boolean("enable-grpc-gateway"),
             has_ui=values.boolean("enable-ui"),
-            cors=values.names("cors"),
+            ui_cluster_name=values.text("ui-cluster-name"),
+            is_same_origin_only=is_same_origin_only,
+            cors=values.names("cors") if values.is_given("cors") or not is_same_origin_only else (),
             host_whitelist=values.names("host-whitelist"),
             client_tls=TlsFiles(
                 certificate=values.text("cert-file"),

@@ -4,7 +4,7 @@ import asyncio
 import json
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing, suppress
 
 import pytest
 
@@ -31,8 +31,9 @@ class Cluster:
             writer.write(b"%x\r\n%s\r\n" % (len(EVENT), EVENT))
         elif head:
             writer.write(b"HTTP/1.1 400 Bad Request\r\ncontent-length: 2\r\n\r\n{}")
-        while await reader.read(1000):
-            pass
+        with suppress(ConnectionResetError):
+            while await reader.read(1000):
+                pass
         self.has_lost_a_client.set()
         writer.close()
 
@@ -108,6 +109,46 @@ async def test_an_unreachable_cluster_gets_a_json_error() -> None:
         await browser.responded.wait()
     assert browser.status == 503
     assert "no member is reachable" in json.loads(browser.body)["message"]
+
+
+@asynccontextmanager
+async def frozen_member() -> AsyncIterator[tuple[str, bytearray]]:
+    """Yield an endpoint that accepts connections and never responds, and what it received."""
+    received = bytearray()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer), suppress(ConnectionResetError):
+            while data := await reader.read(1000):
+                received.extend(data)
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}", received
+
+
+async def test_requests_leave_a_frozen_endpoint_and_no_write_is_sent_to_it() -> None:
+    async def send_through(endpoint: str, path: str) -> None:
+        async with relayed(endpoint) as (cluster, relay):
+            browser = send(relay, path)
+            await browser.responded.wait()
+            assert sum(path.encode() in head for head in cluster.requests) == 1
+            if path == "/v3/watch":
+                browser.events.closed()
+
+    async with frozen_member() as (endpoint, received):
+        paths = ("/v3/kv/range", "/v3/kv/txn", "/v3/kv/put", "/v3/watch")
+        await asyncio.gather(*(send_through(endpoint, path) for path in paths))
+    assert b"/v3/kv/range" in received
+    assert b"/v3/kv/put" not in received
+
+
+async def test_a_write_that_gets_no_response_is_reported_as_unknown() -> None:
+    async with frozen_member() as (name, received), asyncio.TaskGroup() as tasks:
+        endpoint = Endpoint.parse(name, tls=False)
+        browser = send(Relay([endpoint], ssl.create_default_context(), tasks), "/v3/kv/put")
+        await browser.responded.wait()
+    assert browser.status == 503
+    assert "may have been applied" in json.loads(browser.body)["message"]
+    assert received.count(b"/v3/kv/put") == 1
 
 
 async def test_only_api_requests_are_forwarded() -> None:
