@@ -77,7 +77,7 @@ class Contexts:
 
         Returns an empty string if the configuration directory is not writable.
         """
-        name = _local_name(directory)
+        name = local_name(directory)
         try:
             self.add(name, profile)
         except (OSError, RuntimeError):
@@ -86,7 +86,7 @@ class Contexts:
 
     def remove_local(self, directory: Path, profile: Mapping[str, str]) -> None:
         """Remove a local cluster's context, unless its name now refers to another cluster."""
-        name = _local_name(directory)
+        name = local_name(directory)
         with contextlib.suppress(OSError, RuntimeError, ValueError):
             if self.read(name) == profile:
                 self.remove(name)
@@ -123,7 +123,8 @@ class Contexts:
         write_atomically(file, text.encode(), is_secret=True)
 
 
-def _local_name(directory: Path) -> str:
+def local_name(directory: Path) -> str:
+    """Return the name of the context for the local cluster in `directory`."""
     folder = directory.absolute()
     if folder.parts[-2:] == _LOCAL_CLUSTER:
         folder = folder.parent.parent
