@@ -88,7 +88,7 @@ fix: $(READY) ## Format the code and apply the linter's fixes
 generate: proto ## Regenerate all generated code: protobuf and the blocking client
 	@$(BIN)/python tools/generate_sync_client.py
 
-proto: $(READY) ## Generate kvstore/wire/pb from proto/
+proto: $(READY) ## Generate kvstore/wire/pb from the .proto files
 	@$(BIN)/python tools/generate_proto.py
 
 interop: $(READY) ## Test against third-party clients and suites (needs Go, kubectl, h2spec)

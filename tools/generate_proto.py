@@ -1,4 +1,4 @@
-"""Generate kvstore/wire/pb from proto/.
+"""Generate kvstore/wire/pb from kvstore/wire/proto (the client API) and proto/ (all others).
 
     python tools/generate_proto.py           write the generated files
     python tools/generate_proto.py --check   exit 1, with a diff, if they are out of date
@@ -29,10 +29,12 @@ GENERATED = ROOT / "kvstore" / "wire" / "pb"
 ENVIRONMENT = ROOT / ".venv-proto"
 REQUIREMENTS = ("grpcio-tools==1.81.1", "mypy-protobuf==5.1.0")
 LINE_WIDTH = 100
+SERVER_ONLY = ("reflection.proto", "reflection_v1alpha.proto")
+"""The files that need no client stubs."""
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Generate kvstore/wire/pb from proto/.")
+    parser = argparse.ArgumentParser(description="Generate kvstore/wire/pb from the .proto files.")
     parser.add_argument("--check", action="store_true", help="only compare; exit 1 on a difference")
     check: bool = parser.parse_args().check
     wanted = generated_files(compiler())
@@ -62,7 +64,8 @@ def compiler() -> Path:
 
 def generated_files(python: Path) -> dict[str, str]:
     """Return the text of every generated file by its name."""
-    sources = sorted(PROTO.glob("*/*.proto"))
+    # proto/ has symlinks to the files of the client API.
+    sources = sorted({path.resolve() for path in PROTO.glob("*/*.proto")})
     with tempfile.TemporaryDirectory() as directory:
         output = Path(directory)
         descriptors = output / "descriptors"
@@ -87,7 +90,7 @@ def generated_files(python: Path) -> dict[str, str]:
         module = module_name(file.name)
         generated[f"{module}.py"] = message_module(file, origin[file.name])
         generated[f"{module}.pyi"] = relative_imports(stubs[f"{module}.pyi"])
-        if file.service:
+        if file.service and file.name not in SERVER_ONLY:
             generated[f"{module}_grpc.py"] = stub_module(stubs[f"{module}_grpc.py"])
             generated[f"{module}_grpc.pyi"] = relative_imports(stubs[f"{module}_grpc.pyi"])
     return generated

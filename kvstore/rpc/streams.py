@@ -32,10 +32,12 @@ class StreamRegistry:
         self._open: dict[FailStream, bool] = {}
         """Every open stream, and whether it requires a leader."""
 
-    def __call__(self, call: StreamCall, fail: FailStream) -> Callable[[], None]:
+    def __call__(
+        self, call: StreamCall, fail: FailStream, *, on_learner: bool = False
+    ) -> Callable[[], None]:
         """Register a new stream, or fail it if the pipeline's checks reject it."""
         try:
-            self._pipeline.check(call.metadata)
+            self._pipeline.check(call.metadata, on_learner=on_learner)
         except RpcError as refusal:
             fail(refusal)
             return _nothing

@@ -27,6 +27,7 @@ from kvstore.rpc.services.maintenance import MaintenanceService
 from kvstore.rpc.services.member_leases import MemberLeases
 from kvstore.rpc.services.range_stream import RangeStreamService
 from kvstore.rpc.services.recipes import Recipes
+from kvstore.rpc.services.reflection import ReflectionService
 from kvstore.rpc.services.revisions import RevisionsService
 from kvstore.rpc.services.snapshot import SnapshotService
 from kvstore.rpc.services.watch import WatchService
@@ -97,6 +98,7 @@ class Services:
             **LockService(self._recipes, pipeline).methods(),
             **ElectionService(self._recipes, pipeline, self.gate).methods(),
         }
+        routes |= ReflectionService(routes, partial(self.gate, on_learner=True)).methods()
         self._readiness = Readiness(
             member, is_receiving_snapshot=lambda: node.is_receiving_snapshot
         )

@@ -13,7 +13,7 @@ from kvstore.server.metrics.families import counter, counters, histograms
 from kvstore.server.net.listener import Listener
 from kvstore.wire.grpc.tallies import Tallies, Tally
 
-_CLIENT_STREAMS = frozenset(("LeaseKeepAlive", "Watch"))
+_CLIENT_STREAMS = frozenset(("LeaseKeepAlive", "ServerReflectionInfo", "Watch"))
 """The bidirectional streaming methods. The health service's Watch is not one of them."""
 _STREAM_APIS = {
     "/etcdserverpb.Lease/LeaseKeepAlive": "lease-keepalive",
@@ -137,7 +137,7 @@ def _labels(path: str, method: Method) -> dict[str, str]:
     _, service, name = path.split("/")
     kind = "unary"
     if not isinstance(method, UnaryMethod):
-        is_both = name in _CLIENT_STREAMS and not service.startswith("grpc.")
+        is_both = name in _CLIENT_STREAMS and not service.startswith("grpc.health.")
         kind = "bidi_stream" if is_both else "server_stream"
     return {"grpc_method": name, "grpc_service": service, "grpc_type": kind}
 

@@ -1,4 +1,4 @@
-"""Messages and stubs generated from `proto/`, in a private descriptor pool.
+"""Messages and stubs generated from the .proto files, in a private descriptor pool.
 
 `python tools/generate_proto.py` writes the `*_pb2*` files; nothing else here is generated. Never
 edit them: change the .proto file and run the tool (its `--check` fails when they differ).

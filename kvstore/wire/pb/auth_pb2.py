@@ -1,4 +1,4 @@
-# Generated from proto/etcd/auth.proto by tools/generate_proto.py; do not edit.
+# Generated from kvstore/wire/proto/auth.proto by tools/generate_proto.py; do not edit.
 from .pool import define as _define
 
 DESCRIPTOR = _define(
@@ -10,6 +10,6 @@ DESCRIPTOR = _define(
     b'\x01(\x0cR\x03key\x12\x1b\n\trange_end\x18\x03 \x01(\x0cR\x08rangeEnd"*\n\x04Type\x12\x08\n'
     b'\x04READ\x10\x00\x12\t\n\x05WRITE\x10\x01\x12\r\n\tREADWRITE\x10\x02"T\n\x04Role\x12\x12\n'
     b'\x04name\x18\x01 \x01(\x0cR\x04name\x128\n\rkeyPermission\x18\x02 \x03(\x0b2\x12.authpb.Permi'
-    b'ssionR\rkeyPermissionb\x06proto3',
+    b'ssionR\rkeyPermissionB\nZ\x08./etcdpbb\x06proto3',
     globals(),
 )

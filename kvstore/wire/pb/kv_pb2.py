@@ -1,4 +1,4 @@
-# Generated from proto/etcd/kv.proto by tools/generate_proto.py; do not edit.
+# Generated from kvstore/wire/proto/kv.proto by tools/generate_proto.py; do not edit.
 from .pool import define as _define
 
 DESCRIPTOR = _define(
@@ -8,7 +8,7 @@ DESCRIPTOR = _define(
     b'\x05value\x18\x05 \x01(\x0cR\x05value\x12\x14\n\x05lease\x18\x06 \x01(\x03R\x05lease"\xa3\x01'
     b'\n\x05Event\x12+\n\x04type\x18\x01 \x01(\x0e2\x17.mvccpb.Event.EventTypeR\x04type\x12 \n\x02k'
     b'v\x18\x02 \x01(\x0b2\x10.mvccpb.KeyValueR\x02kv\x12)\n\x07prev_kv\x18\x03 \x01(\x0b2\x10.mvcc'
-    b'pb.KeyValueR\x06prevKv" \n\tEventType\x12\x07\n\x03PUT\x10\x00\x12\n\n\x06DELETE\x10\x01b\x06'
-    b'proto3',
+    b'pb.KeyValueR\x06prevKv" \n\tEventType\x12\x07\n\x03PUT\x10\x00\x12\n\n\x06DELETE\x10\x01B\nZ'
+    b'\x08./etcdpbb\x06proto3',
     globals(),
 )

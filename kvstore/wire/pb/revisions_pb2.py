@@ -1,4 +1,4 @@
-# Generated from proto/kvstore/revisions.proto by tools/generate_proto.py; do not edit.
+# Generated from kvstore/wire/proto/revisions.proto by tools/generate_proto.py; do not edit.
 from . import rpc_pb2 as _rpc_pb2  # must be defined first
 from .pool import define as _define
 
@@ -11,6 +11,6 @@ DESCRIPTOR = _define(
     b'sion\x12/\n\x06oldest\x18\x03 \x01(\x0b2\x17.kvstorepb.RevisionTimeR\x06oldest\x121\n\x07mome'
     b'nts\x18\x04 \x03(\x0b2\x17.kvstorepb.RevisionTimeR\x07moments\x125\n\trevisions\x18\x05 \x03('
     b'\x0b2\x17.kvstorepb.RevisionTimeR\trevisions2G\n\tRevisions\x12:\n\x05Times\x12\x17.kvstorepb'
-    b'.TimesRequest\x1a\x18.kvstorepb.TimesResponseb\x06proto3',
+    b'.TimesRequest\x1a\x18.kvstorepb.TimesResponseB\nZ\x08./etcdpbb\x06proto3',
     globals(),
 )

@@ -1,4 +1,4 @@
-# Generated from proto/etcd/rpc.proto by tools/generate_proto.py; do not edit.
+# Generated from kvstore/wire/proto/rpc.proto by tools/generate_proto.py; do not edit.
 from . import auth_pb2 as _auth_pb2  # must be defined first
 from . import kv_pb2 as _kv_pb2  # must be defined first
 from .pool import define as _define
@@ -237,6 +237,6 @@ DESCRIPTOR = _define(
     b'erpb.AuthRoleDeleteResponse\x12r\n\x13RoleGrantPermission\x12,.etcdserverpb.AuthRoleGrantPerm'
     b'issionRequest\x1a-.etcdserverpb.AuthRoleGrantPermissionResponse\x12u\n\x14RoleRevokePermissio'
     b'n\x12-.etcdserverpb.AuthRoleRevokePermissionRequest\x1a..etcdserverpb.AuthRoleRevokePermissio'
-    b'nResponseb\x06proto3',
+    b'nResponseB\nZ\x08./etcdpbb\x06proto3',
     globals(),
 )

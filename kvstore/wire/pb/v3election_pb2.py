@@ -1,4 +1,4 @@
-# Generated from proto/etcd/v3election.proto by tools/generate_proto.py; do not edit.
+# Generated from kvstore/wire/proto/v3election.proto by tools/generate_proto.py; do not edit.
 from . import kv_pb2 as _kv_pb2  # must be defined first
 from . import rpc_pb2 as _rpc_pb2  # must be defined first
 from .pool import define as _define
@@ -22,7 +22,7 @@ DESCRIPTOR = _define(
     b'nse\x12I\n\x08Proclaim\x12\x1d.v3electionpb.ProclaimRequest\x1a\x1e.v3electionpb.ProclaimResp'
     b'onse\x12C\n\x06Leader\x12\x1b.v3electionpb.LeaderRequest\x1a\x1c.v3electionpb.LeaderResponse'
     b'\x12F\n\x07Observe\x12\x1b.v3electionpb.LeaderRequest\x1a\x1c.v3electionpb.LeaderResponse0'
-    b'\x01\x12C\n\x06Resign\x12\x1b.v3electionpb.ResignRequest\x1a\x1c.v3electionpb.ResignResponseb'
-    b'\x06proto3',
+    b'\x01\x12C\n\x06Resign\x12\x1b.v3electionpb.ResignRequest\x1a\x1c.v3electionpb.ResignResponseB'
+    b'\nZ\x08./etcdpbb\x06proto3',
     globals(),
 )
