@@ -2,8 +2,8 @@
 
 - `server`: `kvstored`, one member, with etcd's flags (parsed by `kvstore.server.config.flags`).
 - `control`: `kvstorectl`, the etcdctl replacement. Its commands are in `kvstore.ctl`.
-- `umbrella`: `kvstore`, which imports its subcommands on demand. `chaos`, `check`, `proto`, `shell`,
-  `tls`, `top`, `ui` and `doctor` (with `doctor_findings`) are here; `kvstore local` is in
+- `umbrella`: `kvstore`, which imports its subcommands on demand. `chaos`, `check`, `proto`,
+  `shell`, `tls`, `top`, `ui` and `doctor` (with `doctor_findings`) are here; `kvstore local` is in
   `kvstore.local`.
 
 Heavy imports (grpc, rich, the server) are deferred until a command needs them, so that help and
