@@ -325,7 +325,7 @@ def _ranges(request: Any) -> Iterator[KeyRange]:
 
 def simulate(scenario: Callable[[VirtualStore], Awaitable[Result]], seed: int = 0) -> Result:
     """Run `scenario` on a new store. It fails if it leaves a task running, or a callback raises."""
-    lab = MemberLab(1, Limits(), seed=seed)
+    lab = MemberLab(1, Limits(wal_segment_bytes=64 * 1024), seed=seed)
     lab.leader()
     loop = VirtualLoop(lab.world)
     unhandled: list[Mapping[str, Any]] = []
