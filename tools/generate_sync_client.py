@@ -15,11 +15,12 @@ import sys
 from pathlib import Path
 
 CLIENT = Path(__file__).resolve().parent.parent / "kvstore" / "client"
-BY_HAND = ("channel", "connection", "lease", "runtime", "watch")
+BY_HAND = ("channel", "runtime")
 
 # Applied in order, to code and docstrings alike.
 SUBSTITUTIONS = (
     (r"(?s) *# begin asyncio only\n.*?# end asyncio only\n", ""),
+    (r"\ban `async with`", "a `with`"),
     (r"\basync (def|for|with)\b", r"\1"),
     (r"\bawait ", ""),
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),

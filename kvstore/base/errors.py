@@ -38,6 +38,16 @@ class Code(IntEnum):
 class KvstoreError(Exception):
     """Base class of all errors that kvstore raises deliberately."""
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Copy or pickle the error without its constructor, whose arguments are not `args`."""
+        return _restored, (type(self), self.args), vars(self)
+
+
+def _restored(kind: type[KvstoreError], arguments: tuple[object, ...]) -> KvstoreError:
+    error = kind.__new__(kind)
+    error.args = arguments
+    return error
+
 
 class RpcError(KvstoreError):
     """An error that reaches the client as a gRPC status with `code` and `message`."""
@@ -164,8 +174,9 @@ class Compacted(RequestRefused):
     message = "etcdserver: mvcc: required revision has been compacted"
 
     def __init__(self, compact_revision: int = 0) -> None:
-        super().__init__(f"{compact_revision=}")
+        super().__init__(f"{compact_revision=}" if compact_revision else "")
         self.compact_revision = compact_revision
+        """The oldest revision that remains; 0 if unknown. Servers tell only a watch."""
 
 
 class FutureRevision(RequestRefused):

@@ -11,24 +11,23 @@
 
 Guarantees:
 - Keys and values are passed as `str` or `bytes`, and returned as `bytes`.
-- A call fails over to the next endpoint, but a write that may have been applied is never retried:
-  it raises `OutcomeUnknown`.
+- A call leaves a member that is down, frozen or cut off. But a write that may have been applied is
+  not retried, unless it is declared idempotent: it raises `OutcomeUnknown`.
 - etcd's error messages map to exception classes. `RequestRefused` and `Unavailable` mean that the
   request had no effect.
 - A watch survives failover without losing, repeating or reordering events. It raises `Compacted` if
   the revisions that it still needs have been compacted.
 - The client never overestimates the time that a lease has left.
 
-The logic does no I/O and is shared by all transports. Read it in this order: `keys`, `operations`,
-`calls` (and `admin_calls`), `values`, `decoding`, `errors`, `endpoints`, `watching`, `leasing`.
+The logic does no I/O and is shared by both clients. Read it in this order: `keys`, `operations`,
+`calls` (and `admin_calls`), `values`, `decoding`, `errors`, `endpoints`, `liveness`, `watching`,
+`leasing`, `paging`, `namespacing`. `http2_calls` is the client side of gRPC over HTTP/2.
 
-There are three transports:
-- `sync_*` uses grpcio, which is imported on first use. `unverified` adds TLS without verification.
-- `async_*` uses our own HTTP/2 client (`http2_calls`, `async_channel`, `tls_context`).
-- `direct_connection` runs `http2_calls` over a blocking socket, for short-lived processes.
-
-tools/generate_sync_client.py generates `sync_client` and `sync_base_connection` from their `async_`
-counterparts.
+The I/O is written for asyncio: `async_keyspace` is extended by `async_admin`, and `async_client`
+adds the `recipes`. Below them are `async_watch`, `async_lease`, `async_scan` and
+`async_connection`. tools/generate_sync_client.py generates each `sync_` module from its `async_`
+counterpart, except for two pairs that are written by hand: `*_channel` (sockets) and `*_runtime`
+(tasks or threads).
 """
 
 from importlib import import_module
@@ -49,7 +48,7 @@ from kvstore.base.errors import (
     Unavailable,
 )
 from kvstore.client.endpoints import Timing, Tls
-from kvstore.client.errors import WatchCanceled
+from kvstore.client.errors import ClientClosed, ConnectionFailed, WatchCanceled, WatchTimeout
 from kvstore.client.keys import EVERYTHING, Keys, Text, between, from_key, prefix
 from kvstore.client.operations import (
     Comparison,
@@ -84,9 +83,11 @@ from kvstore.client.values import (
 if TYPE_CHECKING:
     from kvstore.client.async_client import AsyncClient
     from kvstore.client.async_lease import AsyncLease
+    from kvstore.client.async_scan import AsyncScan
     from kvstore.client.async_watch import AsyncWatch
     from kvstore.client.sync_client import Client
     from kvstore.client.sync_lease import Lease
+    from kvstore.client.sync_scan import Scan
     from kvstore.client.sync_watch import Watch
 
 __all__ = [
@@ -94,12 +95,15 @@ __all__ = [
     "Alarm",
     "AsyncClient",
     "AsyncLease",
+    "AsyncScan",
     "AsyncWatch",
     "AuthenticationFailed",
     "Client",
+    "ClientClosed",
     "ClusterMember",
     "Compacted",
     "Comparison",
+    "ConnectionFailed",
     "CreateRevision",
     "Delete",
     "DeleteResult",
@@ -127,6 +131,7 @@ __all__ = [
     "RangeResult",
     "RequestRefused",
     "RpcError",
+    "Scan",
     "Text",
     "Timing",
     "Tls",
@@ -139,6 +144,7 @@ __all__ = [
     "Watch",
     "WatchBatch",
     "WatchCanceled",
+    "WatchTimeout",
     "between",
     "from_key",
     "prefix",
@@ -147,9 +153,11 @@ __all__ = [
 _LAZY_MODULES = {
     "AsyncClient": "async_client",
     "AsyncLease": "async_lease",
+    "AsyncScan": "async_scan",
     "AsyncWatch": "async_watch",
     "Client": "sync_client",
     "Lease": "sync_lease",
+    "Scan": "sync_scan",
     "Watch": "sync_watch",
 }
 

@@ -1,5 +1,6 @@
 """Retries, failover and login for the asyncio client, independent of the transport."""
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import TypeVar
@@ -9,7 +10,7 @@ from google.protobuf.message import Message
 from kvstore.base.clock import Clock
 from kvstore.client import calls
 from kvstore.client.async_runtime import AsyncMutex
-from kvstore.client.calls import Call
+from kvstore.client.calls import Call, Effect
 from kvstore.client.endpoints import (
     Attempts,
     ConnectionState,
@@ -65,24 +66,42 @@ class AsyncBaseConnection(ConnectionState, ABC):
             RpcError: see `kvstore.client.errors`.
         """
         now = self.clock.monotonic
-        attempts = Attempts(call.effect, self.rotation, now=now(), timeout_s=timeout_s)
+        attempts = Attempts(
+            call.effect,
+            self.rotation_for(call.endpoint),
+            now=now(),
+            timeout_s=timeout_s,
+            needs_leader=call.needs_leader,
+        )
         while True:
             try:
                 return await self._attempt(call, attempts)
             except AttemptFailed as failure:
-                await self.pause(attempts.failed(failure.code, failure.text, now=now()))
+                attempts.may_be_applied |= (
+                    failure.was_sent_elsewhere and call.effect is not Effect.ONCE
+                )
+                limit_s = self.timeout_after(failure.text, timeout_s)
+                pause_s = attempts.failed(failure.code, failure.text, now=now(), timeout_s=limit_s)
+            await self.pause(pause_s)
 
     async def _attempt(self, call: Call[Reply, Result], attempts: Attempts) -> Reply:
         if attempts.needs_token:
             attempts.needs_token = False
             self.forget_token(attempts.metadata)
-        attempts.metadata = await self.metadata(attempts.endpoint, attempts.extra_metadata)
+        remaining_s = attempts.remaining_s(self.clock.monotonic())
+        attempts.metadata = await self.metadata(
+            attempts.endpoint, attempts.extra_metadata, timeout_s=remaining_s
+        )
         remaining_s = attempts.remaining_s(self.clock.monotonic())
         metadata = attempts.metadata + attempts.extra_metadata
         return await self.send(call, attempts.endpoint, remaining_s, metadata)
 
-    async def metadata(self, endpoint: Endpoint, for_login: Metadata = ()) -> Metadata:
-        """Return the auth metadata, logging in first (within `timing.timeout_s`) if necessary.
+    async def metadata(
+        self, endpoint: Endpoint, for_login: Metadata = (), *, timeout_s: float = math.inf
+    ) -> Metadata:
+        """Return the auth metadata, logging in first if necessary.
+
+        That takes at most `timeout_s` seconds, and at most `timing.timeout_s`.
 
         Raises:
             AttemptFailed: the login failed or was refused.
@@ -91,13 +110,15 @@ class AsyncBaseConnection(ConnectionState, ABC):
             return self._token
         # Concurrent calls share one login, because password hashing is deliberately slow.
         began = self.clock.monotonic()
-        has_lock = await self._login_lock.acquire(self.timing.timeout_s)
-        left_s = self.timing.timeout_s - (self.clock.monotonic() - began)
+        timeout_s = min(timeout_s, self.timing.timeout_s)
+        lock = self._login_lock
+        has_lock = await lock.acquire(timeout_s)
+        left_s = timeout_s - (self.clock.monotonic() - began)
         try:
             return self._token or await self._log_in(endpoint, max(left_s, 0.001), for_login)
         finally:
             if has_lock:
-                self._login_lock.release()
+                lock.release()
 
     async def _log_in(self, endpoint: Endpoint, timeout_s: float, metadata: Metadata) -> Metadata:
         assert self._credentials is not None

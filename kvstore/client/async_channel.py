@@ -8,19 +8,11 @@ import asyncio
 from typing import cast
 
 from kvstore.base.errors import Code, ProtocolError
-from kvstore.client.direct_connection import connect_error_text, host_of, port_of
 from kvstore.client.endpoints import Endpoint, Metadata, Timing, Tls
-from kvstore.client.errors import AttemptFailed
-from kvstore.client.http2_calls import Http2Call, Http2Calls, request_fields
+from kvstore.client.errors import CLOSED, AttemptFailed, connect_failure
+from kvstore.client.http2_calls import COMMON_HEADERS, Http2Call, Http2Calls, request_fields
+from kvstore.client.liveness import Keepalive
 from kvstore.client.tls_context import tls_context
-
-_COMMON_HEADERS = (
-    (b"te", b"trailers"),
-    (b"content-type", b"application/grpc"),
-    (b":path", b"/etcdserverpb.KV/Range"),
-    (b":path", b"/etcdserverpb.KV/Txn"),
-    (b":path", b"/etcdserverpb.KV/Put"),
-)
 
 
 class AsyncChannel:
@@ -30,30 +22,11 @@ class AsyncChannel:
         self._endpoint = endpoint
         self._timing = timing
         self._tls = tls_context(tls) if endpoint.is_tls else None
-        self._is_unix = endpoint.target.startswith("unix:")
-        self._host = "localhost" if self._is_unix else host_of(endpoint).decode()
-        self._server_name = (tls.server_name or self._host) if self._tls else None
+        self._server_name = (tls.server_name or endpoint.host) if self._tls else None
+        self._is_closed = False
         self._connecting = asyncio.Lock()
         self._connections: list[_Connection] = []
         """New calls use the last connection; the others are draining after a GOAWAY."""
-
-    async def unary(
-        self, path: str, request: bytes, *, timeout_s: float, metadata: Metadata, is_stream: bool
-    ) -> bytes:
-        """Send one request and return its response (the first response, if `is_stream`).
-
-        Raises:
-            AttemptFailed: the call timed out or its status is not OK.
-        """
-        stream = await self.stream(path, timeout_s=timeout_s, metadata=metadata)
-        expiry = asyncio.get_running_loop().call_later(timeout_s, stream.expire)
-        try:
-            stream.send(request, is_last=not is_stream)
-            await stream.wait(for_end=not is_stream)
-            return stream.call.reply()
-        finally:
-            expiry.cancel()
-            stream.cancel()
 
     async def stream(
         self, path: str, *, timeout_s: float | None = None, metadata: Metadata = ()
@@ -67,10 +40,27 @@ class AsyncChannel:
         fields = request_fields(path, self._endpoint, timeout_s, metadata)
         return AsyncStream(connection, fields)
 
+    def stream_if_connected(self, path: str, metadata: Metadata) -> "AsyncStream | None":
+        """Start a call without a timeout, unless that would have to wait for a connection."""
+        connection = self._usable()
+        if connection is None:
+            return None
+        return AsyncStream(connection, request_fields(path, self._endpoint, None, metadata))
+
+    def fail_calls(self, path: str, text: str) -> None:
+        """Fail all calls of one method with UNAVAILABLE."""
+        for connection in self._connections:
+            connection.calls.fail_method(path, text)
+            connection.flush_soon()
+
     def close(self) -> None:
         """Cancel all calls and close the connections."""
+        self._is_closed = True
         for connection in self._connections:
-            connection.lose("Channel closed!", Code.CANCELLED)
+            connection.lose(CLOSED, Code.CANCELLED)
+
+    def abandon(self) -> None:
+        """In a forked child, do nothing: the connections belong to the parent's event loop."""
 
     def _usable(self) -> "_Connection | None":
         if self._connections and not self._connections[-1].calls.is_closing:
@@ -86,25 +76,25 @@ class AsyncChannel:
                     connection = await self._connect()
                     kept = [one for one in self._connections if not one.is_lost]
                     self._connections = [*kept, connection]
+                    if self._is_closed:
+                        self.close()
                 return connection
-        except (OSError, ProtocolError) as error:
-            text = connect_error_text(self._endpoint, error)
-            raise AttemptFailed(Code.UNAVAILABLE, text) from error
+        except (OSError, UnicodeError, ProtocolError) as error:
+            raise connect_failure(self._endpoint.target, error) from error
 
     async def _connect(self) -> "_Connection":
         """Connect, and wait for the server's SETTINGS frame."""
         loop = asyncio.get_running_loop()
         connection = _Connection(self._timing)
-        if self._is_unix:
-            path = self._endpoint.target.removeprefix("unix:")
+        if (path := self._endpoint.path) is not None:
             await loop.create_unix_connection(
                 lambda: connection, path, ssl=self._tls, server_hostname=self._server_name
             )
         else:
             await loop.create_connection(
                 lambda: connection,
-                self._host,
-                port_of(self._endpoint),
+                self._endpoint.host,
+                self._endpoint.port,
                 ssl=self._tls,
                 server_hostname=self._server_name,
             )
@@ -124,7 +114,13 @@ class AsyncStream:
     def __init__(self, connection: "_Connection", fields: tuple[tuple[bytes, bytes], ...]) -> None:
         self._connection = connection
         self._changed: asyncio.Future[None] | None = None
+        self._is_expired = False
         self.call: Http2Call = connection.calls.call(fields, self._wake)
+
+    @property
+    def silent_s(self) -> float:
+        """The time since the server last sent anything on this call's connection."""
+        return asyncio.get_running_loop().time() - self._connection.keepalive.received_at
 
     def send(self, message: bytes, *, is_last: bool = False) -> None:
         """Queue a message. It is written in this loop iteration if flow control allows."""
@@ -145,24 +141,36 @@ class AsyncStream:
         self._connection.flush_soon()
         return message
 
-    async def wait(self, *, for_end: bool) -> None:
-        """Wait until the call ends or, unless `for_end`, until a message is available."""
-        while self.call.end is None and (for_end or not self.call.messages):
-            self._changed = asyncio.get_running_loop().create_future()
-            await self._changed
-
-    def expire(self) -> None:
-        """Fail the call with DEADLINE_EXCEEDED."""
-        self._end(Code.DEADLINE_EXCEEDED, "Deadline Exceeded")
+    async def wait(self, *, for_end: bool, timeout_s: float | None = None) -> bool:
+        """Wait until the call ends or, unless `for_end`, has a message. False on a timeout."""
+        if self._is_ready(for_end=for_end):
+            return True
+        loop = asyncio.get_running_loop()
+        self._is_expired = False
+        timer = None if timeout_s is None else loop.call_later(timeout_s, self._expire)
+        try:
+            while not self._is_ready(for_end=for_end):
+                if self._is_expired:
+                    return False
+                self._changed = loop.create_future()
+                await self._changed
+            return True
+        finally:
+            if timer is not None:
+                timer.cancel()
 
     def cancel(self) -> None:
-        """Cancel the call if it is still in progress, and wake its readers."""
-        self._end(Code.CANCELLED, "Locally cancelled by application!")
-
-    def _end(self, code: Code, text: str) -> None:
+        """Cancel the call if it is still in progress, and wake its reader."""
         if self.call.end is None:
-            self.call.cancel(code, text)
+            self.call.cancel(Code.CANCELLED, "Locally cancelled by application!")
             self._connection.flush_soon()
+
+    def _is_ready(self, *, for_end: bool) -> bool:
+        return self.call.end is not None or (not for_end and bool(self.call.messages))
+
+    def _expire(self) -> None:
+        self._is_expired = True
+        self._wake()
 
     def _wake(self) -> None:
         if self._changed is not None and not self._changed.done():
@@ -173,24 +181,22 @@ class _Connection(asyncio.Protocol):
     """Moves bytes between a socket and an `Http2Calls` state machine."""
 
     def __init__(self, timing: Timing) -> None:
-        self.calls = Http2Calls(_COMMON_HEADERS)
+        self.calls = Http2Calls(COMMON_HEADERS)
         self._loop = asyncio.get_running_loop()
         self.has_opened: asyncio.Future[Exception | None] = self._loop.create_future()
         """Resolves to None on the server's SETTINGS frame, or to the connection error."""
         self.is_lost = False
-        self._timing = timing
+        self.keepalive = Keepalive(self.calls, timing, now=self._loop.time())
         self._transport: asyncio.Transport | None = None
         self._is_flushing = False
-        self._has_received = True
         self._watchdog: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
-        self._flush()
         self._check_keepalive()
 
     def data_received(self, data: bytes) -> None:
-        self._has_received = True
+        self.keepalive.received_at = self._loop.time()
         try:
             self.calls.receive_data(data)
         except ProtocolError as error:
@@ -232,19 +238,10 @@ class _Connection(asyncio.Protocol):
             self._transport.close()
 
     def _check_keepalive(self) -> None:
-        """Send a keepalive ping if calls are pending and the server has been silent."""
-        if not self._has_received and not self.calls.is_idle:
-            self.calls.ping()
+        try:
+            wait_s = self.keepalive.check(self._loop.time())
+        except TimeoutError as error:
+            self.lose(str(error), error=error)
+        else:
+            self._watchdog = self._loop.call_later(wait_s, self._check_keepalive)
             self._flush()
-            self._watchdog = self._loop.call_later(
-                self._timing.keepalive_timeout_s, self._on_keepalive_timeout
-            )
-            return
-        self._has_received = False
-        self._watchdog = self._loop.call_later(self._timing.keepalive_time_s, self._check_keepalive)
-
-    def _on_keepalive_timeout(self) -> None:
-        if not self._has_received:
-            self.lose("keepalive watchdog timeout")
-            return
-        self._check_keepalive()

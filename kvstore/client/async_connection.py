@@ -1,33 +1,34 @@
-"""The asyncio client's connections: one channel per endpoint."""
+"""The asyncio client's connections: one channel per endpoint, and the watch over their health."""
 
-import asyncio
+import contextlib
+import os
+import weakref
 from collections.abc import AsyncIterator, Sequence
 from typing import TypeVar
 
 from google.protobuf.message import Message
 
 from kvstore.base.clock import Clock
-from kvstore.base.errors import Code
+from kvstore.base.errors import Code, RpcError
+from kvstore.client import calls
 from kvstore.client.async_base_connection import AsyncBaseConnection
-from kvstore.client.async_channel import AsyncChannel
-from kvstore.client.calls import Call
-from kvstore.client.endpoints import (
-    Credentials,
-    Endpoint,
-    Metadata,
-    Timing,
-    Tls,
-)
-from kvstore.client.errors import AttemptFailed, error_of
+from kvstore.client.async_channel import AsyncChannel, AsyncStream
+from kvstore.client.async_runtime import AsyncBackground, AsyncMutex, AsyncSignal, monotonic
+from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD, Call, Effect
+from kvstore.client.endpoints import Credentials, Endpoint, Metadata, Timing, Tls
+from kvstore.client.errors import DEADLINE_EXCEEDED, AttemptFailed, ClientClosed, error_of
+from kvstore.client.liveness import PROBE_METHOD, Health, health_of, patience_s
 from kvstore.wire.pb import rpc_pb2
 
 SNAPSHOT_METHOD = "/etcdserverpb.Maintenance/Snapshot"
+CHECK_INTERVAL_S = 0.1
+"""How often an overdue call looks at its member's health, and at its other copies."""
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
 
 
 class AsyncConnection(AsyncBaseConnection):
-    """Sends calls over one `AsyncChannel` per endpoint. Bound to one event loop."""
+    """Sends calls over one `AsyncChannel` per endpoint. Use it from one event loop only."""
 
     def __init__(
         self,
@@ -40,6 +41,14 @@ class AsyncConnection(AsyncBaseConnection):
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
         self._channels: dict[Endpoint, AsyncChannel] = {}
+        self._probes: dict[Endpoint, tuple[AsyncStream, float]] = {}
+        """The latest probe of each endpoint, and when it was sent."""
+        self._closed = AsyncSignal()
+        self._follower: dict[None, AsyncBackground] = {}
+        """At most one entry. A dict, because `setdefault` is atomic."""
+        _CONNECTIONS.add(self)
+
+    # --- calls ---
 
     async def send(
         self,
@@ -48,19 +57,95 @@ class AsyncConnection(AsyncBaseConnection):
         timeout_s: float,
         metadata: Metadata = (),
     ) -> Reply:
-        """Send `call` to `endpoint` once.
+        """Send `call` to `endpoint`. If that stalls, send a repeatable call to the others as well.
 
         Raises:
             AttemptFailed: the status is not OK.
         """
-        reply = await self.channel(endpoint).unary(
-            call.method,
-            call.request.SerializeToString(),
-            timeout_s=timeout_s,
-            metadata=metadata,
-            is_stream=call.is_stream,
-        )
-        return call.reply_type.FromString(reply)
+        deadline = monotonic() + timeout_s
+        stream = await self._start(call, endpoint, timeout_s, metadata)
+        try:
+            wait_s = deadline - monotonic()
+            if len(self.rotation.endpoints) > 1 and not call.endpoint:
+                wait_s = min(wait_s, patience_s(self.timing))
+            if await stream.wait(for_end=not call.is_stream, timeout_s=wait_s):
+                return call.reply_type.FromString(stream.call.reply())
+            reply = await self._overdue(call, {endpoint: stream}, deadline, metadata)
+            return call.reply_type.FromString(reply)
+        finally:
+            stream.cancel()
+
+    async def _start(
+        self, call: Call[Reply, Result], endpoint: Endpoint, timeout_s: float, metadata: Metadata
+    ) -> AsyncStream:
+        channel = self.channel(endpoint)
+        stream = await channel.stream(call.method, timeout_s=timeout_s, metadata=metadata)
+        self.has_connected = True
+        stream.call.is_in_parts = call.is_in_parts
+        stream.send(call.request.SerializeToString(), is_last=not call.is_stream)
+        return stream
+
+    async def _overdue(
+        self,
+        call: Call[Reply, Result],
+        copies: dict[Endpoint, AsyncStream],
+        deadline: float,
+        metadata: Metadata,
+    ) -> bytes:
+        """Return the first response to any copy of a call, adding one whenever all have stalled.
+
+        No copy is given up, because a member that is busy with a long read also looks stalled.
+        """
+        (first,) = copies
+        was_copied = False
+        try:
+            while (left_s := deadline - monotonic()) > 0:
+                stalled = [self.is_stalled(one, needs_leader=call.needs_leader) for one in copies]
+                other = self.rotation.current
+                if all(stalled) and call.effect is not Effect.ONCE and other not in copies:
+                    try:
+                        copies[other] = await self._start(call, other, left_s, metadata)
+                        was_copied = True
+                    except AttemptFailed:
+                        self.rotation.leave(other)
+                wait_s = min(deadline - monotonic(), CHECK_INTERVAL_S)
+                for endpoint, stream in reversed([*copies.items()]):
+                    if await stream.wait(for_end=not call.is_stream, timeout_s=wait_s):
+                        try:
+                            return stream.call.reply()
+                        except AttemptFailed as failure:
+                            failure.was_sent_elsewhere = was_copied
+                            if endpoint == first or failure.code is not Code.UNAVAILABLE:
+                                raise
+                            del copies[endpoint]
+                            self.rotation.leave(endpoint)
+                    wait_s = 0.0
+            raise AttemptFailed(Code.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
+        finally:
+            for stream in copies.values():
+                stream.cancel()
+
+    def is_stalled(self, endpoint: Endpoint, *, needs_leader: bool) -> bool:
+        """Probe a member that is slow to respond, without waiting. If it is stalled, leave it."""
+        if len(self.rotation.endpoints) == 1 or self.is_closed:
+            return False
+        now, health = monotonic(), Health.PRESUMED_WELL
+        probe, sent_at = self._probes.get(endpoint, (None, 0.0))
+        if probe is None or (probe.call.end and now - sent_at > patience_s(self.timing)):
+            probe = self.channel(endpoint).stream_if_connected(PROBE_METHOD, (REQUIRE_LEADER,))
+            if probe is not None:
+                probe.send(b"", is_last=True)
+                self._probes[endpoint] = (probe, now)
+        else:
+            health = health_of(
+                probe.call.end, age_s=now - sent_at, silent_s=probe.silent_s, timing=self.timing
+            )
+        if health is Health.PRESUMED_WELL or (health is Health.LEADERLESS and not needs_leader):
+            return False
+        if self.rotation.leave(endpoint) and health is Health.SILENT:
+            # A member without a leader ends its watches by itself.
+            self.channel(endpoint).fail_calls(WATCH_METHOD, "the member does not respond")
+        return True
 
     async def snapshot(self) -> AsyncIterator[rpc_pb2.SnapshotResponse]:
         """Stream a snapshot from the current endpoint, without retries.
@@ -84,18 +169,79 @@ class AsyncConnection(AsyncBaseConnection):
         finally:
             stream.cancel()
 
-    def channel(self, endpoint: Endpoint) -> AsyncChannel:
-        """Return the channel to `endpoint`, which connects on first use."""
-        if endpoint not in self._channels:
-            self._channels[endpoint] = AsyncChannel(endpoint, self._tls, self.timing)
-        return self._channels[endpoint]
-
     async def pause(self, seconds: float) -> None:
-        """Sleep before the next attempt."""
-        await asyncio.sleep(seconds)
+        """Sleep before the next attempt, waking early if the client is closed."""
+        await self._closed.wait(seconds)
+
+    # --- the member list ---
+
+    async def sync_endpoints(self, timeout_s: float) -> None:
+        """Take the endpoints from the cluster's member list."""
+        call = calls.member_list(linearizable=True)
+        self.rotation.follow(call.decode(await self.exchange(call, timeout_s)))
+
+    async def _follow_members(self) -> None:
+        closed = self._closed
+        while not closed.is_set():
+            # After a failure, the known endpoints remain until the next round.
+            with contextlib.suppress(RpcError, ClientClosed):
+                await self.sync_endpoints(self.timing.timeout_s)
+            await closed.wait(self.timing.member_list_interval_s)
+
+    # --- the channels ---
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether `close` has been called."""
+        return self._closed.is_set()
+
+    def channel(self, endpoint: Endpoint) -> AsyncChannel:
+        """Return the channel to `endpoint`, which connects on first use.
+
+        Raises:
+            ClientClosed: the client is closed.
+        """
+        channel = self._channels.get(endpoint)
+        if channel is None and not self.is_closed:
+            channel = AsyncChannel(endpoint, self._tls, self.timing)
+            channel = self._channels.setdefault(endpoint, channel)
+            if self.timing.member_list_interval_s is not None:
+                follower = AsyncBackground(self._follow_members, name="kvstore-members")
+                if self._follower.setdefault(None, follower) is follower:
+                    follower.start()
+        if channel is None or self.is_closed:
+            raise ClientClosed
+        return channel
 
     async def close(self) -> None:
         """Close all channels, canceling the calls in progress."""
-        while self._channels:
-            _, channel = self._channels.popitem()
+        self._closed.set()
+        channels, self._channels, self._probes = self._channels, {}, {}
+        for channel in [*channels.values()]:
             channel.close()
+        if (follower := self._follower.pop(None, None)) is not None:
+            await follower.stop()
+
+    def reopen(self) -> None:
+        """Allow calls again after `close`."""
+        if self.is_closed:
+            self._closed, self._login_lock = AsyncSignal(), AsyncMutex()
+
+    def restart_in_child(self) -> None:
+        """After a fork, leave the sockets and locks to the parent, and connect anew when needed."""
+        for channel in self._channels.values():
+            channel.abandon()
+        self._channels, self._probes, self._follower = {}, {}, {}
+        if not self.is_closed:
+            self._closed, self._login_lock = AsyncSignal(), AsyncMutex()
+
+
+_CONNECTIONS: weakref.WeakSet[AsyncConnection] = weakref.WeakSet()
+
+
+def _restart_all_in_child() -> None:
+    for connection in _CONNECTIONS:
+        connection.restart_in_child()
+
+
+os.register_at_fork(after_in_child=_restart_all_in_child)

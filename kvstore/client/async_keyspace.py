@@ -1,21 +1,37 @@
 """Keys, transactions, watches and leases for the asyncio client."""
 
 import copy
-from collections.abc import Sequence
+import weakref
+from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import Self, TypeVar
 
 from google.protobuf.message import Message
 
 from kvstore.base.clock import Clock, SystemClock
-from kvstore.client import calls, values
+from kvstore.base.errors import RequestRefused, Unavailable
+from kvstore.base.key_range import KeyRange
+from kvstore.client import calls, namespacing, values
 from kvstore.client.async_connection import AsyncConnection
-from kvstore.client.async_lease import AsyncLease
+from kvstore.client.async_lease import AsyncLease, grant, revoke_or_leave
+from kvstore.client.async_runtime import finish
+from kvstore.client.async_scan import AsyncScan
 from kvstore.client.async_watch import AsyncWatch
-from kvstore.client.calls import Call, SortTarget
-from kvstore.client.endpoints import Timing, Tls, split_endpoints
-from kvstore.client.keys import Keys, Text
-from kvstore.client.operations import Comparison, Get, Operation
+from kvstore.client.calls import Call
+from kvstore.client.endpoints import DEFAULT_TIMING, Timing, Tls, split_endpoints
+from kvstore.client.keys import Keys, Text, encoded
+from kvstore.client.operations import (
+    Comparison,
+    Get,
+    LeaseId,
+    Operation,
+    Put,
+    SortTarget,
+    integer,
+    lease_id_of,
+    put_request,
+)
+from kvstore.client.paging import Pager
 from kvstore.client.watching import WatchOptions
 
 Reply = TypeVar("Reply", bound=Message)
@@ -39,7 +55,7 @@ class AsyncKeyspace:
         timing: Timing | None = None,
         clock: Clock | None = None,
     ) -> None:
-        timing = timing or Timing()
+        timing = timing or DEFAULT_TIMING
         self._connection = AsyncConnection(
             split_endpoints(endpoints),
             tls=tls,
@@ -48,9 +64,14 @@ class AsyncKeyspace:
             clock=clock or SystemClock(),
         )
         self._timeout_s = timing.timeout_s
+        self._key_prefix = b""
+        self._origin = weakref.ref(self)
+        """The client that `within` and `namespace` derived this one from, or this one."""
 
     async def __aenter__(self) -> Self:
-        """Return the client, without connecting."""
+        """Return the client, without connecting. A closed client is usable again."""
+        if self._owns_connection:
+            self._connection.reopen()
         return self
 
     async def __aexit__(
@@ -63,8 +84,33 @@ class AsyncKeyspace:
         await self.close()
 
     async def close(self) -> None:
-        """Cancel all calls and watches and close the connections. Leases are left to expire."""
-        await self._connection.close()
+        """Cancel all calls and watches and close the connections. Leases are left to expire.
+
+        On the result of `within` or `namespace` it does nothing while the original client exists.
+        """
+        if self._owns_connection:
+            await self._connection.close()
+
+    # begin asyncio only
+    async def aclose(self) -> None:
+        """The same as `close`, for `contextlib.aclosing`."""
+        await self.close()
+
+    # end asyncio only
+
+    @property
+    def _owns_connection(self) -> bool:
+        return self._origin() in {self, None}
+
+    @property
+    def endpoints(self) -> tuple[str, ...]:
+        """The endpoints that the client fails over between."""
+        return tuple(endpoint.name for endpoint in self._connection.rotation.endpoints)
+
+    @property
+    def key_prefix(self) -> bytes:
+        """The prefix of this client's namespace; empty outside of one."""
+        return self._key_prefix
 
     @property
     def clock(self) -> Clock:
@@ -82,12 +128,35 @@ class AsyncKeyspace:
         other._timeout_s = timeout_s  # noqa: SLF001  # the same class
         return other
 
+    def namespace(self, prefix: Text) -> Self:
+        """Return a client that shares these connections but sees only the keys under `prefix`.
+
+        It adds `prefix` to the keys that it sends, and removes it from those that it returns.
+        Namespaces nest. Revisions, leases, compaction and permissions remain the cluster's.
+        """
+        other = copy.copy(self)
+        other._key_prefix += encoded(prefix)  # noqa: SLF001  # the same class
+        return other
+
+    async def sync_endpoints(self) -> tuple[str, ...]:
+        """Add the voting members' client URLs to the given endpoints, and return `endpoints`.
+
+        `Timing(member_list_interval_s=...)` does this in the background.
+        """
+        await self._connection.sync_endpoints(self._timeout_s)
+        return self.endpoints
+
     async def _run(self, call: Call[Reply, Result]) -> Result:
-        return call.decode(await self._connection.exchange(call, self._timeout_s))
+        return call.decode(await self.exchange(call))
 
     async def exchange(self, call: Call[Reply, Result]) -> Reply:
         """Send a call built by `kvstore.client.calls`, and return the raw protobuf response."""
-        return await self._connection.exchange(call, self._timeout_s)
+        if not self._key_prefix:
+            return await self._connection.exchange(call, self._timeout_s)
+        call = namespacing.prefixed(call, self._key_prefix)
+        reply = await self._connection.exchange(call, self._timeout_s)
+        namespacing.remove_prefix(reply, self._key_prefix)
+        return reply
 
     # --- keys ---
 
@@ -105,7 +174,9 @@ class AsyncKeyspace:
         Raises:
             Compacted: `revision` has been compacted.
             FutureRevision: `revision` is greater than the current revision.
+            TypeError: `key` is a range.
         """
+        _require_one_key(key)
         return await self._run(calls.get(key, revision=revision, serializable=serializable))
 
     async def range(  # noqa: PLR0913  # keyword-only options
@@ -119,6 +190,10 @@ class AsyncKeyspace:
         serializable: bool = False,
         sort_by: SortTarget | None = None,
         descending: bool = False,
+        min_create_revision: int = 0,
+        max_create_revision: int = 0,
+        min_mod_revision: int = 0,
+        max_mod_revision: int = 0,
     ) -> values.RangeResult:
         """Return the keys in a range, ordered by key unless `sort_by` is given.
 
@@ -131,32 +206,89 @@ class AsyncKeyspace:
             serializable: read the member's local state, which is faster but may be stale.
             sort_by: "key", "version", "create" (revision), "mod" (revision) or "value".
             descending: reverse the order.
+            min_create_revision: omit the keys created before this revision.
+            max_create_revision: omit the keys created after this revision; 0 for none.
+            min_mod_revision: omit the keys last modified before this revision.
+            max_mod_revision: omit the keys last modified after this revision; 0 for none.
 
         Raises:
             Compacted: `revision` has been compacted.
             FutureRevision: `revision` is greater than the current revision.
         """
-        get = Get(keys, limit=limit, revision=revision, keys_only=keys_only, count_only=count_only)
-        request = calls.range_request(
-            get, serializable=serializable, sort_by=sort_by, descending=descending
+        get = Get(
+            keys,
+            limit=limit,
+            revision=revision,
+            keys_only=keys_only,
+            count_only=count_only,
+            sort_by=sort_by,
+            descending=descending,
+            min_create_revision=min_create_revision,
+            max_create_revision=max_create_revision,
+            min_mod_revision=min_mod_revision,
+            max_mod_revision=max_mod_revision,
         )
+        return await self._read(get, serializable=serializable)
+
+    async def _read(self, get: Get, *, serializable: bool = False) -> values.RangeResult:
+        request = calls.range_request(get, serializable=serializable)
         return await self._run(calls.range_call(request))
 
+    def scan(
+        self, keys: Keys, *, page_size: int = 1000, revision: int = 0, keys_only: bool = False
+    ) -> AsyncScan:
+        """Return an iterator over a range of any size, which reads it in pages at one revision.
+
+        The timeout applies to each page. If the revision is compacted before the last page, the
+        iteration raises `Compacted`.
+
+        Args:
+            keys: a range, as for `range`.
+            page_size: the maximum number of keys in a page. Pages of large values have fewer.
+            revision: the revision to read at; 0 for the latest when the iteration starts.
+            keys_only: omit the values.
+        """
+        pager = Pager(keys, page_size=page_size, revision=revision, keys_only=keys_only)
+        return AsyncScan(self._read, pager)
+
     async def put(
-        self, key: Text, value: Text, *, lease: int = 0, previous: bool = False
+        self,
+        key: Text,
+        value: Text,
+        *,
+        lease: LeaseId = 0,
+        ttl: int | None = None,
+        previous: bool = False,
     ) -> values.PutResult:
         """Create or overwrite a key. The result's `header.revision` is the revision of the write.
 
         Args:
             key: the key to write; must not be empty.
             value: the new value.
-            lease: the ID of the lease to attach the key to. 0 detaches it from its current lease.
+            lease: the lease to attach the key to, or its ID. 0 detaches it from its current lease.
+            ttl: delete the key after this many seconds, by attaching it to a new lease. The server
+                may raise it to its minimum.
             previous: return the overwritten key-value pair in the result's `previous`.
 
         Raises:
             LeaseNotFound: `lease` does not exist or has expired.
+            ValueError: both `lease` and `ttl` are given, or `ttl` is not positive.
         """
-        return await self._run(calls.put(key, value, lease=lease, previous=previous))
+        request = put_request(Put(key, value, lease=lease, previous=previous))
+        if ttl is None:
+            return await self._run(calls.put_call(request))
+        if request.lease:
+            raise ValueError("put takes either lease or ttl, not both")
+        if integer(ttl, "ttl") < 1:
+            raise ValueError(f"ttl must be at least 1 second, not {ttl}; None keeps the key")
+        connection = self._connection
+        request.lease = (await grant(connection, ttl, 0, self._timeout_s)).lease_id
+        try:
+            return await self._run(calls.put_call(request))
+        except (RequestRefused, Unavailable):
+            # After any other failure the key may have been written, and revoking would delete it.
+            await finish(lambda: revoke_or_leave(connection, request.lease, self._timeout_s))
+            raise
 
     async def delete(self, keys: Keys, *, previous: bool = False) -> values.DeleteResult:
         """Delete keys atomically. The result's `deleted` is their number, which may be 0.
@@ -172,6 +304,8 @@ class AsyncKeyspace:
         compare: Sequence[Comparison] = (),
         success: Sequence[Operation] = (),
         failure: Sequence[Operation] = (),
+        *,
+        idempotent: bool = False,
     ) -> values.TxnResult:
         """Run a transaction atomically. All of its writes get the same revision.
 
@@ -179,15 +313,18 @@ class AsyncKeyspace:
             compare: conditions such as `Version("k") == 0` or `Value("k") != "v"`.
             success: the `Put`, `Get`, `Delete` and `Txn` operations to run if all conditions hold.
             failure: the operations to run otherwise.
+            idempotent: running it twice does no harm, so retry it after an unknown outcome. The
+                result, or the refusal, is then that of the last run.
 
         Returns:
-            Which branch ran (`succeeded`), and one result per operation of that branch.
+            One result per operation of the branch that ran. It is true if `success` ran.
 
         Raises:
             RequestRefused: a branch writes a key twice or has too many operations, or an operation
                 fails as the method of the same name would. Nothing is written.
         """
-        return await self._run(calls.txn(compare, success, failure))
+        call = calls.txn(compare, success, failure)
+        return await self._run(calls.idempotent(call) if idempotent else call)
 
     async def compact(self, revision: int, *, physical: bool = False) -> values.Header:
         """Discard the history before a revision, and return the response header.
@@ -211,6 +348,7 @@ class AsyncKeyspace:
         progress_notify: bool = False,
         no_puts: bool = False,
         no_deletes: bool = False,
+        timeout: float | None = None,
     ) -> AsyncWatch:
         """Return a watch. Enter it as a context manager, then iterate over its events.
 
@@ -224,24 +362,38 @@ class AsyncKeyspace:
             progress_notify: have the server send periodic empty batches (see `batches`).
             no_puts: filter out put events.
             no_deletes: filter out delete events.
+            timeout: an iteration raises `TimeoutError` after waiting this many seconds for an item.
         """
         options = WatchOptions(
-            start_revision=start_revision,
+            start_revision=integer(start_revision, "start_revision"),
             previous=previous,
             progress_notify=progress_notify,
             no_puts=no_puts,
             no_deletes=no_deletes,
+            timeout_s=timeout,
+            key_prefix=self._key_prefix,
         )
         return AsyncWatch(self._connection, keys, options, open_timeout_s=self._timeout_s)
 
     # --- leases ---
 
-    def lease(self, ttl_s: int, *, lease_id: int = 0) -> AsyncLease:
+    def lease(
+        self, ttl_s: int, *, lease_id: int = 0, on_lost: Callable[[], object] | None = None
+    ) -> AsyncLease:
         """Return a context manager that grants a lease, keeps it alive, and revokes it on exit.
 
-        The arguments, and the errors raised on entry, are those of `grant`.
+        `on_lost` is passed to `AsyncLease.on_lost`. The other arguments, and the errors raised on
+        entry, are those of `grant`.
         """
-        return AsyncLease(self._connection, ttl_s, lease_id=lease_id, timeout_s=self._timeout_s)
+        lease = AsyncLease(
+            self._connection,
+            integer(ttl_s, "a TTL in seconds"),
+            lease_id=lease_id_of(lease_id),
+            timeout_s=self._timeout_s,
+        )
+        if on_lost is not None:
+            lease.on_lost(on_lost)
+        return lease
 
     async def grant(self, ttl_s: int, *, lease_id: int = 0) -> values.GrantedLease:
         """Create a lease and return its ID and TTL. The caller has to keep it alive.
@@ -255,7 +407,7 @@ class AsyncKeyspace:
         """
         return await self._run(calls.grant(ttl_s, lease_id=lease_id))
 
-    async def revoke(self, lease_id: int) -> values.Header:
+    async def revoke(self, lease_id: LeaseId) -> values.Header:
         """Revoke a lease, delete the keys attached to it, and return the response header.
 
         Raises:
@@ -263,11 +415,11 @@ class AsyncKeyspace:
         """
         return await self._run(calls.revoke(lease_id))
 
-    async def keep_alive_once(self, lease_id: int) -> int:
+    async def keep_alive_once(self, lease_id: LeaseId) -> int:
         """Renew a lease once. Return its new TTL in seconds, or 0 if it does not exist."""
         return await self._run(calls.keep_alive(lease_id))
 
-    async def time_to_live(self, lease_id: int, *, keys: bool = False) -> values.LeaseState:
+    async def time_to_live(self, lease_id: LeaseId, *, keys: bool = False) -> values.LeaseState:
         """Return a lease's granted and remaining TTL; `ttl_s` is -1 if it does not exist.
 
         Args:
@@ -279,3 +431,8 @@ class AsyncKeyspace:
     async def leases(self) -> tuple[int, ...]:
         """Return the IDs of all leases."""
         return await self._run(calls.leases())
+
+
+def _require_one_key(key: Keys) -> None:
+    if isinstance(key, KeyRange) and not key.is_single:
+        raise TypeError("get reads one key: use range() or scan() for a prefix or another range")

@@ -1,42 +1,55 @@
-"""A lease that is kept alive by an asyncio task."""
+"""A lease that the asyncio client keeps alive in the background."""
 
-import asyncio
 import contextlib
+import os
 from types import TracebackType
 from typing import Self
 
-from kvstore.base.errors import LeaseNotFound, OutcomeUnknown, RpcError, Unavailable
+from kvstore.base.errors import LeaseExists, LeaseNotFound, OutcomeUnknown, RpcError, Unavailable
 from kvstore.client import calls
 from kvstore.client.async_connection import AsyncConnection
-from kvstore.client.leasing import BaseLease, Renewal
+from kvstore.client.async_runtime import AsyncBackground, AsyncSignal, finish, monotonic
+from kvstore.client.errors import ClientClosed
+from kvstore.client.leasing import LOST_EARLY_S, BaseLease, Renewal, new_lease_id
+from kvstore.client.values import GrantedLease
 
 
 class AsyncLease(BaseLease):
     """A lease that is kept alive for the duration of an `async with` block.
 
-    It expires if the cluster is unreachable for longer than its TTL. Expiry does not interrupt the
-    block: use `is_lost`, `remaining_s` or `check` before relying on the lease.
+    It expires if the cluster is unreachable for longer than its TTL. That does not interrupt the
+    block: register `on_lost`, or use `wait_lost`, `is_lost` or `check`.
     """
 
     def __init__(
         self, connection: AsyncConnection, ttl_s: int, *, lease_id: int, timeout_s: float
     ) -> None:
-        super().__init__(lease_id, Renewal(ttl_s, granted_at=0.0), connection.clock)
+        super().__init__(lease_id, connection.clock)
         self._connection = connection
         self._ttl_s = ttl_s
         self._timeout_s = timeout_s
-        self._group = asyncio.TaskGroup()
-        self._keeper: asyncio.Task[None] | None = None
+        self._has_ended = AsyncSignal()
+        self._keeper: AsyncBackground | None = None
+        self._owner = 0
+        """The process that is inside the block; 0 outside of it."""
 
     async def __aenter__(self) -> Self:
-        """Grant the lease and start renewing it."""
-        call = calls.grant(self._ttl_s, lease_id=self.lease_id)
-        granted_at = self._connection.clock.monotonic()
-        granted = call.decode(await self._connection.exchange(call, self._timeout_s))
-        self.lease_id = granted.lease_id
+        """Grant the lease and start renewing it.
+
+        Raises:
+            RuntimeError: the lease has already been entered.
+        """
+        if self._keeper is not None:
+            raise RuntimeError("a lease can be entered only once: call client.lease() again")
+        granted_at = self._clock.monotonic()
+        granted = await grant(self._connection, self._ttl_s, self._lease_id, self._timeout_s)
+        self._lease_id = granted.lease_id
         self._renewal = Renewal(granted.ttl_s, granted_at=granted_at)
-        await self._group.__aenter__()
-        self._keeper = self._group.create_task(self._keep_alive())
+        self._owner = os.getpid()
+        if self._renewal.wait_s(self._clock.monotonic()) == 0.0:
+            await self._renew_after_slow_grant()
+        self._keeper = AsyncBackground(self._keep_alive, name="kvstore-lease")
+        self._keeper.start()
         return self
 
     async def __aexit__(
@@ -45,24 +58,100 @@ class AsyncLease(BaseLease):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Revoke the lease, deleting its keys. If that fails, the lease is left to expire."""
-        assert self._keeper is not None, "exited without being entered"
-        self._keeper.cancel()
-        # Keep the block's exception out of the group, which would wrap it in an ExceptionGroup.
-        await self._group.__aexit__(None, None, None)
-        with contextlib.suppress(LeaseNotFound, Unavailable, OutcomeUnknown):
-            await self._connection.exchange(calls.revoke(self.lease_id), self._timeout_s)
+        """Revoke the lease, deleting its keys. If that fails, the lease is left to expire.
+
+        In a forked child it does nothing, because the lease is still the parent's.
+        """
+        if self._owner == os.getpid():
+            self._owner = 0
+            await finish(self._release)
+
+    async def wait_lost(self, timeout_s: float | None = None) -> bool:
+        """Wait until the lease is lost or its block has ended. Return False on a timeout."""
+        deadline = monotonic() + (float("inf") if timeout_s is None else timeout_s)
+        while not self.is_lost and (left_s := deadline - monotonic()) > 0:
+            # A forked child has nothing that would set the signal.
+            await self._has_ended.wait(min(left_s, self.remaining_s))
+        return self.is_lost
+
+    async def _renew_after_slow_grant(self) -> None:
+        """Count the TTL anew, or a grant that waited out an election would start out as lost."""
+        call = calls.keep_alive(self.lease_id)
+        sent_at = self._clock.monotonic()
+        try:
+            ttl_s = call.decode(await self._connection.exchange(call, self._timeout_s))
+        except RpcError:
+            return  # the first estimate still holds, and the renewals will try again
+        except BaseException:
+            await finish(self._release)
+            raise
+        self._renewal = Renewal(ttl_s, granted_at=sent_at)
+
+    async def _release(self) -> None:
+        if self._keeper is not None:
+            self._keeper.cancel()
+        self._renewal.is_lost = True
+        self._has_ended.set()
+        await revoke_or_leave(self._connection, self.lease_id, self._timeout_s)
+        if self._keeper is not None:
+            await self._keeper.stop()
 
     async def _keep_alive(self) -> None:
+        assert self._keeper is not None
+        stopping, renewal, now = self._keeper.stopping, self._renewal, self._clock.monotonic
+        try:
+            # No wait outlasts the lease, so a loss is announced in time even if a renewal hangs.
+            while (left_s := self.remaining_s - LOST_EARLY_S) > 0:
+                if (wait_s := renewal.wait_s(now())) == 0.0:
+                    await self._renew(min(left_s, renewal.attempt_timeout_s, self._timeout_s))
+                elif await stopping.wait(min(wait_s, left_s)):
+                    return
+        except ClientClosed:
+            pass  # it cannot be renewed any more
+        finally:
+            renewal.is_lost = True
+            self._has_ended.set()
+            if not stopping.is_set():
+                self._announce_loss()
+
+    async def _renew(self, timeout_s: float) -> None:
         call = calls.keep_alive(self.lease_id)
-        now = self._connection.clock.monotonic
-        renewal = self._renewal
-        while not renewal.is_lost:
-            await asyncio.sleep(renewal.wait_s(now()))
-            sent_at = now()
-            try:
-                reply = await self._connection.exchange(call, renewal.attempt_timeout_s)
-            except RpcError:
-                renewal.failed(now())
-            else:
-                renewal.renewed(call.decode(reply), sent_at=sent_at)
+        sent_at = self._clock.monotonic()
+        try:
+            reply = await self._connection.exchange(call, timeout_s)
+        except RpcError:
+            self._renewal.failed(sent_at)
+        else:
+            if not self.is_lost:  # a loss that the holder may have seen is final
+                self._renewal.renewed(call.decode(reply), sent_at=sent_at)
+
+
+async def grant(
+    connection: AsyncConnection, ttl_s: int, lease_id: int, timeout_s: float
+) -> GrantedLease:
+    """Grant a lease. If `lease_id` is 0, resolve an unknown outcome and undo a canceled grant.
+
+    Both are possible because the ID is then chosen here, so a lease that has it is ours.
+    """
+    if lease_id:
+        call = calls.grant(ttl_s, lease_id=lease_id)
+        return call.decode(await connection.exchange(call, timeout_s))
+    lease_id = new_lease_id()
+    call = calls.idempotent(calls.grant(ttl_s, lease_id=lease_id))
+    try:
+        with contextlib.suppress(LeaseExists):  # from a retry
+            return call.decode(await connection.exchange(call, timeout_s))
+        renewal = calls.keep_alive(lease_id)
+        return GrantedLease(lease_id, renewal.decode(await connection.exchange(renewal, timeout_s)))
+    except Exception:
+        raise  # refused, or the cluster is down: a lease that has no keys just expires
+    except BaseException:
+        short_s = min(timeout_s, connection.timing.connect_timeout_s)
+        await finish(lambda: revoke_or_leave(connection, lease_id, short_s))
+        raise
+
+
+async def revoke_or_leave(connection: AsyncConnection, lease_id: int, timeout_s: float) -> None:
+    """Revoke a lease, with retries. If the cluster is unreachable, leave it to expire."""
+    with contextlib.suppress(LeaseNotFound, Unavailable, OutcomeUnknown, ClientClosed):
+        await connection.exchange(calls.idempotent(calls.revoke(lease_id)), timeout_s)

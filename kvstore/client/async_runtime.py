@@ -87,15 +87,20 @@ class AsyncBackground:
         """Start the task."""
         self._task = asyncio.get_running_loop().create_task(self._run(), name=self._name)
 
+    def cancel(self) -> None:
+        """Set `stopping` and cancel the task, without waiting for it."""
+        self.stopping.set()
+        if self._task is not None and self._task is not asyncio.current_task(self._task.get_loop()):
+            self._task.cancel()
+
     async def stop(self) -> None:
         """Set `stopping`, cancel the task and wait for it. The task itself only sets `stopping`.
 
         Raises:
             Exception: `failure`.
         """
-        self.stopping.set()
+        self.cancel()
         if self._task is not None and self._task is not asyncio.current_task():
-            self._task.cancel()
             await asyncio.wait([self._task])
         if self.failure is not None:
             raise self.failure
@@ -105,6 +110,33 @@ class AsyncBackground:
             await self._function()
         except Exception as error:  # raised by `stop`
             self.failure = error
+
+
+class AsyncHome:
+    """The event loop that an object lives in, for its few methods that any thread may call."""
+
+    def __init__(self) -> None:
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def settle(self) -> None:
+        """Make the running loop the home."""
+        self._loop = asyncio.get_running_loop()
+
+    def call(self, function: Callable[[], None]) -> None:
+        """Call `function` in the home loop: at once, if that is the caller's."""
+        try:
+            running = asyncio.get_running_loop()
+        except RuntimeError:
+            running = None
+        if self._loop is None or self._loop is running:
+            function()
+        elif not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(function)
+
+
+def monotonic() -> float:
+    """Return the time by the clock that measures timeouts: the event loop's."""
+    return asyncio.get_running_loop().time()
 
 
 async def sleep(seconds: float) -> None:

@@ -4,9 +4,10 @@ Both clients send these, so neither builds requests or decodes responses itself.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
-from typing import Generic, Literal, TypeVar
+from functools import partial
+from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
@@ -16,11 +17,15 @@ from kvstore.client.operations import (
     Comparison,
     Delete,
     Get,
+    LeaseId,
     Operation,
     Put,
+    SortTarget,
     Txn,
     delete_request,
     get_request,
+    integer,
+    lease_id_of,
     put_request,
     txn_request,
 )
@@ -28,16 +33,30 @@ from kvstore.wire.pb import rpc_pb2
 
 Reply = TypeVar("Reply", bound=Message)
 Result_co = TypeVar("Result_co", covariant=True)
-SortTarget = Literal["key", "version", "create", "mod", "value"]
+
+WATCH_METHOD = "/etcdserverpb.Watch/Watch"
+REQUIRE_LEADER = ("hasleader", "true")
+"""Metadata that makes a member without a leader reject a call, or end a stream, at once."""
+_NEED_LEADER = (
+    "/etcdserverpb.KV/",
+    "/etcdserverpb.Auth/",
+    "/etcdserverpb.Lease/LeaseGrant",
+    "/etcdserverpb.Lease/LeaseRevoke",
+    "/etcdserverpb.Lease/LeaseKeepAlive",
+    "/etcdserverpb.Lease/LeaseTimeToLive",
+    "/etcdserverpb.Cluster/",
+)
 
 
 class Effect(Enum):
     """Whether a call is safe to retry."""
 
     NONE = 1
-    """A read or an idempotent write: retried when an endpoint fails."""
+    """A read or a lease renewal: retried when an endpoint fails."""
     ONCE = 2
     """A non-idempotent write: never retried once sent, because it may have been applied."""
+    IDEMPOTENT = 3
+    """A write that is retried like a read. If it never gets a response, its outcome is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +71,32 @@ class Call(Generic[Reply, Result_co]):
     """The method is a bidirectional stream, used for one request and one response."""
     is_in_parts: bool = False
     """The response is streamed as several messages that have to be merged."""
+    endpoint: str = ""
+    """Send the call to this endpoint only, instead of failing over between the client's."""
+
+    @property
+    def needs_leader(self) -> bool:
+        """Whether a member that has no leader is unable to serve the call."""
+        return self.method.startswith(_NEED_LEADER) and not _is_local(self.request)
+
+
+def _is_local(request: Message) -> bool:
+    """Whether `request` asks for a member's local state."""
+    match request:
+        case rpc_pb2.RangeRequest():
+            return request.serializable
+        case rpc_pb2.MemberListRequest():
+            return not request.linearizable
+        case rpc_pb2.TxnRequest():
+            operations = (*request.success, *request.failure)
+            return all(operation.request_range.serializable for operation in operations)
+        case _:
+            return False
+
+
+def idempotent(call: Call[Reply, Result_co]) -> Call[Reply, Result_co]:
+    """Return `call` marked as safe to send again, even if it has been applied."""
+    return replace(call, effect=Effect.IDEMPOTENT) if call.effect is Effect.ONCE else call
 
 
 def get(
@@ -63,7 +108,8 @@ def get(
 
 
 def range_call(request: rpc_pb2.RangeRequest) -> Call[rpc_pb2.RangeResponse, values.RangeResult]:
-    return Call("/etcdserverpb.KV/Range", request, rpc_pb2.RangeResponse, decoding.range_result)
+    decode = partial(decoding.range_result, is_count_only=request.count_only)
+    return Call("/etcdserverpb.KV/Range", request, rpc_pb2.RangeResponse, decode)
 
 
 def range_stream(
@@ -73,7 +119,7 @@ def range_stream(
         "/etcdserverpb.KV/RangeStream",
         request,
         rpc_pb2.RangeStreamResponse,
-        lambda reply: decoding.range_result(reply.range_response),
+        lambda reply: decoding.range_result(reply.range_response, is_count_only=request.count_only),
         is_in_parts=True,
     )
 
@@ -85,18 +131,15 @@ def range_request(
     sort_by: SortTarget | None = None,
     descending: bool = False,
 ) -> rpc_pb2.RangeRequest:
+    if sort_by is not None or descending:
+        get = replace(get, sort_by=sort_by, descending=descending)
     request = get_request(get)
     request.serializable = serializable
-    if sort_by is not None:
-        request.sort_target = rpc_pb2.RangeRequest.SortTarget.Value(sort_by.upper())
-    if sort_by is not None or descending:
-        kind = rpc_pb2.RangeRequest
-        request.sort_order = kind.DESCEND if descending else kind.ASCEND
     return request
 
 
 def put(
-    key: Text, value: Text, *, lease: int, previous: bool
+    key: Text, value: Text, *, lease: LeaseId, previous: bool
 ) -> Call[rpc_pb2.PutResponse, values.PutResult]:
     return put_call(put_request(Put(key, value, lease=lease, previous=previous)))
 
@@ -131,7 +174,8 @@ def txn(
 
 def txn_call(request: rpc_pb2.TxnRequest) -> Call[rpc_pb2.TxnResponse, values.TxnResult]:
     effect = Effect.NONE if _only_reads(request) else Effect.ONCE
-    return Call("/etcdserverpb.KV/Txn", request, rpc_pb2.TxnResponse, decoding.txn_result, effect)
+    decode = partial(decoding.txn_result, request=request)
+    return Call("/etcdserverpb.KV/Txn", request, rpc_pb2.TxnResponse, decode, effect)
 
 
 def _only_reads(request: rpc_pb2.TxnRequest) -> bool:
@@ -147,7 +191,7 @@ def _only_reads(request: rpc_pb2.TxnRequest) -> bool:
 def compact(revision: int, *, physical: bool) -> Call[rpc_pb2.CompactionResponse, values.Header]:
     return Call(
         "/etcdserverpb.KV/Compact",
-        rpc_pb2.CompactionRequest(revision=revision, physical=physical),
+        rpc_pb2.CompactionRequest(revision=integer(revision, "revision"), physical=physical),
         rpc_pb2.CompactionResponse,
         decoding.compaction,
         Effect.ONCE,
@@ -157,27 +201,27 @@ def compact(revision: int, *, physical: bool) -> Call[rpc_pb2.CompactionResponse
 def grant(ttl_s: int, *, lease_id: int) -> Call[rpc_pb2.LeaseGrantResponse, values.GrantedLease]:
     return Call(
         "/etcdserverpb.Lease/LeaseGrant",
-        rpc_pb2.LeaseGrantRequest(TTL=ttl_s, ID=lease_id),
+        rpc_pb2.LeaseGrantRequest(TTL=integer(ttl_s, "a TTL in seconds"), ID=lease_id_of(lease_id)),
         rpc_pb2.LeaseGrantResponse,
         decoding.granted_lease,
         Effect.ONCE,
     )
 
 
-def revoke(lease_id: int) -> Call[rpc_pb2.LeaseRevokeResponse, values.Header]:
+def revoke(lease_id: LeaseId) -> Call[rpc_pb2.LeaseRevokeResponse, values.Header]:
     return Call(
         "/etcdserverpb.Lease/LeaseRevoke",
-        rpc_pb2.LeaseRevokeRequest(ID=lease_id),
+        rpc_pb2.LeaseRevokeRequest(ID=lease_id_of(lease_id)),
         rpc_pb2.LeaseRevokeResponse,
         decoding.revocation,
         Effect.ONCE,
     )
 
 
-def keep_alive(lease_id: int) -> Call[rpc_pb2.LeaseKeepAliveResponse, int]:
+def keep_alive(lease_id: LeaseId) -> Call[rpc_pb2.LeaseKeepAliveResponse, int]:
     return Call(
         "/etcdserverpb.Lease/LeaseKeepAlive",
-        rpc_pb2.LeaseKeepAliveRequest(ID=lease_id),
+        rpc_pb2.LeaseKeepAliveRequest(ID=lease_id_of(lease_id)),
         rpc_pb2.LeaseKeepAliveResponse,
         decoding.remaining_ttl,
         is_stream=True,
@@ -185,11 +229,11 @@ def keep_alive(lease_id: int) -> Call[rpc_pb2.LeaseKeepAliveResponse, int]:
 
 
 def time_to_live(
-    lease_id: int, *, keys: bool
+    lease_id: LeaseId, *, keys: bool
 ) -> Call[rpc_pb2.LeaseTimeToLiveResponse, values.LeaseState]:
     return Call(
         "/etcdserverpb.Lease/LeaseTimeToLive",
-        rpc_pb2.LeaseTimeToLiveRequest(ID=lease_id, keys=keys),
+        rpc_pb2.LeaseTimeToLiveRequest(ID=lease_id_of(lease_id), keys=keys),
         rpc_pb2.LeaseTimeToLiveResponse,
         decoding.lease_state,
     )

@@ -1,9 +1,12 @@
 """Converts protobuf responses to the dataclasses in `values`."""
 
 from collections.abc import Iterable
+from itertools import chain, repeat
 
 from kvstore.client import values
 from kvstore.wire.pb import kv_pb2, rpc_pb2
+
+_UNKNOWN_OPERATION = rpc_pb2.RequestOp()
 
 
 def header(message: rpc_pb2.ResponseHeader) -> values.Header:
@@ -29,12 +32,15 @@ def event(message: kv_pb2.Event) -> values.Event:
     )
 
 
-def range_result(message: rpc_pb2.RangeResponse) -> values.RangeResult:
+def range_result(
+    message: rpc_pb2.RangeResponse, *, is_count_only: bool = False
+) -> values.RangeResult:
     return values.RangeResult(
         header(message.header),
         tuple(map(key_value, message.kvs)),
         message.more,
         message.count,
+        is_count_only,
     )
 
 
@@ -55,22 +61,29 @@ def delete_result(message: rpc_pb2.DeleteRangeResponse) -> values.DeleteResult:
     )
 
 
-def txn_result(message: rpc_pb2.TxnResponse) -> values.TxnResult:
-    return values.TxnResult(
-        header(message.header), message.succeeded, tuple(map(_operation_result, message.responses))
-    )
+def txn_result(
+    message: rpc_pb2.TxnResponse, request: rpc_pb2.TxnRequest | None = None
+) -> values.TxnResult:
+    request = request or rpc_pb2.TxnRequest()
+    branch = request.success if message.succeeded else request.failure
+    results = map(_operation_result, message.responses, chain(branch, repeat(_UNKNOWN_OPERATION)))
+    return values.TxnResult(header(message.header), message.succeeded, tuple(results))
 
 
-def _operation_result(message: rpc_pb2.ResponseOp) -> values.OperationResult:
+def _operation_result(
+    message: rpc_pb2.ResponseOp, request: rpc_pb2.RequestOp
+) -> values.OperationResult:
     match message.WhichOneof("response"):
         case "response_range":
-            return range_result(message.response_range)
+            return range_result(
+                message.response_range, is_count_only=request.request_range.count_only
+            )
         case "response_put":
             return put_result(message.response_put)
         case "response_delete_range":
             return delete_result(message.response_delete_range)
         case _:
-            return txn_result(message.response_txn)
+            return txn_result(message.response_txn, request.request_txn)
 
 
 def compaction(message: rpc_pb2.CompactionResponse) -> values.Header:

@@ -2,10 +2,12 @@
 
 All calls of a client share a `Rotation`, which sticks to one endpoint until it fails. `Attempts`
 holds the retry state of one call. The retry policy is a stricter version of that of etcd's Go
-client: a write is retried only if it was never sent, or was rejected before execution (a stale
-token).
+client: a write is retried only if it was never sent, was rejected before execution (a stale token,
+no leader), or is declared idempotent.
 """
 
+import contextlib
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,21 +15,34 @@ from typing import Self
 
 from kvstore.base import errors
 from kvstore.base.clock import Clock
-from kvstore.base.errors import Code
-from kvstore.client.calls import Effect
+from kvstore.base.errors import Code, RequestRefused
+from kvstore.client.calls import REQUIRE_LEADER, Effect
 from kvstore.client.errors import (
-    Failed,
+    DEADLINE_EXCEEDED,
+    WriteOutcomeUnknown,
+    could_not_connect,
     error_of,
+    has_no_leader,
     server_is_distrusted,
     token_is_stale,
     was_never_sent,
 )
+from kvstore.client.values import ClusterMember
 
 Metadata = tuple[tuple[str, str | bytes], ...]
 """gRPC metadata (request headers)."""
 Credentials = tuple[str, str] | str | None
 """A user name and password, a fixed token, or None."""
+DEFAULT_PORT = 2379
+_HTTPS_PORT = 443
+_PORT_MAX = 65_535
+_ADDRESS = re.compile(r"(\[[^][/\s]+\]|[^][:/@\s]*)(?::([0-9]{1,5}))?")
+_WILDCARD_HOSTS = frozenset(("0.0.0.0", "::"))  # noqa: S104  # never dialed
+_INTERRUPTIONS = frozenset(("raft proposal dropped", "context deadline exceeded"))
+"""What etcd reports with the code UNKNOWN if its leader changes or does not respond."""
 PAUSE_S_MIN = 0.025
+_ELECTION_PAUSE_S_MAX = 0.1
+"""Members that have no leader are asked this often, so that a call ends soon after an election."""
 PAUSE_S_MAX = 1.0
 TOKEN_RENEWALS_MAX = 8
 """Limits a stream's consecutive logins. A change of users or roles can invalidate a new token."""
@@ -40,7 +55,7 @@ class Tls:
     """TLS settings. Certificates and keys are PEM; `certificate` and `key` enable mTLS."""
 
     ca: bytes | None = None
-    """The CA bundle. None selects the system's CAs, or grpcio's bundled ones for `Client`."""
+    """The CA bundle. None selects the system's CAs."""
     certificate: bytes | None = None
     key: bytes | None = None
     server_name: str | None = None
@@ -79,11 +94,24 @@ class Timing:
     timeout_s: float = 10.0
     """The timeout of one call, including its retries."""
     connect_timeout_s: float = 2.0
-    """The timeout of one connection attempt, after which the next endpoint is tried."""
+    """How long a member may take to accept a connection, or to show that it is alive."""
     keepalive_time_s: float = 10.0
     """Idle time before a connection with open calls is pinged. etcd requires at least 5 s."""
     keepalive_timeout_s: float = 5.0
     """How long to wait for a ping to be acknowledged before dropping the connection."""
+    first_connect_timeout_s: float | None = None
+    """Give up this early if no endpoint has ever been reached. None waits for `timeout_s`."""
+    member_list_interval_s: float | None = None
+    """Take the endpoints from the cluster's member list this often. None keeps the given ones."""
+
+    def __post_init__(self) -> None:
+        """Reject an interval that would flood the cluster with requests."""
+        if self.member_list_interval_s is not None and not self.member_list_interval_s > 0:
+            raise ValueError("member_list_interval_s must be positive, or None to turn it off")
+
+
+DEFAULT_TIMING = Timing(first_connect_timeout_s=3.0)
+"""For a caller who chose no timeout. If nothing listens, the address is probably wrong."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,29 +124,52 @@ class Endpoint:
 
     @classmethod
     def parse(cls, text: str, *, tls: bool) -> Self:
-        """Parse `host:port`, or a URL with the scheme http, https, unix or unixs.
+        """Parse `host`, `host:port`, or a URL with the scheme http, https, unix or unixs.
 
-        Without a scheme, `tls` decides whether the endpoint uses TLS.
+        Without a scheme, `tls` decides whether the endpoint uses TLS. The default port is 2379,
+        except in an https URL, where it is 443.
 
         Raises:
             ValueError: `text` has none of these forms.
         """
-        scheme, separator, rest = text.partition("://")
+        text = text.strip()
+        if not text:
+            raise ValueError("an endpoint is empty")
         if text.startswith(("unix:", "unixs:")):
             scheme, _, path = text.partition(":")
             return cls(text, f"unix:{path.removeprefix('//')}", scheme == "unixs")
-        if not separator:
-            if not text:
-                raise ValueError("an endpoint is empty")
-            return cls(text, text, tls)
-        if scheme not in {"http", "https"} or not rest.strip("/"):
+        scheme, separator, address = text.rpartition("://")
+        address = address.rstrip("/")
+        if "::" in address and "[" not in address:
+            address = f"[{address}]"
+        found = _ADDRESS.fullmatch(address)
+        is_url = scheme in {"http", "https"}
+        if not address or not found or int(found[2] or 0) > _PORT_MAX or (separator and not is_url):
             raise ValueError(f"not an endpoint: {text!r}")
-        return cls(text, rest.rstrip("/"), scheme == "https")
+        port = found[2] or (_HTTPS_PORT if scheme == "https" else DEFAULT_PORT)
+        return cls(text, f"{found[1] or 'localhost'}:{port}", scheme == "https" if is_url else tls)
+
+    @property
+    def path(self) -> str | None:
+        """The path of a Unix socket; None for a TCP endpoint."""
+        return self.target.removeprefix("unix:") if self.target.startswith("unix:") else None
+
+    @property
+    def host(self) -> str:
+        """The host name or IP address, without brackets."""
+        return self.target.rpartition(":")[0].strip("[]") if self.path is None else "localhost"
+
+    @property
+    def port(self) -> int:
+        """The port of a TCP endpoint."""
+        return int(self.target.rpartition(":")[2])
 
 
 def split_endpoints(endpoints: str | Sequence[str]) -> Sequence[str]:
     """Split a comma-separated string of endpoints; return a sequence unchanged."""
-    return endpoints.split(",") if isinstance(endpoints, str) else endpoints
+    if isinstance(endpoints, str):
+        return [one for one in endpoints.split(",") if one.strip()]
+    return endpoints
 
 
 class Rotation:
@@ -128,31 +179,67 @@ class Rotation:
         if not endpoints:
             raise ValueError("a client needs at least one endpoint")
         self.endpoints = tuple(endpoints)
-        self._index = 0
-
-    @property
-    def current(self) -> Endpoint:
+        self.current = self.endpoints[0]
         """The endpoint in use."""
-        return self.endpoints[self._index]
+        self._given = self.endpoints
 
-    def leave(self, failed: Endpoint) -> None:
-        """Advance past `failed`, unless another call already has."""
-        if self.current is failed:
-            self._index = (self._index + 1) % len(self.endpoints)
+    def leave(self, failed: Endpoint) -> bool:
+        """Advance past `failed`. Return False if another call already has."""
+        if self.current is not failed:
+            return False
+        endpoints = self.endpoints
+        index = next((at for at, one in enumerate(endpoints) if one is failed), -1)
+        self.current = endpoints[(index + 1) % len(endpoints)]
+        return True
+
+    def follow(self, members: Sequence[ClusterMember]) -> None:
+        """Use the client URLs of the voting members, and then the endpoints that were given.
+
+        Those stay because members may advertise addresses that this client cannot reach. A client
+        never changes between TLS and cleartext.
+        """
+        uses_tls = {one.is_tls for one in self._given}
+        known = {(one.target, one.is_tls): one for one in self.endpoints}
+        found: dict[tuple[str, bool], Endpoint] = {}
+        urls = [url for member in members if not member.is_learner for url in member.client_urls]
+        for url in urls:
+            with contextlib.suppress(ValueError):  # a form that this client cannot dial
+                one = Endpoint.parse(url, tls=False)
+                if one.is_tls in uses_tls and one.host not in _WILDCARD_HOSTS:
+                    address = (one.target, one.is_tls)
+                    found[address] = known.get(address, one)
+        for one in self._given:
+            found.setdefault((one.target, one.is_tls), one)
+        self.endpoints = tuple(found.values())
+        if self.current not in self.endpoints:
+            self.current = self.endpoints[0]
 
 
 class Attempts:
     """The retry state of one call, from its first attempt to its response, error or deadline."""
 
-    def __init__(self, effect: Effect, rotation: Rotation, *, now: float, timeout_s: float) -> None:
+    def __init__(
+        self,
+        effect: Effect,
+        rotation: Rotation,
+        *,
+        now: float,
+        timeout_s: float,
+        needs_leader: bool = False,
+    ) -> None:
         self.endpoint = rotation.current
         self.needs_token = False
         self.metadata: Metadata = ()
         """The auth metadata of the last attempt."""
-        self.extra_metadata: Metadata = _FAILOVER_METADATA if len(rotation.endpoints) > 1 else ()
+        self.extra_metadata: Metadata = ()
         """Metadata sent with every attempt, and with the login before it."""
+        if len(rotation.endpoints) > 1:
+            self.extra_metadata = _FAILOVER_METADATA + ((REQUIRE_LEADER,) if needs_leader else ())
+        self.may_be_applied = False
+        """Whether a request has been sent and not rejected."""
         self._effect = effect
         self._rotation = rotation
+        self._began = now
         self._deadline = now + timeout_s
         self._failures = 0
         self._failure = ""
@@ -160,35 +247,50 @@ class Attempts:
         self._token_was_renewed = False
 
     def remaining_s(self, now: float) -> float:
-        """Return the next attempt's timeout. Never 0, which grpcio treats as unlimited."""
+        """Return the next attempt's timeout, which is always positive."""
         return max(self._deadline - now, 0.001)
 
-    def failed(self, code: Code, text: str, *, now: float) -> float:
+    def failed(self, code: Code, text: str, *, now: float, timeout_s: float | None = None) -> float:
         """Record a failed attempt and return the backoff before the next one, in seconds.
+
+        `timeout_s` replaces the call's timeout if every endpoint has been tried.
 
         Raises:
             RpcError: the call cannot be retried; see `kvstore.client.errors`.
         """
-        if code is Code.DEADLINE_EXCEEDED and self._failure:
-            # The last attempt had little time left, so the earlier error is more informative.
-            text = f"{text}; before that: {self._failure}"
-        error = error_of(code, text, is_write=self._effect is Effect.ONCE)
         if token_is_stale(text) and not self._token_was_renewed:
             self.needs_token = self._token_was_renewed = True
             return 0.0
-        if not self._may_retry(error, code, text):
-            if code is Code.UNAVAILABLE:
+        is_leaderless = has_no_leader(text) and REQUIRE_LEADER in self.extra_metadata
+        error = error_of(code, text, is_write=False)
+        if not (is_leaderless or was_never_sent(code, text) or isinstance(error, RequestRefused)):
+            self.may_be_applied = True
+        if not (is_leaderless or self._may_retry(error, code, text)):
+            if code in {Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED}:
                 self._rotation.leave(self.endpoint)
-            raise error
+            raise self._error(code, text)
         self._rotation.leave(self.endpoint)
         self.endpoint = self._rotation.current
         self._failures += 1
         self._failure = text
         rounds = self._failures // len(self._rotation.endpoints)
-        pause_s = _pause_s(rounds)
-        if now + pause_s >= self._deadline:
-            raise error
-        return pause_s
+        pause_s = min(_pause_s(rounds), _ELECTION_PAUSE_S_MAX if is_leaderless else PAUSE_S_MAX)
+        deadline = self._began + timeout_s if rounds and timeout_s is not None else self._deadline
+        if now + pause_s < deadline:
+            return pause_s
+        if is_leaderless:  # as if the call had waited at one member
+            raise self._error(Code.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
+        raise self._error(code, text)
+
+    def _error(self, code: Code, text: str) -> errors.RpcError:
+        if code is Code.DEADLINE_EXCEEDED and self._failure:
+            # The last attempt had little time left, so the earlier error is more informative.
+            text = f"{text}; before that: {self._failure}"
+        is_unknown = self._effect is not Effect.NONE and self.may_be_applied
+        error = error_of(code, text, is_write=is_unknown)
+        if is_unknown and isinstance(error, errors.Unavailable):
+            return WriteOutcomeUnknown(code, text)
+        return error
 
     def _may_retry(self, error: errors.RpcError, code: Code, text: str) -> bool:
         if was_never_sent(code, text):
@@ -196,10 +298,11 @@ class Attempts:
             return others > 0 or not server_is_distrusted(text)
         if isinstance(error, errors.LearnerRefused):
             return len(self._rotation.endpoints) > 1
+        is_transient = code is Code.UNAVAILABLE or text in _INTERRUPTIONS
         return (
-            self._effect is Effect.NONE
-            and isinstance(error, Failed | errors.Unavailable)
-            and (code is Code.UNAVAILABLE)
+            self._effect is not Effect.ONCE
+            and isinstance(error, errors.Unavailable)
+            and is_transient
         )
 
 
@@ -225,6 +328,11 @@ class Reconnection:
     def has_new_token(self) -> bool:
         """Whether the client has logged in again since the stream last worked."""
         return self._renewals > 0
+
+    @property
+    def has_tried_all(self) -> bool:
+        """Whether every endpoint has failed since the stream last worked."""
+        return self._failures >= len(self._rotation.endpoints)
 
     def opened(self) -> None:
         """Record that the stream works, which resets the backoff."""
@@ -255,7 +363,7 @@ class Reconnection:
 
 def _pause_s(rounds: int) -> float:
     """Return the backoff after every endpoint has failed `rounds` times."""
-    return min(PAUSE_S_MIN * 2 ** (rounds - 1), PAUSE_S_MAX) if rounds else 0.0
+    return min(PAUSE_S_MIN * 2 ** min(rounds - 1, 16), PAUSE_S_MAX) if rounds else 0.0
 
 
 class ConnectionState:
@@ -273,6 +381,9 @@ class ConnectionState:
         self.clock = clock
         self.timing = timing
         self.rotation = Rotation([Endpoint.parse(e, tls=tls is not None) for e in endpoints])
+        self.has_connected = False
+        """Whether any endpoint has ever been reached."""
+        self._is_tls = tls is not None
         self._tls = tls or Tls()
         self._credentials = credentials if isinstance(credentials, tuple) else None
         self._token: Metadata = (("token", credentials),) if isinstance(credentials, str) else ()
@@ -281,6 +392,18 @@ class ConnectionState:
     def can_log_in(self) -> bool:
         """Whether the client has a user name and password to obtain a token with."""
         return self._credentials is not None
+
+    def rotation_for(self, endpoint: str) -> Rotation:
+        """Return the endpoints for a call: `endpoint` alone, or the client's if it is empty."""
+        return Rotation([Endpoint.parse(endpoint, tls=self._is_tls)]) if endpoint else self.rotation
+
+    def timeout_after(self, failure: str, timeout_s: float) -> float:
+        """Return a call's timeout after a failure: shorter if the cluster was never reached."""
+        short_s = self.timing.first_connect_timeout_s
+        is_patient = self.has_connected or timeout_s != self.timing.timeout_s
+        if short_s is None or is_patient or not could_not_connect(failure):
+            return timeout_s
+        return min(short_s, timeout_s)
 
     def forget_token(self, refused: Metadata) -> None:
         """Discard the token `refused`, unless another call has already replaced it."""

@@ -9,16 +9,22 @@ assume:
     OutcomeUnknown   the write may have been applied, or may still be
 """
 
+import os
+
 from kvstore.base import errors
 from kvstore.base.errors import (
     Code,
-    Compacted,
     KvstoreError,
     OutcomeUnknown,
     RequestRefused,
     RpcError,
     Unavailable,
 )
+
+CLOSED = "the client was closed"
+DEADLINE_EXCEEDED = "Deadline Exceeded"
+LAST_ERROR = "last error: "
+"""Precedes the cause in the message of a failure to connect."""
 
 
 class Refused(RequestRefused):
@@ -37,6 +43,8 @@ class AttemptFailed(Exception):
         super().__init__(text)
         self.code = code
         self.text = text
+        self.was_sent_elsewhere = False
+        """Whether a copy of the request went to another member, and may have been applied."""
 
 
 class Failed(Unavailable):
@@ -46,6 +54,14 @@ class Failed(Unavailable):
         self.code = code
         self.message = message
         super().__init__()
+
+
+class ConnectionFailed(Failed):
+    """No endpoint could be reached. The message has the last address and the cause."""
+
+    def __str__(self) -> str:
+        """Return the message, and what to do about it."""
+        return f"{self.message} (check that a member is running there, and the TLS settings)"
 
 
 class WriteOutcomeUnknown(OutcomeUnknown):
@@ -65,8 +81,20 @@ class WatchCanceled(KvstoreError):
         self.reason = reason
 
 
+class WatchTimeout(KvstoreError, TimeoutError):
+    """A watch received nothing within its `timeout`. It is still open, and has lost nothing."""
+
+
+class ClientClosed(KvstoreError, RuntimeError):
+    """The client was used after `close`."""
+
+    def __init__(self) -> None:
+        super().__init__("the client is closed: create a new one, or stay inside its `with` block")
+
+
+_NOT_CONNECTED = "failed to connect to all addresses"
 _NEVER_SENT = (
-    "failed to connect to all addresses",
+    _NOT_CONNECTED,
     "there is no address available",
     "there is no connection available",
 )
@@ -105,6 +133,30 @@ _DEFINITE_UNAVAILABLE = {
 }
 
 
+def connect_failure(target: str, error: Exception) -> AttemptFailed:
+    """Return the failure of a call that could not connect, with the cause worded as in Go."""
+    if isinstance(error, TimeoutError):
+        reason = "i/o timeout"
+    elif isinstance(error, ConnectionRefusedError):  # asyncio replaces its `strerror`
+        reason = "connect: connection refused"
+    elif isinstance(error, OSError) and error.strerror == os.strerror(error.errno or 0):
+        reason = f"connect: {error.strerror.lower()}"
+    else:
+        reason = str(error)
+    text = f"{_NOT_CONNECTED}; {LAST_ERROR}dial tcp {target}: {reason}"
+    return AttemptFailed(Code.UNAVAILABLE, text)
+
+
+def could_not_connect(text: str) -> bool:
+    """Whether there was no connection to send the call on."""
+    return text.startswith(_NOT_CONNECTED)
+
+
+def has_no_leader(text: str) -> bool:
+    """Whether the member rejected the call because it has no leader."""
+    return text == errors.NoLeader.message
+
+
 def was_never_sent(code: Code, text: str) -> bool:
     """Whether the call failed before any of it was sent."""
     return code is Code.UNAVAILABLE and text.startswith(_NEVER_SENT)
@@ -128,12 +180,10 @@ def authentication_is_off(text: str) -> bool:
 def error_of(code: Code, text: str, *, is_write: bool) -> RpcError:
     """Return the exception for a status other than OK."""
     found = _BY_TEXT.get(text)
-    if found is Compacted:
-        return Compacted()
     if found is not None:
         return found()
     if was_never_sent(code, text):
-        return Failed(code, text)
+        return (ConnectionFailed if could_not_connect(text) else Failed)(code, text)
     if code not in _INDEFINITE:
         return Refused(code, text)
     if is_write:

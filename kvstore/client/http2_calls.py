@@ -25,6 +25,15 @@ from kvstore.wire.http2.frames import FRAME_HEADER, FRAME_HEADER_BYTES, Setting
 from kvstore.wire.http2.header_decoder import HeaderDecoder
 from kvstore.wire.http2.header_encoder import Fields, HeaderEncoder, RawField
 
+COMMON_HEADERS = (
+    (b"te", b"trailers"),
+    (b"content-type", b"application/grpc"),
+    (b":path", b"/etcdserverpb.KV/Range"),
+    (b":path", b"/etcdserverpb.KV/Txn"),
+    (b":path", b"/etcdserverpb.KV/Put"),
+)
+"""The request headers that are worth a place in the HPACK table."""
+
 _WINDOW = 65_535
 """The initial flow-control window of a connection and of a stream (RFC 9113 §6.9.2)."""
 _CALL_WINDOW = 8 * MIB
@@ -73,6 +82,7 @@ class Http2Call:
         "end",
         "fields",
         "has_sent_all",
+        "is_in_parts",
         "messages",
         "number",
         "on_change",
@@ -86,6 +96,8 @@ class Http2Call:
         self.messages: deque[bytes] = deque()
         self.end: Status | None = None
         """None while the call is in progress."""
+        self.is_in_parts = False
+        """Whether the messages are parts of one response, which is read when it is complete."""
         self.fields = fields
         self.on_change = on_change
         self.number = 0
@@ -137,9 +149,14 @@ class Http2Call:
             at = after
         self._partial += data[at:]
 
+    @property
+    def is_credit_due(self) -> bool:
+        """Whether the stream's window should grow. It does not while messages are unread."""
+        return self._uncredited >= _CALL_WINDOW // 2 and (self.is_in_parts or not self.messages)
+
     def credit(self) -> int:
-        """Return the stream's next window increment; 0 while received messages are unread."""
-        if self.messages or self._uncredited < _CALL_WINDOW // 2:
+        """Return the stream's next window increment; 0 if none is due."""
+        if not self.is_credit_due:
             return 0
         credit, self._uncredited = self._uncredited, 0
         return credit
@@ -160,7 +177,8 @@ class Http2Call:
             raise AttemptFailed(*self.end)
         if not self.messages:
             raise AttemptFailed(Code.INTERNAL, "the stream ended without a reply")
-        return self.messages[0]
+        # Concatenated protobuf messages decode as one merged message.
+        return b"".join(self.messages) if self.is_in_parts else self.messages[0]
 
     def cancel(self, code: Code, text: str) -> None:
         """End the call with the given status, and reset its stream."""
@@ -199,8 +217,17 @@ class Http2Calls:
     def call(self, fields: Fields, on_change: Callable[[], None]) -> Http2Call:
         """Start a call. `on_change` runs when a message arrives and when the call ends."""
         call = Http2Call(self, fields, on_change)
-        self._waiting.append(call)
+        self.start(call)
         return call
+
+    def start(self, call: Http2Call) -> None:
+        """Start a call that has been constructed for this connection."""
+        if call.end is not None:
+            return
+        if self.is_closing:
+            self._end(call, Status(Code.UNAVAILABLE, "there is no connection available"))
+        else:
+            self._waiting.append(call)
 
     def data_to_send(self) -> bytes:
         """Return all pending output that flow control allows."""
@@ -224,6 +251,12 @@ class Http2Calls:
         self.is_closing = True
         for call in (*self._calls.values(), *self._waiting):
             self._end(call, Status(code, text))
+
+    def fail_method(self, path: str, text: str) -> None:
+        """Cancel all calls of one method, with the status UNAVAILABLE."""
+        for call in (*self._calls.values(), *self._waiting):
+            if (b":path", path.encode()) in call.fields:
+                self.cancel(call, Status(Code.UNAVAILABLE, text))
 
     def cancel(self, call: Http2Call, end: Status) -> None:
         """See `Http2Call.cancel`."""
@@ -395,17 +428,17 @@ def request_fields(
     path: str, endpoint: Endpoint, timeout_s: float | None, metadata: Metadata
 ) -> Fields:
     """Return the HTTP/2 request headers of a call."""
-    is_unix = endpoint.target.startswith("unix:")
     fields: list[tuple[str, str | bytes]] = [
         (":method", "POST"),
         (":scheme", "https" if endpoint.is_tls else "http"),
         (":path", path),
-        (":authority", "localhost" if is_unix else endpoint.target),
+        (":authority", endpoint.target if endpoint.path is None else "localhost"),
         ("te", "trailers"),
         ("content-type", "application/grpc"),
     ]
     if timeout_s is not None:
-        fields.append(("grpc-timeout", f"{min(round(timeout_s * 1000) or 1, _TIMEOUT_MS_MAX)}m"))
+        timeout_ms = round(min(timeout_s * 1000, _TIMEOUT_MS_MAX))
+        fields.append(("grpc-timeout", f"{max(timeout_ms, 1)}m"))
     return tuple(
         (name.encode(), value.encode() if isinstance(value, str) else value)
         for name, value in (*fields, *metadata)

@@ -1,10 +1,22 @@
 """Schedules lease renewals and decides when a lease is lost. No I/O; `now` is monotonic time."""
 
+import inspect
+from collections.abc import Callable
+
 from kvstore.base.clock import Clock
 from kvstore.base.errors import LeaseNotFound
 
 RENEWALS_PER_TTL = 3
 RETRY_S = 0.5
+LOST_EARLY_S = 0.05
+"""A loss is announced this long before the deadline, because timers fire late."""
+
+
+def new_lease_id() -> int:
+    """Return a random, positive lease ID."""
+    from kvstore.base.entropy import SystemEntropy  # noqa: PLC0415 - slow to load
+
+    return SystemEntropy().bits(63) or 1
 
 
 class Renewal:
@@ -51,10 +63,66 @@ class Renewal:
 class BaseLease:
     """The state and accessors shared by `Lease` and `AsyncLease`."""
 
-    def __init__(self, lease_id: int, renewal: Renewal, clock: Clock) -> None:
-        self.lease_id = lease_id
-        self._renewal = renewal
+    def __init__(self, lease_id: int, clock: Clock) -> None:
+        self._lease_id = lease_id
         self._clock = clock
+        self._renewal = Renewal(0, granted_at=clock.monotonic())
+        self._callbacks: dict[object, Callable[[], object]] = {}
+        """Whoever removes a callback from here calls it, so two threads never both do."""
+        self._was_announced = False
+
+    @property
+    def lease_id(self) -> int:
+        """The ID of the lease.
+
+        Raises:
+            RuntimeError: the lease has not been entered, so it has no ID yet.
+        """
+        if not self._lease_id:
+            raise RuntimeError(
+                "the lease has not been granted yet: use `with client.lease(ttl) as lease`, "
+                "or client.grant(ttl) for a lease that is not kept alive"
+            )
+        return self._lease_id
+
+    def on_lost(self, callback: Callable[[], object]) -> Callable[[], None]:
+        """Have `callback` called once if the lease is lost; at once if that has happened.
+
+        It runs in the background thread or task, so it should not block. If the lease runs out, it
+        is called before another client can see that. It is not called when the block ends.
+
+        Returns:
+            A function that unregisters the callback.
+
+        Raises:
+            TypeError: `callback` is not a plain function.
+        """
+        if inspect.iscoroutinefunction(callback) or not callable(callback):
+            raise TypeError("on_lost takes a plain function, such as event.set or task.cancel")
+        token = object()
+        self._callbacks[token] = callback
+        if self._was_announced:
+            self._call(token)
+
+        def unregister() -> None:
+            self._callbacks.pop(token, None)
+
+        return unregister
+
+    def _announce_loss(self) -> None:
+        self._was_announced = True
+        for token in [*self._callbacks]:
+            self._call(token)
+
+    def _call(self, token: object) -> None:
+        callback = self._callbacks.pop(token, None)
+        try:
+            if callback is not None:
+                callback()
+        except Exception:  # the other callbacks still have to run
+            import logging  # noqa: PLC0415 - slow to load
+
+            logging.getLogger("kvstore.client").exception("an on_lost callback failed")
 
     @property
     def is_lost(self) -> bool:

@@ -1,28 +1,35 @@
-"""The blocking client's connections: one grpcio channel per endpoint."""
+# Generated from async_connection.py by tools/generate_sync_client.py; do not edit.
+"""The blocking client's connections: one channel per endpoint, and the watch over their health."""
 
-import threading
+import contextlib
+import os
+import weakref
 from collections.abc import Iterator, Sequence
 from typing import TypeVar
 
-import grpc
 from google.protobuf.message import Message
 
 from kvstore.base.clock import Clock
-from kvstore.base.errors import Code
-from kvstore.client.calls import Call
+from kvstore.base.errors import Code, RpcError
+from kvstore.client import calls
+from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD, Call, Effect
 from kvstore.client.endpoints import Credentials, Endpoint, Metadata, Timing, Tls
-from kvstore.client.errors import AttemptFailed, error_of
+from kvstore.client.errors import DEADLINE_EXCEEDED, AttemptFailed, ClientClosed, error_of
+from kvstore.client.liveness import PROBE_METHOD, Health, health_of, patience_s
 from kvstore.client.sync_base_connection import BaseConnection
-from kvstore.client.unverified import UnverifiedRelay
+from kvstore.client.sync_channel import Channel, Stream
+from kvstore.client.sync_runtime import Background, Mutex, Signal, monotonic
 from kvstore.wire.pb import rpc_pb2
 
+SNAPSHOT_METHOD = "/etcdserverpb.Maintenance/Snapshot"
+CHECK_INTERVAL_S = 0.1
+"""How often an overdue call looks at its member's health, and at its other copies."""
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
-_CLOSING_MAX_S = 2.0
 
 
 class Connection(BaseConnection):
-    """Sends calls over one grpcio channel per endpoint. Thread-safe."""
+    """Sends calls over one `Channel` per endpoint. It is thread-safe."""
 
     def __init__(
         self,
@@ -34,10 +41,15 @@ class Connection(BaseConnection):
         clock: Clock,
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
-        self._channels: dict[Endpoint, grpc.Channel] = {}
-        self._relays: list[UnverifiedRelay] = []
-        self._lock = threading.Lock()
-        self._closed = threading.Event()
+        self._channels: dict[Endpoint, Channel] = {}
+        self._probes: dict[Endpoint, tuple[Stream, float]] = {}
+        """The latest probe of each endpoint, and when it was sent."""
+        self._closed = Signal()
+        self._follower: dict[None, Background] = {}
+        """At most one entry. A dict, because `setdefault` is atomic."""
+        _CONNECTIONS.add(self)
+
+    # --- calls ---
 
     def send(
         self,
@@ -46,34 +58,95 @@ class Connection(BaseConnection):
         timeout_s: float,
         metadata: Metadata = (),
     ) -> Reply:
-        """Send `call` to `endpoint` once.
+        """Send `call` to `endpoint`. If that stalls, send a repeatable call to the others as well.
 
         Raises:
             AttemptFailed: the status is not OK.
         """
+        deadline = monotonic() + timeout_s
+        stream = self._start(call, endpoint, timeout_s, metadata)
         try:
-            return self._send(call, endpoint, timeout_s, metadata)
-        except (grpc.RpcError, StreamEnded) as failure:
-            raise AttemptFailed(*status_of(failure)) from failure
-
-    def _send(
-        self, call: Call[Reply, Result], endpoint: Endpoint, timeout_s: float, metadata: Metadata
-    ) -> Reply:
-        channel = self.channel(endpoint)
-        if not call.is_stream:
-            method = channel.unary_unary(
-                call.method, type(call.request).SerializeToString, call.reply_type.FromString
-            )
-            return method(call.request, timeout=timeout_s, metadata=metadata)
-        stream = channel.stream_stream(
-            call.method, type(call.request).SerializeToString, call.reply_type.FromString
-        )(iter([call.request]), timeout=timeout_s, metadata=metadata)
-        try:
-            return next(stream)
-        except StopIteration:
-            raise StreamEnded from None
+            wait_s = deadline - monotonic()
+            if len(self.rotation.endpoints) > 1 and not call.endpoint:
+                wait_s = min(wait_s, patience_s(self.timing))
+            if stream.wait(for_end=not call.is_stream, timeout_s=wait_s):
+                return call.reply_type.FromString(stream.call.reply())
+            reply = self._overdue(call, {endpoint: stream}, deadline, metadata)
+            return call.reply_type.FromString(reply)
         finally:
             stream.cancel()
+
+    def _start(
+        self, call: Call[Reply, Result], endpoint: Endpoint, timeout_s: float, metadata: Metadata
+    ) -> Stream:
+        channel = self.channel(endpoint)
+        stream = channel.stream(call.method, timeout_s=timeout_s, metadata=metadata)
+        self.has_connected = True
+        stream.call.is_in_parts = call.is_in_parts
+        stream.send(call.request.SerializeToString(), is_last=not call.is_stream)
+        return stream
+
+    def _overdue(
+        self,
+        call: Call[Reply, Result],
+        copies: dict[Endpoint, Stream],
+        deadline: float,
+        metadata: Metadata,
+    ) -> bytes:
+        """Return the first response to any copy of a call, adding one whenever all have stalled.
+
+        No copy is given up, because a member that is busy with a long read also looks stalled.
+        """
+        (first,) = copies
+        was_copied = False
+        try:
+            while (left_s := deadline - monotonic()) > 0:
+                stalled = [self.is_stalled(one, needs_leader=call.needs_leader) for one in copies]
+                other = self.rotation.current
+                if all(stalled) and call.effect is not Effect.ONCE and other not in copies:
+                    try:
+                        copies[other] = self._start(call, other, left_s, metadata)
+                        was_copied = True
+                    except AttemptFailed:
+                        self.rotation.leave(other)
+                wait_s = min(deadline - monotonic(), CHECK_INTERVAL_S)
+                for endpoint, stream in reversed([*copies.items()]):
+                    if stream.wait(for_end=not call.is_stream, timeout_s=wait_s):
+                        try:
+                            return stream.call.reply()
+                        except AttemptFailed as failure:
+                            failure.was_sent_elsewhere = was_copied
+                            if endpoint == first or failure.code is not Code.UNAVAILABLE:
+                                raise
+                            del copies[endpoint]
+                            self.rotation.leave(endpoint)
+                    wait_s = 0.0
+            raise AttemptFailed(Code.DEADLINE_EXCEEDED, DEADLINE_EXCEEDED)
+        finally:
+            for stream in copies.values():
+                stream.cancel()
+
+    def is_stalled(self, endpoint: Endpoint, *, needs_leader: bool) -> bool:
+        """Probe a member that is slow to respond, without waiting. If it is stalled, leave it."""
+        if len(self.rotation.endpoints) == 1 or self.is_closed:
+            return False
+        now, health = monotonic(), Health.PRESUMED_WELL
+        probe, sent_at = self._probes.get(endpoint, (None, 0.0))
+        if probe is None or (probe.call.end and now - sent_at > patience_s(self.timing)):
+            probe = self.channel(endpoint).stream_if_connected(PROBE_METHOD, (REQUIRE_LEADER,))
+            if probe is not None:
+                probe.send(b"", is_last=True)
+                self._probes[endpoint] = (probe, now)
+        else:
+            health = health_of(
+                probe.call.end, age_s=now - sent_at, silent_s=probe.silent_s, timing=self.timing
+            )
+        if health is Health.PRESUMED_WELL or (health is Health.LEADERLESS and not needs_leader):
+            return False
+        if self.rotation.leave(endpoint) and health is Health.SILENT:
+            # A member without a leader ends its watches by itself.
+            self.channel(endpoint).fail_calls(WATCH_METHOD, "the member does not respond")
+        return True
 
     def snapshot(self) -> Iterator[rpc_pb2.SnapshotResponse]:
         """Stream a snapshot from the current endpoint, without retries.
@@ -82,94 +155,94 @@ class Connection(BaseConnection):
             RpcError: the stream failed before the snapshot was complete.
         """
         endpoint = self.rotation.current
-        stream = self.channel(endpoint).unary_stream(
-            "/etcdserverpb.Maintenance/Snapshot",
-            rpc_pb2.SnapshotRequest.SerializeToString,
-            rpc_pb2.SnapshotResponse.FromString,
-        )
         try:
-            yield from stream(rpc_pb2.SnapshotRequest(), metadata=self.metadata(endpoint))
-        except grpc.RpcError as failure:
-            raise error_of(*status_of(failure), is_write=False) from failure
+            metadata = self.metadata(endpoint)
+            stream = self.channel(endpoint).stream(SNAPSHOT_METHOD, metadata=metadata)
         except AttemptFailed as failure:
             raise error_of(failure.code, failure.text, is_write=False) from failure
-
-    def channel(self, endpoint: Endpoint) -> grpc.Channel:
-        """Return the channel to `endpoint`, which connects on first use."""
-        with self._lock:
-            if endpoint not in self._channels:
-                options = _channel_options(self.timing, self._tls)
-                dialed = self._dial_target(endpoint)
-                self._channels[endpoint] = (
-                    grpc.secure_channel(dialed.target, _channel_credentials(self._tls), options)
-                    if dialed.is_tls
-                    else grpc.insecure_channel(dialed.target, options)
-                )
-            return self._channels[endpoint]
-
-    def _dial_target(self, endpoint: Endpoint) -> Endpoint:
-        """Return the endpoint for grpcio to dial: a local relay if TLS verification is off."""
-        if not endpoint.is_tls or self._tls.verifies:
-            return endpoint
-        relay = UnverifiedRelay(endpoint, self._tls)
-        self._relays.append(relay)
-        return relay.endpoint
+        try:
+            stream.send(rpc_pb2.SnapshotRequest().SerializeToString(), is_last=True)
+            while True:
+                yield rpc_pb2.SnapshotResponse.FromString(stream.read())
+        except AttemptFailed as end:
+            if end.code is not Code.OK:
+                raise error_of(end.code, end.text, is_write=False) from end
+        finally:
+            stream.cancel()
 
     def pause(self, seconds: float) -> None:
         """Sleep before the next attempt, waking early if the client is closed."""
         self._closed.wait(seconds)
 
+    # --- the member list ---
+
+    def sync_endpoints(self, timeout_s: float) -> None:
+        """Take the endpoints from the cluster's member list."""
+        call = calls.member_list(linearizable=True)
+        self.rotation.follow(call.decode(self.exchange(call, timeout_s)))
+
+    def _follow_members(self) -> None:
+        closed = self._closed
+        while not closed.is_set():
+            # After a failure, the known endpoints remain until the next round.
+            with contextlib.suppress(RpcError, ClientClosed):
+                self.sync_endpoints(self.timing.timeout_s)
+            closed.wait(self.timing.member_list_interval_s)
+
+    # --- the channels ---
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether `close` has been called."""
+        return self._closed.is_set()
+
+    def channel(self, endpoint: Endpoint) -> Channel:
+        """Return the channel to `endpoint`, which connects on first use.
+
+        Raises:
+            ClientClosed: the client is closed.
+        """
+        channel = self._channels.get(endpoint)
+        if channel is None and not self.is_closed:
+            channel = Channel(endpoint, self._tls, self.timing)
+            channel = self._channels.setdefault(endpoint, channel)
+            if self.timing.member_list_interval_s is not None:
+                follower = Background(self._follow_members, name="kvstore-members")
+                if self._follower.setdefault(None, follower) is follower:
+                    follower.start()
+        if channel is None or self.is_closed:
+            raise ClientClosed
+        return channel
+
     def close(self) -> None:
         """Close all channels, canceling the calls in progress."""
         self._closed.set()
-        with self._lock:
-            # Closing a channel hangs if a signal interrupted grpcio while it started a call.
-            closing = threading.Thread(target=_close, args=[*self._channels.values()], daemon=True)
-            closing.start()
-            closing.join(_CLOSING_MAX_S)
-            self._channels.clear()
-            for relay in self._relays:
-                relay.close()
-            self._relays.clear()
+        channels, self._channels, self._probes = self._channels, {}, {}
+        for channel in [*channels.values()]:
+            channel.close()
+        if (follower := self._follower.pop(None, None)) is not None:
+            follower.stop()
+
+    def reopen(self) -> None:
+        """Allow calls again after `close`."""
+        if self.is_closed:
+            self._closed, self._login_lock = Signal(), Mutex()
+
+    def restart_in_child(self) -> None:
+        """After a fork, leave the sockets and locks to the parent, and connect anew when needed."""
+        for channel in self._channels.values():
+            channel.abandon()
+        self._channels, self._probes, self._follower = {}, {}, {}
+        if not self.is_closed:
+            self._closed, self._login_lock = Signal(), Mutex()
 
 
-def _close(*channels: grpc.Channel) -> None:
-    for channel in channels:
-        channel.close()
+_CONNECTIONS: weakref.WeakSet[Connection] = weakref.WeakSet()
 
 
-def _channel_options(timing: Timing, tls: Tls) -> list[tuple[str, int | str]]:
-    """Return grpcio's channel arguments."""
-    options: list[tuple[str, int | str]] = [
-        ("grpc.max_receive_message_length", -1),
-        ("grpc.max_send_message_length", -1),
-        ("grpc.keepalive_time_ms", int(timing.keepalive_time_s * 1000)),
-        ("grpc.keepalive_timeout_ms", int(timing.keepalive_timeout_s * 1000)),
-        ("grpc.http2.max_pings_without_data", 0),
-        ("grpc.initial_reconnect_backoff_ms", 100),
-        # grpc-core also uses the minimum backoff as the timeout of a connection attempt.
-        ("grpc.min_reconnect_backoff_ms", int(timing.connect_timeout_s * 1000)),
-        ("grpc.max_reconnect_backoff_ms", 2000),
-        # Ignore proxy environment variables: endpoints are often on this host.
-        ("grpc.enable_http_proxy", 0),
-    ]
-    if tls.server_name is not None:
-        options.append(("grpc.ssl_target_name_override", tls.server_name))
-    return options
+def _restart_all_in_child() -> None:
+    for connection in _CONNECTIONS:
+        connection.restart_in_child()
 
 
-def _channel_credentials(tls: Tls) -> grpc.ChannelCredentials:
-    return grpc.ssl_channel_credentials(tls.ca, tls.key, tls.certificate)
-
-
-class StreamEnded(Exception):
-    """The server closed a stream with status OK while a response was expected."""
-
-
-def status_of(failure: grpc.RpcError | StreamEnded) -> tuple[Code, str]:
-    """Return the status code and message of a failure. grpcio's errors always carry a status."""
-    if isinstance(failure, StreamEnded):
-        return Code.UNAVAILABLE, "the server ended the stream"
-    assert isinstance(failure, grpc.Call)
-    number, _ = failure.code().value
-    return Code(number), failure.details() or ""
+os.register_at_fork(after_in_child=_restart_all_in_child)

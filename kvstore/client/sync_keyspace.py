@@ -2,20 +2,36 @@
 """Keys, transactions, watches and leases for the blocking client."""
 
 import copy
-from collections.abc import Sequence
+import weakref
+from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import Self, TypeVar
 
 from google.protobuf.message import Message
 
 from kvstore.base.clock import Clock, SystemClock
-from kvstore.client import calls, values
-from kvstore.client.calls import Call, SortTarget
-from kvstore.client.endpoints import Timing, Tls, split_endpoints
-from kvstore.client.keys import Keys, Text
-from kvstore.client.operations import Comparison, Get, Operation
+from kvstore.base.errors import RequestRefused, Unavailable
+from kvstore.base.key_range import KeyRange
+from kvstore.client import calls, namespacing, values
+from kvstore.client.calls import Call
+from kvstore.client.endpoints import DEFAULT_TIMING, Timing, Tls, split_endpoints
+from kvstore.client.keys import Keys, Text, encoded
+from kvstore.client.operations import (
+    Comparison,
+    Get,
+    LeaseId,
+    Operation,
+    Put,
+    SortTarget,
+    integer,
+    lease_id_of,
+    put_request,
+)
+from kvstore.client.paging import Pager
 from kvstore.client.sync_connection import Connection
-from kvstore.client.sync_lease import Lease
+from kvstore.client.sync_lease import Lease, grant, revoke_or_leave
+from kvstore.client.sync_runtime import finish
+from kvstore.client.sync_scan import Scan
 from kvstore.client.sync_watch import Watch
 from kvstore.client.watching import WatchOptions
 
@@ -40,7 +56,7 @@ class Keyspace:
         timing: Timing | None = None,
         clock: Clock | None = None,
     ) -> None:
-        timing = timing or Timing()
+        timing = timing or DEFAULT_TIMING
         self._connection = Connection(
             split_endpoints(endpoints),
             tls=tls,
@@ -49,9 +65,14 @@ class Keyspace:
             clock=clock or SystemClock(),
         )
         self._timeout_s = timing.timeout_s
+        self._key_prefix = b""
+        self._origin = weakref.ref(self)
+        """The client that `within` and `namespace` derived this one from, or this one."""
 
     def __enter__(self) -> Self:
-        """Return the client, without connecting."""
+        """Return the client, without connecting. A closed client is usable again."""
+        if self._owns_connection:
+            self._connection.reopen()
         return self
 
     def __exit__(
@@ -64,8 +85,26 @@ class Keyspace:
         self.close()
 
     def close(self) -> None:
-        """Cancel all calls and watches and close the connections. Leases are left to expire."""
-        self._connection.close()
+        """Cancel all calls and watches and close the connections. Leases are left to expire.
+
+        On the result of `within` or `namespace` it does nothing while the original client exists.
+        """
+        if self._owns_connection:
+            self._connection.close()
+
+    @property
+    def _owns_connection(self) -> bool:
+        return self._origin() in {self, None}
+
+    @property
+    def endpoints(self) -> tuple[str, ...]:
+        """The endpoints that the client fails over between."""
+        return tuple(endpoint.name for endpoint in self._connection.rotation.endpoints)
+
+    @property
+    def key_prefix(self) -> bytes:
+        """The prefix of this client's namespace; empty outside of one."""
+        return self._key_prefix
 
     @property
     def clock(self) -> Clock:
@@ -83,12 +122,35 @@ class Keyspace:
         other._timeout_s = timeout_s  # noqa: SLF001  # the same class
         return other
 
+    def namespace(self, prefix: Text) -> Self:
+        """Return a client that shares these connections but sees only the keys under `prefix`.
+
+        It adds `prefix` to the keys that it sends, and removes it from those that it returns.
+        Namespaces nest. Revisions, leases, compaction and permissions remain the cluster's.
+        """
+        other = copy.copy(self)
+        other._key_prefix += encoded(prefix)  # noqa: SLF001  # the same class
+        return other
+
+    def sync_endpoints(self) -> tuple[str, ...]:
+        """Add the voting members' client URLs to the given endpoints, and return `endpoints`.
+
+        `Timing(member_list_interval_s=...)` does this in the background.
+        """
+        self._connection.sync_endpoints(self._timeout_s)
+        return self.endpoints
+
     def _run(self, call: Call[Reply, Result]) -> Result:
-        return call.decode(self._connection.exchange(call, self._timeout_s))
+        return call.decode(self.exchange(call))
 
     def exchange(self, call: Call[Reply, Result]) -> Reply:
         """Send a call built by `kvstore.client.calls`, and return the raw protobuf response."""
-        return self._connection.exchange(call, self._timeout_s)
+        if not self._key_prefix:
+            return self._connection.exchange(call, self._timeout_s)
+        call = namespacing.prefixed(call, self._key_prefix)
+        reply = self._connection.exchange(call, self._timeout_s)
+        namespacing.remove_prefix(reply, self._key_prefix)
+        return reply
 
     # --- keys ---
 
@@ -106,7 +168,9 @@ class Keyspace:
         Raises:
             Compacted: `revision` has been compacted.
             FutureRevision: `revision` is greater than the current revision.
+            TypeError: `key` is a range.
         """
+        _require_one_key(key)
         return self._run(calls.get(key, revision=revision, serializable=serializable))
 
     def range(  # noqa: PLR0913  # keyword-only options
@@ -120,6 +184,10 @@ class Keyspace:
         serializable: bool = False,
         sort_by: SortTarget | None = None,
         descending: bool = False,
+        min_create_revision: int = 0,
+        max_create_revision: int = 0,
+        min_mod_revision: int = 0,
+        max_mod_revision: int = 0,
     ) -> values.RangeResult:
         """Return the keys in a range, ordered by key unless `sort_by` is given.
 
@@ -132,32 +200,89 @@ class Keyspace:
             serializable: read the member's local state, which is faster but may be stale.
             sort_by: "key", "version", "create" (revision), "mod" (revision) or "value".
             descending: reverse the order.
+            min_create_revision: omit the keys created before this revision.
+            max_create_revision: omit the keys created after this revision; 0 for none.
+            min_mod_revision: omit the keys last modified before this revision.
+            max_mod_revision: omit the keys last modified after this revision; 0 for none.
 
         Raises:
             Compacted: `revision` has been compacted.
             FutureRevision: `revision` is greater than the current revision.
         """
-        get = Get(keys, limit=limit, revision=revision, keys_only=keys_only, count_only=count_only)
-        request = calls.range_request(
-            get, serializable=serializable, sort_by=sort_by, descending=descending
+        get = Get(
+            keys,
+            limit=limit,
+            revision=revision,
+            keys_only=keys_only,
+            count_only=count_only,
+            sort_by=sort_by,
+            descending=descending,
+            min_create_revision=min_create_revision,
+            max_create_revision=max_create_revision,
+            min_mod_revision=min_mod_revision,
+            max_mod_revision=max_mod_revision,
         )
+        return self._read(get, serializable=serializable)
+
+    def _read(self, get: Get, *, serializable: bool = False) -> values.RangeResult:
+        request = calls.range_request(get, serializable=serializable)
         return self._run(calls.range_call(request))
 
+    def scan(
+        self, keys: Keys, *, page_size: int = 1000, revision: int = 0, keys_only: bool = False
+    ) -> Scan:
+        """Return an iterator over a range of any size, which reads it in pages at one revision.
+
+        The timeout applies to each page. If the revision is compacted before the last page, the
+        iteration raises `Compacted`.
+
+        Args:
+            keys: a range, as for `range`.
+            page_size: the maximum number of keys in a page. Pages of large values have fewer.
+            revision: the revision to read at; 0 for the latest when the iteration starts.
+            keys_only: omit the values.
+        """
+        pager = Pager(keys, page_size=page_size, revision=revision, keys_only=keys_only)
+        return Scan(self._read, pager)
+
     def put(
-        self, key: Text, value: Text, *, lease: int = 0, previous: bool = False
+        self,
+        key: Text,
+        value: Text,
+        *,
+        lease: LeaseId = 0,
+        ttl: int | None = None,
+        previous: bool = False,
     ) -> values.PutResult:
         """Create or overwrite a key. The result's `header.revision` is the revision of the write.
 
         Args:
             key: the key to write; must not be empty.
             value: the new value.
-            lease: the ID of the lease to attach the key to. 0 detaches it from its current lease.
+            lease: the lease to attach the key to, or its ID. 0 detaches it from its current lease.
+            ttl: delete the key after this many seconds, by attaching it to a new lease. The server
+                may raise it to its minimum.
             previous: return the overwritten key-value pair in the result's `previous`.
 
         Raises:
             LeaseNotFound: `lease` does not exist or has expired.
+            ValueError: both `lease` and `ttl` are given, or `ttl` is not positive.
         """
-        return self._run(calls.put(key, value, lease=lease, previous=previous))
+        request = put_request(Put(key, value, lease=lease, previous=previous))
+        if ttl is None:
+            return self._run(calls.put_call(request))
+        if request.lease:
+            raise ValueError("put takes either lease or ttl, not both")
+        if integer(ttl, "ttl") < 1:
+            raise ValueError(f"ttl must be at least 1 second, not {ttl}; None keeps the key")
+        connection = self._connection
+        request.lease = (grant(connection, ttl, 0, self._timeout_s)).lease_id
+        try:
+            return self._run(calls.put_call(request))
+        except (RequestRefused, Unavailable):
+            # After any other failure the key may have been written, and revoking would delete it.
+            finish(lambda: revoke_or_leave(connection, request.lease, self._timeout_s))
+            raise
 
     def delete(self, keys: Keys, *, previous: bool = False) -> values.DeleteResult:
         """Delete keys atomically. The result's `deleted` is their number, which may be 0.
@@ -173,6 +298,8 @@ class Keyspace:
         compare: Sequence[Comparison] = (),
         success: Sequence[Operation] = (),
         failure: Sequence[Operation] = (),
+        *,
+        idempotent: bool = False,
     ) -> values.TxnResult:
         """Run a transaction atomically. All of its writes get the same revision.
 
@@ -180,15 +307,18 @@ class Keyspace:
             compare: conditions such as `Version("k") == 0` or `Value("k") != "v"`.
             success: the `Put`, `Get`, `Delete` and `Txn` operations to run if all conditions hold.
             failure: the operations to run otherwise.
+            idempotent: running it twice does no harm, so retry it after an unknown outcome. The
+                result, or the refusal, is then that of the last run.
 
         Returns:
-            Which branch ran (`succeeded`), and one result per operation of that branch.
+            One result per operation of the branch that ran. It is true if `success` ran.
 
         Raises:
             RequestRefused: a branch writes a key twice or has too many operations, or an operation
                 fails as the method of the same name would. Nothing is written.
         """
-        return self._run(calls.txn(compare, success, failure))
+        call = calls.txn(compare, success, failure)
+        return self._run(calls.idempotent(call) if idempotent else call)
 
     def compact(self, revision: int, *, physical: bool = False) -> values.Header:
         """Discard the history before a revision, and return the response header.
@@ -212,6 +342,7 @@ class Keyspace:
         progress_notify: bool = False,
         no_puts: bool = False,
         no_deletes: bool = False,
+        timeout: float | None = None,
     ) -> Watch:
         """Return a watch. Enter it as a context manager, then iterate over its events.
 
@@ -225,24 +356,38 @@ class Keyspace:
             progress_notify: have the server send periodic empty batches (see `batches`).
             no_puts: filter out put events.
             no_deletes: filter out delete events.
+            timeout: an iteration raises `TimeoutError` after waiting this many seconds for an item.
         """
         options = WatchOptions(
-            start_revision=start_revision,
+            start_revision=integer(start_revision, "start_revision"),
             previous=previous,
             progress_notify=progress_notify,
             no_puts=no_puts,
             no_deletes=no_deletes,
+            timeout_s=timeout,
+            key_prefix=self._key_prefix,
         )
         return Watch(self._connection, keys, options, open_timeout_s=self._timeout_s)
 
     # --- leases ---
 
-    def lease(self, ttl_s: int, *, lease_id: int = 0) -> Lease:
+    def lease(
+        self, ttl_s: int, *, lease_id: int = 0, on_lost: Callable[[], object] | None = None
+    ) -> Lease:
         """Return a context manager that grants a lease, keeps it alive, and revokes it on exit.
 
-        The arguments, and the errors raised on entry, are those of `grant`.
+        `on_lost` is passed to `Lease.on_lost`. The other arguments, and the errors raised on
+        entry, are those of `grant`.
         """
-        return Lease(self._connection, ttl_s, lease_id=lease_id, timeout_s=self._timeout_s)
+        lease = Lease(
+            self._connection,
+            integer(ttl_s, "a TTL in seconds"),
+            lease_id=lease_id_of(lease_id),
+            timeout_s=self._timeout_s,
+        )
+        if on_lost is not None:
+            lease.on_lost(on_lost)
+        return lease
 
     def grant(self, ttl_s: int, *, lease_id: int = 0) -> values.GrantedLease:
         """Create a lease and return its ID and TTL. The caller has to keep it alive.
@@ -256,7 +401,7 @@ class Keyspace:
         """
         return self._run(calls.grant(ttl_s, lease_id=lease_id))
 
-    def revoke(self, lease_id: int) -> values.Header:
+    def revoke(self, lease_id: LeaseId) -> values.Header:
         """Revoke a lease, delete the keys attached to it, and return the response header.
 
         Raises:
@@ -264,11 +409,11 @@ class Keyspace:
         """
         return self._run(calls.revoke(lease_id))
 
-    def keep_alive_once(self, lease_id: int) -> int:
+    def keep_alive_once(self, lease_id: LeaseId) -> int:
         """Renew a lease once. Return its new TTL in seconds, or 0 if it does not exist."""
         return self._run(calls.keep_alive(lease_id))
 
-    def time_to_live(self, lease_id: int, *, keys: bool = False) -> values.LeaseState:
+    def time_to_live(self, lease_id: LeaseId, *, keys: bool = False) -> values.LeaseState:
         """Return a lease's granted and remaining TTL; `ttl_s` is -1 if it does not exist.
 
         Args:
@@ -280,3 +425,8 @@ class Keyspace:
     def leases(self) -> tuple[int, ...]:
         """Return the IDs of all leases."""
         return self._run(calls.leases())
+
+
+def _require_one_key(key: Keys) -> None:
+    if isinstance(key, KeyRange) and not key.is_single:
+        raise TypeError("get reads one key: use range() or scan() for a prefix or another range")

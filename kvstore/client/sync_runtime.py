@@ -4,10 +4,12 @@ import threading
 from collections.abc import Callable
 from typing import TypeVar
 
+from kvstore.base.clock import SystemClock
+
 Result = TypeVar("Result")
 
 
-def _bounded(timeout_s: float) -> float:
+def bounded(timeout_s: float) -> float:
     """Clamp a timeout to what `threading` accepts; asyncio takes any number."""
     return min(max(timeout_s, 0.0), threading.TIMEOUT_MAX)
 
@@ -32,7 +34,7 @@ class Signal:
 
     def wait(self, timeout_s: float | None = None) -> bool:
         """Wait until the flag is set. Return False if `timeout_s` seconds pass first."""
-        return self._event.wait(None if timeout_s is None else _bounded(timeout_s))
+        return self._event.wait(None if timeout_s is None else bounded(timeout_s))
 
 
 class Mutex:
@@ -51,7 +53,7 @@ class Mutex:
 
     def acquire(self, timeout_s: float | None = None) -> bool:
         """Acquire the lock. Return False if `timeout_s` seconds pass first."""
-        return self._lock.acquire(timeout=-1 if timeout_s is None else _bounded(timeout_s))
+        return self._lock.acquire(timeout=-1 if timeout_s is None else bounded(timeout_s))
 
     def release(self) -> None:
         """Release the lock."""
@@ -77,13 +79,17 @@ class Background:
         """Start the thread."""
         self._thread.start()
 
+    def cancel(self) -> None:
+        """Set `stopping`, without waiting for the thread."""
+        self.stopping.set()
+
     def stop(self) -> None:
         """Set `stopping` and wait for the thread. The thread itself only sets `stopping`.
 
         Raises:
             Exception: `failure`.
         """
-        self.stopping.set()
+        self.cancel()
         if self.is_running and self._thread is not threading.current_thread():
             self._thread.join()
         if self.failure is not None:
@@ -94,6 +100,22 @@ class Background:
             self._function()
         except Exception as error:  # raised by `stop`
             self.failure = error
+
+
+class Home:
+    """Has nothing to do here, because the blocking client's objects belong to no thread."""
+
+    def settle(self) -> None:
+        """Do nothing."""
+
+    def call(self, function: Callable[[], None]) -> None:
+        """Call `function`."""
+        function()
+
+
+def monotonic() -> float:
+    """Return the time by the clock that measures timeouts."""
+    return SystemClock.monotonic()
 
 
 def sleep(seconds: float) -> None:

@@ -1,6 +1,7 @@
 """Result types. All are immutable, and hold keys and values as `bytes`."""
 
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,14 +29,31 @@ class KeyValue:
 
 @dataclass(frozen=True, slots=True)
 class RangeResult:
-    """The result of `Client.range` or of a `Get`."""
+    """The result of `Client.range` or of a `Get`. It iterates over `kvs`."""
 
     header: Header
     kvs: tuple[KeyValue, ...]
     more: bool
     """Whether `limit` truncated the result."""
     count: int
-    """The number of keys in the range, regardless of `limit`."""
+    """The number of keys in the range, regardless of `limit` and of revision filters."""
+    _is_count_only: bool = field(default=False, repr=False, compare=False)
+
+    def __iter__(self) -> Iterator[KeyValue]:
+        """Iterate over `kvs`."""
+        return iter(self.kvs)
+
+    def __len__(self) -> int:
+        """Return the number of keys in `kvs`."""
+        return len(self.kvs)
+
+    def __getitem__(self, index: int) -> KeyValue:
+        """Return one of `kvs`."""
+        return self.kvs[index]
+
+    def __bool__(self) -> bool:
+        """Return whether a key was found or, with `count_only`, counted."""
+        return self.count > 0 if self._is_count_only else bool(self.kvs)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +74,10 @@ class DeleteResult:
     previous: tuple[KeyValue, ...]
     """The deleted pairs, if `previous=True` was passed."""
 
+    def __bool__(self) -> bool:
+        """Return whether a key was deleted."""
+        return self.deleted > 0
+
 
 @dataclass(frozen=True, slots=True)
 class TxnResult:
@@ -66,6 +88,22 @@ class TxnResult:
     """True if all comparisons held and `success` ran; false if `failure` ran."""
     results: tuple["OperationResult", ...]
     """One result per operation of the branch that ran, in order."""
+
+    def __bool__(self) -> bool:
+        """Return `succeeded`."""
+        return self.succeeded
+
+    def __iter__(self) -> Iterator["OperationResult"]:
+        """Iterate over `results`."""
+        return iter(self.results)
+
+    def __len__(self) -> int:
+        """Return the number of `results`."""
+        return len(self.results)
+
+    def __getitem__(self, index: int) -> "OperationResult":
+        """Return one of `results`."""
+        return self.results[index]
 
 
 OperationResult = RangeResult | PutResult | DeleteResult | TxnResult
@@ -95,6 +133,10 @@ class WatchBatch:
     """No event at or below this revision will follow."""
     events: tuple[Event, ...]
     """Empty in a progress notification."""
+
+    def __iter__(self) -> Iterator[Event]:
+        """Iterate over `events`."""
+        return iter(self.events)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,11 +4,10 @@ Events are delivered exactly once and in revision order, and those of one revisi
 """
 
 from collections import deque
-from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from kvstore.base.errors import Code, Compacted, InvalidAuthToken, PermissionDenied
-from kvstore.client import decoding
+from kvstore.client import decoding, namespacing
 from kvstore.client.endpoints import Reconnection
 from kvstore.client.errors import AttemptFailed, WatchCanceled, token_is_stale
 from kvstore.client.keys import Keys, on_the_wire
@@ -24,6 +23,10 @@ class WatchOptions:
     progress_notify: bool = False
     no_puts: bool = False
     no_deletes: bool = False
+    timeout_s: float | None = None
+    """How long an iteration waits for its next item."""
+    key_prefix: bytes = b""
+    """The prefix of the client's namespace."""
 
 
 class WatchProgress:
@@ -33,7 +36,7 @@ class WatchProgress:
         self.reconnection = reconnection
         self.next_revision = options.start_revision
         self.is_created = False
-        self._keys = keys
+        self._keys = on_the_wire(keys)
         self._options = options
         self._fragments: list[Event] = []
 
@@ -41,7 +44,7 @@ class WatchProgress:
         """Return the request that resumes the watch on a new stream."""
         self.is_created = False
         self._fragments.clear()
-        key, range_end = on_the_wire(self._keys)
+        key, range_end = self._keys
         create = rpc_pb2.WatchCreateRequest(
             key=key,
             range_end=range_end,
@@ -54,7 +57,10 @@ class WatchProgress:
             create.filters.append(rpc_pb2.WatchCreateRequest.NOPUT)
         if self._options.no_deletes:
             create.filters.append(rpc_pb2.WatchCreateRequest.NODELETE)
-        return rpc_pb2.WatchRequest(create_request=create)
+        request = rpc_pb2.WatchRequest(create_request=create)
+        if self._options.key_prefix:
+            namespacing.add_prefix(request, self._options.key_prefix)
+        return request
 
     def receive(self, response: rpc_pb2.WatchResponse) -> WatchBatch | None:
         """Process a response and return the batch that it completes, if any.
@@ -86,6 +92,8 @@ class WatchProgress:
         if not response.events:
             self.next_revision = max(self.next_revision, response.header.revision + 1)
             return WatchBatch(decoding.header(response.header), response.header.revision, ())
+        if self._options.key_prefix:
+            namespacing.remove_prefix(response, self._options.key_prefix)
         self._fragments += map(decoding.event, response.events)
         if response.fragment:
             return None
@@ -97,17 +105,19 @@ class WatchProgress:
 
 
 class UnreadEvents:
-    """Buffers the rest of a batch when the caller breaks out of a loop over events."""
+    """Buffers the rest of a batch while the caller reads it event by event."""
 
     def __init__(self) -> None:
         self._batch: WatchBatch | None = None
         self._events: deque[Event] = deque()
 
-    def events(self, batch: WatchBatch) -> Iterator[Event]:
-        """Yield the events of `batch`, keeping those that the caller does not consume."""
+    def keep(self, batch: WatchBatch) -> None:
+        """Buffer the events of `batch`."""
         self._batch, self._events = batch, deque(batch.events)
-        while self._events:
-            yield self._events.popleft()
+
+    def pop(self) -> Event | None:
+        """Remove and return the next event; None if there is none."""
+        return self._events.popleft() if self._events else None
 
     def take(self) -> WatchBatch | None:
         """Remove the unread events and return them as a batch; None if there are none."""
@@ -119,8 +129,3 @@ class UnreadEvents:
 
 
 PROGRESS_REQUEST = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest())
-
-WATCH_METHOD = "/etcdserverpb.Watch/Watch"
-
-REQUIRE_LEADER = ("hasleader", "true")
-"""Metadata that makes a member without a leader close the stream, so the watch fails over."""

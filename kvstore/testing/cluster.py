@@ -170,17 +170,21 @@ class Cluster:
 
     def client(self, *, timing: "Timing | None" = None) -> "Client":
         """Return a new blocking client for all members."""
-        from kvstore.client import Client
+        from kvstore.client import Client, Timing
 
         name, password = self.user
-        return Client(self.endpoints, user=name or None, password=password, timing=timing)
+        return Client(
+            self.endpoints, user=name or None, password=password, timing=timing or Timing()
+        )
 
     def async_client(self, *, timing: "Timing | None" = None) -> "AsyncClient":
         """Return a new asyncio client for all members."""
-        from kvstore.client import AsyncClient
+        from kvstore.client import AsyncClient, Timing
 
         name, password = self.user
-        return AsyncClient(self.endpoints, user=name or None, password=password, timing=timing)
+        return AsyncClient(
+            self.endpoints, user=name or None, password=password, timing=timing or Timing()
+        )
 
     def leader(
         self, *, other_than: Member | None = None, timeout_s: float = START_TIMEOUT_S

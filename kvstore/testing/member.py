@@ -103,17 +103,21 @@ class Member:
 
     def client(self, *, timing: "Timing | None" = None) -> "Client":
         """Return a new blocking client for this member only."""
-        from kvstore.client import Client
+        from kvstore.client import Client, Timing
 
         name, password = self._plan.user
-        return Client(self.endpoint, user=name or None, password=password, timing=timing)
+        return Client(
+            self.endpoint, user=name or None, password=password, timing=timing or Timing()
+        )
 
     def async_client(self, *, timing: "Timing | None" = None) -> "AsyncClient":
         """Return a new asyncio client for this member only."""
-        from kvstore.client import AsyncClient
+        from kvstore.client import AsyncClient, Timing
 
         name, password = self._plan.user
-        return AsyncClient(self.endpoint, user=name or None, password=password, timing=timing)
+        return AsyncClient(
+            self.endpoint, user=name or None, password=password, timing=timing or Timing()
+        )
 
     def status(self) -> "MemberStatus | None":
         """Return the member's status, or None if it does not respond promptly."""

@@ -3,21 +3,21 @@
 The checker treats each stream as a separate watch, and each must resume without a gap.
 """
 
-import queue
+import itertools
 import threading
 from collections.abc import Iterator, Sequence
-
-import grpc
 
 from kvstore.base.clock import SystemClock
 from kvstore.check import Event, Recorder, ResponseKind, Watch, WatchResponse
 from kvstore.check.json_value import Fields
 from kvstore.client import EVERYTHING, Keys, Timing
+from kvstore.client.calls import REQUIRE_LEADER, WATCH_METHOD
 from kvstore.client.endpoints import Metadata
-from kvstore.client.errors import AttemptFailed
+from kvstore.client.errors import AttemptFailed, ClientClosed
 from kvstore.client.keys import on_the_wire
+from kvstore.client.sync_channel import Stream
 from kvstore.client.sync_connection import Connection
-from kvstore.client.watching import PROGRESS_REQUEST, REQUIRE_LEADER, WATCH_METHOD
+from kvstore.client.watching import PROGRESS_REQUEST
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
 _PAUSE_S = 0.2
@@ -61,8 +61,7 @@ class RecordedWatch:
         self._number = 0
         self._away_s, self._back = 0.0, 0
         self._is_closed = threading.Event()
-        self._requests: queue.SimpleQueue[rpc_pb2.WatchRequest | None] = queue.SimpleQueue()
-        self._stream: grpc.Call | None = None
+        self._stream: Stream | None = None
         self._thread = threading.Thread(target=self._run, daemon=True)
 
     @property
@@ -76,7 +75,8 @@ class RecordedWatch:
 
     def request_progress(self) -> None:
         """Send a progress request."""
-        self._requests.put(PROGRESS_REQUEST)
+        if (stream := self._stream) is not None:
+            stream.send(PROGRESS_REQUEST.SerializeToString())
 
     def move(self, *, away_s: float = 0.0, back: int = 0) -> None:
         """Disconnect, and resume on the next member.
@@ -94,7 +94,6 @@ class RecordedWatch:
         self._is_closed.set()
         self.move()
         self._connection.close()
-        self._requests.put(None)
         self._thread.join()
 
     def _run(self) -> None:
@@ -103,12 +102,11 @@ class RecordedWatch:
             self._is_closed.wait(away_s)
             try:
                 self._watch_once()
-            except (grpc.RpcError, AttemptFailed):
+            except AttemptFailed:
                 self._connection.forget_token(self._identity)  # it may have been rejected
                 self._is_closed.wait(_PAUSE_S)
-            except ValueError:  # grpcio raises this for a closed channel
-                if not self._is_closed.is_set():
-                    raise
+            except ClientClosed:
+                return
 
     def _watch_once(self) -> None:
         endpoint = self._connection.rotation.endpoints[self._number % len(self._endpoints)]
@@ -116,28 +114,24 @@ class RecordedWatch:
         back, self._back = self._back, 0
         self._next_revision = max(min(self._next_revision, 1), self._next_revision - back)
         name = f"{self.name}.{self._number}"
-        requests: queue.SimpleQueue[rpc_pb2.WatchRequest | None] = queue.SimpleQueue()
-        requests.put(self._create_request())
-        if self._requests_progress:
-            requests.put(PROGRESS_REQUEST)
-        self._requests = requests
         recorded = self._recorded(name)
         self._identity = self._connection.metadata(endpoint)
-        stream = self._connection.channel(endpoint).stream_stream(
-            WATCH_METHOD,
-            rpc_pb2.WatchRequest.SerializeToString,
-            rpc_pb2.WatchResponse.FromString,
-        )(iter(requests.get, None), metadata=(REQUIRE_LEADER, *self._identity))
-        self._stream = stream
+        stream = self._connection.channel(endpoint).stream(
+            WATCH_METHOD, metadata=(REQUIRE_LEADER, *self._identity)
+        )
         try:
-            for number, response in enumerate(stream):
+            stream.send(self._create_request().SerializeToString())
+            self._stream = stream
+            if self._requests_progress:
+                self.request_progress()
+            for number in itertools.count():
+                response = rpc_pb2.WatchResponse.FromString(stream.read())
                 if number == 0:
                     self._recorder.watch(recorded)  # no guarantee applies before the first response
                 self._record_response(name, endpoint.name, response)
                 if response.canceled:
                     return
         finally:
-            requests.put(None)
             stream.cancel()
 
     def _create_request(self) -> rpc_pb2.WatchRequest:

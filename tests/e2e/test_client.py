@@ -98,8 +98,8 @@ def test_both_clients_have_the_same_names_and_parameters() -> None:
     def surface(of: type) -> dict[str, list[str]]:
         return {
             name: list(inspect.signature(member).parameters)
-            for name, member in vars(of).items()
-            if inspect.isfunction(member) and not name.startswith("_")
+            for name, member in inspect.getmembers(of, inspect.isfunction)
+            if not name.startswith("_") and name != "aclose"
         }
 
     assert surface(Client) == surface(AsyncClient)
@@ -307,7 +307,7 @@ def test_a_lease_lives_as_long_as_its_block_and_knows_when_it_is_lost(
             client.put("here", "me", lease=lease.lease_id)
             assert 1 < lease.remaining_s <= 2
             client.revoke(lease.lease_id)
-            lease._thread.join(timeout=5)
+            assert lease.wait_lost(60)
             with pytest.raises(LeaseNotFound):
                 lease.check()
         assert client.get("here") is None

@@ -61,8 +61,12 @@ async def connected() -> AsyncIterator[tuple[AsyncChannel, Server]]:
             channel.close()
 
 
-def call(channel: AsyncChannel, message: bytes = b"req", timeout_s: float = 5.0):
-    return channel.unary(PATH, message, timeout_s=timeout_s, metadata=(), is_stream=False)
+async def call(channel: AsyncChannel, message: bytes = b"req", timeout_s: float = 5.0) -> bytes:
+    stream = await channel.stream(PATH, timeout_s=timeout_s)
+    stream.send(message, is_last=True)
+    if not await stream.wait(for_end=True, timeout_s=timeout_s):
+        stream.cancel()
+    return stream.call.reply()
 
 
 def response(number: int) -> bytes:
@@ -120,11 +124,11 @@ async def test_a_silent_server_fails_the_keepalive() -> None:
         assert frames.ping_frame(bytes(8), is_ack=False) in b"".join(server.writes)
 
 
-async def test_a_call_that_times_out_resets_its_stream() -> None:
+async def test_a_call_that_is_given_up_resets_its_stream() -> None:
     async with connected() as (channel, server):
         with pytest.raises(AttemptFailed) as end:
             await call(channel, timeout_s=0.01)
-        assert end.value.code is Code.DEADLINE_EXCEEDED
+        assert end.value.code is Code.CANCELLED
         await server.received(frames.rst_stream_frame(1, frames.ErrorCode.CANCEL))
 
 

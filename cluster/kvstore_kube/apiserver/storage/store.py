@@ -25,6 +25,7 @@ from kvstore.client import (
     Put,
     RangeResult,
     RpcError,
+    Timing,
     Tls,
     TooManyRequests,
     Unavailable,
@@ -100,7 +101,7 @@ class Modified(Exception):
 
 def connect(endpoints: str, *, tls: Tls | None = None) -> AsyncClient:
     """Return a client of the store; nothing is connected yet."""
-    return AsyncClient(endpoints, tls=tls)
+    return AsyncClient(endpoints, tls=tls, timing=Timing())  # waits for a store that is starting
 
 
 class Store:
