@@ -63,6 +63,7 @@ from kvstore.client.operations import (
     Value,
     Version,
 )
+from kvstore.client.recipes.lock_errors import LockLost, RecipeConflict, WaitCanceled, WaitTimeout
 from kvstore.client.values import (
     Alarm,
     ClusterMember,
@@ -85,6 +86,12 @@ if TYPE_CHECKING:
     from kvstore.client.async_lease import AsyncLease
     from kvstore.client.async_scan import AsyncScan
     from kvstore.client.async_watch import AsyncWatch
+    from kvstore.client.recipes.async_barrier import AsyncBarrier, AsyncGate
+    from kvstore.client.recipes.async_election import AsyncElection
+    from kvstore.client.recipes.async_lock import AsyncLock, AsyncReadWriteLock
+    from kvstore.client.recipes.sync_barrier import Barrier, Gate
+    from kvstore.client.recipes.sync_election import Election
+    from kvstore.client.recipes.sync_lock import Lock, ReadWriteLock
     from kvstore.client.sync_client import Client
     from kvstore.client.sync_lease import Lease
     from kvstore.client.sync_scan import Scan
@@ -93,11 +100,17 @@ if TYPE_CHECKING:
 __all__ = [
     "EVERYTHING",
     "Alarm",
+    "AsyncBarrier",
     "AsyncClient",
+    "AsyncElection",
+    "AsyncGate",
     "AsyncLease",
+    "AsyncLock",
+    "AsyncReadWriteLock",
     "AsyncScan",
     "AsyncWatch",
     "AuthenticationFailed",
+    "Barrier",
     "Client",
     "ClientClosed",
     "ClusterMember",
@@ -107,8 +120,10 @@ __all__ = [
     "CreateRevision",
     "Delete",
     "DeleteResult",
+    "Election",
     "Event",
     "FutureRevision",
+    "Gate",
     "Get",
     "GrantedLease",
     "Header",
@@ -121,6 +136,8 @@ __all__ = [
     "LeaseNotFound",
     "LeaseOf",
     "LeaseState",
+    "Lock",
+    "LockLost",
     "MemberStatus",
     "ModRevision",
     "Operation",
@@ -129,6 +146,8 @@ __all__ = [
     "Put",
     "PutResult",
     "RangeResult",
+    "ReadWriteLock",
+    "RecipeConflict",
     "RequestRefused",
     "RpcError",
     "Scan",
@@ -141,6 +160,8 @@ __all__ = [
     "Unavailable",
     "Value",
     "Version",
+    "WaitCanceled",
+    "WaitTimeout",
     "Watch",
     "WatchBatch",
     "WatchCanceled",
@@ -151,12 +172,22 @@ __all__ = [
 ]
 
 _LAZY_MODULES = {
+    "AsyncBarrier": "recipes.async_barrier",
     "AsyncClient": "async_client",
+    "AsyncElection": "recipes.async_election",
+    "AsyncGate": "recipes.async_barrier",
     "AsyncLease": "async_lease",
+    "AsyncLock": "recipes.async_lock",
+    "AsyncReadWriteLock": "recipes.async_lock",
     "AsyncScan": "async_scan",
     "AsyncWatch": "async_watch",
+    "Barrier": "recipes.sync_barrier",
     "Client": "sync_client",
+    "Election": "recipes.sync_election",
+    "Gate": "recipes.sync_barrier",
     "Lease": "sync_lease",
+    "Lock": "recipes.sync_lock",
+    "ReadWriteLock": "recipes.sync_lock",
     "Scan": "sync_scan",
     "Watch": "sync_watch",
 }

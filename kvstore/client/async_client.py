@@ -1,6 +1,13 @@
 """The asyncio client."""
 
+from collections.abc import Callable
+
 from kvstore.client.async_admin import AsyncAdmin
+from kvstore.client.keys import Text
+from kvstore.client.recipes.async_barrier import AsyncBarrier, AsyncGate
+from kvstore.client.recipes.async_election import AsyncElection
+from kvstore.client.recipes.async_lock import AsyncLock, AsyncReadWriteLock
+from kvstore.client.recipes.queueing import Exclusive, Permit
 
 
 class AsyncClient(AsyncAdmin):
@@ -28,3 +35,61 @@ class AsyncClient(AsyncAdmin):
         Unavailable: no endpoint served the request in time. It had no effect and can be retried.
         OutcomeUnknown: a write was sent, and may or may not take effect. It is never retried.
     """
+
+    # --- locks, elections and barriers ---
+
+    def lock(
+        self,
+        name: Text,
+        ttl: int = 10,
+        timeout: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> AsyncLock:
+        """Return a fair lock that also excludes `etcdctl lock`. Enter it, or call `acquire`.
+
+        Args:
+            name: the lock's keys are under `name/`.
+            ttl: the seconds after which the lock of a dead holder passes on.
+            timeout: the seconds to wait for other holders; 0 tries once, and None waits forever.
+            on_lost: called once, in the background, if the lock is lost while it is held.
+        """
+        return AsyncLock(self, Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost)
+
+    def read_write_lock(
+        self,
+        name: Text,
+        ttl: int = 10,
+        timeout: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> AsyncReadWriteLock:
+        """Return a fair lock for many readers or one writer. The arguments are those of `lock`."""
+        return AsyncReadWriteLock(self, name, ttl=ttl, timeout=timeout, on_lost=on_lost)
+
+    def semaphore(
+        self,
+        name: Text,
+        limit: int,
+        ttl: int = 10,
+        timeout: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> AsyncLock:
+        """Return a lock on one of `limit` permits. The other arguments are those of `lock`."""
+        return AsyncLock(self, Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost)
+
+    def election(
+        self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None
+    ) -> AsyncElection:
+        """Return an election to campaign in or to observe. The arguments are those of `lock`."""
+        return AsyncElection(self, name, ttl=ttl, on_lost=on_lost)
+
+    def gate(
+        self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None
+    ) -> AsyncGate:
+        """Return a barrier to `hold`, `release` and `wait` for. See `lock` for the arguments."""
+        return AsyncGate(self, name, ttl=ttl, on_lost=on_lost)
+
+    def barrier(
+        self, name: Text, parties: int, ttl: int = 10, timeout: float | None = None
+    ) -> AsyncBarrier:
+        """Return a barrier that lets `parties` callers of `wait` pass together."""
+        return AsyncBarrier(self, name, parties, ttl=ttl, timeout=timeout)

@@ -1,6 +1,13 @@
 # Generated from async_client.py by tools/generate_sync_client.py; do not edit.
 """The blocking client."""
 
+from collections.abc import Callable
+
+from kvstore.client.keys import Text
+from kvstore.client.recipes.queueing import Exclusive, Permit
+from kvstore.client.recipes.sync_barrier import Barrier, Gate
+from kvstore.client.recipes.sync_election import Election
+from kvstore.client.recipes.sync_lock import Lock, ReadWriteLock
 from kvstore.client.sync_admin import Admin
 
 
@@ -29,3 +36,59 @@ class Client(Admin):
         Unavailable: no endpoint served the request in time. It had no effect and can be retried.
         OutcomeUnknown: a write was sent, and may or may not take effect. It is never retried.
     """
+
+    # --- locks, elections and barriers ---
+
+    def lock(
+        self,
+        name: Text,
+        ttl: int = 10,
+        timeout: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> Lock:
+        """Return a fair lock that also excludes `etcdctl lock`. Enter it, or call `acquire`.
+
+        Args:
+            name: the lock's keys are under `name/`.
+            ttl: the seconds after which the lock of a dead holder passes on.
+            timeout: the seconds to wait for other holders; 0 tries once, and None waits forever.
+            on_lost: called once, in the background, if the lock is lost while it is held.
+        """
+        return Lock(self, Exclusive(name), ttl=ttl, timeout=timeout, on_lost=on_lost)
+
+    def read_write_lock(
+        self,
+        name: Text,
+        ttl: int = 10,
+        timeout: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> ReadWriteLock:
+        """Return a fair lock for many readers or one writer. The arguments are those of `lock`."""
+        return ReadWriteLock(self, name, ttl=ttl, timeout=timeout, on_lost=on_lost)
+
+    def semaphore(
+        self,
+        name: Text,
+        limit: int,
+        ttl: int = 10,
+        timeout: float | None = None,
+        on_lost: Callable[[], object] | None = None,
+    ) -> Lock:
+        """Return a lock on one of `limit` permits. The other arguments are those of `lock`."""
+        return Lock(self, Permit(name, limit), ttl=ttl, timeout=timeout, on_lost=on_lost)
+
+    def election(
+        self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None
+    ) -> Election:
+        """Return an election to campaign in or to observe. The arguments are those of `lock`."""
+        return Election(self, name, ttl=ttl, on_lost=on_lost)
+
+    def gate(self, name: Text, ttl: int = 10, on_lost: Callable[[], object] | None = None) -> Gate:
+        """Return a barrier to `hold`, `release` and `wait` for. See `lock` for the arguments."""
+        return Gate(self, name, ttl=ttl, on_lost=on_lost)
+
+    def barrier(
+        self, name: Text, parties: int, ttl: int = 10, timeout: float | None = None
+    ) -> Barrier:
+        """Return a barrier that lets `parties` callers of `wait` pass together."""
+        return Barrier(self, name, parties, ttl=ttl, timeout=timeout)

@@ -9,7 +9,6 @@
     failure       exit codes; `hints` suggests fixes for common errors
     moments       parses `--at`, `--from` and `--to`; `past` resolves them and reads old revisions
     documents     JSON, YAML and .env for `export` and `import`
-    lock_queue    the key queue behind `lock` and `elect`
     paths         keys as folders, for `kvstore shell`
     input_lines   reads standard input in any Unicode encoding
     go_text       Go's quoting, byte sizes and integer parsing

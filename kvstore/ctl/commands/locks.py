@@ -4,26 +4,27 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import asdict, dataclass, replace
+from enum import Enum
+from functools import partial
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
 import click
 
-from kvstore.base.errors import LeaseNotFound
-from kvstore.client.values import Header, KeyValue, RangeResult
+from kvstore.client.recipes.lock_errors import LockLost
+from kvstore.client.values import Header, KeyValue
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import CommandRunner, GoCommand, get_session, integer_option
 from kvstore.ctl.go_text import quoted
-from kvstore.ctl.lock_queue import QueueEntry, leaders
-from kvstore.ctl.session import FOREVER_S, Session
+from kvstore.ctl.session import Session
 from kvstore.wire.pb import kv_pb2, rpc_pb2
 
 if TYPE_CHECKING:
-    from kvstore.client import Lease
+    from kvstore.client.recipes.sync_lock import Holder
 
 _TTL_S = 10
 _SESSION_TTL_S = 60
@@ -35,8 +36,14 @@ _EXIT_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _CANCELED = "context canceled"
 """etcdctl's error message for an interrupt."""
 
-_Wakeup = Future[RangeResult] | None
-"""The completed acquisition, or None for a signal."""
+_EXPIRED = "session expired"
+
+
+class _Wakeup(Enum):
+    DONE = 1
+    """The acquisition has succeeded or failed."""
+    LOST = 2
+    SIGNAL = 3
 
 
 @click.command(
@@ -53,12 +60,12 @@ def lock(context: click.Context, words: tuple[str, ...], ttl: int) -> None:
             Exit.BAD_ARGS,
             "lock takes a lock name argument and an optional command to execute",
         )
-    with _acquired(context, words[0], ttl if ttl > 0 else _SESSION_TTL_S) as entry:
+    session = get_session(context)
+    with _acquired(session, words[0], ttl if ttl > 0 else _SESSION_TTL_S, None) as held:
         if words[1:]:
-            _run(words[1:], entry.won)
+            _run(words[1:], held)
         else:
-            entry.show()
-            entry.hold("session expired")
+            held.show_and_hold(session, _EXPIRED)
 
 
 @click.command(
@@ -79,16 +86,18 @@ def elect(context: click.Context, words: tuple[str, ...], *, listen: bool) -> No
         raise Stop(Exit.BAD_ARGS, "no proposal argument but -l not set")
     if len(words) > 1 and listen:
         raise Stop(Exit.BAD_ARGS, "proposal given but -l is set")
+    session = get_session(context)
     if listen:
-        _observe(get_session(context), os.fsencode(words[0]))
+        _observe(session, os.fsencode(words[0]))
         return
-    with _acquired(context, words[0], _SESSION_TTL_S, os.fsencode(words[1])) as entry:
-        entry.show()
-        entry.hold("elect: session expired")
+    with _acquired(session, words[0], _SESSION_TTL_S, os.fsencode(words[1])) as held:
+        held.show_and_hold(session, f"elect: {_EXPIRED}")
 
 
 def _observe(session: Session, name: bytes) -> None:
     """Print the leader, and every change of leader."""
+    from kvstore.client.recipes.sync_election import leaders
+
     _exit_on_signals(Exit.OK)
     with session.waiting_client() as client:
         for header, leader in leaders(client, name):
@@ -96,56 +105,79 @@ def _observe(session: Session, name: bytes) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class _HeldLock:
-    """An acquired lock or leadership, held until its lease expires or is revoked."""
+class _Held:
+    """An acquired lock or leadership."""
 
-    running: Session
-    won: RangeResult
-    lease: "Lease"
+    header: Header
+    entry: KeyValue
     wakeups: "SimpleQueue[_Wakeup]"
 
-    def show(self) -> None:
-        self.running.show(_reply(self.won.header, self.won.kvs[0], count=1))
-
-    def hold(self, lost: str) -> None:
-        """Wait for a signal; fail with the message `lost` if the lease is lost first."""
-        _next(self.wakeups, self.lease, lost)
+    def show_and_hold(self, session: Session, lost: str) -> None:
+        """Print the key and wait for a signal; fail with the message `lost` if it is lost first."""
+        session.show(_reply(self.header, self.entry, count=1))
+        if _next(self.wakeups) is _Wakeup.LOST:
+            raise Stop(Exit.ERROR, lost)
 
 
 @contextmanager
-def _acquired(
-    context: click.Context, name: str, ttl_s: int, value: bytes = b""
-) -> Iterator[_HeldLock]:
-    """Acquire the lock `name`. It is released after the block, when its lease is revoked."""
-    session = get_session(context)
+def _acquired(session: Session, name: str, ttl_s: int, proposal: bytes | None) -> Iterator[_Held]:
+    """Hold the lock `name` during the block, or with a `proposal`, lead the election."""
     _exit_on_signals(Exit.ERROR, f"Error: {_CANCELED}\n")
-    with session.client() as client, client.lease(ttl_s) as lease, _queued_signals() as wakeups:
-        # Wait on another thread, because a signal can interrupt grpcio while it starts a call.
-        entry = QueueEntry(client.within(FOREVER_S), os.fsencode(name), lease.lease_id)
-        won = ThreadPoolExecutor(1).submit(entry.wait, value)
-        won.add_done_callback(wakeups.put)
-        if _next(wakeups, lease, "session expired") is None:
+    with session.client() as client, _queued_signals() as wakeups, ExitStack() as stack:
+        lost = partial(wakeups.put, _Wakeup.LOST)
+        holder: Holder
+        if proposal is None:
+            holder = mutex = client.lock(os.fsencode(name), ttl=ttl_s, on_lost=lost)
+            acquire: Callable[[], object] = mutex.acquire
+        else:
+            holder = election = client.election(os.fsencode(name), ttl=ttl_s, on_lost=lost)
+            acquire = partial(election.campaign, proposal)
+        stack.enter_context(_reporting_loss())
+        stack.push(holder)
+        _wait(acquire, holder, wakeups)
+        found = client.range(holder.key)
+        if not found.kvs:
+            raise Stop(Exit.ERROR, _EXPIRED)
+        # etcdctl prints an empty value for a lock, where ours has a mark for other waiters.
+        yield _Held(found.header, replace(found.kvs[0], value=proposal or b""), wakeups)
+
+
+@contextmanager
+def _reporting_loss() -> Iterator[None]:
+    try:
+        yield
+    except LockLost as error:
+        raise Stop(Exit.ERROR, _EXPIRED) from error
+
+
+def _wait(acquire: Callable[[], object], holder: "Holder", wakeups: "SimpleQueue[_Wakeup]") -> None:
+    """Run `acquire` on another thread, so that a signal never interrupts a request."""
+    with ThreadPoolExecutor(1) as pool:
+        done = pool.submit(acquire)
+        done.add_done_callback(lambda _: wakeups.put(_Wakeup.DONE))
+        if (wakeup := _next(wakeups)) is _Wakeup.SIGNAL:
+            _exit_on_signals(Exit.ERROR, f"Error: {_CANCELED}\n")  # a second one does not wait
+            while not done.done():
+                holder.cancel()  # repeated, because the wait may not have begun
+                wait([done], _POLL_S)
             raise Stop(Exit.ERROR, _CANCELED)
-        try:
-            yield _HeldLock(session, won.result(), lease, wakeups)
-        except LeaseNotFound:
-            raise Stop(Exit.ERROR, "session expired") from None
+        done.result()
+        if wakeup is _Wakeup.LOST:
+            raise Stop(Exit.ERROR, _EXPIRED)
 
 
-def _next(wakeups: "SimpleQueue[_Wakeup]", lease: "Lease", lost: str) -> _Wakeup:
-    """Wait for the next wakeup; fail with the message `lost` if the lease is lost first.
+def _next(wakeups: "SimpleQueue[_Wakeup]") -> _Wakeup:
+    """Wait for the next wakeup.
 
     It polls, because a signal that arrives just before a blocking wait would not interrupt it.
     """
     while True:
         with suppress(Empty):
             return wakeups.get(timeout=_POLL_S)
-        if lease.is_lost:
-            raise Stop(Exit.ERROR, lost)
 
 
 def _exit_on_signals(code: int, error_message: str = "") -> None:
-    """Exit immediately on a signal while nothing is held, since grpcio cannot be interrupted."""
+    """Exit immediately on a signal while nothing is held."""
 
     def end(_number: int, _frame: object) -> None:
         os.write(sys.stderr.fileno(), error_message.encode())
@@ -157,10 +189,11 @@ def _exit_on_signals(code: int, error_message: str = "") -> None:
 
 @contextmanager
 def _queued_signals() -> Iterator["SimpleQueue[_Wakeup]"]:
-    """Yield a queue that receives None on a signal, so the lease can be revoked before exiting."""
+    """Yield a queue that receives signals, so the lease can be revoked before exiting."""
     wakeups: SimpleQueue[_Wakeup] = SimpleQueue()  # the only queue that is signal-safe
     before = {
-        number: signal.signal(number, lambda *_: wakeups.put(None)) for number in _EXIT_SIGNALS
+        number: signal.signal(number, lambda *_: wakeups.put(_Wakeup.SIGNAL))
+        for number in _EXIT_SIGNALS
     }
     try:
         yield wakeups
@@ -169,14 +202,14 @@ def _queued_signals() -> Iterator["SimpleQueue[_Wakeup]"]:
             signal.signal(number, handler)
 
 
-def _run(command: tuple[str, ...], won: RangeResult) -> None:
+def _run(command: tuple[str, ...], held: _Held) -> None:
     """Run a command with the lock held, and propagate its exit code."""
     for number in _EXIT_SIGNALS:
         # The terminal also signals the child, which decides whether to exit.
         signal.signal(number, lambda _number, _frame: None)
     environment = {
-        "ETCD_LOCK_KEY": os.fsdecode(won.kvs[0].key),
-        "ETCD_LOCK_REV": str(won.header.revision),
+        "ETCD_LOCK_KEY": os.fsdecode(held.entry.key),
+        "ETCD_LOCK_REV": str(held.header.revision),
         **os.environ,
     }
     try:

@@ -1,0 +1,337 @@
+# Generated from async_wait_queue.py by tools/generate_sync_client.py; do not edit.
+"""One participant's entry in a wait queue: the I/O around the rules in `queueing`."""
+
+import os
+import threading
+from collections.abc import Callable
+from contextlib import ExitStack
+from typing import Final
+
+from kvstore.base.errors import (
+    Compacted,
+    KvstoreError,
+    LeaseNotFound,
+    OutcomeUnknown,
+    TooManyRequests,
+    Unavailable,
+)
+from kvstore.client.errors import ClientClosed
+from kvstore.client.operations import Get, ModRevision, Put, Txn
+from kvstore.client.recipes.lock_errors import LockLost, WaitCanceled, WaitTimeout
+from kvstore.client.recipes.queueing import (
+    Deadline,
+    Role,
+    Verdict,
+    View,
+    Wait,
+    shown,
+)
+from kvstore.client.sync_keyspace import Keyspace
+from kvstore.client.sync_lease import Lease
+from kvstore.client.sync_runtime import Background, Signal
+from kvstore.client.sync_watch import Watch
+from kvstore.client.values import Event, KeyValue, OperationResult, RangeResult, TxnResult
+
+TRANSIENT: Final = (Unavailable, OutcomeUnknown, TooManyRequests)
+RETRY_S: Final = 0.1
+VIEW_GROWTH: Final = 16
+"""Every query scans the whole queue, so a view that was too short grows by a large factor."""
+_GUARD_DELAY_S: Final = 0.05
+"""A lock that is released sooner saves the watch on its own key."""
+_LEASE_ENDED: Final = "its lease expired or was revoked"
+_KEY_DELETED: Final = "its key was deleted, or its lease expired or was revoked"
+
+
+def watch_for(client: Keyspace, wait: Wait, *, after: int) -> Watch:
+    """Return a watch on what `wait` waits for, from the revision that follows `after`."""
+    return client.watch(
+        wait.keys,
+        start_revision=after + 1,
+        previous=wait.last_mark is not None,
+        no_puts=not wait.sees_puts,
+    )
+
+
+def next_event(watch: Watch, wait: Wait, deadline: Deadline) -> Event | None:
+    """Return the event that ends `wait`, or None if the caller has to read the keys again.
+
+    That is the case at the deadline, if the watch is closed, and if it may have missed the event.
+    """
+    try:
+        with watch:
+            while (batch := watch.next_batch(deadline.remaining_s)) is not None:
+                for event in batch.events:
+                    if event.kv.key in wait.blockers:
+                        return event
+    except (Compacted, Unavailable):
+        return None
+    return None
+
+
+class QueueEntry:
+    """An entry with its lease, from `join` to `leave`, which must follow even if `join` fails.
+
+    The lease is never reused, so revoking it also disarms every request that is still in flight.
+    All requests are idempotent, and are retried until the deadline passes or the lease is lost.
+    """
+
+    def __init__(self, client: Keyspace, role: Role, ttl: int, deadline: Deadline) -> None:
+        self.role = role
+        self.lease: Lease = client.lease(ttl)
+        self.ended = Signal()
+        """Set when the entry is lost, canceled or left."""
+        self._client = client
+        self.deadline = deadline
+        """Ends waits and retries."""
+        self._pid = os.getpid()
+        self._view_size = role.view_size
+        self._own: KeyValue | None = None
+        self._cleanup = ExitStack()
+        self._guard: Background | None = None
+        self._state_lock = threading.Lock()  # never held across I/O
+        self._watches: set[Watch] = set()
+        self._loss: str | None = None
+        self._is_client_closed = False
+        self._on_lost: Callable[[], object] | None = None
+
+    @property
+    def own(self) -> KeyValue:
+        """The entry's key as it was last read."""
+        assert self._own is not None, "not joined"
+        return self._own
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this is a forked child's copy of an entry that belongs to its parent."""
+        return os.getpid() != self._pid
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the entry is, or may be, gone although it has not left. Reads the clock."""
+        return self._loss is not None or (not self.ended.is_set() and self.lease.is_lost)
+
+    def lost_error(self) -> LockLost:
+        return LockLost(f"{self.role} was lost: {self._loss or _LEASE_ENDED}")
+
+    # --- waiting ---
+
+    def join(self) -> View:
+        """Grant the lease, and create the entry at the end of the queue."""
+        self._cleanup.enter_context(self.lease)
+        self._cleanup.callback(self.lease.on_lost(lambda: self.lose(_LEASE_ENDED)))
+        result = self._send_own(self.role.join(self.lease.lease_id))
+        nested, own = result.results
+        assert isinstance(nested, TxnResult)
+        return self._view(nested.results[0], own, result.header.revision)
+
+    def acquire(self) -> None:
+        """Join, and wait for the entry's turn."""
+        view = self.join()
+        self._guard = Background(self._guard_key, name=f"kvstore {self.role}")
+        self._guard.start()
+        while (step := self.role.decide(view)) is not Verdict.GO:
+            if isinstance(step, Wait):
+                if self.deadline.has_passed:
+                    raise WaitTimeout(
+                        f"{self.role} was not acquired within {self.deadline.timeout} s: "
+                        f"{shown(min(step.blockers))} is ahead in the queue"
+                    )
+                event = self.wait(step, after=view.revision)
+                if event is not None and step.is_final(event):
+                    self._confirm()
+                    break
+            view = self.look(further=step is Verdict.LOOK_FURTHER)
+        if self.own.value != self.role.holding:
+            self._confirm()
+
+    def announce_loss(self, on_lost: Callable[[], object] | None) -> None:
+        """Have a later loss call `on_lost`, or raise if the entry has ended already."""
+        with self._state_lock:
+            if not (self.ended.is_set() or self.lease.is_lost):
+                self._on_lost = on_lost
+                return
+        self._check()
+
+    def look(self, *, further: bool = False) -> View:
+        """Read the queue again."""
+        if further:
+            self._view_size *= VIEW_GROWTH
+        ahead = self.role.newest(self._view_size, before=self.own.create_revision)
+        result = self._send_own(Txn(success=[ahead, Get(self.own.key)]))
+        return self._view(result.results[0], result.results[1], result.header.revision)
+
+    def wait(self, wait: Wait, *, after: int) -> Event | None:
+        """Return `next_event`; also None as soon as the entry has ended."""
+        return self._wait(wait, after, self.deadline)
+
+    def send(self, txn: Txn) -> TxnResult:
+        """Send an idempotent transaction.
+
+        Raises:
+            LockLost, WaitCanceled: the entry has ended.
+            Unavailable, OutcomeUnknown: the deadline has passed without a response.
+        """
+        while True:
+            self._check()
+            try:
+                return self._within_lease().txn(
+                    txn.compare, txn.success, txn.failure, idempotent=True
+                )
+            except TRANSIENT:
+                self._check()
+                if self.deadline.has_passed:
+                    raise
+            self.ended.wait(RETRY_S)
+
+    def write(self, value: bytes) -> KeyValue:
+        """Write `value`, unless the entry has changed since it was last read; return the entry."""
+        key = self.own.key
+        put = Put(key, value, lease=self.lease.lease_id)
+        is_unchanged = ModRevision(key) == self.own.mod_revision
+        result = self._send_own(Txn([is_unchanged], [put, Get(key)], [Get(key)]))
+        return self._update_own(result.results[-1])
+
+    def _confirm(self) -> None:
+        """Check that the entry has survived the wait, and mark it as held."""
+        if self.own.value == self.role.holding:
+            result = self._send_own(Txn(success=[Get(self.own.key)]))
+            self._update_own(result.results[0])
+        elif (self.write(self.role.holding)).value != self.role.holding:
+            self.lose("its key was overwritten")
+            raise self.lost_error()
+
+    def _send_own(self, txn: Txn) -> TxnResult:
+        """Send a transaction that names no lease but the entry's."""
+        try:
+            return self.send(txn)
+        except LeaseNotFound as error:
+            self.lose(_LEASE_ENDED)
+            raise self.lost_error() from error
+
+    def _view(self, newest: OperationResult, own_result: OperationResult, revision: int) -> View:
+        own = self._update_own(own_result)
+        if not isinstance(newest, RangeResult):
+            return View(own, (), is_complete=True, key_count=1, revision=revision)
+        older = (kv for kv in newest.kvs if kv.create_revision < own.create_revision)
+        ahead = [kv for kv in older if self.role.is_entry(kv)]
+        return View(own, ahead, not newest.more, newest.count + 1, revision)
+
+    def _update_own(self, result: OperationResult) -> KeyValue:
+        assert isinstance(result, RangeResult)
+        if not result.kvs or not self._is_own(result.kvs[0]):
+            self.lose(_KEY_DELETED)
+            raise self.lost_error()
+        self._own = result.kvs[0]
+        return self._own
+
+    def _is_own(self, found: KeyValue | None) -> bool:
+        # A delayed duplicate of the join can create a deleted key again, at the end of the queue.
+        return found is not None and (
+            self._own is None or found.create_revision == self._own.create_revision
+        )
+
+    def _within_lease(self) -> Keyspace:
+        """Return a client whose calls do not outlast the lease, so its loss is seen in time."""
+        return self._client.within(min(self._client.timeout_s, self.lease.remaining_s + RETRY_S))
+
+    def _wait(self, wait: Wait, after: int, deadline: Deadline) -> Event | None:
+        watch = watch_for(self._client, wait, after=after)
+        with self._state_lock:
+            if self.ended.is_set():
+                return None
+            self._watches.add(watch)
+        try:
+            return next_event(watch, wait, deadline)
+        finally:
+            with self._state_lock:
+                self._watches.discard(watch)
+
+    # --- ending ---
+
+    def _guard_key(self) -> None:
+        """Report the deletion of the entry, which the lease would notice late or not at all."""
+        key, revision = self.own.key, self.own.create_revision
+        deletion, forever = Wait(key, frozenset([key])), Deadline(self._client.clock, None)
+        try:
+            while not self.ended.wait(_GUARD_DELAY_S):
+                if self._wait(deletion, revision, forever) is not None:
+                    self.lose(_KEY_DELETED)
+                elif not self.ended.is_set():
+                    revision = self._verify() or revision
+        except KvstoreError as error:
+            self._is_client_closed = isinstance(error, ClientClosed)
+            self.lose(f"its key can no longer be watched: {error}")
+
+    def _verify(self) -> int | None:
+        """Return a revision at which the entry exists; None if it is lost or nobody responds."""
+        try:
+            result = self._within_lease().range(self.own.key)
+        except TRANSIENT:
+            return None
+        if result.kvs and self._is_own(result.kvs[0]):
+            return result.header.revision
+        self.lose(_KEY_DELETED)
+        return None
+
+    def lose(self, reason: str) -> None:
+        """Record the loss and announce it, unless the entry has ended before."""
+        if self._end(reason) and self._on_lost is not None:
+            try:
+                self._on_lost()
+            except Exception:
+                import logging  # noqa: PLC0415 - slow to load
+
+                logging.getLogger("kvstore.client").exception("on_lost of %s failed", self.role)
+
+    def cancel(self) -> None:
+        """Make the pending or next step of a wait raise `WaitCanceled`."""
+        self._end(None)
+
+    def _end(self, loss: str | None) -> bool:
+        """Wake everything that waits. Return False if the entry had ended before."""
+        with self._state_lock:
+            if self.ended.is_set():
+                return False
+            self._loss = loss
+            self.ended.set()
+            watches = list(self._watches)
+        for watch in watches:
+            watch.close()
+        return True
+
+    def _check(self) -> None:
+        if self._is_client_closed:
+            raise ClientClosed
+        if self.is_lost:
+            self.lose(_LEASE_ENDED)
+            raise self.lost_error()
+        if self.ended.is_set():
+            raise WaitCanceled(f"the wait for {self.role} was canceled")
+
+    def release(self) -> None:
+        """Leave as a holder. Afterwards, `is_lost` tells whether the entry was gone before."""
+        try:
+            if self.lease.is_lost:
+                self.lose(_LEASE_ENDED)
+            elif self._end(None):
+                self._loss = self._unreported_loss()
+        finally:
+            self.leave()
+
+    def _unreported_loss(self) -> str | None:
+        try:
+            found = self._within_lease().get(self.own.key)
+        except TRANSIENT:
+            return None  # the lease was valid a moment ago, and there is no better evidence
+        except KvstoreError as error:
+            return f"its key can no longer be read: {error}"
+        return None if self._is_own(found) else _KEY_DELETED
+
+    def leave(self) -> None:
+        """Revoke the lease, which deletes the entry. If no member responds, it expires."""
+        self._end(None)
+        try:
+            self._cleanup.close()
+        finally:
+            if self._guard is not None:
+                self._guard.stop()
