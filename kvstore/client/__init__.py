@@ -28,6 +28,9 @@ adds the `recipes`. Below them are `async_watch`, `async_lease`, `async_scan` an
 `async_connection`. tools/generate_sync_client.py generates each `sync_` module from its `async_`
 counterpart, except for two pairs that are written by hand: `*_channel` (sockets) and `*_runtime`
 (tasks or threads).
+
+`past` and `async_history` read the history. `settings` finds the cluster for `from_env` and for
+kvstorectl, in flags, variables, `profiles` and `contexts`.
 """
 
 from importlib import import_module
@@ -35,20 +38,47 @@ from typing import TYPE_CHECKING
 
 from kvstore.base.errors import (
     AuthenticationFailed,
+    BadLeaderTransferee,
+    BadMemberUrls,
     Compacted,
     FutureRevision,
+    InvalidAuthManagement,
     KeyNotFound,
+    LearnerNotReady,
     LeaseExists,
     LeaseNotFound,
+    MemberNotFound,
+    MemberNotLearner,
+    NoLeader,
+    NotEnoughStartedMembers,
+    NotLeader,
     OutcomeUnknown,
+    PeerUrlExists,
     PermissionDenied,
+    PermissionNotGranted,
     RequestRefused,
+    RoleExists,
+    RoleNotFound,
+    RoleNotGranted,
+    RootRoleMissing,
+    RootUserMissing,
     RpcError,
+    TooManyLearners,
     TooManyRequests,
     Unavailable,
+    Unhealthy,
+    UserExists,
+    UserNotFound,
 )
 from kvstore.client.endpoints import Timing, Tls
-from kvstore.client.errors import ClientClosed, ConnectionFailed, WatchCanceled, WatchTimeout
+from kvstore.client.errors import (
+    ClientClosed,
+    ConnectionFailed,
+    TimeNotInHistory,
+    TimesNotRecorded,
+    WatchCanceled,
+    WatchTimeout,
+)
 from kvstore.client.keys import EVERYTHING, Keys, Text, between, from_key, prefix
 from kvstore.client.operations import (
     Comparison,
@@ -82,10 +112,13 @@ from kvstore.client.values import (
 )
 
 if TYPE_CHECKING:
+    from kvstore.client.admin_values import Access, AuthStatus, Membership, Permission, Role, User
     from kvstore.client.async_client import AsyncClient
     from kvstore.client.async_lease import AsyncLease
     from kvstore.client.async_scan import AsyncScan
     from kvstore.client.async_watch import AsyncWatch
+    from kvstore.client.past import Change
+    from kvstore.client.profiles import InvalidSettings
     from kvstore.client.recipes.async_barrier import AsyncBarrier, AsyncGate
     from kvstore.client.recipes.async_election import AsyncElection
     from kvstore.client.recipes.async_lock import AsyncLock, AsyncReadWriteLock
@@ -99,6 +132,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "EVERYTHING",
+    "Access",
     "Alarm",
     "AsyncBarrier",
     "AsyncClient",
@@ -109,8 +143,12 @@ __all__ = [
     "AsyncReadWriteLock",
     "AsyncScan",
     "AsyncWatch",
+    "AuthStatus",
     "AuthenticationFailed",
+    "BadLeaderTransferee",
+    "BadMemberUrls",
     "Barrier",
+    "Change",
     "Client",
     "ClientClosed",
     "ClusterMember",
@@ -127,10 +165,13 @@ __all__ = [
     "Get",
     "GrantedLease",
     "Header",
+    "InvalidAuthManagement",
+    "InvalidSettings",
     "KeyNotFound",
     "KeyValue",
     "Keys",
     "KeyspaceHash",
+    "LearnerNotReady",
     "Lease",
     "LeaseExists",
     "LeaseNotFound",
@@ -138,26 +179,48 @@ __all__ = [
     "LeaseState",
     "Lock",
     "LockLost",
+    "MemberNotFound",
+    "MemberNotLearner",
     "MemberStatus",
+    "Membership",
     "ModRevision",
+    "NoLeader",
+    "NotEnoughStartedMembers",
+    "NotLeader",
     "Operation",
     "OutcomeUnknown",
+    "PeerUrlExists",
+    "Permission",
     "PermissionDenied",
+    "PermissionNotGranted",
     "Put",
     "PutResult",
     "RangeResult",
     "ReadWriteLock",
     "RecipeConflict",
     "RequestRefused",
+    "Role",
+    "RoleExists",
+    "RoleNotFound",
+    "RoleNotGranted",
+    "RootRoleMissing",
+    "RootUserMissing",
     "RpcError",
     "Scan",
     "Text",
+    "TimeNotInHistory",
+    "TimesNotRecorded",
     "Timing",
     "Tls",
+    "TooManyLearners",
     "TooManyRequests",
     "Txn",
     "TxnResult",
     "Unavailable",
+    "Unhealthy",
+    "User",
+    "UserExists",
+    "UserNotFound",
     "Value",
     "Version",
     "WaitCanceled",
@@ -172,6 +235,7 @@ __all__ = [
 ]
 
 _LAZY_MODULES = {
+    "Access": "admin_values",
     "AsyncBarrier": "recipes.async_barrier",
     "AsyncClient": "async_client",
     "AsyncElection": "recipes.async_election",
@@ -181,14 +245,21 @@ _LAZY_MODULES = {
     "AsyncReadWriteLock": "recipes.async_lock",
     "AsyncScan": "async_scan",
     "AsyncWatch": "async_watch",
+    "AuthStatus": "admin_values",
     "Barrier": "recipes.sync_barrier",
+    "Change": "past",
     "Client": "sync_client",
     "Election": "recipes.sync_election",
     "Gate": "recipes.sync_barrier",
+    "InvalidSettings": "profiles",
     "Lease": "sync_lease",
     "Lock": "recipes.sync_lock",
+    "Membership": "admin_values",
+    "Permission": "admin_values",
     "ReadWriteLock": "recipes.sync_lock",
+    "Role": "admin_values",
     "Scan": "sync_scan",
+    "User": "admin_values",
     "Watch": "sync_watch",
 }
 

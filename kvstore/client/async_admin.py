@@ -1,13 +1,173 @@
-"""Cluster administration for the asyncio client."""
+"""History and cluster administration for the asyncio client."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
-from kvstore.client import calls, values
+from kvstore.base.errors import NoLeader, NotLeader
+from kvstore.client import admin_calls, calls, values
+from kvstore.client.admin_values import Access, AuthStatus, Membership, Role, User
 from kvstore.client.async_keyspace import AsyncKeyspace
+from kvstore.client.keys import Keys
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+    from kvstore.client.past import Change
 
 
 class AsyncAdmin(AsyncKeyspace):
-    """The methods of `AsyncClient` that administer a cluster."""
+    """The methods of `AsyncClient` that read the history and administer a cluster.
+
+    If authentication is enabled, changes to members, users and roles need the role `root`.
+    """
+
+    # --- history, which is imported on first use so that kvstorectl starts fast ---
+
+    def history(
+        self, keys: Keys, *, since: int = 0, until: int = 0
+    ) -> AsyncGenerator[values.Event, None]:
+        """Iterate over the past puts and deletions of keys, oldest first.
+
+        Args:
+            keys: one key or a range, as for `range`.
+            since: the first revision to report. With 0, all that is left: after a compaction, that
+                begins with the last put of each key that existed then.
+            until: the last revision to report; 0 for the revision at which the iteration starts.
+
+        Raises:
+            Compacted: `since` or `until` has been compacted, or a compaction overtook it.
+            FutureRevision: `until` is greater than the current revision.
+        """
+        from kvstore.client import async_history  # noqa: PLC0415
+
+        return async_history.history(self, keys, since, until)
+
+    def diff(self, keys: Keys, *, since: int, until: int = 0) -> "AsyncGenerator[Change, None]":
+        """Iterate over the keys whose values differ between two revisions, in key order.
+
+        Args:
+            keys: one key or a range, as for `range`.
+            since: the revision of `Change.before`; 0 for the empty store.
+            until: the revision of `Change.after`, which may be the earlier one; 0 for the latest.
+
+        Raises:
+            Compacted: one of the revisions has been compacted.
+            FutureRevision: one of them is greater than the current revision.
+        """
+        from kvstore.client import async_history  # noqa: PLC0415
+
+        return async_history.diff(self, keys, since, until)
+
+    async def revision_at(self, time: "datetime") -> int:
+        """Return the revision that was current at a time. A naive `time` is local.
+
+        Raises:
+            TimeNotInHistory: `time` is before the first recorded time, or the last compaction.
+            TimesNotRecorded: the server is etcd.
+        """
+        from kvstore.client import async_history  # noqa: PLC0415
+
+        return await async_history.revision_at(self, time)
+
+    async def revision_times(self, revisions: Iterable[int]) -> "dict[int, datetime]":
+        """Return when revisions were written, in UTC. Those with no recorded time are left out.
+
+        Raises:
+            TimesNotRecorded: the server is etcd.
+        """
+        from kvstore.client import async_history  # noqa: PLC0415
+
+        return await async_history.revision_times(self, revisions)
+
+    # --- members ---
+
+    async def member_list(self, *, linearizable: bool = True) -> tuple[values.ClusterMember, ...]:
+        """Return the members of the cluster.
+
+        Args:
+            linearizable: if false, return the member's local list, which needs no quorum but may be
+                stale.
+        """
+        return await self._run(calls.member_list(linearizable=linearizable))
+
+    async def member_add(
+        self, peer_urls: str | Sequence[str], *, learner: bool = False
+    ) -> Membership:
+        """Add a member, which can then be started. It is the result's `added`.
+
+        Args:
+            peer_urls: where the other members reach it, as a sequence or separated by commas.
+            learner: add it without a vote, so that the quorum is unchanged until `member_promote`.
+
+        Raises:
+            BadMemberUrls, PeerUrlExists: a URL is malformed, or belongs to another member.
+            TooManyLearners: the cluster has as many learners as it allows.
+            NotEnoughStartedMembers, Unhealthy: the change could cost the cluster its quorum.
+        """
+        return await self._run(admin_calls.member_add(peer_urls, is_learner=learner))
+
+    async def member_remove(self, member_id: int) -> Membership:
+        """Remove a member permanently. Its process stops.
+
+        Raises:
+            MemberNotFound: there is no such member.
+            NotEnoughStartedMembers, Unhealthy: the change could cost the cluster its quorum.
+        """
+        return await self._run(admin_calls.member_remove(member_id))
+
+    async def member_update(self, member_id: int, peer_urls: str | Sequence[str]) -> Membership:
+        """Replace a member's peer URLs.
+
+        Raises:
+            MemberNotFound: there is no such member.
+            BadMemberUrls, PeerUrlExists: a URL is malformed, or belongs to another member.
+        """
+        return await self._run(admin_calls.member_update(member_id, peer_urls))
+
+    async def member_promote(self, member_id: int) -> Membership:
+        """Make a learner a voting member.
+
+        Raises:
+            MemberNotFound, MemberNotLearner: there is no such learner.
+            LearnerNotReady: it has not caught up yet; retry later.
+        """
+        return await self._run(admin_calls.member_promote(member_id))
+
+    async def move_leader(self, member_id: int) -> None:
+        """Transfer the leadership to a member, and wait until it leads.
+
+        Only the leader can do that. Unless it is at the current endpoint, it is reached at the
+        first client URL that it advertises.
+
+        Raises:
+            BadLeaderTransferee: there is no such voting member.
+            NoLeader, NotLeader: there is no leader, or it changed meanwhile.
+        """
+        call = admin_calls.move_leader(member_id)
+        try:
+            await self._run(call)
+        except NotLeader:
+            leader = (await self.status()).leader
+            members = await self.member_list(linearizable=False)
+            urls = [url for one in members if one.member_id == leader for url in one.client_urls]
+            if not urls:
+                raise NoLeader from None
+            await self._run(replace(call, endpoint=urls[0]))
+
+    # --- maintenance ---
+
+    async def defragment(self, endpoint: str) -> None:
+        """Return the free space in one member's database to its file system.
+
+        This can take longer than the default timeout; see `within`.
+
+        Args:
+            endpoint: the member's address, such as one of its `client_urls`.
+        """
+        if not endpoint:
+            raise ValueError("name the endpoint of the member to defragment")
+        await self._run(replace(admin_calls.defragment(), endpoint=endpoint))
 
     async def snapshot(self) -> AsyncIterator[tuple[bytes, str]]:
         """Stream a backup from the current endpoint, without retry or failover.
@@ -19,15 +179,6 @@ class AsyncAdmin(AsyncKeyspace):
         """
         async for message in self._connection.snapshot():
             yield message.blob, message.version
-
-    async def member_list(self, *, linearizable: bool = True) -> tuple[values.ClusterMember, ...]:
-        """Return the members of the cluster.
-
-        Args:
-            linearizable: if false, return the member's local list, which needs no quorum but may be
-                stale.
-        """
-        return await self._run(calls.member_list(linearizable=linearizable))
 
     async def status(self) -> values.MemberStatus:
         """Return the status of the member at the current endpoint."""
@@ -52,3 +203,131 @@ class AsyncAdmin(AsyncKeyspace):
     async def disarm(self, alarm: values.Alarm) -> tuple[values.Alarm, ...]:
         """Clear one of `alarms()`. Return the cleared alarms: none if it was not active."""
         return await self._run(calls.disarm(alarm))
+
+    # --- authentication ---
+
+    async def auth_enable(self) -> values.Header:
+        """Require authentication from now on.
+
+        Raises:
+            RootUserMissing, RootRoleMissing: there is no user `root` with the role `root`.
+        """
+        return await self._run(admin_calls.auth_enable())
+
+    async def auth_disable(self) -> values.Header:
+        """Stop requiring authentication. Users and roles are kept."""
+        return await self._run(admin_calls.auth_disable())
+
+    async def auth_status(self) -> AuthStatus:
+        """Return whether authentication is enabled."""
+        return await self._run(admin_calls.auth_status())
+
+    # --- users ---
+
+    async def user_add(self, name: str, password: str | None) -> values.Header:
+        """Create a user. With the password None, only a client certificate authenticates it.
+
+        Raises:
+            UserExists: the name is taken.
+        """
+        return await self._run(admin_calls.user_add(name, password))
+
+    async def user_get(self, name: str) -> User:
+        """Return a user with its roles.
+
+        Raises:
+            UserNotFound: there is no such user.
+        """
+        return await self._run(admin_calls.user_get(name))
+
+    async def user_list(self) -> tuple[str, ...]:
+        """Return the names of all users."""
+        return await self._run(admin_calls.user_list())
+
+    async def user_delete(self, name: str) -> values.Header:
+        """Delete a user.
+
+        Raises:
+            UserNotFound: there is no such user.
+            InvalidAuthManagement: it is `root`, and authentication is enabled.
+        """
+        return await self._run(admin_calls.user_delete(name))
+
+    async def user_change_password(self, name: str, password: str) -> values.Header:
+        """Change a user's password. Clients that have the old one can no longer log in.
+
+        Raises:
+            UserNotFound: there is no such user.
+        """
+        return await self._run(admin_calls.user_change_password(name, password))
+
+    async def user_grant_role(self, name: str, role: str) -> values.Header:
+        """Grant a role to a user.
+
+        Raises:
+            UserNotFound, RoleNotFound: one of them does not exist.
+        """
+        return await self._run(admin_calls.user_grant_role(name, role))
+
+    async def user_revoke_role(self, name: str, role: str) -> values.Header:
+        """Revoke a role from a user.
+
+        Raises:
+            UserNotFound, RoleNotGranted: there is no such user, or it does not have the role.
+            InvalidAuthManagement: both are `root`, and authentication is enabled.
+        """
+        return await self._run(admin_calls.user_revoke_role(name, role))
+
+    # --- roles ---
+
+    async def role_add(self, name: str) -> values.Header:
+        """Create a role without permissions.
+
+        Raises:
+            RoleExists: the name is taken.
+        """
+        return await self._run(admin_calls.role_add(name))
+
+    async def role_get(self, name: str) -> Role:
+        """Return a role with its permissions; in a namespace, the parts that lie inside it.
+
+        Raises:
+            RoleNotFound: there is no such role.
+        """
+        return await self._run(admin_calls.role_get(name))
+
+    async def role_list(self) -> tuple[str, ...]:
+        """Return the names of all roles."""
+        return await self._run(admin_calls.role_list())
+
+    async def role_delete(self, name: str) -> values.Header:
+        """Delete a role, and revoke it from its users.
+
+        Raises:
+            RoleNotFound: there is no such role.
+            InvalidAuthManagement: it is `root`, and authentication is enabled.
+        """
+        return await self._run(admin_calls.role_delete(name))
+
+    async def role_grant_permission(self, name: str, keys: Keys, access: Access) -> values.Header:
+        """Grant a role access to keys, replacing its permission on exactly these keys.
+
+        Args:
+            name: the role.
+            keys: one key or a range, as for `range`. In a namespace they are relative to it, so
+                `EVERYTHING` grants the namespace and no more.
+            access: "read", "write" or "readwrite".
+
+        Raises:
+            RoleNotFound: there is no such role.
+            InvalidAuthManagement: the key or the range is empty.
+        """
+        return await self._run(admin_calls.role_grant_permission(name, keys, access))
+
+    async def role_revoke_permission(self, name: str, keys: Keys) -> values.Header:
+        """Revoke a role's permission on exactly the keys that it was granted for.
+
+        Raises:
+            RoleNotFound, PermissionNotGranted: there is no such role, or no such permission.
+        """
+        return await self._run(admin_calls.role_revoke_permission(name, keys))

@@ -110,17 +110,18 @@ def lease_ids(message: rpc_pb2.LeaseLeasesResponse) -> tuple[int, ...]:
     return tuple(lease.ID for lease in message.leases)
 
 
-def members(message: rpc_pb2.MemberListResponse) -> tuple[values.ClusterMember, ...]:
-    return tuple(
-        values.ClusterMember(
-            member.ID,
-            member.name,
-            tuple(member.peerURLs),
-            tuple(member.clientURLs),
-            member.isLearner,
-        )
-        for member in message.members
+def member(message: rpc_pb2.Member) -> values.ClusterMember:
+    return values.ClusterMember(
+        message.ID,
+        message.name,
+        tuple(message.peerURLs),
+        tuple(message.clientURLs),
+        message.isLearner,
     )
+
+
+def members(message: rpc_pb2.MemberListResponse) -> tuple[values.ClusterMember, ...]:
+    return tuple(map(member, message.members))
 
 
 def status(message: rpc_pb2.StatusResponse) -> values.MemberStatus:

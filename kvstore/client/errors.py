@@ -85,6 +85,27 @@ class WatchTimeout(KvstoreError, TimeoutError):
     """A watch received nothing within its `timeout`. It is still open, and has lost nothing."""
 
 
+class TimesNotRecorded(RequestRefused):
+    """The server does not map times to revisions. Only kvstore does."""
+
+    code = Code.UNIMPLEMENTED
+    message = (
+        "this server does not record revision times (etcd does not): specify a revision instead"
+    )
+
+
+class TimeNotInHistory(RequestRefused):
+    """No revision that can still be read was current at the requested time."""
+
+    code = Code.OUT_OF_RANGE
+
+    def __init__(self, message: str, oldest_revision: int = 0) -> None:
+        self.message = message
+        self.oldest_revision = oldest_revision
+        """The oldest readable revision that has a time; 0 if there is none."""
+        super().__init__()
+
+
 class ClientClosed(KvstoreError, RuntimeError):
     """The client was used after `close`."""
 
@@ -127,7 +148,11 @@ def _classes(root: type[RequestRefused]) -> dict[str, type[RequestRefused]]:
     return by_text
 
 
-_BY_TEXT = _classes(RequestRefused)
+# A membership change is checked for `Unhealthy` before it is proposed, so it had no effect.
+_BY_TEXT: dict[str, type[RpcError]] = {
+    **_classes(RequestRefused),
+    errors.Unhealthy.message: errors.Unhealthy,
+}
 _DEFINITE_UNAVAILABLE = {
     cls.message: cls for cls in (errors.NoLeader, errors.Stopped, errors.ApplyTooSlow)
 }

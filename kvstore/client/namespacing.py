@@ -6,9 +6,9 @@ from typing import TypeVar
 
 from google.protobuf.message import Message
 
-from kvstore.base.key_range import ALL_KEYS_FROM, prefix_end
+from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
 from kvstore.client.calls import Call
-from kvstore.wire.pb import kv_pb2, rpc_pb2
+from kvstore.wire.pb import auth_pb2, kv_pb2, rpc_pb2
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
@@ -43,6 +43,13 @@ def add_prefix(request: Message, prefix: bytes) -> None:
         case rpc_pb2.RequestOp():
             for _, operation in request.ListFields():
                 add_prefix(operation, prefix)
+        case rpc_pb2.AuthRoleGrantPermissionRequest():
+            add_prefix(request.perm, prefix)
+        case auth_pb2.Permission() | rpc_pb2.AuthRoleRevokePermissionRequest():
+            # All keys of a namespace are granted as its prefix, as `--prefix` would grant them.
+            is_from_start = request.key == b"\x00" and request.range_end
+            request.key = prefix if is_from_start else request.key and prefix + request.key
+            request.range_end = _range_end(request.range_end, prefix)
         case _:
             pass
 
@@ -53,7 +60,7 @@ def _range_end(range_end: bytes, prefix: bytes) -> bytes:
     return range_end and prefix + range_end
 
 
-def remove_prefix(reply: Message, prefix: bytes) -> None:
+def remove_prefix(reply: Message, prefix: bytes) -> None:  # noqa: C901  # one case per type
     """Make the keys of `reply` relative to `prefix`, in place."""
     match reply:
         case rpc_pb2.RangeResponse():
@@ -74,8 +81,27 @@ def remove_prefix(reply: Message, prefix: bytes) -> None:
             # A lease is shared by all namespaces, so it may have keys outside of this one.
             inside = [key for key in reply.keys if key.startswith(prefix) and key != prefix]
             reply.keys[:] = [key[len(prefix) :] for key in inside]
+        case rpc_pb2.AuthRoleGetResponse():
+            parts = [_part_inside(permission, prefix) for permission in reply.perm]
+            del reply.perm[:]
+            reply.perm.extend(part for part in parts if part is not None)
         case _:
             pass
+
+
+def _part_inside(permission: auth_pb2.Permission, prefix: bytes) -> auth_pb2.Permission | None:
+    """Return the part of a permission that is in the namespace, relative to it; None if none."""
+    first, space = prefix + b"\x00", KeyRange.of(prefix, prefix_end(prefix))
+    keys = KeyRange.of(permission.key, permission.range_end)
+    start = max(keys.start, first)
+    if start not in keys or start not in space:
+        return None
+    range_end = b""
+    if permission.range_end:
+        ends_inside = keys.end is not None and keys.end in space
+        range_end = permission.range_end[len(prefix) :] if ends_inside else ALL_KEYS_FROM
+    key = start[len(prefix) :]
+    return auth_pb2.Permission(permType=permission.permType, key=key, range_end=range_end)
 
 
 def _strip(kvs: Iterable[kv_pb2.KeyValue], prefix: bytes) -> None:

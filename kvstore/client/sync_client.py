@@ -1,8 +1,11 @@
 # Generated from async_client.py by tools/generate_sync_client.py; do not edit.
 """The blocking client."""
 
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Mapping
+from typing import Self
 
+from kvstore.client.endpoints import Timing
 from kvstore.client.keys import Text
 from kvstore.client.recipes.queueing import Exclusive, Permit
 from kvstore.client.recipes.sync_barrier import Barrier, Gate
@@ -36,6 +39,35 @@ class Client(Admin):
         Unavailable: no endpoint served the request in time. It had no effect and can be retried.
         OutcomeUnknown: a write was sent, and may or may not take effect. It is never retried.
     """
+
+    @classmethod
+    def from_env(
+        cls,
+        context: str | None = None,
+        *,
+        environment: Mapping[str, str] | None = None,
+        timing: Timing | None = None,
+    ) -> Self:
+        """Return a client with the endpoints, TLS files, user and timeouts that kvstorectl uses.
+
+        They come from `ETCDCTL_*` variables and from a profile: the one that `KVSTORECTL_CONTEXT`
+        or `KVSTORECTL_PROFILE` names, the local cluster of the working directory, or the current
+        context. This reads files and, with `discovery-srv`, blocks on DNS queries.
+
+        Args:
+            context: a context to use instead, like `--context`. It overrides the variables.
+            environment: the variables to read instead of `os.environ`.
+            timing: replaces all of the configured timeouts.
+
+        Raises:
+            InvalidSettings: there is no such context, a setting or a file is invalid, or the user
+                has no password.
+        """
+        from kvstore.client.settings import arguments_from_env  # noqa: PLC0415  # rarely needed
+
+        arguments = arguments_from_env(context, os.environ if environment is None else environment)
+        arguments["timing"] = timing or arguments["timing"]
+        return cls(**arguments)
 
     # --- locks, elections and barriers ---
 

@@ -89,8 +89,3 @@ def _dated(text: str, now: datetime) -> datetime | None:
         return found if found.tzinfo is not None else found.astimezone()
     except (ValueError, OverflowError, OSError):
         return None
-
-
-def local_time(unix_ms: int) -> str:
-    """Format a Unix timestamp in the local time zone."""
-    return datetime.fromtimestamp(unix_ms / 1000).astimezone().strftime("%Y-%m-%d %H:%M:%S")

@@ -3,12 +3,11 @@
 import contextlib
 import getpass
 import json
-import os
 import re
 import signal
 import sys
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
@@ -25,8 +24,9 @@ if TYPE_CHECKING:
 
     from kvstore.client import Client
     from kvstore.client.calls import Call
-    from kvstore.client.direct_connection import DirectConnection
     from kvstore.client.settings import ClientArguments, Settings
+    from kvstore.client.sync_connection import Connection
+    from kvstore.ctl.reporting_client import ReportingClient
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
@@ -66,11 +66,17 @@ class Session:
     @contextlib.contextmanager
     def client(self, *endpoints: str) -> "Iterator[Client]":
         """Yield a client for `endpoints` (default: all). Its errors abort the command."""
-        # Silence grpcio's log of failed handshakes, which our error message repeats.
-        os.environ.setdefault("GRPC_VERBOSITY", "NONE")
         from kvstore.client import Client
 
         with Client(**self.client_arguments(*endpoints)) as client, _aborting_on_error():
+            yield client
+
+    @contextlib.contextmanager
+    def admin(self, *endpoints: str) -> "Iterator[ReportingClient]":
+        """Like `client`, but the client has no recipes, and keeps its last response for `show`."""
+        from kvstore.ctl.reporting_client import ReportingClient
+
+        with ReportingClient(**self.client_arguments(*endpoints)) as client, _aborting_on_error():
             yield client
 
     @contextlib.contextmanager
@@ -104,17 +110,18 @@ class Session:
             return self.settings.client_arguments(*endpoints)
 
     def exchange(self, call: "Call[Reply, Result]", *endpoints: str) -> Reply:
-        """Send one call and return its response. Avoids grpcio, which is slow to import."""
-        return self.exchange_over(self.connection(*endpoints), call)
+        """Send one call and return its response, without the time that importing a client takes."""
+        with contextlib.closing(self.connection(*endpoints)) as connection:
+            return self.exchange_over(connection, call)
 
-    def connection(self, *endpoints: str) -> "DirectConnection":
-        """Return a direct connection to `endpoints` (default: all)."""
+    def connection(self, *endpoints: str) -> "Connection":
+        """Return a connection to `endpoints` (default: all), which the caller closes."""
         from kvstore.base.clock import SystemClock
-        from kvstore.client.direct_connection import DirectConnection
+        from kvstore.client.sync_connection import Connection
 
         given = self.client_arguments(*endpoints)
         user = given["user"]
-        return DirectConnection(
+        return Connection(
             given["endpoints"],
             tls=given["tls"],
             credentials=given["token"] if user is None else (user, given["password"]),
@@ -122,10 +129,18 @@ class Session:
             clock=SystemClock(),
         )
 
-    def exchange_over(self, connection: "DirectConnection", call: "Call[Reply, Result]") -> Reply:
+    def exchange_over(self, connection: "Connection", call: "Call[Reply, Result]") -> Reply:
         """Send one call over `connection`. An error aborts the command."""
         with _aborting_on_error():
             return connection.exchange(call, self.settings.command_timeout_s)
+
+    def show_lines(self, message: Message, simple: Iterable[str]) -> None:
+        """Print a response in the `--write-out` format, given its lines in the `simple` format."""
+        if self.settings.write_out != "simple":
+            self.show(message)
+            return
+        for line in simple:
+            write(line)
 
     def show(self, message: Message, *, values_only: bool = False) -> None:
         """Print a response in the `--write-out` format."""
@@ -181,7 +196,7 @@ def _show_reason(error: RpcError) -> None:
 
     At a terminal, the hint shows the cause instead.
     """
-    from kvstore.client.direct_connection import LAST_ERROR
+    from kvstore.client.errors import LAST_ERROR
 
     _, found, reason = error.message.partition(LAST_ERROR)
     if found and not sys.stderr.isatty():

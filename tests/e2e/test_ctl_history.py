@@ -171,3 +171,34 @@ def test_a_context_is_added_used_and_seen(
     assert "NAME" in person.text
     assert f"{GREEN}*  here  {endpoint}" in person.raw
     assert "available: here" in ctl("context", "use", "away", code=128)
+
+
+def test_the_history_of_a_prefix_names_the_keys(endpoint: str, client: Client) -> None:
+    client.put("many/a", "1")
+    client.put("many/b", "2")
+    client.put("many0", "outside")
+    client.delete("many/a")
+    words = ("--endpoints", endpoint, "history", "many/", "--prefix")
+    assert [line.split("\t")[2:] for line in ctl(*words).splitlines()] == [
+        ["created", "many/a", "1"],
+        ["created", "many/b", "2"],
+        ["deleted", "many/a", ""],
+    ]
+    last = json.loads(ctl(*words, "--limit", "1", "-w", "json"))
+    assert (last["what"], last["key"]) == ("deleted", "many/a")
+
+
+def test_a_diff_from_0_starts_at_the_empty_store_and_prints_json(
+    endpoint: str, client: Client
+) -> None:
+    client.put("zero/a", "1")
+    before = client.put("zero/b", "2").header.revision
+    client.put("zero/a", "3")
+    client.delete("zero/b")
+    words = ("--endpoints", endpoint, "diff", "zero/")
+    assert ctl(*words, "--from", "0").splitlines() == ["+ zero/a", "    +3"]
+    assert ctl(*words, "--from", "now") == ""
+    assert list(map(json.loads, ctl(*words, "--from", str(before), "-w", "json").splitlines())) == [
+        {"key": "zero/a", "what": "changed", "before": "1", "after": "3"},
+        {"key": "zero/b", "what": "deleted", "before": "2", "after": None},
+    ]

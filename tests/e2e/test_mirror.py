@@ -11,7 +11,6 @@ import pytest
 from kvstore.client import Client, Delete, Put
 from kvstore.client import prefix as prefix_of
 from kvstore.ctl.commands.mirrors import Mirror
-from kvstore.ctl.past import PAGE_KEYS
 from tests.support.cluster_process import KVSTORED, ClusterProcess, Program
 
 pytestmark = [pytest.mark.slow, pytest.mark.etcd]
@@ -75,7 +74,7 @@ def test_a_mirror_copies_existing_keys_and_follows_changes(
 
 
 def test_more_than_a_page_is_copied_as_of_one_revision(clusters: dict[str, str]) -> None:
-    count = PAGE_KEYS + 1
+    count = 1001  # a scan reads at most 1000 keys per page
     with Client(clusters["kvstore"]) as origin, Client(clusters["etcd"]) as copy:
         for begin in range(0, count, 100):
             numbers = range(begin, min(begin + 100, count))

@@ -1,6 +1,7 @@
 """`kvstorectl` and etcdctl 3.7 print the same bytes for the same commands on the same server."""
 
 import re
+import shlex
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -49,6 +50,37 @@ READS = (
     "lease timetolive 77",
     "lease timetolive 77 --keys",
 )
+ADMINISTRATION = (
+    "user add ann:secret",
+    "user add ann:again",
+    "user add machine --no-password",
+    "role add reader",
+    "role grant-permission reader read a --prefix",
+    "role grant-permission reader write b",
+    "role grant-permission reader readwrite c d",
+    "role grant-permission reader read e --from-key",
+    "role grant-permission reader read '' --prefix",
+    "role grant-permission reader read z a",
+    "role get reader",
+    "role list",
+    "user grant-role ann reader",
+    "user get ann",
+    "user get ann --detail",
+    "user list",
+    "user revoke-role ann reader",
+    "role revoke-permission reader a --prefix",
+    "role revoke-permission reader b",
+    "role revoke-permission reader e --from-key",
+    "role revoke-permission reader nothing",
+    "role delete reader",
+    "user delete ann",
+    "user delete machine",
+    "auth enable",
+    "member remove 1",
+    "member promote 1ffffffffffffffff",
+    "move-leader 1",
+)
+"""Leaves the store as it found it, so that it can be repeated."""
 FORMATS = ("simple", "json", "fields", "table", "protobuf")
 
 _TOOK = re.compile(r'(took = )\S+|("took":)"[^"]*"|("Took" : )\S+|(│ +true │ +)[\d.]+m?s'.encode())
@@ -109,6 +141,20 @@ def test_read_commands_print_the_same_bytes_in_every_format(
         differing=len(differences),
     )
     assert not differences, "\n".join(differences)
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("form", ["simple", "json", "fields"])
+def test_administration_prints_the_same_bytes(real_etcd: RealEtcd, form: str) -> None:
+    with ClusterProcess(real_etcd.server, flags=["--bcrypt-cost", "4"]) as cluster:
+        theirs, ours = (
+            {
+                line: printed(command, cluster.endpoints[0], [*shlex.split(line), "-w", form])
+                for line in ADMINISTRATION
+            }
+            for command in ([real_etcd.client], OURS)
+        )
+    assert ours == theirs
 
 
 @pytest.mark.timeout(900)

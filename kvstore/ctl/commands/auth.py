@@ -1,77 +1,45 @@
-"""Helpers for commands that call the Auth service and print its response."""
+"""Helpers for the `auth`, `user` and `role` commands."""
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import Generic, TypeVar
+from collections.abc import Callable, Iterable, Sequence
 
 import click
-from google.protobuf.message import Message
 
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session
-from kvstore.ctl.session import Session, write
-from kvstore.wire.pb import rpc_pb2
 
-_Reply = TypeVar("_Reply", bound=Message)
-_WITHOUT_FIELDS = (
-    rpc_pb2.AuthUserGetResponse,
-    rpc_pb2.AuthUserListResponse,
-    rpc_pb2.AuthStatusResponse,
-)
+Action = Callable[..., Iterable[str]]
+"""Takes a client and the command's arguments, and returns the lines of the `simple` format."""
 
 
-@dataclass(frozen=True, slots=True)
-class OneRpc(Generic[_Reply]):
-    """A command that takes a fixed number of arguments and makes one Auth RPC."""
+def plain_command(
+    group: click.Group, example: str, arguments: str, summary: str, error_message: str
+) -> Callable[[Action], Action]:
+    """Return a decorator that adds a command without flags to `group`.
 
-    name: str
-    help: str
-    arguments: str
-    """The argument names for the usage line."""
-    example: str
-    words: int
-    error_message: str
-    """The error for a wrong number of arguments."""
-    rpc: str
-    request: Callable[[Sequence[str]], Message]
-    reply: type[_Reply]
-    lines: Callable[[Sequence[str], _Reply], Sequence[str]]
-    """Formats the response for `-w simple`, given the arguments."""
+    Args:
+        group: the parent command.
+        example: a command line, whose second word is the command's name.
+        arguments: the names of the arguments, which are all required.
+        summary: the help text.
+        error_message: the error for a wrong number of arguments.
+    """
 
-    def add_to(self, group: click.Group) -> None:
-        """Register the command in `group`."""
-
+    def add(action: Action) -> Action:
         def run(words: tuple[str, ...]) -> None:
-            require_arguments(words, self.words, self.error_message)
+            require_arguments(words, len(arguments.split()), error_message)
             session = get_session(click.get_current_context())
-            reply = call_auth(session, self.rpc, self.request(words), self.reply)
-            show(session, reply, lambda: self.lines(words, reply))
+            with session.admin() as client:
+                lines = action(client, *words)
+            session.show_lines(client.response, lines)
 
-        argument = click.Argument(["words"], nargs=-1, metavar=self.arguments)
+        words = click.Argument(["words"], nargs=-1, metavar=arguments)
+        name = example.split()[1]
         group.add_command(
-            GoCommand(
-                self.name, callback=run, params=[argument], help=self.help, epilog=self.example
-            )
+            GoCommand(name, callback=run, params=[words], help=summary, epilog=example)
         )
+        return action
 
-
-def call_auth(session: Session, name: str, request: Message, reply: type[_Reply]) -> _Reply:
-    """Call one method of the Auth service and return its response."""
-    from kvstore.client.calls import Call, Effect
-
-    call = Call(f"/etcdserverpb.Auth/{name}", request, reply, lambda found: found, Effect.ONCE)
-    return session.exchange(call)
-
-
-def show(session: Session, reply: Message, lines: Callable[[], Sequence[str]]) -> None:
-    """Print a response. `lines` produces its `simple` format."""
-    if session.settings.write_out == "simple":
-        for line in lines():
-            write(line)
-    elif session.settings.write_out == "fields" and isinstance(reply, _WITHOUT_FIELDS):
-        raise Stop(Exit.BAD_FEATURE, "fields not supported as output format")
-    else:
-        session.show(reply)
+    return add
 
 
 def require_arguments(words: Sequence[str], count: int, error_message: str) -> None:

@@ -177,7 +177,6 @@ def _refuse_leftovers(session: Session, prefix: str) -> None:
 
 
 def _clean_up(session: Session, prefix: str, *, compacts: bool, defragments: bool) -> None:
-    from kvstore.client import admin_calls
     from kvstore.client import prefix as keys_of
 
     with session.client() as client:
@@ -189,7 +188,8 @@ def _clean_up(session: Session, prefix: str, *, compacts: bool, defragments: boo
             write(f"FAIL: Cleanup failed during key deletion: ERROR({text_of(error)})")
             return
     for name in session.settings.endpoints if defragments else ():
-        session.exchange(admin_calls.defragment(), name)
+        with session.admin(name) as admin:
+            admin.defragment(name)
         write(f"Finished defragmenting etcd member[{name}]")
 
 

@@ -22,10 +22,13 @@ from kvstore.wire.pb import rpc_pb2
 
 if TYPE_CHECKING:
     from kvstore.client.calls import Call
+    from kvstore.client.sync_connection import Connection
 
 Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
 Reply_contra = TypeVar("Reply_contra", bound=Message, contravariant=True)
+
+_ID_BITS = 64
 
 
 class Fields(Protocol[Reply_contra]):
@@ -220,10 +223,14 @@ def health(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> 
 
 def _health(session: Session, name: str) -> tuple[str, str, str]:
     """Probe an endpoint. Return its name, the latency, and an error message or an empty string."""
+    with contextlib.closing(session.connection(name)) as connection:
+        return name, *_probe(session, connection)
+
+
+def _probe(session: Session, connection: "Connection") -> tuple[str, str]:
     from kvstore.client import Get, calls
     from kvstore.client.errors import AttemptFailed
 
-    connection = session.connection(name)
     with contextlib.suppress(AttemptFailed):  # the request below reports the failure
         connection.metadata(connection.rotation.current)  # keep the slow login out of the latency
     started = time.monotonic()
@@ -243,7 +250,7 @@ def _health(session: Session, name: str) -> tuple[str, str, str]:
         else:
             kinds = [rpc_pb2.AlarmType.Name(alarm.alarm) for alarm in alarms]
             error = f"Active Alarm(s): {', '.join(kinds)}" if kinds else ""
-    return name, took, error
+    return took, error
 
 
 def _health_json(name: str, took: str, error: str) -> Json:
@@ -301,10 +308,24 @@ def endpoints_of(session: Session, *, cluster: bool) -> Sequence[str]:
     """Return the configured endpoints or, with `cluster`, the client URLs of all members."""
     if not cluster:
         return session.settings.endpoints
-    from kvstore.client import calls
+    with session.admin() as client:
+        return [url for member in client.member_list() for url in member.client_urls]
 
-    members = session.exchange(calls.member_list(linearizable=True)).members
-    return [url for member in members for url in member.clientURLs]
+
+def member_id_of(text: str) -> int:
+    """Parse a hexadecimal member ID.
+
+    Raises:
+        ValueError: it is not one. The message is that of Go's `strconv.ParseUint`.
+    """
+    try:
+        found = int(text, 16)
+    except ValueError:
+        found = -1
+    if found < 0 or found.bit_length() > _ID_BITS:
+        reason = "invalid syntax" if found < 0 else "value out of range"
+        raise ValueError(f"strconv.ParseUint: parsing {quoted(text)}: {reason}")
+    return found
 
 
 def _call_each(

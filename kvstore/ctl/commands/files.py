@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from kvstore.ctl.commands.history import below
+from kvstore.client import prefix as keys_under
 from kvstore.ctl.documents import FORMATS, format_of, read, written
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session
 from kvstore.ctl.output.terminal import print_status
-from kvstore.ctl.past import keys_at, revision_at
+from kvstore.ctl.past import revision_at
 from kvstore.ctl.session import write
 
 if TYPE_CHECKING:
@@ -51,9 +51,9 @@ def export(context: click.Context, prefix: str, format_: str, moment: str) -> No
     session = get_session(context)
     revision = revision_at(session, moment)
     with session.client() as client:
-        keys = below(prefix)
+        keys = keys_under(os.fsencode(prefix))
         revision = revision or client.range(keys, count_only=True).header.revision
-        pairs = [(kv.key, kv.value) for kv in keys_at(client, keys, revision)]
+        pairs = [(kv.key, kv.value) for kv in client.scan(keys, revision=revision)]
     try:
         write(written(pairs, format_, os.fsencode(prefix)).rstrip("\n"))
     except ValueError as error:

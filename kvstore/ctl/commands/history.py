@@ -1,26 +1,26 @@
 """The `history`, `diff` and `revert` commands, which read and restore past revisions."""
 
+import contextlib
 import difflib
 import json
 import os
 import sys
+from collections import deque
 from collections.abc import Iterator
 from itertools import islice
 from typing import TYPE_CHECKING
 
 import click
 
-from kvstore.base.errors import Compacted
 from kvstore.base.key_range import KeyRange
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session, integer_option
-from kvstore.ctl.moments import local_time
 from kvstore.ctl.output.terminal import print_status, show_table, visible
-from kvstore.ctl.past import Change, changes_between, revision_at, times_of
+from kvstore.ctl.past import revision_at
 from kvstore.ctl.session import write
 
 if TYPE_CHECKING:
-    from kvstore.client import Client, Comparison, Event, Operation
+    from kvstore.client import Change, Comparison, Event, Operation
 
 _REVERTED_MAX = 127
 """The most keys per revert. etcd allows 128 comparisons, and one guards the whole range."""
@@ -30,35 +30,42 @@ _REVERTED_MAX = 127
     cls=GoCommand,
     help="Show the revision, time and value of each change to a key.\n\n"
     "The history starts with the key's state at the last compaction.",
-    epilog="history app/colour\nhistory app/colour --limit 3",
+    epilog="history app/colour\nhistory app/ --prefix --limit 3",
 )
 @click.argument("name", metavar="KEY")
+@click.option("--prefix", is_flag=True, help="Show all keys that start with KEY")
 @integer_option("--limit", "Show only this many of the latest changes", default=0, least=0)
 @click.pass_context
-def history(context: click.Context, name: str, limit: int) -> None:
+def history(context: click.Context, name: str, limit: int, *, prefix: bool) -> None:
+    from kvstore.client.errors import TimesNotRecorded
+    from kvstore.client.past import local_time
+
     session = get_session(context)
-    with session.client() as client:
-        events = _history(client, os.fsencode(name))[-limit:]
-    times = times_of(session, [event.kv.mod_revision for event in events])
+    times: dict[int, str] = {}
+    with session.admin() as client:
+        events = deque(client.history(_keys(name, is_prefix=prefix)), maxlen=limit or None)
+        with contextlib.suppress(TimesNotRecorded):  # etcd: the column stays empty
+            found = client.revision_times(event.kv.mod_revision for event in events)
+            times = {revision: local_time(time) for revision, time in found.items()}
+    titles = ("revision", "time", "what", *(["key"] if prefix else []), "value")
     rows = [
         (
             str(event.kv.mod_revision),
-            local_time(times[event.kv.mod_revision]) if event.kv.mod_revision in times else "-",
+            times.get(event.kv.mod_revision, "-"),
             _event_kind(event),
+            *([visible(event.kv.key)] if prefix else []),
             visible(event.kv.value),
         )
         for event in events
     ]
     if session.settings.write_out == "json":
         for row in rows:
-            write(json.dumps(dict(zip(("revision", "time", "what", "value"), row, strict=True))))
+            write(json.dumps(dict(zip(titles, row, strict=True))))
         return
     colors = {"created": "green", "deleted": "red"}
-    show_table(
-        ("REVISION", "TIME", "WHAT", "VALUE"), rows, [colors.get(row[2], "") for row in rows]
-    )
+    show_table([title.upper() for title in titles], rows, [colors.get(row[2], "") for row in rows])
     if not rows:
-        print_status("this key has no history")
+        print_status(f"{'no key with this prefix has a' if prefix else 'this key has no'} history")
 
 
 def _event_kind(event: "Event") -> str:
@@ -67,47 +74,20 @@ def _event_kind(event: "Event") -> str:
     return "created" if event.is_create else "changed"
 
 
-def _history(client: "Client", key: bytes) -> "list[Event]":
-    """Return all changes to a key that have not been compacted, oldest first."""
-    from kvstore.client import Event
-
-    try:
-        return _changes(client, key, 1)
-    except Compacted as compacted:
-        # Start with the key's state at the compaction revision.
-        oldest = compacted.compact_revision
-    first = client.get(key, revision=oldest)
-    later = _changes(client, key, oldest + 1)
-    return [Event(is_delete=False, kv=first, previous=None), *later] if first else later
-
-
-def _changes(client: "Client", key: bytes, since: int) -> "list[Event]":
-    """Return the changes to a key from revision `since` up to the current revision."""
-    until = client.range(key, count_only=True).header.revision
-    events: list[Event] = []
-    if since > until:
-        return events
-    with client.watch(key, start_revision=since) as watch:
-        watch.request_progress()
-        for batch in watch.batches():
-            events += batch.events
-            if batch.revision >= until:
-                return events
-            if not batch.events:
-                watch.request_progress()
-    return events
-
-
 @click.command(
     cls=GoCommand,
     help="Show how keys differ between two revisions or times.\n\n"
     'A MOMENT is a revision or a time, such as "10 min ago". Without PREFIX, all keys '
-    "are compared.",
+    "are compared. With -w json, each key that differs is one JSON object on its own line.",
     epilog='diff app/ --from "10 min ago"\ndiff app/ --from 4711 --to 4800',
 )
 @click.argument("prefix", default="", metavar="[PREFIX]")
 @click.option(
-    "--from", "since", required=True, metavar="MOMENT", help="Revision or time to compare from"
+    "--from",
+    "since",
+    required=True,
+    metavar="MOMENT",
+    help="Revision or time to compare from; 0 is the empty store",
 )
 @click.option(
     "--to",
@@ -120,14 +100,25 @@ def _changes(client: "Client", key: bytes, since: int) -> "list[Event]":
 def diff(context: click.Context, prefix: str, since: str, until: str) -> None:
     session = get_session(context)
     start, end = revision_at(session, since), revision_at(session, until)
-    with session.client() as client:
-        keys = below(prefix)
-        now = client.range(keys, count_only=True).header.revision
-        for change in changes_between(client, keys, start or now, end or now):
-            _show(change)
+    keys = _keys(prefix, is_prefix=True)
+    show = _show_json if session.settings.write_out == "json" else _show
+    with session.admin() as client:
+        if since.strip() == "now":
+            start = client.range(keys, count_only=True).header.revision
+        for change in client.diff(keys, since=start, until=end):
+            show(change)
 
 
-def _show(change: Change) -> None:
+def _show_json(change: "Change") -> None:
+    """Print a changed key with the field names and the escapes of `history`."""
+    before, after = (
+        None if kv is None else visible(kv.value) for kv in (change.before, change.after)
+    )
+    what = "created" if before is None else "deleted" if after is None else "changed"
+    write(json.dumps({"key": visible(change.key), "what": what, "before": before, "after": after}))
+
+
+def _show(change: "Change") -> None:
     """Print a changed key, followed by a unified diff of its value."""
     key = visible(change.key)
     if change.before is None:
@@ -140,7 +131,7 @@ def _show(change: Change) -> None:
         click.secho(f"    {line}", fg={"+": "green", "-": "red"}.get(line[0]))
 
 
-def _different_lines(change: Change) -> Iterator[str]:
+def _different_lines(change: "Change") -> Iterator[str]:
     before, after = (
         [visible(line) for line in one.value.split(b"\n")] if one is not None else []
         for one in (change.before, change.after)
@@ -169,10 +160,10 @@ def _different_lines(change: Change) -> Iterator[str]:
 def revert(context: click.Context, name: str, moment: str, *, prefix: bool, yes: bool) -> None:
     session = get_session(context)
     revision = revision_at(session, moment)
-    keys = below(name) if prefix else KeyRange.single(os.fsencode(name))
-    with session.client() as client:
+    keys = _keys(name, is_prefix=prefix)
+    with session.admin() as client:
         now = client.range(keys, count_only=True).header.revision
-        plan = list(changes_between(client, keys, now, revision or now))
+        plan = list(client.diff(keys, since=now, until=revision or now))
         for change in plan:
             _show(change)
         if not plan:
@@ -192,7 +183,7 @@ def revert(context: click.Context, name: str, moment: str, *, prefix: bool, yes:
     write(f"done, revision {reply.header.revision}")
 
 
-def _conditions(keys: KeyRange, plan: list[Change], seen: int) -> "list[Comparison]":
+def _conditions(keys: KeyRange, plan: "list[Change]", seen: int) -> "list[Comparison]":
     """Return comparisons that fail if a key in the range was written or deleted after `seen`."""
     from kvstore.client import ModRevision
 
@@ -202,7 +193,7 @@ def _conditions(keys: KeyRange, plan: list[Change], seen: int) -> "list[Comparis
     ]
 
 
-def _steps(plan: list[Change]) -> "list[Operation]":
+def _steps(plan: "list[Change]") -> "list[Operation]":
     from kvstore.client import Delete, Put
 
     return [
@@ -219,11 +210,7 @@ def _confirm(question: str) -> None:
         raise Stop(Exit.INTERRUPTED, "nothing was changed")
 
 
-def below(prefix: str) -> KeyRange:
-    """Return the range of keys that start with `prefix`; all keys if it is empty."""
-    from kvstore.client import EVERYTHING
-    from kvstore.client import prefix as keys_with
+def _keys(name: str, *, is_prefix: bool) -> KeyRange:
+    from kvstore.client import prefix
 
-    found = keys_with(os.fsencode(prefix)) if prefix else EVERYTHING
-    assert isinstance(found, KeyRange)
-    return found
+    return prefix(os.fsencode(name)) if is_prefix else KeyRange.single(os.fsencode(name))

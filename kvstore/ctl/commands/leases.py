@@ -54,10 +54,7 @@ def revoke(context: click.Context, words: tuple[str, ...]) -> None:
         reply = session.exchange(calls.revoke(lease_id))
     except Stop as stop:
         raise _named("failed to revoke lease", stop) from stop
-    if session.settings.write_out == "simple":
-        write(f"lease {shown(lease_id)} revoked")
-    else:
-        session.show(reply)
+    session.show_lines(reply, [f"lease {shown(lease_id)} revoked"])
 
 
 @lease.command(

@@ -5,10 +5,9 @@ import time
 import click
 
 from kvstore.base.go_values import format_duration
-from kvstore.ctl.commands.cluster import endpoints_of
+from kvstore.ctl.commands.cluster import endpoints_of, member_id_of
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, GoGroup, get_session
-from kvstore.ctl.go_text import quoted
 from kvstore.ctl.session import write
 from kvstore.wire.pb import rpc_pb2
 
@@ -22,15 +21,14 @@ from kvstore.wire.pb import rpc_pb2
 @click.option("--cluster", is_flag=True, help="Use the endpoints of all members")
 @click.pass_context
 def defrag(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> None:
-    from kvstore.client import admin_calls
-
     del words
     session = get_session(context)
     failures = 0
     for name in endpoints_of(session, cluster=cluster):
         started = time.monotonic()
         try:
-            session.exchange(admin_calls.defragment(), name)
+            with session.admin(name) as client:
+                client.defragment(name)
         except Stop as stop:
             took = format_duration(time.monotonic() - started)
             click.echo(
@@ -53,22 +51,20 @@ def defrag(context: click.Context, words: tuple[str, ...], *, cluster: bool) -> 
 @click.argument("words", nargs=-1, metavar="MEMBER_ID")
 @click.pass_context
 def move_leader(context: click.Context, words: tuple[str, ...]) -> None:
-    from kvstore.client import admin_calls, calls
-
     if len(words) != 1:
         raise Stop(Exit.BAD_ARGS, "move-leader command needs 1 argument")
     try:
-        target = int(words[0], 16)
-    except ValueError:
-        text = f"strconv.ParseUint: parsing {quoted(words[0])}: invalid syntax"
-        raise Stop(Exit.BAD_ARGS, text) from None
+        target = member_id_of(words[0])
+    except ValueError as error:
+        raise Stop(Exit.BAD_ARGS, str(error)) from None
     session = get_session(context)
     for name in session.settings.endpoints:
-        status = session.exchange(calls.status(), name)
-        if status.header.member_id == status.leader:
-            session.exchange(admin_calls.move_leader(target), name)
-            write(f"Leadership transferred from {status.leader:x} to {target:x}")
-            return
+        with session.admin(name) as client:
+            status = client.status()
+            if status.header.member_id == status.leader:
+                client.move_leader(target)
+                write(f"Leadership transferred from {status.leader:x} to {target:x}")
+                return
     listed = " ".join(session.settings.endpoints)
     raise Stop(Exit.BAD_ARGS, f"no leader endpoint given at [{listed}]")
 
@@ -117,7 +113,4 @@ def _downgrade(
 
     session = get_session(context)
     reply = session.exchange(admin_calls.downgrade(action, version))
-    if session.settings.write_out == "simple":
-        write(f"Downgrade {what} success, cluster version {reply.version}")
-    else:
-        session.show(reply)
+    session.show_lines(reply, [f"Downgrade {what} success, cluster version {reply.version}"])

@@ -1,14 +1,18 @@
 """The `member` commands that change the membership: add, remove, update and promote."""
 
-import click
-from google.protobuf.message import Message
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
-from kvstore.ctl.commands.cluster import member
+import click
+
+from kvstore.ctl.commands.cluster import member, member_id_of
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import get_session
 from kvstore.ctl.go_text import quoted
-from kvstore.ctl.session import Session, write
-from kvstore.wire.pb import rpc_pb2
+
+if TYPE_CHECKING:
+    from kvstore.client.admin_values import Membership
+    from kvstore.client.sync_admin import Admin
 
 _peer_urls = click.option("--peer-urls", default="", help="The member's peer URLs, comma-separated")
 
@@ -22,8 +26,6 @@ _peer_urls = click.option("--peer-urls", default="", help="The member's peer URL
 @click.option("--learner", is_flag=True, help="Add it as a non-voting learner")
 @click.pass_context
 def add(context: click.Context, words: tuple[str, ...], peer_urls: str, *, learner: bool) -> None:
-    from kvstore.client import admin_calls
-
     if not words:
         raise Stop(Exit.BAD_ARGS, "member name not provided")
     if len(words) > 1:
@@ -32,28 +34,27 @@ def add(context: click.Context, words: tuple[str, ...], peer_urls: str, *, learn
     if not peer_urls:
         raise Stop(Exit.BAD_ARGS, "member peer urls not provided")
     session = get_session(context)
-    reply = session.exchange(admin_calls.member_add(peer_urls.split(","), is_learner=learner))
-    if session.settings.write_out != "simple":
-        session.show(reply)
-        return
-    how = " as learner " if reply.member.isLearner else " "
-    write(f"Member {reply.member.ID:16x} added{how}to cluster {reply.header.cluster_id:16x}")
-    for line in environment_lines(words[0], reply):
-        write(line)
+    with session.admin() as client:
+        membership = client.member_add(peer_urls.split(","), learner=learner)
+    session.show_lines(client.response, _added_lines(words[0], membership))
 
 
-def environment_lines(name: str, reply: rpc_pb2.MemberAddResponse) -> list[str]:
-    """Return the environment variables to start the new member with."""
+def _added_lines(name: str, membership: "Membership") -> list[str]:
+    """Return the confirmation, and the environment variables to start the new member with."""
+    added = membership.added
+    assert added is not None
+    how = " as learner " if added.is_learner else " "
     cluster = [
-        f"{name if each.ID == reply.member.ID else each.name}={url}"
-        for each in reply.members
-        for url in each.peerURLs
+        f"{name if each.member_id == added.member_id else each.name}={url}"
+        for each in membership.members
+        for url in each.peer_urls
     ]
     return [
+        f"Member {added.member_id:16x} added{how}to cluster {membership.header.cluster_id:16x}",
         "",
         f"ETCD_NAME={quoted(name)}",
         f"ETCD_INITIAL_CLUSTER={quoted(','.join(cluster))}",
-        f"ETCD_INITIAL_ADVERTISE_PEER_URLS={quoted(','.join(reply.member.peerURLs))}",
+        f"ETCD_INITIAL_ADVERTISE_PEER_URLS={quoted(','.join(added.peer_urls))}",
         'ETCD_INITIAL_CLUSTER_STATE="existing"',
     ]
 
@@ -62,12 +63,12 @@ def environment_lines(name: str, reply: rpc_pb2.MemberAddResponse) -> list[str]:
 @click.argument("words", nargs=-1, metavar="MEMBER_ID")
 @click.pass_context
 def remove(context: click.Context, words: tuple[str, ...]) -> None:
-    from kvstore.client import admin_calls
-
     member_id = _member_id(words)
-    session = get_session(context)
-    reply = session.exchange(admin_calls.member_remove(member_id))
-    _show(session, reply, f"Member {member_id:16x} removed from cluster")
+    _change(
+        context,
+        f"Member {member_id:16x} removed from",
+        lambda client: client.member_remove(member_id),
+    )
 
 
 @member.command(
@@ -78,14 +79,14 @@ def remove(context: click.Context, words: tuple[str, ...]) -> None:
 @_peer_urls
 @click.pass_context
 def update(context: click.Context, words: tuple[str, ...], peer_urls: str) -> None:
-    from kvstore.client import admin_calls
-
     member_id = _member_id(words)
     if not peer_urls:
         raise Stop(Exit.BAD_ARGS, "member peer urls not provided")
-    session = get_session(context)
-    reply = session.exchange(admin_calls.member_update(member_id, peer_urls.split(",")))
-    _show(session, reply, f"Member {member_id:16x} updated in cluster")
+    _change(
+        context,
+        f"Member {member_id:16x} updated in",
+        lambda client: client.member_update(member_id, peer_urls.split(",")),
+    )
 
 
 @member.command(
@@ -94,27 +95,25 @@ def update(context: click.Context, words: tuple[str, ...], peer_urls: str) -> No
 @click.argument("words", nargs=-1, metavar="MEMBER_ID")
 @click.pass_context
 def promote(context: click.Context, words: tuple[str, ...]) -> None:
-    from kvstore.client import admin_calls
-
     member_id = _member_id(words)
-    session = get_session(context)
-    reply = session.exchange(admin_calls.member_promote(member_id))
-    _show(session, reply, f"Member {member_id:16x} promoted in cluster")
+    _change(
+        context,
+        f"Member {member_id:16x} promoted in",
+        lambda client: client.member_promote(member_id),
+    )
 
 
 def _member_id(words: tuple[str, ...]) -> int:
     if len(words) != 1:
         raise Stop(Exit.BAD_ARGS, "member ID is not provided")
     try:
-        return int(words[0], 16)
-    except ValueError:
-        problem = f"bad member ID arg (strconv.ParseUint: parsing {quoted(words[0])}: "
-        raise Stop(Exit.BAD_ARGS, problem + "invalid syntax), expecting ID in Hex") from None
+        return member_id_of(words[0])
+    except ValueError as error:
+        raise Stop(Exit.BAD_ARGS, f"bad member ID arg ({error}), expecting ID in Hex") from None
 
 
-def _show(session: Session, reply: Message, sentence: str) -> None:
-    if session.settings.write_out != "simple":
-        session.show(reply)
-        return
-    header = getattr(reply, "header", rpc_pb2.ResponseHeader())
-    write(f"{sentence} {header.cluster_id:16x}")
+def _change(context: click.Context, done: str, change: "Callable[[Admin], Membership]") -> None:
+    session = get_session(context)
+    with session.admin() as client:
+        cluster_id = change(client).header.cluster_id
+    session.show_lines(client.response, [f"{done} cluster {cluster_id:16x}"])

@@ -14,7 +14,6 @@ from kvstore.base.errors import OutcomeUnknown, PermissionDenied, RpcError, Unav
 from kvstore.base.key_range import KeyRange
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoCommand, get_session, integer_option
-from kvstore.ctl.past import keys_at
 from kvstore.ctl.session import FOREVER_S, checked, prompted, text_of, write
 from kvstore.ctl.settings import aborting_on_invalid_settings
 
@@ -142,7 +141,7 @@ class Mirror:
         """Copy all keys at the current revision, and return that revision."""
         keys = self._keys()
         revision = self._source.range(keys, count_only=True).header.revision
-        for kv in keys_at(self._source, keys, revision):
+        for kv in self._source.scan(keys, revision=revision):
             self._write([(self._renamed(kv.key), kv.value)])
         return revision
 

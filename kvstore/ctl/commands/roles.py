@@ -1,19 +1,22 @@
 """The `role` commands: add, delete, get, list, grant-permission and revoke-permission."""
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
 
 import click
 
-from kvstore.base.key_range import ALL_KEYS_FROM, prefix_end
-from kvstore.ctl.commands.auth import OneRpc, call_auth, show
+from kvstore.base.key_range import ALL_KEYS_FROM, KeyRange, prefix_end
+from kvstore.ctl.commands.auth import plain_command
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoGroup, get_session
-from kvstore.wire.pb import auth_pb2, rpc_pb2
 
-_TYPES = auth_pb2.Permission.Type
-_READS = (auth_pb2.Permission.READ, auth_pb2.Permission.READWRITE)
-_WRITES = (auth_pb2.Permission.WRITE, auth_pb2.Permission.READWRITE)
+if TYPE_CHECKING:
+    from kvstore.client.admin_values import Access, Role
+    from kvstore.client.sync_admin import Admin
+
+_ACCESS: "Final[dict[str, Access]]" = {"READ": "read", "WRITE": "write", "READWRITE": "readwrite"}
+_FIRST_KEY: Final = b"\x00"
 
 
 @click.group(cls=GoGroup, help="Manage roles and their permissions")
@@ -38,17 +41,14 @@ def grant_permission(
             "role grant command requires role name, permission type, and key [endkey] "
             "as its argument",
         )
-    kind = words[1].upper()
-    if kind not in _TYPES.keys():  # noqa: SIM118  # a protobuf enum wrapper, not a dict
+    access = _ACCESS.get(words[1].upper())
+    if access is None:
         raise Stop(Exit.BAD_ARGS, f"invalid permission type: {words[1]}")
-    key, end = _range(words[2:], prefix=prefix, from_key=from_key)
-    permission = auth_pb2.Permission(permType=_TYPES.Value(kind), key=key, range_end=end)
+    keys = _keys(words[2:], prefix=prefix, from_key=from_key)
     session = get_session(context)
-    request = rpc_pb2.AuthRoleGrantPermissionRequest(name=words[0], perm=permission)
-    reply = call_auth(
-        session, "RoleGrantPermission", request, rpc_pb2.AuthRoleGrantPermissionResponse
-    )
-    show(session, reply, lambda: [f"Role {words[0]} updated"])
+    with session.admin() as client:
+        client.role_grant_permission(words[0], keys, access)
+    session.show_lines(client.response, [f"Role {words[0]} updated"])
 
 
 @role.command(
@@ -68,113 +68,94 @@ def revoke_permission(
             Exit.BAD_ARGS,
             "role revoke-permission command requires role name and key [endkey] as its argument",
         )
-    key, end = _range(words[1:], prefix=prefix, from_key=from_key)
+    keys = _keys(words[1:], prefix=prefix, from_key=from_key)
     session = get_session(context)
-    request = rpc_pb2.AuthRoleRevokePermissionRequest(role=words[0], key=key, range_end=end)
-    reply = call_auth(
-        session, "RoleRevokePermission", request, rpc_pb2.AuthRoleRevokePermissionResponse
-    )
-    show(session, reply, lambda: [_revoked(words[0], words[1], end)])
+    with session.admin() as client:
+        client.role_revoke_permission(words[0], keys)
+    what = f"range [{words[1]}, {_end(keys)}" if isinstance(keys, KeyRange) else f"key {words[1]}"
+    session.show_lines(client.response, [f"Permission of {what} is revoked from role {words[0]}"])
 
 
-def _shown(permission: auth_pb2.Permission) -> str:
-    key, end = permission.key, permission.range_end
-    text = _text(key)
-    if not end:
-        return text
-    shown = f"[{text}, <open ended>" if end == ALL_KEYS_FROM else f"[{text}, {_text(end)})"
-    return shown + (f" (prefix {text})" if key and prefix_end(key) == end else "")
+def _shown(keys: bytes | KeyRange) -> str:
+    if not isinstance(keys, KeyRange):
+        return _text(keys)
+    start = keys.start or _FIRST_KEY
+    is_prefix = prefix_end(start) == (keys.end or ALL_KEYS_FROM)
+    return f"[{_text(start)}, {_end(keys)}" + (f" (prefix {_text(start)})" if is_prefix else "")
 
 
-def _revoked(role_name: str, key: str, end: bytes) -> str:
-    if not end:
-        return f"Permission of key {key} is revoked from role {role_name}"
-    until = "<open ended>" if end == ALL_KEYS_FROM else f"{_text(end)})"
-    return f"Permission of range [{key}, {until} is revoked from role {role_name}"
+def _end(keys: KeyRange) -> str:
+    return "<open ended>" if keys.end is None else f"{_text(keys.end)})"
 
 
-def _range(words: Sequence[str], *, prefix: bool, from_key: bool) -> tuple[bytes, bytes]:
-    """Return a permission's key and range end, applying --prefix and --from-key."""
+def _keys(words: Sequence[str], *, prefix: bool, from_key: bool) -> bytes | KeyRange:
+    """Return a permission's key or range, applying --prefix and --from-key."""
     key = os.fsencode(words[0])
     if prefix and from_key:
         raise Stop(Exit.BAD_ARGS, "--from-key and --prefix flags are mutually exclusive")
     if not key:
-        return ALL_KEYS_FROM, ALL_KEYS_FROM if prefix or from_key else b""
+        return KeyRange(key, None) if prefix or from_key else _FIRST_KEY
     if len(words) > 1:
         for name, is_given in (("prefix", prefix), ("from-key", from_key)):
             if is_given:
                 raise Stop(Exit.BAD_ARGS, f"unexpected endkey argument with --{name} flag")
-        return key, os.fsencode(words[1])
+        return KeyRange(key, os.fsencode(words[1])) if words[1] else key
     if prefix:
-        return key, prefix_end(key)
-    return key, ALL_KEYS_FROM if from_key else b""
+        return KeyRange.of(key, prefix_end(key))
+    return KeyRange(key, None) if from_key else key
 
 
 def _text(key: bytes) -> str:
     return key.decode(errors="surrogateescape")
 
 
-def role_lines(name: str, reply: rpc_pb2.AuthRoleGetResponse) -> Iterator[str]:
+def role_lines(found: "Role") -> Iterator[str]:
     """Yield a role's read and write permissions in the `simple` format."""
-    yield f"Role {name}"
-    for title, kinds in (("KV Read:", _READS), ("KV Write:", _WRITES)):
+    yield f"Role {found.name}"
+    for title, access in (("KV Read:", "read"), ("KV Write:", "write")):
         yield title
-        if name == "root" and not reply.perm:
+        if found.name == "root" and not found.permissions:
             yield "\t[, <open ended>"
-        for permission in reply.perm:
-            if permission.permType in kinds:
-                yield "\t" + _shown(permission)
+        for permission in found.permissions:
+            if permission.access in {access, "readwrite"}:
+                yield "\t" + _shown(permission.keys)
 
 
-_COMMANDS = (
-    OneRpc(
-        "add",
-        "Create a role",
-        "ROLE",
-        "role add reader",
-        1,
-        "role add command requires role name as its argument",
-        "RoleAdd",
-        lambda words: rpc_pb2.AuthRoleAddRequest(name=words[0]),
-        rpc_pb2.AuthRoleAddResponse,
-        lambda words, _: [f"Role {words[0]} created"],
-    ),
-    OneRpc(
-        "delete",
-        "Delete a role",
-        "ROLE",
-        "role delete reader",
-        1,
-        "role delete command requires role name as its argument",
-        "RoleDelete",
-        lambda words: rpc_pb2.AuthRoleDeleteRequest(role=words[0]),
-        rpc_pb2.AuthRoleDeleteResponse,
-        lambda words, _: [f"Role {words[0]} deleted"],
-    ),
-    OneRpc(
-        "get",
-        "Print a role's permissions",
-        "ROLE",
-        "role get reader",
-        1,
-        "role get command requires role name as its argument",
-        "RoleGet",
-        lambda words: rpc_pb2.AuthRoleGetRequest(role=words[0]),
-        rpc_pb2.AuthRoleGetResponse,
-        lambda words, reply: list(role_lines(words[0], reply)),
-    ),
-    OneRpc(
-        "list",
-        "List the roles",
-        "",
-        "role list",
-        0,
-        "role list command requires no arguments",
-        "RoleList",
-        lambda _: rpc_pb2.AuthRoleListRequest(),
-        rpc_pb2.AuthRoleListResponse,
-        lambda _, reply: list(reply.roles),
-    ),
+@plain_command(
+    role,
+    "role add reader",
+    "ROLE",
+    "Create a role",
+    "role add command requires role name as its argument",
 )
-for _command in _COMMANDS:
-    _command.add_to(role)
+def add(client: "Admin", name: str) -> Iterable[str]:
+    client.role_add(name)
+    return [f"Role {name} created"]
+
+
+@plain_command(
+    role,
+    "role delete reader",
+    "ROLE",
+    "Delete a role",
+    "role delete command requires role name as its argument",
+)
+def delete(client: "Admin", name: str) -> Iterable[str]:
+    client.role_delete(name)
+    return [f"Role {name} deleted"]
+
+
+@plain_command(
+    role,
+    "role get reader",
+    "ROLE",
+    "Print a role's permissions",
+    "role get command requires role name as its argument",
+)
+def get(client: "Admin", name: str) -> Iterable[str]:
+    return role_lines(client.role_get(name))
+
+
+@plain_command(role, "role list", "", "List the roles", "role list command requires no arguments")
+def list_roles(client: "Admin") -> Iterable[str]:
+    return client.role_list()

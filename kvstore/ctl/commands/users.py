@@ -1,16 +1,20 @@
 """The `auth` and `user` commands."""
 
 import sys
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 import click
 
 from kvstore.base.errors import RootRoleMissing
-from kvstore.ctl.commands.auth import OneRpc, call_auth, require_arguments, show
+from kvstore.ctl.commands.auth import plain_command, require_arguments
 from kvstore.ctl.commands.roles import role_lines
 from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.framework import GoGroup, get_session
 from kvstore.ctl.session import prompted, write
-from kvstore.wire.pb import rpc_pb2
+
+if TYPE_CHECKING:
+    from kvstore.client.sync_admin import Admin
 
 # --- auth
 
@@ -24,19 +28,14 @@ def auth() -> None: ...
 @click.pass_context
 def enable(context: click.Context, words: tuple[str, ...]) -> None:
     require_arguments(words, 0, "auth enable command does not accept any arguments")
-    session = get_session(context)
-    request = rpc_pb2.AuthEnableRequest()
-    try:
-        call_auth(session, "AuthEnable", request, rpc_pb2.AuthEnableResponse)
-    except Stop as stop:
-        if stop.message != RootRoleMissing.message:
-            raise
-        # Like etcdctl, create the root role and grant it to the root user.
-        root = rpc_pb2.AuthRoleAddRequest(name="root")
-        call_auth(session, "RoleAdd", root, rpc_pb2.AuthRoleAddResponse)
-        granted = rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root")
-        call_auth(session, "UserGrantRole", granted, rpc_pb2.AuthUserGrantRoleResponse)
-        call_auth(session, "AuthEnable", request, rpc_pb2.AuthEnableResponse)
+    with get_session(context).admin() as client:
+        try:
+            client.auth_enable()
+        except RootRoleMissing:
+            # Like etcdctl, create the root role and grant it to the root user.
+            client.role_add("root")
+            client.user_grant_role("root", "root")
+            client.auth_enable()
     write("Authentication Enabled")
 
 
@@ -45,9 +44,24 @@ def enable(context: click.Context, words: tuple[str, ...]) -> None:
 @click.pass_context
 def disable(context: click.Context, words: tuple[str, ...]) -> None:
     require_arguments(words, 0, "auth disable command does not accept any arguments")
-    request = rpc_pb2.AuthDisableRequest()
-    call_auth(get_session(context), "AuthDisable", request, rpc_pb2.AuthDisableResponse)
+    with get_session(context).admin() as client:
+        client.auth_disable()
     write("Authentication Disabled")
+
+
+@plain_command(
+    auth,
+    "auth status",
+    "",
+    "Print whether authentication is enabled",
+    "auth status command does not accept any arguments",
+)
+def status(client: "Admin") -> Iterable[str]:
+    found = client.auth_status()
+    return [
+        f"Authentication Status: {'true' if found.is_enabled else 'false'}",
+        f"AuthRevision: {found.revision}",
+    ]
 
 
 # --- user
@@ -87,11 +101,10 @@ def add(
             raise Stop(Exit.BAD_ARGS, "empty user name is not allowed")
     else:
         password = _password(name, interactive=interactive)
-    request = rpc_pb2.AuthUserAddRequest(name=name, password=password)
-    request.options.no_password = no_password
     session = get_session(context)
-    reply = call_auth(session, "UserAdd", request, rpc_pb2.AuthUserAddResponse)
-    show(session, reply, lambda: [f"User {name} created"])
+    with session.admin() as client:
+        client.user_add(name, None if no_password else password)
+    session.show_lines(client.response, [f"User {name} created"])
 
 
 @user.command(help="Print a user's roles", epilog="user get alice --detail")
@@ -101,22 +114,17 @@ def add(
 def get(context: click.Context, words: tuple[str, ...], *, detail: bool) -> None:
     require_arguments(words, 1, "user get command requires user name as its argument")
     session = get_session(context)
-    request = rpc_pb2.AuthUserGetRequest(name=words[0])
-    reply = call_auth(session, "UserGet", request, rpc_pb2.AuthUserGetResponse)
-    if not detail:
-        roles = "".join(f" {role}" for role in reply.roles)
-        show(session, reply, lambda: [f"User: {words[0]}", f"Roles:{roles}"])
-        return
-    write(f"User: {words[0]}")
-    for role in reply.roles:
-        write("")
-        role_request = rpc_pb2.AuthRoleGetRequest(role=role)
-        found = call_auth(session, "RoleGet", role_request, rpc_pb2.AuthRoleGetResponse)
-        if session.settings.write_out == "simple":
-            for line in role_lines(role, found):
-                write(line)
-        else:
-            session.show(found)
+    with session.admin() as client:
+        found = client.user_get(words[0])
+        if not detail:
+            roles = "".join(f" {role}" for role in found.roles)
+            session.show_lines(client.response, [f"User: {found.name}", f"Roles:{roles}"])
+            return
+        write(f"User: {found.name}")
+        for role in found.roles:
+            write("")
+            lines = role_lines(client.role_get(role))
+            session.show_lines(client.response, lines)
 
 
 @user.command(help="Change a user's password", epilog="user passwd alice")
@@ -131,11 +139,9 @@ def passwd(context: click.Context, words: tuple[str, ...], *, interactive: bool)
     require_arguments(words, 1, "user passwd command requires user name as its argument")
     password = _password(words[0], interactive=interactive)
     session = get_session(context)
-    request = rpc_pb2.AuthUserChangePasswordRequest(name=words[0], password=password)
-    reply = call_auth(
-        session, "UserChangePassword", request, rpc_pb2.AuthUserChangePasswordResponse
-    )
-    show(session, reply, lambda: ["Password updated"])
+    with session.admin() as client:
+        client.user_change_password(words[0], password)
+    session.show_lines(client.response, ["Password updated"])
 
 
 def _password(name: str, *, interactive: bool) -> str:
@@ -152,73 +158,42 @@ def _password(name: str, *, interactive: bool) -> str:
     return first
 
 
-_AUTH_COMMANDS = (
-    OneRpc(
-        "status",
-        "Print whether authentication is enabled",
-        "",
-        "auth status",
-        0,
-        "auth status command does not accept any arguments",
-        "AuthStatus",
-        lambda _: rpc_pb2.AuthStatusRequest(),
-        rpc_pb2.AuthStatusResponse,
-        lambda _, reply: [
-            f"Authentication Status: {'true' if reply.enabled else 'false'}",
-            f"AuthRevision: {reply.authRevision}",
-        ],
-    ),
+@plain_command(
+    user,
+    "user delete alice",
+    "NAME",
+    "Delete a user",
+    "user delete command requires user name as its argument",
 )
-_USER_COMMANDS = (
-    OneRpc(
-        "delete",
-        "Delete a user",
-        "NAME",
-        "user delete alice",
-        1,
-        "user delete command requires user name as its argument",
-        "UserDelete",
-        lambda words: rpc_pb2.AuthUserDeleteRequest(name=words[0]),
-        rpc_pb2.AuthUserDeleteResponse,
-        lambda words, _: [f"User {words[0]} deleted"],
-    ),
-    OneRpc(
-        "list",
-        "List the users",
-        "",
-        "user list",
-        0,
-        "user list command requires no arguments",
-        "UserList",
-        lambda _: rpc_pb2.AuthUserListRequest(),
-        rpc_pb2.AuthUserListResponse,
-        lambda _, reply: list(reply.users),
-    ),
-    OneRpc(
-        "grant-role",
-        "Grant a role to a user",
-        "NAME ROLE",
-        "user grant-role alice reader",
-        2,
-        "user grant command requires user name and role name as its argument",
-        "UserGrantRole",
-        lambda words: rpc_pb2.AuthUserGrantRoleRequest(user=words[0], role=words[1]),
-        rpc_pb2.AuthUserGrantRoleResponse,
-        lambda words, _: [f"Role {words[1]} is granted to user {words[0]}"],
-    ),
-    OneRpc(
-        "revoke-role",
-        "Revoke a role from a user",
-        "NAME ROLE",
-        "user revoke-role alice reader",
-        2,
-        "user revoke-role requires user name and role name as its argument",
-        "UserRevokeRole",
-        lambda words: rpc_pb2.AuthUserRevokeRoleRequest(name=words[0], role=words[1]),
-        rpc_pb2.AuthUserRevokeRoleResponse,
-        lambda words, _: [f"Role {words[1]} is revoked from user {words[0]}"],
-    ),
+def delete(client: "Admin", name: str) -> Iterable[str]:
+    client.user_delete(name)
+    return [f"User {name} deleted"]
+
+
+@plain_command(user, "user list", "", "List the users", "user list command requires no arguments")
+def list_users(client: "Admin") -> Iterable[str]:
+    return client.user_list()
+
+
+@plain_command(
+    user,
+    "user grant-role alice reader",
+    "NAME ROLE",
+    "Grant a role to a user",
+    "user grant command requires user name and role name as its argument",
 )
-for _group, _commands in ((auth, _AUTH_COMMANDS), (user, _USER_COMMANDS)):
-    for _command in _commands:
-        _command.add_to(_group)
+def grant_role(client: "Admin", name: str, role: str) -> Iterable[str]:
+    client.user_grant_role(name, role)
+    return [f"Role {role} is granted to user {name}"]
+
+
+@plain_command(
+    user,
+    "user revoke-role alice reader",
+    "NAME ROLE",
+    "Revoke a role from a user",
+    "user revoke-role requires user name and role name as its argument",
+)
+def revoke_role(client: "Admin", name: str, role: str) -> Iterable[str]:
+    client.user_revoke_role(name, role)
+    return [f"Role {role} is revoked from user {name}"]

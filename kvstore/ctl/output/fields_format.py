@@ -4,11 +4,20 @@ from collections.abc import Iterator
 
 from google.protobuf.message import Message
 
+from kvstore.ctl.failure import Exit, Stop
 from kvstore.ctl.go_text import quoted
 from kvstore.wire.pb import auth_pb2, kv_pb2, rpc_pb2
 
+_WITHOUT_FIELDS = (
+    rpc_pb2.AuthUserGetResponse,
+    rpc_pb2.AuthUserListResponse,
+    rpc_pb2.AuthStatusResponse,
+)
+
 
 def fields_lines(message: Message, *, is_hex: bool) -> Iterator[str]:
+    if isinstance(message, _WITHOUT_FIELDS):
+        raise Stop(Exit.BAD_FEATURE, "fields not supported as output format")
     header = getattr(message, "header", None)
     if isinstance(header, rpc_pb2.ResponseHeader):
         yield from header_lines(header, is_hex=is_hex)

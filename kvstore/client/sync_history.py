@@ -1,0 +1,138 @@
+# Generated from async_history.py by tools/generate_sync_client.py; do not edit.
+"""The history of keys for the blocking client."""
+
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import closing
+from datetime import datetime
+from operator import attrgetter
+from typing import Final, TypeVar
+
+from google.protobuf.message import Message
+
+from kvstore.base.errors import Code, Compacted, RequestRefused
+from kvstore.client import past
+from kvstore.client.calls import Call
+from kvstore.client.errors import TimesNotRecorded
+from kvstore.client.keys import Keys
+from kvstore.client.past import Change
+from kvstore.client.sync_keyspace import Keyspace
+from kvstore.client.values import Event, KeyValue
+
+Reply = TypeVar("Reply", bound=Message)
+Result = TypeVar("Result")
+
+_PROGRESS_INTERVAL_S: Final = 0.1
+"""How often to ask a silent watch for its position. etcd ignores that while it catches up."""
+
+
+def history(client: Keyspace, keys: Keys, since: int, until: int) -> Generator[Event, None]:
+    """Implement `Admin.history`."""
+    until = _pinned(client, keys, since, until)
+    may_skip_compacted = not since
+    try:
+        with closing(_events(client, keys, since or 1, until)) as events:
+            for event in events:
+                may_skip_compacted = False
+                yield event
+    except Compacted as compacted:
+        oldest = compacted.compact_revision
+        if not may_skip_compacted or oldest > until:
+            raise
+    else:
+        return
+    remaining = client.scan(keys, revision=oldest)
+    puts = [Event(is_delete=False, kv=kv, previous=None) for kv in remaining]
+    puts.sort(key=attrgetter("kv.mod_revision", "kv.key"), reverse=True)
+    while puts:
+        yield puts.pop()
+    with closing(_events(client, keys, oldest + 1, until)) as events:
+        for event in events:
+            yield event
+
+
+def _events(client: Keyspace, keys: Keys, since: int, until: int) -> Generator[Event, None]:
+    """Yield the events from `since` to `until`, which must have been reached."""
+    if since > until:
+        return
+    with client.watch(keys, start_revision=since) as watch:
+        watch.request_progress()
+        reached, silent_s = 0, 0.0
+        while reached < until:
+            batch = watch.next_batch(_PROGRESS_INTERVAL_S)
+            if batch is not None:
+                reached, silent_s = batch.revision, 0.0
+                for event in batch.events:
+                    if event.kv.mod_revision <= until:
+                        yield event
+                continue
+            silent_s += _PROGRESS_INTERVAL_S
+            if silent_s >= client.timeout_s:
+                # A watch waits out any outage, but a read raises an error.
+                client.range(keys, count_only=True)
+                silent_s = 0.0
+            watch.request_progress()
+
+
+def diff(client: Keyspace, keys: Keys, since: int, until: int) -> Generator[Change, None]:
+    """Implement `Admin.diff`."""
+    until = _pinned(client, keys, since, until)
+    if not since:
+        for kv in client.scan(keys, revision=until):
+            yield Change(kv.key, None, kv)
+        return
+    # Usually few keys differ, so only their values are read.
+    olds, news = (client.scan(keys, revision=one, keys_only=True) for one in (since, until))
+    for key, old, new in _paired(iter(olds), iter(news)):
+        if old is not None and new is not None and old.mod_revision == new.mod_revision:
+            continue
+        before = None if old is None else client.get(key, revision=since)
+        after = None if new is None else client.get(key, revision=until)
+        if before is None or after is None or before.value != after.value:
+            yield Change(key, before, after)
+
+
+def _paired(
+    olds: Iterator[KeyValue], news: Iterator[KeyValue]
+) -> Iterator[tuple[bytes, KeyValue | None, KeyValue | None]]:
+    """Merge two sequences that are sorted by key, and yield each key with its entry in both."""
+    old, new = next(olds, None), next(news, None)
+    while heads := [kv.key for kv in (old, new) if kv is not None]:
+        key = min(heads)
+        is_old, is_new = old is not None and old.key == key, new is not None and new.key == key
+        yield key, old if is_old else None, new if is_new else None
+        if is_old:
+            old = next(olds, None)
+        if is_new:
+            new = next(news, None)
+
+
+def _pinned(client: Keyspace, keys: Keys, since: int, until: int) -> int:
+    """Return `until`, or the current revision for 0. Fails unless `keys` can be read there."""
+    if since < 0 or until < 0:
+        raise ValueError(f"a revision cannot be negative: {since=}, {until=}")
+    found = client.range(keys, count_only=True, revision=until)
+    return until or found.header.revision
+
+
+def revision_at(client: Keyspace, time: datetime) -> int:
+    """Implement `Admin.revision_at`."""
+    return _look_up(client, past.revision_at(time))
+
+
+def revision_times(client: Keyspace, revisions: Iterable[int]) -> dict[int, datetime]:
+    """Implement `Admin.revision_times`."""
+    wanted = list(dict.fromkeys(revisions))
+    found: dict[int, datetime] = {}
+    for start in range(0, len(wanted), past.LOOKUPS_MAX):
+        call = past.revision_times(wanted[start : start + past.LOOKUPS_MAX])
+        found |= _look_up(client, call)
+    return found
+
+
+def _look_up(client: Keyspace, call: Call[Reply, Result]) -> Result:
+    try:
+        return call.decode(client.exchange(call))
+    except RequestRefused as refusal:
+        if refusal.code is Code.UNIMPLEMENTED:
+            raise TimesNotRecorded from refusal
+        raise
