@@ -1,9 +1,10 @@
-"""The asyncio client's connections: one channel per endpoint, and the watch over their health."""
+"""The asyncio client's connections: one channel per endpoint, and the probes of their health."""
 
 import contextlib
 import os
 import weakref
 from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
 from typing import TypeVar
 
 from google.protobuf.message import Message
@@ -27,6 +28,13 @@ Reply = TypeVar("Reply", bound=Message)
 Result = TypeVar("Result")
 
 
+@dataclass(slots=True)
+class _Probe:
+    stream: AsyncStream
+    sent_at: float
+    was_silent: bool = False
+
+
 class AsyncConnection(AsyncBaseConnection):
     """Sends calls over one `AsyncChannel` per endpoint. Use it from one event loop only."""
 
@@ -41,8 +49,8 @@ class AsyncConnection(AsyncBaseConnection):
     ) -> None:
         super().__init__(endpoints, tls=tls, credentials=credentials, timing=timing, clock=clock)
         self._channels: dict[Endpoint, AsyncChannel] = {}
-        self._probes: dict[Endpoint, tuple[AsyncStream, float]] = {}
-        """The latest probe of each endpoint, and when it was sent."""
+        self._probes: dict[Endpoint, _Probe] = {}
+        """The probes that are pending or recent."""
         self._closed = AsyncSignal()
         self._follower: dict[None, AsyncBackground] = {}
         """At most one entry. A dict, because `setdefault` is atomic."""
@@ -63,6 +71,8 @@ class AsyncConnection(AsyncBaseConnection):
             AttemptFailed: the status is not OK.
         """
         deadline = monotonic() + timeout_s
+        for probed in [*self._probes]:
+            self._health(probed)  # the call that sent the probe may have ended before its verdict
         stream = await self._start(call, endpoint, timeout_s, metadata)
         try:
             wait_s = deadline - monotonic()
@@ -129,23 +139,32 @@ class AsyncConnection(AsyncBaseConnection):
         """Probe a member that is slow to respond, without waiting. If it is stalled, leave it."""
         if len(self.rotation.endpoints) == 1 or self.is_closed:
             return False
-        now, health = monotonic(), Health.PRESUMED_WELL
-        probe, sent_at = self._probes.get(endpoint, (None, 0.0))
-        if probe is None or (probe.call.end and now - sent_at > patience_s(self.timing)):
-            probe = self.channel(endpoint).stream_if_connected(PROBE_METHOD, (REQUIRE_LEADER,))
-            if probe is not None:
-                probe.send(b"", is_last=True)
-                self._probes[endpoint] = (probe, now)
-        else:
-            health = health_of(
-                probe.call.end, age_s=now - sent_at, silent_s=probe.silent_s, timing=self.timing
-            )
-        if health is Health.PRESUMED_WELL or (health is Health.LEADERLESS and not needs_leader):
-            return False
-        if self.rotation.leave(endpoint) and health is Health.SILENT:
-            # A member without a leader ends its watches by itself.
+        health = self._health(endpoint)
+        if health is None:
+            stream = self.channel(endpoint).stream_if_connected(PROBE_METHOD, (REQUIRE_LEADER,))
+            if stream is not None:
+                stream.send(b"", is_last=True)
+                self._probes[endpoint] = _Probe(stream, monotonic())
+        if health is Health.SILENT or (health is Health.LEADERLESS and needs_leader):
+            self.rotation.leave(endpoint)
+            return True
+        return False
+
+    def _health(self, endpoint: Endpoint) -> Health | None:
+        """Return what the latest probe shows, if it is recent. Move a silent member's watches."""
+        probe = self._probes.get(endpoint)
+        if probe is None:
+            return None
+        end, age_s = probe.stream.call.end, monotonic() - probe.sent_at
+        if end is not None and age_s > patience_s(self.timing):
+            self._probes.pop(endpoint, None)
+            return None
+        health = health_of(end, age_s=age_s, silent_s=probe.stream.silent_s, timing=self.timing)
+        if health is Health.SILENT and not probe.was_silent:
+            probe.was_silent = True
+            # A member that only lacks a leader ends its watches by itself.
             self.channel(endpoint).fail_calls(WATCH_METHOD, "the member does not respond")
-        return True
+        return health
 
     async def snapshot(self) -> AsyncIterator[rpc_pb2.SnapshotResponse]:
         """Stream a snapshot from the current endpoint, without retries.
